@@ -60,10 +60,6 @@ macro_rules! errors {
         }
 
         impl Error {
-            /// The table: name, code and text.
-            pub const TABLE: &'static [(&'static str, Code, &'static str)] =
-                &[$((stringify!($name), Code::$code, $message),)*];
-
             /// The reply's gRPC status code.
             pub fn code(&self) -> Code {
                 match self {

@@ -4,10 +4,11 @@ import { test } from "node:test";
 import { firefox } from "./firefox.mjs";
 import { assert } from "./harness.mjs";
 
-const { CORACLE_URL } = process.env;
+const { CORACLE_URL, CORACLE_LONG } = process.env;
+const skip = !CORACLE_LONG && "needs Firefox: cargo xtask test --long browser";
 const led = "(state) => state.nodes.some((node) => node.up && node.role === 'leader')";
 
-test("Firefox runs the cluster, and repeats a run from a link", async (t) => {
+test("Firefox runs the cluster, and repeats a run from a link", { skip }, async (t) => {
   const tab = await firefox(t);
   await tab.visit(`${CORACLE_URL}#laboratory`);
   await tab.until("window.coracle?.ready.then(() => true)");

@@ -16,15 +16,14 @@
 //! in one temporary folder. Dropping the cluster kills every process, and prints the end of each
 //! log if the test is failing.
 //!
-//! Free ports are found by binding port 0 and closing the socket again. Another process may take
-//! the port before the member binds it. The member then exits at once, and the cluster is started
-//! again on other ports.
+//! Another program may take a port before the member binds it. The member then exits at once, and
+//! the cluster is started again on other ports.
 
 use std::env;
 use std::fmt::Write as _;
 use std::fs::{self, OpenOptions};
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::thread;
@@ -35,6 +34,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::programs;
+use crate::running::free_port;
 
 /// How long a cluster may take to start.
 const START_DEADLINE: Duration = Duration::from_secs(60);
@@ -518,15 +518,7 @@ pub fn copy_folder(from: &Path, to: &Path) -> Result<()> {
 
 /// `count` different free ports.
 fn free_ports(count: usize) -> Result<Vec<u16>> {
-    let listeners = (0..count)
-        .map(|_| TcpListener::bind(("127.0.0.1", 0)))
-        .collect::<std::io::Result<Vec<_>>>()
-        .context("binding free ports")?;
-    let ports = listeners
-        .iter()
-        .map(|listener| listener.local_addr().map(|address| address.port()))
-        .collect::<std::io::Result<Vec<_>>>()?;
-    Ok(ports)
+    (0..count).map(|_| free_port()).collect()
 }
 
 /// The body of `GET path` over HTTP/1.1 without TLS, for `/health` and `/metrics`.

@@ -3,8 +3,6 @@
 //! The step `edge` of `cargo xtask test` says where both are: `CORACLE_EDGE_APP` is the folder that
 //! is deployed, `CORACLE_WORKERD` the program.
 
-use std::env;
-use std::ffi::OsString;
 use std::fs;
 use std::net::TcpStream;
 use std::os::unix::fs::symlink;
@@ -17,6 +15,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::http::HttpClient;
+use crate::programs::from_environment;
 use crate::running::{DEADLINE, Running, eventually, free_port};
 
 /// The script that is run: the deployed one, with ways to end its objects.
@@ -39,7 +38,7 @@ fn prepare(app: &Path, folder: &Path) -> Result<()> {
 
 /// A store whose process may be killed and started again.
 pub struct EdgeStore {
-    workerd: OsString,
+    workerd: PathBuf,
     /// What is deployed, its data, its variables, and what it says.
     folder: TempDir,
     port: u16,
@@ -49,15 +48,15 @@ pub struct EdgeStore {
 }
 
 impl EdgeStore {
-    /// Starts a store of one member or three; `None` where there is no edge to run it.
+    /// Starts a store of one member or three.
     ///
     /// # Errors
     /// If it does not answer.
-    pub async fn start(members: u8, secret: &str) -> Result<Option<EdgeStore>> {
-        let variables = [env::var_os("CORACLE_EDGE_APP"), env::var_os("CORACLE_WORKERD")];
-        let [Some(app), Some(workerd)] = variables else { return Ok(None) };
+    pub async fn start(members: u8, secret: &str) -> Result<EdgeStore> {
+        let app = from_environment("CORACLE_EDGE_APP", "the built store")?;
+        let workerd = from_environment("CORACLE_WORKERD", "workerd")?;
         let folder = TempDir::new()?;
-        prepare(Path::new(&app), folder.path())?;
+        prepare(&app, folder.path())?;
         let mut store = EdgeStore {
             workerd,
             folder,
@@ -67,7 +66,7 @@ impl EdgeStore {
             process: None,
         };
         store.restart().await?;
-        Ok(Some(store))
+        Ok(store)
     }
 
     /// `host:port`

@@ -14,6 +14,7 @@
 pub mod auth_matrix;
 pub mod chaos;
 pub mod cli;
+pub mod clients;
 pub mod cluster;
 pub mod codec;
 pub mod conformance;

@@ -1,9 +1,9 @@
 //! Starts processes that are not members of a [`Cluster`](crate::cluster::Cluster), waits for them,
 //! and ends them with the test.
 
-use std::collections::BTreeSet;
 use std::fs;
-use std::net::TcpListener;
+use std::net::{TcpStream, UdpSocket};
+use std::ops::Range;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Child, Command};
@@ -11,22 +11,36 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use crate::programs;
 
 /// How long a test waits for any condition.
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
-/// A free port, which no other call in this process gets: the caller's server may not listen there
-/// for some time, or restart.
+/// The ports for servers. Linux takes those of outgoing connections from 32768 on, and the demo's
+/// begin at 22379.
+const PORTS: Range<u16> = 11_000..22_000;
+/// A process reserves this many ports at a time.
+const PORT_BLOCK: u16 = 100;
+
+/// A free TCP port that no other test gets, in this process or another: the caller's server may not
+/// listen there for some time, or restart.
 pub fn free_port() -> Result<u16> {
-    static TAKEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+    // The UDP socket on a block's first port reserves the block until the process ends.
+    static BLOCKS: Mutex<Vec<(UdpSocket, Range<u16>)>> = Mutex::new(Vec::new());
+    let mut blocks = BLOCKS.lock().unwrap_or_else(PoisonError::into_inner);
     loop {
-        let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
-        if TAKEN.lock().unwrap_or_else(PoisonError::into_inner).insert(port) {
+        // Binding would be no test: a process that another thread starts meanwhile holds the socket
+        // for a moment, and the caller's server could fail.
+        let is_free = |port: &u16| TcpStream::connect(("127.0.0.1", *port)).is_err();
+        if let Some(port) = blocks.last_mut().and_then(|(_, ports)| ports.find(is_free)) {
             return Ok(port);
         }
+        let block = PORTS.step_by(PORT_BLOCK.into()).find_map(|first| {
+            Some((UdpSocket::bind(("127.0.0.1", first)).ok()?, first..first + PORT_BLOCK))
+        });
+        blocks.push(block.context("other tests have reserved all ports")?);
     }
 }
 

@@ -1,8 +1,5 @@
 //! etcdctl's recorded sessions, replayed in the laboratory's page: see
 //! [`coracle_tests::transcript`].
-//!
-//! They need a browser and the built site, so they run in the `browser` step of
-//! `cargo xtask test`, which sets `CORACLE_URL`; elsewhere they are passed over.
 
 use std::env;
 use std::fs;
@@ -44,10 +41,8 @@ fn comparable(name: &str, text: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs a browser: cargo xtask test browser"]
 fn commands_in_the_page_print_what_etcdctl_prints() {
-    if env::var_os("CORACLE_URL").is_none() {
-        return;
-    }
     let mut names: Vec<String> = fs::read_dir("transcripts")
         .unwrap()
         .filter_map(|entry| entry.unwrap().path().file_stem()?.to_str().map(str::to_owned))

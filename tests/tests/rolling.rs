@@ -1,12 +1,7 @@
 //! Tests clusters with members of two releases: members are upgraded and downgraded one at a time,
-//! while clients write. The other release is the published commit 0040950.
-//!
-//! These tests run only with `CORACLE_LONG=1`, because the other release must be built first;
-//! `cargo xtask test --long` builds it and passes its path in `CORACLE_RELEASED_BIN`. In short
-//! runs, `server/src/platform/transport/tests.rs` (a peer that uses the older protocol) and
-//! `versions.rs` (a cluster waits until all members know a protocol) cover a part.
+//! while clients write. `cargo xtask test upgrade` builds the other release, and passes its path
+//! in `CORACLE_RELEASED_BIN`.
 
-use std::env;
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::Command;
@@ -44,20 +39,9 @@ const STEPS: [(usize, Kind); 5] = [
 ];
 const RESUME_DEADLINE: Duration = Duration::from_secs(30);
 
-/// Whether this is a long run; prints a note otherwise.
-fn is_long() -> bool {
-    let is_long = env::var_os("CORACLE_LONG").is_some();
-    if !is_long {
-        println!("passed over: it needs the released binary, which a long run builds");
-    }
-    is_long
-}
-
 #[test]
+#[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
-    if !is_long() {
-        return Ok(());
-    }
     let mut cluster = Cluster::start_with(Kind::Released, 3, &FLAGS)?;
     let seed = rand::random();
     let load = Load::start(&cluster, LoadOptions::new(seed, Kind::Coracle))?;
@@ -88,10 +72,8 @@ fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn both_releases_read_the_same_from_log_and_snapshots() -> Result<()> {
-    if !is_long() {
-        return Ok(());
-    }
     let mut mixed = Mixed::start()?;
     for (index, kind) in STEPS {
         println!("member {index} becomes {kind:?}");
@@ -115,10 +97,8 @@ fn both_releases_read_the_same_from_log_and_snapshots() -> Result<()> {
 /// Nodes in this process pretend to know a newer protocol. The released version must stop at the
 /// log entry that introduces the protocol, and must not open data that was written after it.
 #[test]
+#[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn the_released_version_does_not_misread_a_newer_protocol() -> Result<()> {
-    if !is_long() {
-        return Ok(());
-    }
     let folders = [tempfile::tempdir()?, tempfile::tempdir()?];
     let [before, after] = folders.each_ref().map(|folder| folder.path());
     Runtime::new()?.block_on(async {
@@ -135,12 +115,14 @@ fn the_released_version_does_not_misread_a_newer_protocol() -> Result<()> {
         copy_files(&cluster, "wal-", &after.join("member/wal"))?;
         copy_files(&cluster, "db-", &after.join("member/snap"))
     })?;
+    // The texts of commit 0040950, and of later releases.
+    let newer = "was written by a newer release of Coracle (format 2; this one knows 1)";
     for (folder, expected) in [
-        (before, "a committed command of unknown kind"),
-        (after, "its format is 2, this program knows 1"),
+        (before, ["a committed command of unknown kind", newer]),
+        (after, ["its format is 2, this program knows 1", newer]),
     ] {
         let log = log_of_released(folder)?;
-        ensure!(log.contains(expected), "it does not say that {expected}:\n{log}");
+        ensure!(expected.iter().any(|text| log.contains(text)), "none of {expected:?}:\n{log}");
     }
     Ok(())
 }

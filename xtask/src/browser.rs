@@ -15,7 +15,7 @@ use crate::run::run;
 use crate::setup::Browser;
 use crate::{paths, setup, site};
 
-/// The file in which `tests/tests/laboratory.rs` stores an experiment that ran without a browser.
+/// The file in which `tests/tests/in_process/laboratory.rs` stores an experiment that ran without a browser.
 const EXPERIMENT: &str = "tmp/native-experiment.json";
 
 /// The served page, and a browser.

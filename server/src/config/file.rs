@@ -7,7 +7,8 @@ use std::fs;
 use coracle_ctl::text;
 use serde_yaml_ng::{Mapping, Number, Value};
 
-use super::flags::{self, Flag, Kind};
+use super::flags;
+use super::row::{Flag, Kind};
 use super::sources::Values;
 use super::{ConfigError, Warning};
 

@@ -1,4 +1,4 @@
-//! The types of flags, the checks of their values, and the texts that list them.
+//! Finds flags, checks their values, and lists them in the help.
 //!
 //! The flag `--a-b` can also be set as the environment variable `ETCD_A_B` and as the key `a-b` of
 //! the configuration file.
@@ -9,77 +9,9 @@ use std::time::Duration;
 use coracle_ctl::{go, text};
 
 use super::gates;
+use super::row::{Effect, Flag, Kind, SECTIONS};
 use super::table::FLAGS;
 use super::urls::Url;
-
-/// The type of a value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    Text,
-    Bool,
-    /// A whole number from 0.
-    Number,
-    Unsigned32,
-    /// A whole number.
-    Signed,
-    /// A Go duration such as `1m30s`; in the configuration file a number of nanoseconds.
-    Duration,
-    /// Texts, separated by commas.
-    List,
-    /// URLs, separated by commas.
-    Urls,
-    /// `Name=true,Name=false`: feature gates.
-    Gates,
-    OneOf(&'static [&'static str]),
-    /// Written like a boolean; as in etcd, any value is accepted and ignored.
-    Ignored,
-}
-
-/// The effect of a flag in this server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Effect {
-    /// The same as in etcd.
-    Acts,
-    /// Only for tests and measurements of this server; not shown in the help.
-    Internal,
-    /// None, for this reason. The flag is accepted with a warning, so that command lines for etcd
-    /// work here.
-    Accepted(&'static str),
-    /// The same for a flag that etcd has deprecated; the first text is etcd's about it.
-    Deprecated(&'static str, &'static str),
-    /// The same for a flag that etcd has removed.
-    Removed(&'static str),
-    /// An old name of this flag.
-    Former(&'static str),
-    /// Turns this feature gate on or off.
-    Gate(&'static str),
-}
-
-/// The section of the help in which a flag is listed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Section {
-    Member,
-    Clustering,
-    Security,
-    Auth,
-    Monitoring,
-    Logging,
-    Tracing,
-    Features,
-    Unsafe,
-    Nowhere,
-}
-
-/// One flag.
-#[derive(Debug)]
-pub(super) struct Flag {
-    pub(super) name: &'static str,
-    pub(super) kind: Kind,
-    pub(super) default: &'static str,
-    pub(super) section: Section,
-    pub(super) effect: Effect,
-    pub(super) help: &'static str,
-}
 
 /// The flag called `name`.
 pub(super) fn find(name: &str) -> Option<&'static Flag> {
@@ -87,10 +19,6 @@ pub(super) fn find(name: &str) -> Option<&'static Flag> {
 }
 
 impl Flag {
-    pub(super) const fn help(self, help: &'static str) -> Flag {
-        Flag { help, ..self }
-    }
-
     /// The flag itself, or the current one if this is an old name.
     pub(super) fn today(&'static self) -> &'static Flag {
         match self.effect {
@@ -171,18 +99,6 @@ Usage:
     Talk to a cluster (etcdctl's commands).
 ";
 
-const SECTIONS: &[(Section, &str)] = &[
-    (Section::Member, "Member"),
-    (Section::Clustering, "Clustering"),
-    (Section::Security, "Security"),
-    (Section::Auth, "Auth"),
-    (Section::Monitoring, "Profiling and Monitoring"),
-    (Section::Logging, "Logging"),
-    (Section::Tracing, "Distributed tracing"),
-    (Section::Features, "Features"),
-    (Section::Unsafe, "Unsafe feature"),
-];
-
 /// The flags by section, for `--help`.
 pub(super) fn help() -> String {
     let mut text = String::new();
@@ -199,52 +115,12 @@ pub(super) fn help() -> String {
     text
 }
 
-/// The text of `docs/flags.md`.
-#[cfg(test)]
-pub(super) fn markdown() -> String {
-    let mut text = String::from(
-        "# Flags\n\nA test generates this page from `server/src/config/table.rs`.\nEvery flag \
-         `--a-b` can also be set as the environment variable `ETCD_A_B`, and as the key `a-b` in \
-         the file that `--config-file` names.\n",
-    );
-    let mut table = |title: &str, flags: &mut dyn Iterator<Item = &Flag>| {
-        _ = write!(text, "\n## {title}\n\n| flag | default | |\n|---|---|---|\n");
-        for flag in flags {
-            let default = if flag.default.is_empty() { "" } else { &format!("`{}`", flag.default) };
-            _ = writeln!(text, "| `{}` | {default} | {} |", flag.name, flag.help_line());
-        }
-    };
-    for (section, title) in SECTIONS {
-        table(title, &mut FLAGS.iter().filter(|flag| flag.section == *section));
-    }
-    let is_old = |flag: &&Flag| {
-        matches!(
-            flag.effect,
-            Effect::Former(_) | Effect::Gate(_) | Effect::Deprecated(..) | Effect::Removed(_)
-        )
-    };
-    table("Accepted with a warning", &mut FLAGS.iter().filter(is_old));
-    text
-}
-
-impl Flag {
-    fn help_line(&self) -> String {
-        match self.effect {
-            Effect::Acts | Effect::Internal => self.help.to_owned(),
-            Effect::Accepted(reason) => format!("Has no effect: {reason}."),
-            Effect::Deprecated(_, reason) => format!("Deprecated, and has no effect: {reason}."),
-            Effect::Removed(reason) => format!("Gone from etcd: {reason}."),
-            Effect::Former(name) => format!("Use `--{name}`."),
-            Effect::Gate(name) => format!("Use `--feature-gates={name}=true`."),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+    use crate::config::row::Section;
 
     #[test]
     fn the_table_is_consistent() {
@@ -273,16 +149,5 @@ mod tests {
             let public = flag.section != Section::Nowhere;
             assert_eq!(help.contains(&format!("  --{} '", flag.name)), public, "{}", flag.name);
         }
-    }
-
-    /// Run with `CORACLE_BLESS=1` to write the page again.
-    #[test]
-    fn the_page_of_flags_is_the_table() {
-        let path = "../docs/flags.md";
-        if std::env::var_os("CORACLE_BLESS").is_some() {
-            std::fs::write(path, markdown()).unwrap();
-        }
-        let page = std::fs::read_to_string(path).unwrap_or_default();
-        assert!(page == markdown(), "docs/flags.md is old: run this test with CORACLE_BLESS=1");
     }
 }

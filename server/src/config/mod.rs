@@ -13,6 +13,7 @@ pub mod gates;
 mod getters;
 mod log;
 mod outline;
+mod row;
 pub mod settings;
 mod sources;
 mod table;

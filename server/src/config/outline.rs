@@ -2,7 +2,7 @@
 
 use coracle_ctl::{FlagOutline, Outline};
 
-use super::flags::{Effect, Section};
+use super::row::{Effect, Section};
 use super::table::FLAGS;
 
 /// `coracle serve` with the flags that its help lists.

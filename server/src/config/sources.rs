@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use coracle_ctl::go;
 
-use super::flags::{self, Effect, Flag, Kind};
+use super::flags;
 use super::gates::{self, FeatureGates};
+use super::row::{Effect, Flag, Kind};
 use super::table::FLAGS;
 use super::{ConfigError, Parsed, Warning, file};
 

@@ -3,14 +3,14 @@
 //! Names, defaults and meanings are those of etcd 3.7. The command line, the environment, the
 //! configuration file, `--help` and `docs/flags.md` all use this table.
 
-use super::flags::Effect::{Accepted, Acts, Deprecated, Former, Gate, Internal, Removed};
-use super::flags::Kind::{
+use super::row::Effect::{Accepted, Acts, Deprecated, Former, Gate, Internal, Removed};
+use super::row::Kind::{
     Bool, Duration as Time, Gates, Ignored, List, Number, OneOf, Signed, Text, Unsigned32, Urls,
 };
-use super::flags::Section::{
+use super::row::Section::{
     Auth, Clustering, Features, Logging, Member, Monitoring, Nowhere, Security, Tracing, Unsafe,
 };
-use super::flags::{Flag, Section};
+use super::row::{Flag, Section};
 
 const NO_BBOLT: &str = "the backend is not bbolt";
 const NO_V2: &str = "the v2 store is not part of this server";
@@ -300,9 +300,9 @@ pub(super) const FLAGS: &[Flag] = &[
 const fn flag(
     section: Section,
     name: &'static str,
-    kind: super::flags::Kind,
+    kind: super::row::Kind,
     default: &'static str,
-    effect: super::flags::Effect,
+    effect: super::row::Effect,
 ) -> Flag {
     Flag { name, kind, default, section, effect, help: "" }
 }
@@ -310,7 +310,7 @@ const fn flag(
 const fn acts(
     section: Section,
     name: &'static str,
-    kind: super::flags::Kind,
+    kind: super::row::Kind,
     default: &'static str,
     help: &'static str,
 ) -> Flag {
@@ -319,7 +319,7 @@ const fn acts(
 
 const fn security(
     name: &'static str,
-    kind: super::flags::Kind,
+    kind: super::row::Kind,
     default: &'static str,
     help: &'static str,
 ) -> Flag {
@@ -337,6 +337,6 @@ const fn gate(name: &'static str, gate: &'static str) -> Flag {
 }
 
 /// A flag that etcd has removed.
-const fn gone(name: &'static str, kind: super::flags::Kind, reason: &'static str) -> Flag {
+const fn gone(name: &'static str, kind: super::row::Kind, reason: &'static str) -> Flag {
     flag(Nowhere, name, kind, "", Removed(reason))
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::flags::{Effect, Kind};
+use super::row::{Effect, Kind};
 use super::settings::{LogOutput, LogRotation};
 use super::table::FLAGS;
 use super::*;
@@ -551,7 +551,7 @@ fn log_01_rotation_is_read() {
 }
 
 /// A valid value for each flag that differs from its default.
-fn another_value(flag: &flags::Flag) -> &'static str {
+fn another_value(flag: &row::Flag) -> &'static str {
     match (flag.name, flag.kind) {
         ("auth-token", _) => "jwt,sign-method=HS256",
         ("bcrypt-cost", _) => "11",

@@ -1,7 +1,6 @@
 //! A server whose client URL has any scheme.
 
 use std::fs::{self, File};
-use std::net::TcpListener;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,6 +9,7 @@ use anyhow::{Result, bail};
 use tempfile::TempDir;
 
 use crate::cluster::{Kind, http_get};
+use crate::running::free_port;
 
 const START_DEADLINE: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(20);
@@ -134,11 +134,5 @@ pub fn refusal(kind: Kind, flags: &[&str]) -> Result<String> {
 }
 
 fn ports() -> Result<[u16; 3]> {
-    let bind = || TcpListener::bind(("127.0.0.1", 0));
-    let listeners = [bind()?, bind()?, bind()?];
-    let mut ports = [0; 3];
-    for (port, listener) in ports.iter_mut().zip(&listeners) {
-        *port = listener.local_addr()?.port();
-    }
-    Ok(ports)
+    Ok([free_port()?, free_port()?, free_port()?])
 }

@@ -21,8 +21,9 @@ fn lost_leaders() -> usize {
 }
 
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn nothing_is_lost_when_the_process_is_killed() -> Result<()> {
-    let Some(mut store) = EdgeStore::start(1, "").await? else { return Ok(()) };
+    let mut store = EdgeStore::start(1, "").await?;
     let mut lease = KeptLease::grant(&store).await?;
     let (load, mut watcher) = (Load::start(&store), Watcher::new());
     for _ in 0..REPETITIONS {
@@ -36,8 +37,9 @@ async fn nothing_is_lost_when_the_process_is_killed() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn nothing_is_lost_when_the_platform_evicts_the_object() -> Result<()> {
-    let Some(store) = EdgeStore::start(1, "").await? else { return Ok(()) };
+    let store = EdgeStore::start(1, "").await?;
     let mut lease = KeptLease::grant(&store).await?;
     let (load, mut watcher) = (Load::start(&store), Watcher::new());
     for _ in 0..REPETITIONS {
@@ -53,8 +55,9 @@ async fn nothing_is_lost_when_the_platform_evicts_the_object() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn nothing_is_lost_when_the_object_fails() -> Result<()> {
-    let Some(store) = EdgeStore::start(1, "").await? else { return Ok(()) };
+    let store = EdgeStore::start(1, "").await?;
     let (load, mut watcher) = (Load::start(&store), Watcher::new());
     for _ in 0..REPETITIONS {
         watcher.read_on(&store).await?;
@@ -81,8 +84,9 @@ async fn leader_of(store: &EdgeStore) -> Result<u8> {
 }
 
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn three_members_go_on_without_their_leader() -> Result<()> {
-    let Some(store) = EdgeStore::start(3, "").await? else { return Ok(()) };
+    let store = EdgeStore::start(3, "").await?;
     let (load, mut watcher) = (Load::start(&store), Watcher::new());
     for round in 0..lost_leaders() {
         watcher.read_on(&store).await?;
@@ -100,8 +104,9 @@ async fn three_members_go_on_without_their_leader() -> Result<()> {
 
 /// A leader that does not know of its successor must not answer linearizable reads.
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn a_leader_that_is_cut_off_answers_no_stale_read() -> Result<()> {
-    let Some(store) = EdgeStore::start(3, "").await? else { return Ok(()) };
+    let store = EdgeStore::start(3, "").await?;
     let mut client = store.client();
     let put = async |client: &mut HttpClient, member: u8, value: &str| {
         let put = json!({ "key": "YQ==", "value": value }).to_string();

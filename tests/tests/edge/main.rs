@@ -1,7 +1,4 @@
 //! The edge host in the real `workerd`: the answers of the native server, and nothing lost.
-//!
-//! They need the built store and `workerd`, so they run in the step `edge` of `cargo xtask test`;
-//! elsewhere they are passed over.
 
 mod faults;
 mod load;
@@ -44,8 +41,9 @@ async fn until(what: &str, mut condition: impl AsyncFnMut() -> Result<bool>) -> 
 
 /// The member table is the one thing that a store at the edge does not change.
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn unary_calls_are_answered_as_by_the_native_server() -> Result<()> {
-    let Some(store) = EdgeStore::start(1, "").await? else { return Ok(()) };
+    let store = EdgeStore::start(1, "").await?;
     let native = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
     let mut native = HttpClient::new(&native.client_address(0));
     let is_served = |path: &str| !path.starts_with("/v3/cluster/");
@@ -80,7 +78,7 @@ fn play(path: &Path) -> Result<()> {
         return Ok(());
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let Some(store) = runtime.block_on(EdgeStore::start(1, ""))? else { return Ok(()) };
+    let store = runtime.block_on(EdgeStore::start(1, ""))?;
     let differs = |step: &str| {
         let mut steps = DIFFERENT_AT_EDGE.iter();
         steps.any(|(transcript, part, _)| *transcript == name && step.contains(part))
@@ -95,6 +93,7 @@ fn play(path: &Path) -> Result<()> {
 const PARALLEL: usize = 4;
 
 #[test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 fn commands_print_the_same_as_for_a_native_cluster() -> Result<()> {
     let entries = fs::read_dir("transcripts")?.collect::<Result<Vec<_>, _>>()?;
     let only = env::var("TRANSCRIPT").ok();
@@ -123,8 +122,9 @@ fn commands_print_the_same_as_for_a_native_cluster() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn random_operations_are_answered_as_by_the_native_server() -> Result<()> {
-    let Some(store) = EdgeStore::start(1, "").await? else { return Ok(()) };
+    let store = EdgeStore::start(1, "").await?;
     let native = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
     let addresses = [native.client_address(0), store.address()];
     let addresses = [&addresses[0], &addresses[1]].map(String::as_str);
@@ -132,8 +132,9 @@ async fn random_operations_are_answered_as_by_the_native_server() -> Result<()> 
 }
 
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn a_secret_is_asked_for_and_may_change() -> Result<()> {
-    let Some(mut store) = EdgeStore::start(1, "sesame").await? else { return Ok(()) };
+    let mut store = EdgeStore::start(1, "sesame").await?;
     let put = r#"{"key":"YQ==","value":"MQ=="}"#;
     let mut client = store.client();
     assert_eq!(client.post("/v3/kv/put", put).await?.status.as_u16(), 401);
@@ -171,8 +172,9 @@ async fn everything(client: &mut HttpClient) -> Result<Value> {
 }
 
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn snapshots_go_in_and_out() -> Result<()> {
-    let Some(store) = EdgeStore::start(1, "").await? else { return Ok(()) };
+    let store = EdgeStore::start(1, "").await?;
     let etcd = Cluster::start(Kind::Etcd, 1)?;
     let mut client = HttpClient::new(&etcd.client_address(0));
     for (path, request) in [
@@ -212,8 +214,9 @@ async fn snapshots_go_in_and_out() -> Result<()> {
 
 /// Changing the number of members starts a separate store, and a snapshot transfers the data.
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn a_snapshot_moves_a_store_to_three_members() -> Result<()> {
-    let Some(mut store) = EdgeStore::start(1, "").await? else { return Ok(()) };
+    let mut store = EdgeStore::start(1, "").await?;
     let (put, range) = (r#"{"key":"YQ==","value":"MQ=="}"#, r#"{"key":"YQ=="}"#);
     ensure!(store.client().post("/v3/kv/put", put).await?.status.is_success(), "a put");
     let file = store.folder().join("one.db");
@@ -274,8 +277,9 @@ async fn election(address: &str) -> Result<Vec<Value>> {
 }
 
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn elections_are_held_as_by_the_native_server() -> Result<()> {
-    let Some(store) = EdgeStore::start(1, "").await? else { return Ok(()) };
+    let store = EdgeStore::start(1, "").await?;
     let native = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
     let expected = election(&native.client_address(0)).await?;
     assert_eq!(election(&store.address()).await?, expected, "{}", store.said());
@@ -283,14 +287,16 @@ async fn elections_are_held_as_by_the_native_server() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn etcd3gw_passes_its_own_tests() -> Result<()> {
-    let Some(store) = EdgeStore::start(1, "").await? else { return Ok(()) };
+    let store = EdgeStore::start(1, "").await?;
     etcd3gw::passes_its_own_tests(&store.address()).with_context(|| store.said())
 }
 
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn streams_go_on_while_requests_come() -> Result<()> {
-    let Some(store) = EdgeStore::start(1, "").await? else { return Ok(()) };
+    let store = EdgeStore::start(1, "").await?;
     let mut client = store.client();
     let mut watch = client.post_stream("/v3/watch").await?;
     watch.say(r#"{"create_request":{"key":"YQ=="}}"#).await?;
@@ -318,8 +324,9 @@ async fn socket(store: &EdgeStore, path: &str) -> Result<WebSocketStream<TcpStre
 }
 
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn a_disconnected_client_leaves_the_queue_of_a_lock() -> Result<()> {
-    let Some(store) = EdgeStore::start(1, "").await? else { return Ok(()) };
+    let store = EdgeStore::start(1, "").await?;
     let (mut client, mut other) = (store.client(), store.client());
     let lock = r#"{"name":"bA=="}"#;
     let first = client.post("/v3/lock/lock", lock).await?.json();

@@ -23,8 +23,9 @@ async fn compare(clients: &mut [HttpClient; 2], method: Method, path: &str) -> R
 }
 
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn health_checks_and_documents_equal_those_of_the_native_server() -> Result<()> {
-    let Some(store) = EdgeStore::start(1, "").await? else { return Ok(()) };
+    let store = EdgeStore::start(1, "").await?;
     let native = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
     let mut clients = [HttpClient::new(&native.client_address(0)), store.client()];
     let corrupt = r#"{"action":"ACTIVATE","memberID":"5","alarm":"CORRUPT"}"#;
@@ -117,8 +118,9 @@ fn families(page: &str) -> BTreeMap<String, Vec<String>> {
 }
 
 #[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn metrics_equal_those_of_the_native_server() -> Result<()> {
-    let Some(store) = EdgeStore::start(1, "").await? else { return Ok(()) };
+    let store = EdgeStore::start(1, "").await?;
     let native = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
     let mut pages = Vec::new();
     for address in [native.client_address(0), store.address()] {

@@ -65,8 +65,9 @@ async fn forward(mut client: TlsStream<TcpStream>, store: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs workerd: cargo xtask test edge"]
 async fn commands_reach_a_store_behind_tls() -> Result<()> {
-    let Some(store) = EdgeStore::start(1, "sesame").await? else { return Ok(()) };
+    let store = EdgeStore::start(1, "sesame").await?;
     let pki = Pki::new()?;
     let authority = pki.fill("--cacert=$D/ca.pem");
     for protocols in [&[][..], &["http/1.1"], &["h2", "http/1.1"]] {

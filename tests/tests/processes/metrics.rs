@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::http::HttpClient;
 use coracle_tests::running::free_port;
+use coracle_tests::running::free_port;
 use coracle_tests::side_by_side::FLAGS;
 
 /// The families that Coracle must have.
@@ -460,12 +461,8 @@ impl Drop for Process {
 
 #[tokio::test]
 async fn w_01_http_can_have_its_own_listener() -> Result<()> {
-    let listeners = (0..3).map(|_| std::net::TcpListener::bind("127.0.0.1:0"));
-    let listeners = listeners.collect::<std::io::Result<Vec<_>>>()?;
-    let addresses = listeners.iter().map(|listener| Ok(listener.local_addr()?.to_string()));
-    let addresses = addresses.collect::<Result<Vec<String>>>()?;
-    drop(listeners);
-    let [grpc, http, peer] = &addresses[..] else { unreachable!("three were asked for") };
+    let ports = [free_port()?, free_port()?, free_port()?];
+    let [grpc, http, peer] = &ports.map(|port| format!("127.0.0.1:{port}"));
     let folder = tempfile::tempdir()?;
     let process = std::process::Command::new(coracle_tests::programs::coracle()?)
         .args(["serve", "--unsafe-no-fsync", "--log-level=error", "--data-dir"])

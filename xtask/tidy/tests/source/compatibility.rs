@@ -14,6 +14,8 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail, ensure};
 use regex::Regex;
 
+use crate::root;
+
 /// The folders with tests in Rust, and with the scripts for browsers and clients.
 const FOLDERS: [&str; 8] = ["core", "ctl", "server", "worker", "web", "crates", "tests", "bench"];
 
@@ -40,10 +42,6 @@ impl Requirement {
     }
 }
 
-fn root() -> PathBuf {
-    PathBuf::from("..")
-}
-
 #[test]
 fn every_requirement_has_a_proof_or_a_reason() -> Result<()> {
     let requirements = requirements()?;
@@ -67,14 +65,14 @@ fn the_page_says_what_the_tests_prove() -> Result<()> {
     ensure!(
         written == text,
         "docs/compatibility.md is not what requirements and tests say: write it by \
-         `UPDATE_COMPATIBILITY=1 cargo test --workspace --test compatibility`"
+         `UPDATE_COMPATIBILITY=1 cargo test -p coracle-tidy`"
     );
     Ok(())
 }
 
 /// The requirements, each with all tests that cover it.
 fn requirements() -> Result<Vec<Requirement>> {
-    let mut all = parse(include_str!("../requirements.txt"))?;
+    let mut all = parse(&fs::read_to_string(root().join("tests/requirements.txt"))?)?;
     let mut named = tests_by_label()?;
     for requirement in &mut all {
         requirement.proofs.extend(named.remove(&requirement.label).unwrap_or_default());

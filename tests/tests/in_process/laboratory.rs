@@ -412,7 +412,7 @@ fn two_processes_give_the_same_trace() {
         return;
     }
     let mut again = std::process::Command::new(std::env::current_exe().expect("this test"));
-    again.args(["--exact", "two_processes_give_the_same_trace", "--nocapture"]);
+    again.args(["--exact", "laboratory::two_processes_give_the_same_trace", "--nocapture"]);
     let output = again.env(HASH_FROM_ANOTHER_PROCESS, "1").output().expect("it runs");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(text.contains(&format!("trace hash: {hash}.")), "not {hash}: {text}");

@@ -9,6 +9,8 @@
 use std::fs;
 use std::path::PathBuf;
 
+use crate::root;
+
 const LINE_COLUMNS_MAX: usize = 100;
 /// The length of the longest function (`Node::start`). This limit may only be reduced; the aim is
 /// 70.
@@ -51,10 +53,6 @@ impl Source {
     fn place(&self, number: usize, what: &str) -> String {
         format!("{}:{number}: {what}", self.path)
     }
-}
-
-fn root() -> PathBuf {
-    PathBuf::from("..")
 }
 
 /// All Rust files that are not generated.
@@ -178,9 +176,19 @@ fn no_code_is_unfinished_and_no_test_disabled() {
         concat!("dbg", "!("),
         concat!("to", "do!("),
         concat!("unimplemented", "!("),
-        concat!("#[", "ignore"),
     ];
-    expect_none("nothing is left for later, and no test is switched off", &lines_with(&forbidden));
+    expect_none("nothing is left for later", &lines_with(&forbidden));
+    // `cargo xtask test` runs the ignored tests of `tests/tests`, and provides what they need.
+    let attribute = concat!("#[", "ignore");
+    let mut places = Vec::new();
+    for source in sources() {
+        for (number, line) in source.lines().filter(|(_, line)| line.contains(attribute)) {
+            if !source.is_in("tests/tests") || !line.contains(" = \"needs ") {
+                places.push(source.place(number, line));
+            }
+        }
+    }
+    expect_none("a test is ignored only if it names a program that it needs", &places);
 }
 
 /// Comments must say what acts: "the caller", "a client", "the member".

@@ -10,8 +10,9 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use coracle_core::error::Error;
 use regex::Regex;
+
+use crate::root;
 
 /// Errors that no request can cause, and the reason.
 const OUT_OF_REACH: [(&str, &str); 10] = [
@@ -33,10 +34,6 @@ const OUT_OF_REACH: [(&str, &str); 10] = [
 /// The highest number of tests that the page lists for an error.
 const SHOWN: usize = 3;
 
-fn root() -> PathBuf {
-    PathBuf::from("..")
-}
-
 /// The path and text of each file with expectations.
 fn expectations() -> Result<Vec<(String, String)>> {
     let mut found = Vec::new();
@@ -50,7 +47,7 @@ fn expectations() -> Result<Vec<(String, String)>> {
                 folders.extend((name != "target").then_some(path));
                 continue;
             }
-            if !name.ends_with(".rs") && !name.ends_with(".txt") || name == "provoked.rs" {
+            if !name.ends_with(".rs") && !name.ends_with(".txt") {
                 continue;
             }
             let text = fs::read_to_string(&path)?;
@@ -67,6 +64,22 @@ fn expectations() -> Result<Vec<(String, String)>> {
     Ok(found)
 }
 
+/// The name, code and text of each error. They are read from the source text, because compiling
+/// the core takes minutes.
+fn errors() -> Result<Vec<[String; 3]>> {
+    let source = fs::read_to_string(root().join("core/src/error.rs"))?;
+    let (_, table) = source.split_once("\nerrors! {\n").context("the table of errors has moved")?;
+    let row = Regex::new(r#"^(\w+) (\w+) "(.*)";$"#)?;
+    let lines = table.lines().take_while(|line| *line != "}").map(str::trim);
+    lines
+        .filter(|line| !line.is_empty() && !line.starts_with("//"))
+        .map(|line| {
+            let parts = row.captures(line).with_context(|| format!("not an error: {line}"))?;
+            Ok(parts.extract().1.map(str::to_owned))
+        })
+        .collect()
+}
+
 #[test]
 fn every_error_is_provoked_or_out_of_reach() -> Result<()> {
     let expectations = expectations()?;
@@ -77,7 +90,7 @@ fn every_error_is_provoked_or_out_of_reach() -> Result<()> {
          | error | code | text | tests |\n|---|---|---|---|\n",
     );
     let mut wrong = Vec::new();
-    for (name, code, message) in Error::TABLE {
+    for [name, code, message] in &errors()? {
         // The complete text is compared, because several texts begin in the same way.
         let text = format!(r#"(?m){}(["'`\\}}]|$)"#, regex::escape(message));
         let provokes = Regex::new(&format!(r"{text}|\bError::{name}\b"))?;
@@ -103,7 +116,7 @@ fn every_error_is_provoked_or_out_of_reach() -> Result<()> {
             }
         };
         // Writing to a string cannot fail.
-        let _ = writeln!(page, "| {name} | {code:?} | `{message}` | {proof} |");
+        let _ = writeln!(page, "| {name} | {code} | `{message}` | {proof} |");
     }
     ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
     let path = root().join("docs/errors.md");
@@ -114,7 +127,7 @@ fn every_error_is_provoked_or_out_of_reach() -> Result<()> {
     ensure!(
         written == page,
         "docs/errors.md is not what the tests say: write it by \
-         `UPDATE_ERRORS=1 cargo test --workspace --test provoked`"
+         `UPDATE_ERRORS=1 cargo test -p coracle-tidy`"
     );
     Ok(())
 }

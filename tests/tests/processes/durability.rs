@@ -14,6 +14,7 @@ use coracle_core::api::etcdserverpb::{PutRequest, PutResponse, RangeRequest};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::grpc::KvClient;
 use coracle_tests::programs;
+use coracle_tests::running::free_port;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
@@ -202,7 +203,7 @@ struct Traced {
 impl Traced {
     fn start() -> Result<Traced> {
         let folder = TempDir::with_prefix("coracle-strace-")?;
-        let [client_port, peer_port] = free_ports()?;
+        let [client_port, peer_port] = [free_port()?, free_port()?];
         let endpoint = format!("http://127.0.0.1:{client_port}");
         let peer = format!("http://127.0.0.1:{peer_port}");
         let calls = "trace=execve,pwrite64,fdatasync,write,writev,sendto,sendmsg,\
@@ -255,12 +256,6 @@ impl Drop for Traced {
             eprintln!("{}", String::from_utf8_lossy(&log));
         }
     }
-}
-
-fn free_ports() -> Result<[u16; 2]> {
-    let first = std::net::TcpListener::bind(("127.0.0.1", 0))?;
-    let second = std::net::TcpListener::bind(("127.0.0.1", 0))?;
-    Ok([first.local_addr()?.port(), second.local_addr()?.port()])
 }
 
 /// A trace in the order of its lines. A call that another thread's call interrupts takes two lines:

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use coracle_tests::programs::{self, EtcdctlRelease};
+use coracle_tests::running::free_port;
 use regex::Regex;
 use rustix::process::{Pid, Signal, kill_process_group};
 
@@ -55,13 +56,10 @@ fn script(page: &str) -> Result<String> {
 /// Replaces the ports of the page (2379, 2380, 22379 …) by free ones.
 fn with_free_ports(script: &str) -> Result<String> {
     let port = Regex::new(r"\b[23]?23(79|80)\b")?;
-    let mut listeners = Vec::new();
     let mut free = BTreeMap::new();
     for found in port.find_iter(script) {
         if !free.contains_key(found.as_str()) {
-            let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
-            free.insert(found.as_str(), listener.local_addr()?.port().to_string());
-            listeners.push(listener);
+            free.insert(found.as_str(), free_port()?.to_string());
         }
     }
     Ok(port.replace_all(script, |found: &regex::Captures<'_>| free[&found[0]].clone()).into_owned())

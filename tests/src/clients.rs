@@ -1,0 +1,33 @@
+//! Runs the test programs of other projects' clients against one member.
+//!
+//! With `CORACLE_SUBJECT=etcd` the programs run against etcd, which tests the programs themselves.
+
+use std::env;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::cluster::{Cluster, Kind};
+
+/// Starts the member.
+pub fn start() -> Result<Cluster> {
+    let kind = match env::var("CORACLE_SUBJECT").as_deref() {
+        Ok("etcd") => Kind::Etcd,
+        _ => Kind::Coracle,
+    };
+    Cluster::start(kind, 1)
+}
+
+/// Runs a client's test program, which must print `ok`.
+pub fn run(command: &mut Command, cluster: &Cluster) -> Result<()> {
+    let output = command.output().with_context(|| format!("cannot start {command:?}"))?;
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    ensure!(
+        output.status.success() && stdout.trim_end().ends_with("ok"),
+        "{}\n{stdout}\n{}\n{}",
+        output.status,
+        String::from_utf8_lossy(&output.stderr),
+        cluster.log_tails()
+    );
+    Ok(())
+}

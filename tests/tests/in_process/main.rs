@@ -1,0 +1,13 @@
+//! Tests of nodes and clusters that run within the test's process. They need only Rust.
+
+mod checker;
+mod elections;
+mod lab_clients;
+mod laboratory;
+mod links;
+mod looks;
+mod node;
+mod power_loss;
+mod rounds;
+mod upkeep;
+mod versions;

@@ -1,0 +1,3 @@
+//! Tests that take minutes. Only `cargo xtask test --long` runs them.
+
+mod rust_clients;

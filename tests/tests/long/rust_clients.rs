@@ -1,0 +1,51 @@
+//! Tests with the crate `etcd-client`. They compile projects outside the workspace.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use coracle_tests::clients::{run, start};
+use coracle_tests::programs::{from_environment, scratch};
+
+/// `cargo VERB` in a project that uses `etcd-client`. The projects share their target folder.
+fn cargo(verb: &str, project: &Path) -> Result<Command> {
+    let protoc = from_environment("PROTOC", "the protobuf compiler protoc")?;
+    let mut command = Command::new(env!("CARGO"));
+    command
+        .args([verb, "--quiet", "--manifest-path"])
+        .arg(project.join("Cargo.toml"))
+        .arg("--target-dir")
+        .arg(scratch()?.join("client-smoke"))
+        .env("PROTOC", protoc);
+    Ok(command)
+}
+
+#[test]
+#[ignore = "needs protoc and a build: cargo xtask test --long native"]
+fn rust_etcd_client() -> Result<()> {
+    let cluster = start()?;
+    let mut command = cargo("run", Path::new("clients/rust"))?;
+    command.arg("--").arg(cluster.endpoint(0));
+    run(&mut command, &cluster)
+}
+
+/// Runs the tests of the crate `concurrency`, together with etcdctl in the same queues
+/// (`crates/concurrency/tests/recipes.rs`).
+#[test]
+#[ignore = "needs protoc and a build: cargo xtask test --long native"]
+fn rust_concurrency() -> Result<()> {
+    let etcdctl = from_environment("ETCDCTL35_BIN", "a real etcdctl")?;
+    let cluster = start()?;
+    let mut command = cargo("test", Path::new("../crates/concurrency"))?;
+    command.env("ENDPOINT", cluster.endpoint(0)).env("GO_ETCDCTL", etcdctl);
+    let output = command.output().context("cannot start cargo")?;
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    ensure!(
+        output.status.success() && stdout.contains("test result: ok. 10 passed"),
+        "{}\n{stdout}\n{}\n{}",
+        output.status,
+        String::from_utf8_lossy(&output.stderr),
+        cluster.log_tails()
+    );
+    Ok(())
+}

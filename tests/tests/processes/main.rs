@@ -1,0 +1,32 @@
+//! Tests that start Coracle's binary, etcd and clients as processes. They share one test binary, so
+//! that it is linked once and their waiting overlaps.
+//!
+//! `cargo test` reports those that need etcd or another program as ignored; `cargo xtask test
+//! native` installs the programs and runs them.
+
+mod auth;
+mod chaos;
+mod cli;
+mod clients;
+mod conformance;
+mod ctl;
+mod discovery;
+mod durability;
+mod errors;
+mod gateway;
+mod http2;
+mod lock_and_election;
+mod lost_folders;
+mod metrics;
+mod operations;
+mod pages;
+mod program;
+mod quota;
+mod released;
+mod services;
+mod snapshots;
+mod startup;
+mod tls;
+mod traces;
+mod transcripts;
+mod wire;
