@@ -4,16 +4,16 @@
 //! | variable | program |
 //! |---|---|
 //! | `CORACLE_BIN` | Coracle; by default `coracle` in the target folder of the running test |
-//! | `CORACLE_RELEASED_BIN` | Coracle as of the released commit, with `--long` |
+//! | `CORACLE_RELEASED_BIN` | Coracle as of a released commit |
 //! | `ETCD_BIN`, `ETCDUTL_BIN` | etcd 3.5 and its `etcdutl` |
 //! | `ETCD34_BIN` | etcd 3.4 |
 //! | `ETCDCTL35_BIN`, `ETCDCTL34_BIN` | `etcdctl` of 3.5 and of 3.4 |
 //! | `CORACLE_PYTHON` | a Python that can import `etcd3` |
 //! | `CORACLE_NODE_MODULES` | a `node_modules` folder that contains `etcd3` |
-//! | `PROTOC` | the protobuf compiler for building the crate `etcd-client` |
+//! | `CORACLE_PROTOC` | the protobuf compiler for building the crate `etcd-client` |
 //!
-//! If a program is missing, the tests that need it fail and name it. If they were skipped instead,
-//! a run without etcd would pass although it compared nothing.
+//! Tests that need another program than Coracle are marked as ignored, with the reason. If they are
+//! run without it, they fail and name it.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -65,7 +65,7 @@ pub fn coracle() -> Result<PathBuf> {
 
 /// Coracle as of the released commit, which runs in one cluster with the current one.
 pub fn released() -> Result<PathBuf> {
-    from_environment("CORACLE_RELEASED_BIN", "the released coracle binary, with `--long`")
+    from_environment("CORACLE_RELEASED_BIN", "the released coracle binary")
 }
 
 /// `etcdctl` of the given release line.

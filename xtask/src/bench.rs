@@ -10,6 +10,7 @@ use anyhow::Result;
 
 use crate::browser::Visit;
 use crate::run::{Steps, cargo, run};
+use crate::wasm::Build;
 use crate::{paths, setup, www};
 
 #[derive(clap::Args)]
@@ -71,7 +72,7 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
 fn laboratory() -> Result<()> {
     println!("Measures the published form of the laboratory in a browser on this machine.");
     let mut steps = Steps::default();
-    let site = steps.step("www", "page and workers", || www::build(false))?;
+    let site = steps.step("www", "page and workers", || www::build(Build::Published))?;
     steps.step("measure", "the page, with a fresh profile for each figure", || {
         let visit = Visit::prepare(&site)?;
         let mut command = Command::new("node");

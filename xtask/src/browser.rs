@@ -11,11 +11,12 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::run::run;
+use crate::run::{cargo, run};
 use crate::setup::Browser;
 use crate::{paths, setup, site};
 
-/// The file in which `tests/tests/in_process/laboratory.rs` stores an experiment that ran without a browser.
+/// The native test that saves an experiment for the browser to repeat, and its file.
+const EXPERIMENT_TEST: &str = "an_experiment_is_saved_for_the_browser_tests";
 const EXPERIMENT: &str = "tmp/native-experiment.json";
 
 /// The served page, and a browser.
@@ -40,6 +41,9 @@ impl Visit {
     /// Runs the tests of `tests/browser` whose names match the pattern, or all.
     /// `is_long` selects their long versions.
     pub(crate) fn test(&self, pattern: Option<&str>, is_long: bool) -> Result<()> {
+        if pattern.is_none() {
+            run(cargo().args(["test", "--workspace", "--test", "in_process", EXPERIMENT_TEST]))?;
+        }
         let mut command = Command::new("node");
         command
             .current_dir(paths::root())
@@ -51,7 +55,7 @@ impl Visit {
             command.arg(format!("--test-name-pattern={pattern}"));
         }
         if is_long {
-            command.env("CORACLE_LONG", "1");
+            command.env("CORACLE_LONG", "1").env("CORACLE_FIREFOX", setup::firefox()?);
         }
         self.set_environment(&mut command);
         run(command.args(scripts()?))

@@ -1,8 +1,8 @@
 //! `cargo xtask test`: runs all checks and tests that a change must pass, also in a new clone.
 //!
-//! It first installs what is missing (see [`crate::setup`] and [`crate::wasm`]), then runs the
-//! quick checks, and then the tests. The first step that fails ends it. The tests find the programs
-//! that they need through environment variables:
+//! Each [`Part`] installs and builds what it needs, so it can run alone. The first part that fails
+//! ends the run. Tests that need other programs are marked as ignored for `cargo test`; they run
+//! here, and find the programs through environment variables:
 //!
 //! | variable | content |
 //! |---|---|
@@ -12,113 +12,178 @@
 //! | `ETCDCTL34_BIN`, `ETCD34_BIN` | the distribution's etcdctl and etcd (3.4) |
 //! | `CORACLE_PYTHON` | a Python with the `etcd3` client |
 //! | `CORACLE_NODE_MODULES` | a `node_modules` with the `etcd3` client and `playwright-core` |
-//! | `PROTOC` | Google's protobuf compiler |
+//! | `CORACLE_PROTOC` | Google's protobuf compiler |
 //! | `CORACLE_URL`, `CORACLE_CHROMIUM` | the address of the laboratory, and the browser |
 //! | `CORACLE_EDGE_APP`, `CORACLE_WORKERD` | the store for Durable Objects, and its runtime |
 //! | `CORACLE_LONG` | set by `--long`: more seeds, longer runs |
-//! | `CORACLE_RELEASED_BIN` | set by `--long`: the released version, see [`crate::released`] |
+//! | `CORACLE_RELEASED_BIN` | a released version, see [`crate::released`] |
 
-use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use clap::ValueEnum;
+use serde_json::Value;
 
 use crate::browser::Visit;
-use crate::run::{Steps, cargo, run};
-use crate::{dist, edge, paths, released, scripts, setup, sim, wasm, www};
+use crate::run::{Steps, capture, cargo, run};
+use crate::wasm::Build;
+use crate::{build, dist, edge, paths, released, scripts, setup, sim, www};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// Run the long versions of tests: more seeds, longer chaos.
+    /// The parts to run [default: all, in this order].
+    #[arg(value_name = "PART")]
+    parts: Vec<Part>,
+    /// Also run what takes long: more seeds, longer chaos, Firefox, Rust clients, the packages.
     #[arg(long)]
     long: bool,
 }
 
-/// Runs all checks; prints the steps and their durations, also after a failure.
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// Formatting, rules for the source text, generated pages and code
+    Source,
+    /// Clippy, and the types and lints of JavaScript and Python
+    Lint,
+    /// The tests of all crates, with real processes, etcd and its clients
+    Native,
+    /// Clusters with members of a released version and of this one
+    Upgrade,
+    /// A hundred simulated clusters with faults
+    Sim,
+    /// A store in Durable Objects
+    Edge,
+    /// Simulated clusters run the same way natively and as WebAssembly
+    Traces,
+    /// The laboratory in a browser
+    Browser,
+    /// The packages, installed and used; only by name or with --long
+    Dist,
+}
+
+/// Test binaries that have their own command below. The part `native` runs all others.
+const SEPARATE_TESTS: [&str; 6] = ["source", "processes", "long", "rolling", "edge", "page"];
+/// Tests with processes wait more than they compute, so this many run on each core.
+const TESTS_PER_CORE: usize = 3;
+
+/// Runs the parts; prints their durations and what did not run, also after a failure.
 pub(crate) fn test(options: &Options) -> Result<()> {
-    println!(
-        "Runs all checks: set-up, formatting, generated code, wasm, lints, tests, the laboratory."
-    );
-    let mut steps = Steps::default();
-    let outcome = all(options, &mut steps);
+    let is_wanted = |part: &Part| match options.parts.is_empty() {
+        true => options.long || *part != Part::Dist,
+        false => options.parts.contains(part),
+    };
+    let (mut steps, mut outcome, mut not_run) = (Steps::default(), Ok(()), Vec::new());
+    for part in Part::value_variants() {
+        let value = part.to_possible_value().context("every part has a name")?;
+        if outcome.is_ok() && is_wanted(part) {
+            let purpose = value.get_help().map(ToString::to_string).unwrap_or_default();
+            outcome = steps.step(value.get_name(), &purpose, || part.run(options.long));
+        } else {
+            not_run.push(value.get_name().to_owned());
+        }
+    }
     steps.print();
+    if !options.long {
+        not_run.push("the tests that need --long".to_owned());
+    }
+    if !not_run.is_empty() {
+        println!("Not run: {}.", not_run.join(", "));
+    }
     outcome
 }
 
-fn all(options: &Options, steps: &mut Steps) -> Result<()> {
-    steps.step("format", "the code is formatted by rustfmt", || {
-        run(cargo().args(["fmt", "--all", "--check"]))
-    })?;
-    let tools = steps.step(
-        "tools",
-        "etcd, its tools and clients, which the tests use",
-        setup::test_tools,
-    )?;
-    steps.step("scripts", "types and lints of JavaScript and Python", scripts::check)?;
-    let released = match options.long {
-        true => Some(steps.step(
-            "released",
-            "the released version, for clusters with members of both versions",
-            || released::binary(&tools),
-        )?),
-        false => None,
-    };
-    let toolchain = steps.step("wasm tools", "a compiler for the browser", wasm::ensure)?;
-    steps.step("codegen", "the generated code is up to date", || {
-        run(cargo().args(["run", "--quiet", "-p", "coracle-codegen", "--", "--check"]))
-    })?;
-    // All commands have the same variables, because some build scripts read them (`PROTOC`); after
-    // a change, cargo would build their dependents again.
-    let cargo = || {
-        let mut command = cargo();
-        tools.set_environment(&mut command);
-        command
-    };
-    steps.step("clippy", "no warnings in any crate", || {
-        run(cargo().args(["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]))
-    })?;
-    // Its last part keeps one core busy for minutes, while the tests often wait.
-    let page = www::compile_beside(toolchain)?;
-    // With a part of the workspace, cargo would select other features and build more.
-    steps.step("build", "the binary that the tests start", || {
-        run(cargo().args(["build", "--workspace", "--bins"]))
-    })?;
-    steps.step("test", "all tests of all crates", || {
-        let mut command = cargo();
-        command.args(["test", "--workspace"]).env("CORACLE_BIN", binary());
-        if let Some(released) = &released {
-            command.env("CORACLE_LONG", "1").env("CORACLE_RELEASED_BIN", released);
+impl Part {
+    fn run(self, is_long: bool) -> Result<()> {
+        // A long run tests the WebAssembly that is published.
+        let build = if is_long { Build::Published } else { Build::Quick };
+        match self {
+            Part::Source => {
+                run(cargo().args(["fmt", "--all", "--check"]))?;
+                run(cargo().args(["test", "--workspace", "--test", "source"]))?;
+                run(build::codegen()?.arg("--check"))
+            }
+            Part::Lint => {
+                scripts::check()?;
+                run(cargo().args(["clippy", "--workspace", "--all-targets", "--", "-Dwarnings"]))
+            }
+            Part::Native => native(is_long),
+            Part::Upgrade => {
+                let mut tests = tests_with_processes("rolling", is_long)?;
+                let count = if is_long { released::COMMITS.len() } else { 1 };
+                released::COMMITS[..count].iter().try_for_each(|commit| {
+                    run(tests.env("CORACLE_RELEASED_BIN", released::binary(commit)?))
+                })
+            }
+            Part::Sim => sim::test_last_commit(),
+            Part::Edge => run(tests_with_processes("edge", is_long)?
+                .env("CORACLE_EDGE_APP", edge::build(build)?)
+                .env("CORACLE_WORKERD", setup::workerd()?)),
+            Part::Traces => sim::compare_with_wasm(),
+            Part::Browser => {
+                let visit = Visit::prepare(&www::build(build)?)?;
+                visit.test(None, is_long)?;
+                let mut tests = cargo_test(is_long);
+                visit.set_environment(&mut tests);
+                run(tests.args(["--test", "page", "--", "--include-ignored"]))
+            }
+            Part::Dist => {
+                dist::dist(&dist::Options { try_out: true, ..dist::Options::default() })?;
+                install()
+            }
         }
-        run(&mut command)
-    })?;
-    steps.step("simulate", "a hundred clusters with faults", sim::test_last_commit)?;
-    if options.long {
-        let options = dist::Options { try_out: true, ..dist::Options::default() };
-        steps.step("dist", "the packages, installed and used", || dist::dist(&options))?;
-        steps.step("install", "the program, from the repository", install)?;
     }
-    steps.step("edge", "a store in Durable Objects", || {
-        let (app, workerd) = (edge::build()?, setup::workerd()?);
-        let mut command = cargo();
-        command.args(["test", "--workspace", "--test", "edge"]).env("CORACLE_BIN", binary());
-        run(command.env("CORACLE_EDGE_APP", app).env("CORACLE_WORKERD", workerd))
-    })?;
-    steps.step(
-        "traces",
-        "simulated clusters run the same way natively and as wasm",
-        sim::compare_with_wasm,
-    )?;
-    let site = steps.step("www", "the published form of the laboratory", || {
-        page.finish()?;
-        www::build(false)
-    })?;
-    steps.step("browser", "the laboratory in a browser", || {
-        let visit = Visit::prepare(&site)?;
-        visit.test(None, options.long)?;
-        let mut command = cargo();
-        visit.set_environment(&mut command);
-        run(command.args(["test", "--workspace", "--test", "page"]))
-    })
+}
+
+fn native(is_long: bool) -> Result<()> {
+    // One build of all test binaries keeps all cores busy.
+    run(cargo_test(is_long).arg("--no-run"))?;
+    let mut tests = cargo_test(is_long);
+    tests.args(["--lib", "--bins"]);
+    for name in test_binaries()?.iter().filter(|name| !SEPARATE_TESTS.contains(&name.as_str())) {
+        tests.args(["--test", name]);
+    }
+    run(tests.args(["--", "--include-ignored"]))?;
+    run(cargo_test(is_long).arg("--doc"))?;
+    run(&mut tests_with_processes("processes", is_long)?)?;
+    match is_long {
+        true => run(tests_with_processes("long", is_long)?.env("CORACLE_PROTOC", setup::protoc()?)),
+        // Lists them as ignored.
+        false => run(cargo_test(is_long).args(["--test", "long"])),
+    }
+}
+
+/// The names of the workspace's integration tests.
+fn test_binaries() -> Result<Vec<String>> {
+    let metadata = capture(cargo().args(["metadata", "--no-deps", "--format-version=1"]))?;
+    let metadata: Value = serde_json::from_str(&metadata)?;
+    let mut names = Vec::new();
+    for package in metadata["packages"].as_array().context("cargo lists no packages")? {
+        for target in package["targets"].as_array().context("cargo lists no targets")? {
+            if target["kind"][0] == "test" {
+                names.push(target["name"].as_str().context("a test has no name")?.to_owned());
+            }
+        }
+    }
+    Ok(names)
+}
+
+fn cargo_test(is_long: bool) -> Command {
+    let mut command = cargo();
+    command.args(["test", "--workspace"]).envs(is_long.then_some(("CORACLE_LONG", "1")));
+    command
+}
+
+/// Installs etcd and its clients and builds Coracle. Returns the command that runs all tests of the
+/// test binary `name` with them.
+fn tests_with_processes(name: &str, is_long: bool) -> Result<Command> {
+    let mut command = cargo_test(is_long);
+    setup::test_tools()?.set_environment(&mut command);
+    command.env("CORACLE_BIN", build::binary("coracle")?);
+    // Long runs measure how soon a cluster recovers, which other tests would disturb.
+    let cores = std::thread::available_parallelism()?.get();
+    let threads = if is_long { 1 } else { cores * TESTS_PER_CORE };
+    command.args(["--test", name, "--", "--include-ignored", &format!("--test-threads={threads}")]);
+    Ok(command)
 }
 
 /// Installs the last commit as docs/operations.md describes it, but without optimisation.
@@ -129,9 +194,4 @@ fn install() -> Result<()> {
     install.arg(format!("file://{source}")).arg("--root").arg(&folder).arg("coracle-server");
     run(install.env("CARGO_TARGET_DIR", paths::target()))?;
     run(Command::new(folder.join("bin/coracle")).arg("--version"))
-}
-
-/// The binary that `cargo build` writes without `--release`.
-fn binary() -> PathBuf {
-    paths::target().join("debug/coracle")
 }

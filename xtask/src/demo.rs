@@ -1,10 +1,12 @@
-//! `cargo xtask demo`: a cluster of three members on this machine, on etcd's usual ports.
+//! `cargo xtask demo`: serves the laboratory, and then runs three members on etcd's usual ports.
 //!
-//! The members are processes of the release binary, each with its own data folder and log file.
+//! The page comes first, so that the visitor can use it while the server is built. Both are built
+//! as for the tests, with little optimisation.
+//!
+//! The members are processes, each with its own data folder and log file.
 //! They run in their own process groups, so that Ctrl-C only reaches this program, which then stops
 //! them: it sends SIGTERM, waits, and kills those that remain. When a member ends during the demo,
-//! it is reported but not restarted, so that users can kill members and watch the others. The
-//! laboratory, which runs its own cluster in the browser, is served too.
+//! it is reported but not restarted, so that users can kill members and watch the others.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -19,8 +21,9 @@ use anyhow::{Context, Result, bail};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use crate::run::{cargo, run, wait_within};
-use crate::{health, paths, site, www};
+use crate::run::{Beside, wait_within};
+use crate::wasm::Build;
+use crate::{build, health, paths, site, www};
 
 /// The client port and the peer port of each member, as in etcd's own examples.
 const PORTS: [(u16, u16); 3] = [(2379, 2380), (22379, 22380), (32379, 32380)];
@@ -41,18 +44,24 @@ pub(crate) struct Options {
     fresh: bool,
 }
 
-/// Builds and starts three members, prints what to try, and stops them on Ctrl-C.
+/// Serves the page, starts three members, prints what to try, and stops them on Ctrl-C.
 pub(crate) fn demo(options: &Options) -> Result<()> {
     let folder = options.data_dir.clone().unwrap_or_else(|| paths::target().join("demo"));
-    println!("A Coracle cluster of three members on this machine.");
+    println!("Coracle: a cluster in a browser tab, and then three members on this machine.");
+    check_ports()?;
+    println!("\n==> Building the page (the first time, about 4 minutes on 2 cores)");
+    let laboratory = match laboratory() {
+        Ok(address) => {
+            format!("The laboratory, with its own cluster in a browser tab: http://{address}/")
+        }
+        Err(error) => format!("The laboratory cannot be shown: {error:#}"),
+    };
+    println!("\n{laboratory}");
     // From here on, signals are received as messages and do not end this program.
     let signals = watch_signals()?;
+    println!("\n==> Building the server meanwhile (the first time, about 3 minutes on 2 cores)");
+    let Some(binary) = build_server(&signals)? else { return Ok(()) };
     check_ports()?;
-    println!("\n==> Building the release binary (a few minutes the first time)");
-    run(cargo().args(["build", "--release", "-p", "coracle-server", "--bin", "coracle"]))?;
-    let binary = paths::target().join("release/coracle");
-    println!("\n==> Building the laboratory, a cluster in a browser tab");
-    let laboratory = laboratory();
 
     println!("\n==> Starting three members, with their data and logs in {}", paths::shown(&folder));
     if options.fresh {
@@ -67,20 +76,34 @@ pub(crate) fn demo(options: &Options) -> Result<()> {
         return members.stop();
     }
     print_next_steps(&binary);
-    match laboratory {
-        Ok(address) => {
-            println!("\nThe laboratory, with its own cluster in a browser tab: http://{address}/")
-        }
-        Err(error) => println!("\nThe laboratory cannot be shown: {error:#}"),
-    }
+    println!("\n{laboratory}");
     members.attend(&signals)?;
     members.stop()
 }
 
 /// Builds and serves the laboratory. If that fails, the cluster runs without it.
 fn laboratory() -> Result<SocketAddr> {
-    let site = www::build(false)?;
+    let site = www::build(Build::Quick)?;
     site::serve(&site, LABORATORY_PORT).or_else(|_| site::serve(&site, 0))
+}
+
+/// Builds the server; returns its path, or `None` if a signal came first. Cargo's output goes to a
+/// file, so that the page's address stays in sight.
+fn build_server(signals: &Receiver<i32>) -> Result<Option<PathBuf>> {
+    let (command, binary) = build::command("coracle");
+    let log = paths::target().join("demo-build.log");
+    let mut build = Beside::start(command, &log)?;
+    println!("    its progress is in {}", paths::shown(&log));
+    loop {
+        let has_ended = build.has_ended()?;
+        // Ctrl-C ends cargo too, which is not a failed build.
+        if signals.recv_timeout(Duration::from_millis(100)).is_ok() {
+            return Ok(None);
+        }
+        if has_ended {
+            return build.finish().map(|()| Some(binary));
+        }
+    }
 }
 
 /// Returns a channel that receives a message for each signal that asks the program to end.
@@ -344,6 +367,7 @@ The cluster is up. Try this in another terminal; other clients of etcd work too:
   etcdctl --endpoints=127.0.0.1:22379 get greeting    # reads from another member
 
 Kill a member (`kill -9` and its process number above): the other two continue.
+This binary is built for a quick start; `cargo build --release` makes the fast one.
 The data stays for the next demo; `--fresh` deletes it first. Ctrl-C stops the cluster."
     );
 }

@@ -18,7 +18,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use clap::builder::RangedU64ValueParser;
 
-use crate::run::{cargo, run};
+use crate::build::bindgen;
+use crate::run::run;
+use crate::wasm::Build;
 use crate::{demo, health, paths, setup, wasm};
 
 const PACKAGE: &str = "coracle-edge";
@@ -61,7 +63,7 @@ pub(crate) fn edge(options: &Options) -> Result<()> {
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, options.port));
     TcpListener::bind(address).with_context(|| format!("{address} cannot be listened on"))?;
     let secret = options.secret.clone().map_or_else(new_secret, Ok)?;
-    let app = build()?;
+    let app = build(Build::Published)?;
     let program = setup::workerd()?;
     if options.measure {
         return measure(&program, &app, address, options.members);
@@ -90,16 +92,17 @@ pub(crate) fn edge(options: &Options) -> Result<()> {
 }
 
 /// Builds the folder that is deployed, and returns its path.
-pub(crate) fn build() -> Result<PathBuf> {
-    let toolchain = wasm::ensure()?;
-    run(toolchain.cargo("build").args(["--profile", "edge", "--lib", "-p", PACKAGE]))?;
-    let compiled = toolchain.target().join(wasm::TARGET).join("edge/coracle_edge.wasm");
-    let (work, app) = (paths::target().join("edge/work"), paths::target().join("edge/app"));
+pub(crate) fn build(build: Build) -> Result<PathBuf> {
+    // A quick build must not replace the folder that is deployed.
+    let (compiled, folder) = match build {
+        Build::Quick => (wasm::compile_quickly(&["--lib"])?, "edge/quick"),
+        Build::Published => (wasm::compile("edge", &[PACKAGE], &["--lib"])?, "edge"),
+    };
+    let (compiled, folder) = (compiled.join("coracle_edge.wasm"), paths::target().join(folder));
+    let (work, app) = (folder.join("work"), folder.join("app"));
     fs::create_dir_all(&work)?;
     fs::create_dir_all(&app)?;
-    let mut bind = cargo();
-    bind.args(["run", "--quiet", "-p", "coracle-bindgen", "--"]);
-    run(bind.arg(&compiled).arg(&work).args(["coracle", "--instances"]))?;
+    run(bindgen()?.arg(&compiled).arg(&work).args(["coracle", "--instances"]))?;
     let sources = paths::root().join("edge/js");
     let script = fs::read_to_string(sources.join(SCRIPT))?;
     let glue = fs::read_to_string(work.join("coracle.js"))?;

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+use crate::build::bindgen;
 use crate::paths;
 use crate::run::{cargo, run};
 
@@ -23,6 +24,7 @@ pub(crate) fn files(compiled: &Path, work: &Path) -> Result<Vec<(PathBuf, PathBu
     if read.exists() {
         fs::remove_dir_all(&read)?;
     }
+    // With the features of the whole workspace, this program would need a native build of the core.
     let mut command = cargo();
     command.args(["run", "--quiet", "-p", PACKAGE, "--"]);
     run(command.arg(&sources).arg(&read)).context("a lesson has to be corrected")?;
@@ -39,9 +41,7 @@ pub(crate) fn files(compiled: &Path, work: &Path) -> Result<Vec<(PathBuf, PathBu
             files.push((file.path(), place));
         }
     }
-    let mut command = cargo();
-    command.args(["run", "--quiet", "-p", "coracle-bindgen", "--"]);
-    run(command.arg(compiled.join(format!("{PACKAGE}.wasm"))).arg(work).arg(NAME))?;
+    run(bindgen()?.arg(compiled.join(format!("{PACKAGE}.wasm"))).arg(work).arg(NAME))?;
     files.push((work.join(format!("{NAME}.js")), PathBuf::from(format!("{NAME}.js"))));
     files.push((work.join(format!("{NAME}_bg.wasm")), PathBuf::from(format!("{NAME}.wasm"))));
     Ok(files)

@@ -2,7 +2,7 @@
 //!
 //! | command | does |
 //! |---|---|
-//! | `cargo xtask demo` | runs a cluster of three members on this machine, until Ctrl-C |
+//! | `cargo xtask demo` | serves the laboratory and runs three members, until Ctrl-C |
 //! | `cargo xtask test` | runs all checks and tests, and installs what they need |
 //! | `cargo xtask sim` | tests whole clusters with faults from a seed, in virtual time |
 //! | `cargo xtask bench` | compares the speed of Coracle and etcd |
@@ -18,6 +18,7 @@
 
 mod bench;
 mod browser;
+mod build;
 mod check;
 mod demo;
 mod dist;
@@ -51,7 +52,7 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run a cluster of three members on this machine until Ctrl-C.
+    /// Serve the laboratory and run three members on this machine until Ctrl-C.
     Demo(demo::Options),
     /// Run all checks and tests, and first install what is missing.
     Test(check::Options),
@@ -88,6 +89,6 @@ fn execute(command: Command) -> Result<()> {
         Command::Www(options) => www::www(&options),
         Command::Edge(options) => edge::edge(&options),
         Command::Dist(options) => dist::dist(&options),
-        Command::Codegen => run::run(run::cargo().args(["run", "-p", "coracle-codegen"])),
+        Command::Codegen => run::run(&mut build::codegen()?),
     }
 }

@@ -5,48 +5,65 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 
-use crate::paths;
-use crate::run::{capture, cargo, run};
-use crate::setup::Tools;
+use crate::run::{capture, run};
+use crate::{build, paths};
 
-/// The commit of the released version.
-const COMMIT: &str = "0040950";
+/// The commits of the released versions, the newest first.
+pub(crate) const COMMITS: [&str; 2] = ["0387762", "0040950"];
 
-/// The path of its binary, which is built if it does not exist.
-pub(crate) fn binary(tools: &Tools) -> Result<PathBuf> {
-    let folder = paths::target().join("released").join(COMMIT);
+/// The path of the commit's binary, which is built if it does not exist. The build uses the
+/// dependencies that were compiled for the current version, which saves most of its time.
+pub(crate) fn binary(commit: &str) -> Result<PathBuf> {
+    let folder = paths::target().join("released").join(commit);
     let binary = folder.join("target/debug/coracle");
     if binary.exists() {
         return Ok(binary);
     }
     let source = folder.join("source");
-    unpack(paths::root(), &source)?;
-    let mut build = cargo();
-    tools.set_environment(&mut build);
+    unpack(paths::root(), commit, &source)?;
+    adapt_manifest(&source.join("Cargo.toml"), commit)?;
+    let (mut build, _) = build::command("coracle");
     build.current_dir(&source).env("CARGO_TARGET_DIR", folder.join("target"));
-    run(build.args(["build", "--locked", "-p", "coracle-server", "--bin", "coracle"]))?;
+    run(build.env("CARGO_BUILD_BUILD_DIR", paths::target()).env("CARGO_INCREMENTAL", "0"))?;
     Ok(binary)
 }
 
+/// Gives a released manifest today's profiles for its dependencies. Adds the commit to its version,
+/// because cargo would otherwise take its crates for today's.
+fn adapt_manifest(path: &Path, commit: &str) -> Result<()> {
+    const PROFILES: &str = "[profile.";
+    let released = fs::read_to_string(path)?;
+    let current = fs::read_to_string(paths::root().join("Cargo.toml"))?;
+    let mut lines: Vec<&str> =
+        released.lines().take_while(|line| !line.starts_with(PROFILES)).collect();
+    let line = lines.iter_mut().find(|line| line.starts_with("version = "));
+    let line = line.context("the released manifest has no version")?;
+    let version = format!("{}+{commit}\"", line.trim_end_matches('"'));
+    *line = &version;
+    let profiles = current.lines().skip_while(|line| !line.starts_with(PROFILES));
+    lines.extend(profiles.filter(|line| !line.starts_with("coracle-")));
+    Ok(fs::write(path, lines.join("\n"))?)
+}
+
 /// Writes the files of the commit, which `repository` must contain, to the folder `source`.
-fn unpack(repository: &Path, source: &Path) -> Result<()> {
+fn unpack(repository: &Path, commit: &str, source: &Path) -> Result<()> {
     let git = || {
         let mut git = Command::new("git");
         git.current_dir(repository);
         git
     };
-    let commit = format!("{COMMIT}^{{commit}}");
-    if capture(git().args(["rev-parse", "--verify", "--quiet", &commit])).is_err() {
+    let object = format!("{commit}^{{commit}}");
+    if capture(git().args(["rev-parse", "--verify", "--quiet", &object])).is_err() {
         bail!(
-            "this clone does not contain commit {COMMIT}, the released version, which the long \
+            "this clone does not contain commit {commit}, a released version, which the upgrade \
              tests need: get the whole history with `git fetch --unshallow`"
         );
     }
     fs::create_dir_all(source)?;
     let archive = source.with_extension("tar");
-    run(git().args(["archive", "--output"]).arg(&archive).arg(COMMIT))?;
+    run(git().args(["archive", "--output"]).arg(&archive).arg(commit))?;
     run(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(source))
 }
 
@@ -59,7 +76,7 @@ mod tests {
         let folder = std::env::temp_dir().join(format!("coracle-released-{}", std::process::id()));
         fs::create_dir_all(&folder).unwrap();
         capture(Command::new("git").arg("init").arg(&folder)).unwrap();
-        let refused = unpack(&folder, &folder.join("source")).unwrap_err().to_string();
+        let refused = unpack(&folder, COMMITS[0], &folder.join("source")).unwrap_err().to_string();
         fs::remove_dir_all(&folder).unwrap();
         assert!(refused.ends_with("`git fetch --unshallow`"), "{refused}");
     }

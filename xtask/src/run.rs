@@ -82,6 +82,10 @@ impl Beside {
         Ok(Beside { command, child, log: log.to_owned() })
     }
 
+    pub(crate) fn has_ended(&mut self) -> Result<bool> {
+        Ok(self.child.try_wait()?.is_some())
+    }
+
     /// Waits until it ends. Prints its output if it fails.
     pub(crate) fn finish(mut self) -> Result<()> {
         let status = self.child.wait()?;

@@ -43,8 +43,7 @@ const RUFF: &str = "ruff==0.17.8";
 const WORKERD: &str = "workerd@1.20261211.1";
 
 /// Programs of the distribution and their Debian packages.
-const TEST_PROGRAMS: [(&str, &str); 3] =
-    [("etcdctl", "etcd-client"), ("protoc", "protobuf-compiler"), ("strace", "strace")];
+const TEST_PROGRAMS: [(&str, &str); 2] = [("etcdctl", "etcd-client"), ("strace", "strace")];
 
 /// The paths of the installed programs.
 pub(crate) struct Tools {
@@ -55,7 +54,6 @@ pub(crate) struct Tools {
     etcdctl34: PathBuf,
     python: PathBuf,
     node_modules: PathBuf,
-    protoc: PathBuf,
 }
 
 impl Tools {
@@ -68,8 +66,7 @@ impl Tools {
             .env("ETCDCTL35_BIN", &self.etcdctl35)
             .env("ETCDCTL34_BIN", &self.etcdctl34)
             .env("CORACLE_PYTHON", &self.python)
-            .env("CORACLE_NODE_MODULES", &self.node_modules)
-            .env("PROTOC", &self.protoc);
+            .env("CORACLE_NODE_MODULES", &self.node_modules);
     }
 }
 
@@ -93,13 +90,18 @@ pub(crate) fn test_tools() -> Result<Tools> {
         etcdctl34,
         python: python(),
         node_modules,
-        protoc: located("protoc")?,
     })
 }
 
 /// Installs etcd 3.5.1; returns the path of its binary.
 pub(crate) fn etcd() -> Result<PathBuf> {
     Ok(python_packages()?.join("etcd"))
+}
+
+/// Installs Google's protobuf compiler; returns its path.
+pub(crate) fn protoc() -> Result<PathBuf> {
+    programs(&[("protoc", "protobuf-compiler")])?;
+    located("protoc")
 }
 
 /// Installs `h2load`, the load generator of nghttp2.
@@ -303,10 +305,9 @@ pub(crate) fn workerd() -> Result<PathBuf> {
     Ok(program.into())
 }
 
-/// The browsers, and the package that controls the first one.
+/// Chromium, and the package that controls it.
 pub(crate) struct Browser {
     chromium: PathBuf,
-    firefox: PathBuf,
     node_modules: PathBuf,
 }
 
@@ -315,20 +316,21 @@ impl Browser {
     pub(crate) fn set_environment(&self, command: &mut Command) {
         command
             .env("CORACLE_CHROMIUM", &self.chromium)
-            .env("CORACLE_FIREFOX", &self.firefox)
             .env("CORACLE_NODE_MODULES", &self.node_modules);
     }
 }
 
-/// Installs the browsers, and the packages with which tests control it and check accessibility.
+/// Installs Firefox; returns its path.
+pub(crate) fn firefox() -> Result<PathBuf> {
+    programs(&[("firefox-esr", "firefox-esr")])?;
+    located("firefox-esr")
+}
+
+/// Installs Chromium, and the packages with which tests control it and check accessibility.
 pub(crate) fn browser() -> Result<Browser> {
-    programs(&[("chromium", "chromium"), ("firefox-esr", "firefox-esr")])?;
+    programs(&[("chromium", "chromium")])?;
     node_package(AXE)?;
-    Ok(Browser {
-        chromium: located("chromium")?,
-        firefox: located("firefox-esr")?,
-        node_modules: node_package(PLAYWRIGHT)?,
-    })
+    Ok(Browser { chromium: located("chromium")?, node_modules: node_package(PLAYWRIGHT)? })
 }
 
 /// Installs an npm package (`name@version`) into `.cache/node`; returns its `node_modules`.

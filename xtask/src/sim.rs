@@ -9,6 +9,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::build::{binary, bindgen};
 use crate::run::{capture, cargo, run};
 use crate::{paths, wasm};
 
@@ -78,7 +79,7 @@ pub(crate) fn sim(options: &Options) -> Result<()> {
 /// repeats.
 pub(crate) fn test_last_commit() -> Result<()> {
     let first = first_seed().to_string();
-    let mut simulator = Command::new(paths::target().join("debug/coracle-sim"));
+    let mut simulator = Command::new(binary("coracle-sim")?);
     run(simulator.current_dir(paths::root()).args(["--seed", &first, "--seeds", "100"]))
 }
 
@@ -98,22 +99,17 @@ pub(crate) fn compare_with_wasm() -> Result<()> {
     const FIRST: &str = "1";
     const SEEDS: &str = "8";
     const MINUTES: &str = "0.5";
-    let toolchain = wasm::ensure()?;
-    // The same profile as for the edge, so that both share their compiled dependencies.
-    run(toolchain.cargo("build").args(["--profile", "edge", "--lib", "-p", "coracle-sim"]))?;
-    let compiled = toolchain.target().join(wasm::TARGET).join("edge/coracle_sim.wasm");
+    let compiled = wasm::compile_quickly(&["--lib"])?.join("coracle_sim.wasm");
     let work = paths::target().join("sim-wasm");
     fs::create_dir_all(&work)?;
-    let mut bind = cargo();
-    bind.args(["run", "--quiet", "-p", "coracle-bindgen", "--"]);
-    run(bind.arg(&compiled).arg(&work).arg("simulator"))?;
+    run(bindgen()?.arg(&compiled).arg(&work).arg("simulator"))?;
     // Node accepts modules only with this file name.
     fs::rename(work.join("simulator.js"), work.join("simulator.mjs"))?;
     let mut as_wasm = Command::new("node");
     as_wasm.arg(paths::root().join("sim/js/traces.mjs"));
     as_wasm.arg(work.join("simulator.mjs")).arg(work.join("simulator_bg.wasm"));
     let as_wasm = capture(as_wasm.args([FIRST, SEEDS, MINUTES]))?;
-    let mut natively = Command::new(paths::target().join("debug/coracle-sim"));
+    let mut natively = Command::new(binary("coracle-sim")?);
     natively.args(["--traces", "--jobs", "1", "--no-shrink", "--seed", FIRST, "--seeds", SEEDS]);
     let natively = capture(natively.args(["--minutes", MINUTES]))?;
     let traces = |text: &str| -> Vec<String> {

@@ -1,6 +1,6 @@
-//! The compiler for `wasm32-unknown-unknown`, the browser's target.
+//! Compiles for `wasm32-unknown-unknown`, the browser's target.
 //!
-//! There are two ways to get it. rustup adds the target to the toolchain that `rust-toolchain.toml`
+//! There are two compilers. rustup adds the target to the toolchain that `rust-toolchain.toml`
 //! pins. Where rustup is missing or cannot download, Debian's own compiler is used: it contains the
 //! standard library as source code, which cargo builds (`-Z build-std`, which `RUSTC_BOOTSTRAP`
 //! permits on a stable compiler), and lld links. Debian's cargo must not receive the variables of
@@ -17,7 +17,7 @@ use anyhow::{Context, Result, anyhow};
 use crate::{paths, run, setup};
 
 /// The target of all commands in this module.
-pub(crate) const TARGET: &str = "wasm32-unknown-unknown";
+const TARGET: &str = "wasm32-unknown-unknown";
 
 /// Builds the standard library from its source code.
 const BUILD_STD: [&str; 2] = ["-Z", "build-std=std,panic_abort"];
@@ -27,15 +27,41 @@ const DEBIAN_CARGO: &str = "/usr/bin/cargo";
 const DEBIAN_RUSTC: &str = "/usr/bin/rustc";
 const DEBIAN_LINKER: &str = "wasm-ld-19";
 
+/// Quick builds select all packages with WebAssembly, so that cargo gives their dependencies the
+/// same features and compiles them once.
+const PACKAGES: [&str; 4] = ["coracle-web", "coracle-lessons", "coracle-edge", "coracle-sim"];
+
+/// How much time a build spends on optimisation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Build {
+    /// For the demo, tests and development.
+    Quick,
+    Published,
+}
+
+/// Compiles `targets` (cargo's flags) for [`Build::Quick`]; returns the folder with the modules.
+pub(crate) fn compile_quickly(targets: &[&str]) -> Result<PathBuf> {
+    compile("wasm-dev", &PACKAGES, targets)
+}
+
+/// Compiles `targets` (cargo's flags) of the packages; returns the folder with the modules.
+pub(crate) fn compile(profile: &str, packages: &[&str], targets: &[&str]) -> Result<PathBuf> {
+    let toolchain = ensure()?;
+    let mut command = toolchain.cargo("build");
+    command.args(["--profile", profile]).args(packages.iter().flat_map(|name| ["-p", name]));
+    run::run(command.args(targets))?;
+    Ok(toolchain.target().join(TARGET).join(profile))
+}
+
 /// A toolchain that can compile for the browser.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Toolchain {
+enum Toolchain {
     Rustup,
     Debian,
 }
 
 /// Finds a toolchain, or installs one.
-pub(crate) fn ensure() -> Result<Toolchain> {
+fn ensure() -> Result<Toolchain> {
     let wants_debian = env::var_os("CORACLE_WASM").is_some_and(|name| name == "debian");
     if !wants_debian && rustup_has_target() {
         println!("    rustup has the target {TARGET}");
@@ -86,7 +112,7 @@ fn debian_is_complete() -> bool {
 impl Toolchain {
     /// The folder for its builds. In a shared folder, the compilers would replace each other's
     /// output.
-    pub(crate) fn target(self) -> PathBuf {
+    fn target(self) -> PathBuf {
         match self {
             Toolchain::Rustup => paths::target(),
             Toolchain::Debian => paths::target().join("wasm"),
@@ -95,7 +121,7 @@ impl Toolchain {
 
     /// The command `cargo SUBCOMMAND --target wasm32-unknown-unknown`, to which arguments can be
     /// added.
-    pub(crate) fn cargo(self, subcommand: &str) -> Command {
+    fn cargo(self, subcommand: &str) -> Command {
         match self {
             Toolchain::Rustup => {
                 let mut command = run::cargo();

@@ -12,7 +12,9 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::browser::Visit;
-use crate::run::{Beside, cargo, run};
+use crate::build::bindgen;
+use crate::run::run;
+use crate::wasm::Build;
 use crate::{lessons, offline, paths, setup, site, wasm};
 
 /// The package of the page and its workers, and the name of its files in the site.
@@ -55,7 +57,7 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn www(options: &Options) -> Result<()> {
-    let dist = build(options.dev)?;
+    let dist = build(if options.dev { Build::Quick } else { Build::Published })?;
     println!("    the site is in {}", paths::shown(&dist));
     if let Some(pattern) = &options.test {
         let pattern = Some(pattern.as_str()).filter(|pattern| !pattern.is_empty());
@@ -72,12 +74,14 @@ pub(crate) fn www(options: &Options) -> Result<()> {
 }
 
 /// Builds the parts of the site that are older than their sources. Returns the site's folder.
-pub(crate) fn build(dev: bool) -> Result<PathBuf> {
-    let profile = if dev { "web-dev" } else { "web" };
-    let toolchain = wasm::ensure()?;
-    run(&mut compile(toolchain, profile))?;
-    let compiled = toolchain.target().join(wasm::TARGET).join(profile);
-    let work = paths::target().join("www").join(profile);
+pub(crate) fn build(build: Build) -> Result<PathBuf> {
+    let dev = build == Build::Quick;
+    let targets = ["--bin", PACKAGE, "--bin", lessons::PACKAGE];
+    let compiled = match build {
+        Build::Quick => wasm::compile_quickly(&targets)?,
+        Build::Published => wasm::compile("web", &[PACKAGE, lessons::PACKAGE], &targets)?,
+    };
+    let work = paths::target().join("www").join(if dev { "quick" } else { "published" });
     let dist = paths::root().join("www").join(DIST);
     fs::create_dir_all(&work)?;
     let input = compiled.join(format!("{PACKAGE}.wasm"));
@@ -97,27 +101,12 @@ pub(crate) fn build(dev: bool) -> Result<PathBuf> {
     Ok(dist)
 }
 
-/// Compiles everything in the site that is written in Rust.
-fn compile(toolchain: wasm::Toolchain, profile: &str) -> Command {
-    let mut command = toolchain.cargo("build");
-    command.args(["--profile", profile, "-p", PACKAGE, "-p", lessons::PACKAGE]);
-    command
-}
-
-/// Begins what takes longest of [`build`].
-pub(crate) fn compile_beside(toolchain: wasm::Toolchain) -> Result<Beside> {
-    fs::create_dir_all(paths::target().join("www"))?;
-    Beside::start(compile(toolchain, "web"), &paths::target().join("www/compile.log"))
-}
-
 /// Generates the script that loads the program. Returns its path and that of the program.
 fn bind(input: &Path, work: &Path) -> Result<(PathBuf, PathBuf)> {
     let glue = work.join(format!("{NAME}.js"));
     let module = work.join(format!("{NAME}_bg.wasm"));
     if !is_newer(&module, input)? {
-        let mut command = cargo();
-        command.args(["run", "--quiet", "-p", "coracle-bindgen", "--"]);
-        run(command.arg(input).arg(work).arg(NAME))?;
+        run(bindgen()?.arg(input).arg(work).arg(NAME))?;
     }
     Ok((glue, module))
 }
