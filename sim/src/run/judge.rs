@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use coracle_core::api::etcdserverpb::RangeResponse;
 use coracle_core::api::mvccpb::Event;
-use coracle_worker::protocol::{MILLISECOND, Nanos, NodeNumber, Request};
+use coracle_worker::protocol::{Answer, Condition, MILLISECOND, Nanos, NodeNumber, Request};
 
 use super::Run;
 use crate::check::{self, Final, History, Report, Write, check};
@@ -196,17 +196,20 @@ impl<'a> Run<'a> {
 
     /// Compares the state hashes of all members that have applied the same index.
     fn compare_states(&mut self) -> Result<(), Vec<Violation>> {
-        let Ok(coracle_worker::protocol::Answer::State(state)) =
-            self.cluster.lab.ask(|id| Request::State { id })
-        else {
-            return Ok(());
+        let fail = |detail: String| Err(vec![Violation::new(Property::EqualStates, detail)]);
+        let state = match self.cluster.lab.ask(|id| Request::State { id }) {
+            Ok(Answer::State(state)) => state,
+            other => return fail(format!("the state cannot be read: {other:?}")),
         };
         let mut hashes = BTreeMap::new();
         for node in &state.nodes {
+            let runs = node.condition == Condition::Up && !self.cluster.is_leaving(node.id);
+            if runs && node.store_hash.is_none() {
+                return fail(format!("a running member has no hash: {node:#?}"));
+            }
             let first = hashes.entry(node.applied).or_insert(node);
             if first.store_hash != node.store_hash || first.revision != node.revision {
-                let detail = format!("of one applied index: {first:#?}\n{node:#?}");
-                return Err(vec![Violation::new(Property::EqualStates, detail)]);
+                return fail(format!("of one applied index: {first:#?}\n{node:#?}"));
             }
         }
         Ok(())
