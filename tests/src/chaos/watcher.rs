@@ -16,6 +16,7 @@ use coracle_core::api::etcdserverpb::{
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
@@ -130,10 +131,13 @@ impl Watcher {
         let call = client.watch(ReceiverStream::new(outgoing));
         let mut responses = tokio::time::timeout(SILENCE, call).await??.into_inner();
         let mut progress = tokio::time::interval(PROGRESS_INTERVAL);
+        // Only a response moves the deadline; a progress request does not.
+        let mut deadline = Instant::now() + SILENCE;
         while !self.is_done() {
             tokio::select! {
-                response = tokio::time::timeout(SILENCE, responses.message()) => {
+                response = tokio::time::timeout_at(deadline, responses.message()) => {
                     self.response(response??.context("the stream ended")?)?;
+                    deadline = Instant::now() + SILENCE;
                     if self.random.random_ratio(1, RESPONSES_PER_CHANGE) {
                         return Ok(());
                     }
