@@ -116,8 +116,14 @@ test("a client in the picture by its buttons, and its name is text", async (t) =
   await shape.focus();
   await page.keyboard.press("Enter");
   const press = (label) => panel.getByRole("button", { name: `${label} ${name}` }).click();
-  const holds = (count) => page.waitForFunction((count) =>
-    coracle.holds({ keys: { key: "/web", count } }), count, PATIENCE);
+  // `waitForFunction` cannot do this: it takes a promise for true, whatever its result is.
+  const holds = async (count) => {
+    const end = Date.now() + PATIENCE.timeout;
+    while (!(await lab(page).holds({ keys: { key: "/web", count } }))) {
+      assert.ok(Date.now() < end, `the count of /web does not become ${count}`);
+      await page.waitForTimeout(50);
+    }
+  };
   await press("Pause");
   await says("paused");
   await holds(0);
