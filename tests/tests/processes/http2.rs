@@ -1,7 +1,7 @@
 //! Tests the limits of HTTP/2 connections (W-04, W-05) with single frames, against etcd and
 //! Coracle.
 
-use std::io::{self, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
@@ -82,6 +82,18 @@ impl Http2 {
         let mut payload = vec![0; u32::from_be_bytes([0, a, b, c]) as usize];
         self.stream.read_exact(&mut payload)?;
         Ok(Frame { kind, flags, stream: u32::from_be_bytes(stream), payload })
+    }
+
+    /// The next frame, or `None` if the server has closed the connection. Fails if the connection
+    /// stays open and silent.
+    fn next_or_end(&mut self) -> Result<Option<Frame>> {
+        match self.next() {
+            Ok(frame) => Ok(Some(frame)),
+            Err(error) => match error.downcast_ref::<io::Error>().map(io::Error::kind) {
+                Some(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => Ok(None),
+                _ => Err(error.context("the server does not close the connection")),
+            },
+        }
     }
 
     /// Begins a call with one message; returns its stream.
@@ -181,7 +193,7 @@ impl Http2 {
                 .ping()
                 .and_then(|welcome| if welcome { between(self).map(|()| true) } else { Ok(false) });
             if !welcome? {
-                ensure!(self.next().is_err(), "the connection goes on");
+                ensure!(self.next_or_end()?.is_none(), "the connection goes on");
                 return Ok(Some(number));
             }
         }
@@ -254,7 +266,7 @@ fn w_05_a_silent_client_is_pinged_and_then_disconnected() -> Result<()> {
         let mut client = Http2::connect(&cluster.client_address(0))?;
         client.watch()?;
         let mut asked = 0;
-        while let Ok(frame) = client.next() {
+        while let Some(frame) = client.next_or_end()? {
             match frame.kind {
                 PING if frame.payload == BANDWIDTH => {
                     client.send(PING, ACK, 0, &frame.payload)?;
