@@ -383,11 +383,11 @@ pub async fn watch(key: &str, end: &str, channel: Channel, token: Token) -> Resu
     let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     let requests = futures_util::stream::iter([request]);
     let replies = WatchClient::new(channel).watch(with_token(requests, token)).await?;
-    let reply = replies.into_inner().message().await?.unwrap_or_default();
+    let reply = replies.into_inner().message().await?.expect("a response to the watch");
+    assert!(reply.created, "{reply:?}");
     if !reply.canceled {
         return Ok(());
     }
-    assert!(reply.created, "{reply:?}");
     let reason = reply.cancel_reason.strip_prefix("rpc error: code = ").unwrap_or_default();
     let (code, text) = reason.split_once(" desc = ").unwrap_or_default();
     let code = match code {
