@@ -5,7 +5,7 @@ mod load;
 mod pages;
 mod tls;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -69,14 +69,27 @@ const DIFFERENT_AT_EDGE: [(&str, &str, &str); 5] = [
     ("snapshot", "snapshot save <tmp>", "etcdctl prints the server's version since 3.6"),
 ];
 
+/// The transcripts that apply to the edge; with `TRANSCRIPT=name` only that one.
+fn transcripts() -> Result<Vec<PathBuf>> {
+    let only = env::var("TRANSCRIPT").ok();
+    let mut paths = Vec::new();
+    for entry in fs::read_dir("transcripts")? {
+        let path = entry?.path();
+        let name = path.file_stem().context("a name")?.to_string_lossy().into_owned();
+        let is_left_out = NOT_AT_EDGE.iter().any(|(beginning, _)| name.starts_with(beginning))
+            || fs::read_to_string(&path)?.lines().any(|line| line.starts_with("cluster "));
+        if !is_left_out && only.as_ref().is_none_or(|only| *only == name) {
+            paths.push(path);
+        }
+    }
+    ensure!(!paths.is_empty(), "no transcript for the edge found; TRANSCRIPT is {only:?}");
+    Ok(paths)
+}
+
 /// Plays a transcript with our own commands, which speak JSON there; tells where it differs.
 fn play(path: &Path) -> Result<()> {
     let name = path.file_stem().context("a name")?.to_string_lossy();
     let text = fs::read_to_string(path)?;
-    let is_left_out = NOT_AT_EDGE.iter().any(|(beginning, _)| name.starts_with(beginning));
-    if is_left_out || text.lines().any(|line| line.starts_with("cluster ")) {
-        return Ok(());
-    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let store = runtime.block_on(EdgeStore::start(1, ""))?;
     let differs = |step: &str| {
@@ -95,13 +108,7 @@ const PARALLEL: usize = 4;
 #[test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 fn commands_print_the_same_as_for_a_native_cluster() -> Result<()> {
-    let entries = fs::read_dir("transcripts")?.collect::<Result<Vec<_>, _>>()?;
-    let only = env::var("TRANSCRIPT").ok();
-    let paths = entries
-        .iter()
-        .map(fs::DirEntry::path)
-        .filter(|path| only.as_ref().is_none_or(|only| path.ends_with(format!("{only}.txt"))));
-    let queue = Mutex::new(paths);
+    let queue = Mutex::new(transcripts()?.into_iter());
     let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
     let failures = Mutex::new(Vec::new());
     thread::scope(|scope| {
