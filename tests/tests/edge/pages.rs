@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::edge::EdgeStore;
 use coracle_tests::http::HttpClient;
@@ -156,10 +156,10 @@ async fn metrics_equal_those_of_the_native_server() -> Result<()> {
     let unknown: Vec<_> =
         pages[1].keys().filter(|family| !pages[0].contains_key(*family)).collect();
     ensure!(unknown.is_empty(), "only at the edge: {unknown:#?}");
-    for (family, samples) in &pages[1] {
-        if !COUNTED.iter().any(|name| family.starts_with(&format!("{name} "))) {
-            continue;
-        }
+    for name in COUNTED {
+        let found = pages[1].iter().find(|(family, _)| family.starts_with(&format!("{name} ")));
+        let (family, samples) = found.with_context(|| format!("{name} is on neither page"))?;
+        ensure!(samples.is_empty() == pages[0][family].is_empty(), "{name} is empty on one page");
         for sample in samples {
             ensure!(pages[0][family].contains(sample), "{sample}, not {:#?}", pages[0][family]);
         }

@@ -283,6 +283,7 @@ async fn met_01_types_labels_and_buckets_are_etcds() -> Result<()> {
         client.post("/v3/kv/put", r#"{"key":"YQ=="}"#).await?;
         pages.push(parse(&client.get("/metrics").await?.text())?);
     }
+    ensure!(!pages[0].is_empty(), "etcd's page has no metrics");
     let mut differences = Vec::new();
     for (name, expected) in &pages[0] {
         if NOT_OURS.iter().any(|prefix| name.starts_with(prefix)) {
@@ -365,6 +366,10 @@ async fn counted(kind: Kind) -> Result<Vec<Vec<f64>>> {
     }
     // The puts, and the deletion of the key with its lease.
     let after = totals(&mut clients, 7.0).await?;
+    let families = parse(&clients[0].get("/metrics").await?.text())?;
+    for name in COUNTED {
+        ensure!(families.contains_key(*name), "{kind:?} has no metric {name}");
+    }
     let grown = |(after, before): (Vec<f64>, Vec<f64>)| {
         after.into_iter().zip(before).map(|(after, before)| after - before).collect()
     };
