@@ -72,7 +72,8 @@ export async function swipe(page, from, to) {
 
 /// All nodes run and have the same store.
 export const agree = ({ nodes }) =>
-  nodes.every((node) => node.up) && new Set(nodes.map((node) => node.store_hash)).size === 1;
+  nodes.every((node) => node.up && Number.isInteger(node.store_hash)) &&
+  new Set(nodes.map((node) => node.store_hash)).size === 1;
 
 /// Opens the panel of a node by clicking it.
 export async function openPanel(page, number) {

@@ -8,8 +8,8 @@ use coracle_worker::protocol::{
 };
 use serde_json::json;
 
-fn hashes(lab: &Lab) -> Vec<Option<u32>> {
-    lab.nodes.iter().map(|node| node.store_hash).collect()
+fn hashes(lab: &Lab) -> Vec<u32> {
+    lab.nodes.iter().map(|node| node.store_hash.expect("a running node has a hash")).collect()
 }
 
 #[test]
@@ -24,7 +24,7 @@ fn a_leader_is_elected_and_a_write_is_read_everywhere() {
     lab.run(1_000);
     let state = lab.state();
     assert!(state.nodes.iter().all(|node| node.revision == 2), "{state:#?}");
-    assert!(hashes(&state).windows(2).all(|pair| pair[0].is_some() && pair[0] == pair[1]));
+    assert!(hashes(&state).windows(2).all(|pair| pair[0] == pair[1]));
     assert_eq!(state.violations, [""; 0]);
 }
 
