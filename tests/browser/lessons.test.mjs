@@ -34,6 +34,7 @@ test("steps are done by keys, their likely mistakes do not pass, and axe-core is
     // `lessons/tests/solutions.rs` plays every step, without a page.
     const chosen = (steps) => (process.env.CORACLE_LONG ? steps : steps.slice(-1));
     const steps = lessons.flatMap(({ name, steps }) => chosen(steps).map((step) => [name, step]));
+    assert.ok(steps.length > 0, "the site has no lessons");
     const learner = async () => {
       const page = await open(await browser(t));
       for (let next = steps.shift(); next; next = steps.shift()) await learn(page, ...next);

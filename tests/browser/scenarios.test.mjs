@@ -34,7 +34,9 @@ test("every scenario stops where it is explained, and says the same as natively"
   await id(page, "speed-full").click();
   const reached = (number) =>
     page.locator(`[data-testid=guide][data-state=stopped][data-stop="${number}"]`).waitFor(PATIENCE);
-  for (const file of (await readdir(FOLDER)).sort()) {
+  const files = (await readdir(FOLDER)).sort();
+  assert.ok(files.length > 0, "no scenario found");
+  for (const file of files) {
     const expected = await readFile(new URL(file, FOLDER), "utf8");
     await id(page, "tab-faults").click();
     await id(page, `scenario-${file.replace(".txt", "")}`).click();

@@ -96,6 +96,7 @@ fn for_each_script(test: impl Fn(&Script) -> Result<u64>) -> Result<()> {
         let script = Script::new(seed)?;
         faults += test(&script).with_context(|| format!("POWER_LOSS_SEED={seed}"))?;
     }
+    ensure!(faults > 0, "no script has a sync, so no fault was injected");
     println!("{} scripts, {faults} syncs that failed", seeds.end - seeds.start);
     Ok(())
 }
