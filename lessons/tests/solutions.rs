@@ -124,7 +124,10 @@ impl Bench {
             let (goals, progress) = &*self.goals.borrow();
             progress.questions(goals, advice)
         };
-        let is_so = |it: &String| holds(self, it).now_or_never() == Some(Ok(true));
+        let is_so = |it: &String| {
+            let answer = holds(self, it).now_or_never().expect("nothing here waits");
+            answer.unwrap_or_else(|error| panic!("the condition {it} is invalid: {error}"))
+        };
         questions.into_iter().filter(is_so).collect()
     }
 

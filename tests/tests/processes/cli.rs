@@ -24,8 +24,8 @@ fn ctl_03_every_command_in_every_format() {
 #[test]
 fn ctl_05_random_command_lines() {
     let long = env::var("CORACLE_LONG").is_ok_and(|value| value != "0");
-    let seed = env::var("CORACLE_SEED").ok().and_then(|seed| seed.parse().ok());
-    let seed = seed.unwrap_or(FIXED_SEED);
+    let seed = env::var("CORACLE_SEED").ok();
+    let seed = seed.map_or(FIXED_SEED, |seed| seed.parse().expect("CORACLE_SEED is a number"));
     println!("seed {seed}");
     if let Err(error) = compare(&generate::lines(seed, if long { LONG_LINES } else { LINES })) {
         panic!("seed {seed}: {error:#}");
