@@ -1,6 +1,6 @@
 //! Makes, stores, starts and describes data of released versions.
 //!
-//! `tests/released/README.md` describes what is stored; `tests/tests/processes/released.rs` opens it.
+//! `tests/released/README.md` describes what is stored.
 //!
 //! | module | contains |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Servers and clients that use TLS or unix sockets, for the table in `tests/tests/processes/tls.rs`.
+//! Servers and clients that use TLS or unix sockets, for the tests of TLS.
 //!
 //! [`pki`] makes a folder of certificates, and [`server`] starts a server with them. [`client`]
 //! connects to it with `etcdctl`, `coracle ctl` and a plain TLS connection, and [`channel`] with

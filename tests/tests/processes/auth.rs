@@ -23,6 +23,7 @@ async fn auth_06_every_rpc_checks_its_caller() {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn auth_06_etcd_has_the_same_rules() {
     matrix(Kind::Etcd).await.unwrap_or_else(|error| panic!("{error:#}"));
 }
@@ -173,6 +174,7 @@ async fn signed_tokens() -> Result<()> {
 
 /// Two clusters with the same users, one of etcd and one of Coracle, accept each other's tokens.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn auth_03_etcd_and_coracle_accept_each_others_signed_tokens() {
     tokens_of_both().await.unwrap_or_else(|error| panic!("{error:#}"));
 }
@@ -206,6 +208,7 @@ const HASH: &str =
     "JDJhJDA0JFpzTmZZcUxOUUM5UzZ3VDZieUo5a3VRY0RvOUNCU0dhcDEvd0Jhanp3SGZmd213VGNmRmhh";
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn auth_05_a_password_can_be_sent_as_a_hash() {
     for kind in [Kind::Etcd, Kind::Coracle] {
         hashed(kind).await.unwrap_or_else(|error| panic!("{kind:?}: {error:#}"));
@@ -293,6 +296,7 @@ const SIGNED: [Signed; 8] = [
 ];
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn auth_11_gw_08_a_common_name_is_a_user_except_in_json() {
     for kind in [Kind::Etcd, Kind::Coracle] {
         signed_in(kind).await.unwrap_or_else(|error| panic!("{kind:?}: {error:#}"));

@@ -15,6 +15,7 @@ const LINES: usize = 120;
 const LONG_LINES: usize = 3_000;
 
 #[test]
+#[ignore = "needs etcd"]
 fn ctl_03_every_command_in_every_format() {
     if let Err(error) = compare(&matrix::lines()) {
         panic!("{error:#}");
@@ -22,6 +23,7 @@ fn ctl_03_every_command_in_every_format() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn ctl_05_random_command_lines() {
     let long = env::var("CORACLE_LONG").is_ok_and(|value| value != "0");
     let seed = env::var("CORACLE_SEED").ok();

@@ -8,6 +8,7 @@ use coracle_tests::etcd3gw;
 use coracle_tests::programs::from_environment;
 
 #[test]
+#[ignore = "needs a client library"]
 fn python_etcd3() -> Result<()> {
     let python = from_environment("CORACLE_PYTHON", "a Python that can import etcd3")?;
     let cluster = start()?;
@@ -24,6 +25,7 @@ fn python_etcd3() -> Result<()> {
 
 /// Runs the package's own tests, which use the JSON gateway.
 #[test]
+#[ignore = "needs a client library"]
 fn python_etcd3gw_passes_its_own_tests() -> Result<()> {
     let cluster = start()?;
     let passed = etcd3gw::passes_its_own_tests(&cluster.client_address(0));
@@ -31,6 +33,7 @@ fn python_etcd3gw_passes_its_own_tests() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs a client library"]
 fn node_etcd3() -> Result<()> {
     let modules = from_environment("CORACLE_NODE_MODULES", "node_modules that hold etcd3")?;
     let cluster = start()?;

@@ -79,6 +79,7 @@ fn short_seeds() -> Vec<u64> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn same_answers_as_etcd() {
     if let Err(error) = compare() {
         panic!("{error:#}");
@@ -93,16 +94,19 @@ fn scenario(name: &str, operations: Vec<Operation>) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn watch_08_large_responses() {
     scenario("large watch responses", scenarios::large_watch_responses());
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn lease_04_expiry() {
     scenario("lease expiry", scenarios::lease_expiry());
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn watch_03_long_catch_up() {
     scenario("long catch-up", scenarios::long_catch_up());
 }

@@ -137,6 +137,7 @@ fn with_both(test: impl Fn(Program, &Cluster) -> Result<()>) {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn ctl_02_a_lock_is_held_until_a_signal() {
     with_both(|program, cluster| {
         for signal in [Signal::INT, Signal::TERM] {
@@ -160,6 +161,7 @@ fn ctl_02_a_lock_is_held_until_a_signal() {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn ctl_02_a_program_runs_under_a_lock_and_its_exit_code_is_the_command_s() {
     with_both(|program, cluster| {
         for (script, code, complaint) in [
@@ -186,6 +188,7 @@ fn ctl_02_a_program_runs_under_a_lock_and_its_exit_code_is_the_command_s() {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn cc_03_a_leader_is_elected_observed_and_replaced() {
     with_both(|program, cluster| {
         let mut observer = program.start(cluster, &["elect", "-l", "e"])?;
@@ -213,6 +216,7 @@ fn cc_03_a_leader_is_elected_observed_and_replaced() {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn ctl_06_a_watch_runs_a_program_for_each_event() {
     with_both(|program, cluster| {
         let script = "echo $ETCD_WATCH_EVENT_TYPE $ETCD_WATCH_KEY $ETCD_WATCH_VALUE";
@@ -233,6 +237,7 @@ fn ctl_06_a_watch_runs_a_program_for_each_event() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn ctl_06_a_watch_continues_when_its_member_is_back() {
     for program in BOTH {
         for kind in [Kind::Etcd, Kind::Coracle] {
@@ -259,6 +264,7 @@ fn goes_on_watching(program: Program, kind: Kind) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn ctl_06_a_watch_and_a_lease_continue_at_another_member() {
     for program in BOTH {
         let gone_on = goes_on_elsewhere(program);
@@ -291,6 +297,7 @@ fn goes_on_elsewhere(program: Program) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn ctl_06_a_watch_ends_at_a_member_without_a_leader() {
     let mut cluster = Cluster::start(Kind::Coracle, 3).expect("a cluster starts");
     for other in [1, 2] {
@@ -307,6 +314,7 @@ fn ctl_06_a_watch_ends_at_a_member_without_a_leader() {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn ctl_01_a_paused_member_is_skipped() {
     let cluster = Cluster::start(Kind::Coracle, 3).expect("a cluster starts");
     cluster.pause(0).expect("it is paused");
@@ -318,6 +326,7 @@ fn ctl_01_a_paused_member_is_skipped() {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn ctl_10_a_mirror_receives_the_keys_and_their_changes() {
     with_both(|program, cluster| {
         let target = Cluster::start(Kind::Coracle, 1)?;
@@ -401,6 +410,7 @@ fn auth_03_a_signed_token_replaces_a_password() {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn ctl_01_the_client_or_the_server_rejects_requests_above_its_own_limit() {
     with_both(|program, cluster| {
         let put = |length: usize| -> Result<Output> {
@@ -444,6 +454,7 @@ fn ctl_11_shells_accept_their_completion_scripts() {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn auth_03_an_expired_token_is_replaced() -> Result<()> {
     let flags = ["--auth-token-ttl=1", "--bcrypt-cost=4"];
     let cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
@@ -484,6 +495,7 @@ fn ensure_clean(cluster: &Cluster) -> Result<()> {
 /// Writes for a minute, with both programs at the same time, each against its own server. The check
 /// may fail on a busy machine; the program must then report that.
 #[test]
+#[ignore = "needs etcd's tools"]
 fn ctl_08_check_perf_reports_like_etcdctl() -> Result<()> {
     let runs = thread::scope(|scope| {
         let runs = BOTH.map(|program| {
@@ -524,6 +536,7 @@ fn ctl_08_check_perf_reports_like_etcdctl() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn ctl_08_ctl_09_a_check_requires_an_empty_prefix_and_a_known_load() -> Result<()> {
     let cluster = Cluster::start(Kind::Coracle, 1)?;
     for check in ["perf", "datascale"] {
@@ -542,6 +555,7 @@ fn ctl_08_ctl_09_a_check_requires_an_empty_prefix_and_a_known_load() -> Result<(
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn ctl_09_the_cost_of_ten_thousand_keys_is_measured() -> Result<()> {
     for program in BOTH {
         let cluster = Cluster::start_with(Kind::Coracle, 1, &["--unsafe-no-fsync"])?;

@@ -94,11 +94,13 @@ fn discover_at(kind: Kind) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn cl_boot_members_find_each_other_through_etcd() -> Result<()> {
     discover_at(Kind::Etcd)
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn cl_boot_members_find_each_other_through_coracle() -> Result<()> {
     discover_at(Kind::Coracle)
 }
@@ -158,6 +160,7 @@ fn cl_boot_members_find_each_other_by_dns() -> Result<()> {
 
 /// Tests a service that requires TLS, client certificates and a log-in.
 #[test]
+#[ignore = "needs etcd"]
 fn cl_boot_members_find_each_other_through_a_service_with_tls_and_users() -> Result<()> {
     let pki = Pki::new()?;
     let flags = "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \

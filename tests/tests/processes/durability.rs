@@ -26,6 +26,7 @@ const POLL: Duration = Duration::from_millis(20);
 const PUTS: usize = 10;
 
 #[test]
+#[ignore = "needs strace"]
 fn the_log_is_synced_before_the_response() -> Result<()> {
     let runtime = runtime()?;
     let member = Traced::start()?;

@@ -246,6 +246,7 @@ fn block_on(test: impl Future<Output = Result<()>>) {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn every_error_of_one_member_has_etcd_s_code_and_text() {
     for kind in [Kind::Etcd, Kind::Coracle] {
         let cluster = Cluster::start(kind, 1).expect("a cluster starts");
@@ -275,6 +276,7 @@ fn every_error_of_one_member_has_etcd_s_code_and_text() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn mnt_02_mnt_03_an_alarm_has_etcd_s_code_and_text() {
     use Code::{DataLoss, ResourceExhausted};
     for kind in [Kind::Etcd, Kind::Coracle] {
@@ -303,6 +305,7 @@ fn mnt_02_mnt_03_an_alarm_has_etcd_s_code_and_text() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn errors_of_a_cluster_without_its_quorum_have_etcd_s_code_and_text() {
     use Code::{DeadlineExceeded, FailedPrecondition, Unavailable, Unknown};
     for kind in [Kind::Etcd, Kind::Coracle] {
@@ -347,6 +350,7 @@ fn errors_of_a_cluster_without_its_quorum_have_etcd_s_code_and_text() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn cl_01_peer_urls_are_trimmed_and_sorted_and_have_no_path() {
     const ADD: &str = "/etcdserverpb.Cluster/MemberAdd";
     let add = |urls: &[&str]| MemberAddRequest {
@@ -374,6 +378,7 @@ fn cl_01_peer_urls_are_trimmed_and_sorted_and_have_no_path() {
 
 /// The server checks whether the cluster can grow before it checks the new member.
 #[test]
+#[ignore = "needs etcd"]
 fn cl_01_a_cluster_does_not_grow_while_a_voter_is_not_there() {
     const ADD: &str = "/etcdserverpb.Cluster/MemberAdd";
     let add = |url: &str| MemberAddRequest { peer_ur_ls: vec![url.to_owned()], is_learner: false };

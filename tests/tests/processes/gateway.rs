@@ -16,6 +16,7 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn gw_02_03_04_05_unary_calls_have_the_same_responses_as_etcds() -> Result<()> {
     let clusters = start_both(&[])?;
     let [mut etcd, mut coracle] = clients(&clusters);
@@ -25,6 +26,7 @@ async fn gw_02_03_04_05_unary_calls_have_the_same_responses_as_etcds() -> Result
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn gw_03_sizes_are_limited_as_by_etcd() -> Result<()> {
     let clusters = start_both(&[])?;
     let [mut etcd, mut coracle] = clients(&clusters);
@@ -98,6 +100,7 @@ async fn gw_04_an_error_key_for_old_clients() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn gw_enable_grpc_gateway_false_serves_no_json() -> Result<()> {
     let clusters = start_both(&["--enable-grpc-gateway=false"])?;
     let [mut etcd, mut coracle] = clients(&clusters);
@@ -112,6 +115,7 @@ async fn gw_enable_grpc_gateway_false_serves_no_json() -> Result<()> {
 /// Over HTTP/1, Go's server sends its response only after the request has ended, so only that case
 /// can be compared.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn gw_06_streams_are_those_of_etcd() -> Result<()> {
     let clusters = start_both(&[])?;
     let mut seen = Vec::new();
@@ -151,6 +155,7 @@ async fn gw_06_streams_are_those_of_etcd() -> Result<()> {
 
 /// An error before the first line of a stream also has the form of a stream.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn gw_06_the_error_of_a_rejected_stream_has_the_form_of_a_stream() -> Result<()> {
     let clusters = start_both(&[])?;
     let (mut seen, mut statuses) = (Vec::new(), Vec::new());
@@ -265,6 +270,7 @@ async fn text(socket: &mut WebSocketStream<TcpStream>) -> Result<Value> {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn gw_07_watch_and_keep_alive_over_websocket() -> Result<()> {
     let clusters = start_both(&[])?;
     let mut seen = Vec::new();

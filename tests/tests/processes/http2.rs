@@ -241,12 +241,14 @@ fn w_04_streams_of_a_connection_are_limited() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn w_05_a_client_that_pings_too_often_is_disconnected() -> Result<()> {
     run(Kind::Coracle)?;
     run(Kind::Etcd)
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn w_05_the_minimum_ping_interval_can_be_set() -> Result<()> {
     for kind in [Kind::Coracle, Kind::Etcd] {
         let cluster = Cluster::start_with(kind, 1, &["--grpc-keepalive-min-time=1us"])?;
@@ -259,6 +261,7 @@ fn w_05_the_minimum_ping_interval_can_be_set() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn w_05_a_silent_client_is_pinged_and_then_disconnected() -> Result<()> {
     for kind in [Kind::Coracle, Kind::Etcd] {
         let flags = ["--grpc-keepalive-interval=1s", "--grpc-keepalive-timeout=1s"];
@@ -295,6 +298,7 @@ fn w_05_a_silent_client_is_pinged_and_then_disconnected() -> Result<()> {
 /// Tests a client that cancels many calls at once, and writes their ends together with their
 /// beginnings.
 #[test]
+#[ignore = "needs etcd"]
 fn w_04_many_calls_may_be_cancelled_at_once() -> Result<()> {
     const CALLS: usize = 500;
     for kind in [Kind::Etcd, Kind::Coracle] {
@@ -315,6 +319,7 @@ fn w_04_many_calls_may_be_cancelled_at_once() -> Result<()> {
 /// A member without a leader rejects watches before their first message arrives. The server must
 /// ignore the late messages and keep the connection, because the client has other calls on it.
 #[test]
+#[ignore = "needs etcd"]
 fn w_04_late_messages_of_rejected_calls_do_not_end_the_connection() -> Result<()> {
     // More than the number of messages for closed streams that the HTTP/2 library tolerates by
     // default.

@@ -71,6 +71,7 @@ fn lock_request(lease: i64) -> LockRequest {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn lk_01_sessions_get_a_lock_in_order() {
     on_both(async |_, client| {
         let channel = client.channel();
@@ -107,6 +108,7 @@ fn lk_01_sessions_get_a_lock_in_order() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn el_02_a_cancelled_campaign_leaves_the_queue() {
     on_both(async |_, client| {
         let channel = client.channel();
@@ -138,6 +140,7 @@ fn el_02_a_cancelled_campaign_leaves_the_queue() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn lk_01_waiting_fails_when_the_session_ends() {
     on_both(async |_, client| {
         let channel = client.channel();
@@ -161,6 +164,7 @@ fn lk_01_waiting_fails_when_the_session_ends() {
 
 /// Clients repeat calls that fail with Unavailable, but not with Unknown.
 #[test]
+#[ignore = "needs etcd"]
 fn lk_01_el_01_waiting_at_a_member_that_stops_fails_with_unavailable() {
     on_both(async |cluster, client| {
         let channel = client.channel();
@@ -188,6 +192,7 @@ fn lk_01_el_01_waiting_at_a_member_that_stops_fails_with_unavailable() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn el_01_a_leader_is_elected_proclaims_is_observed_and_resigns() {
     on_both(async |_, client| {
         let channel = client.channel();
@@ -244,6 +249,7 @@ fn el_01_a_leader_is_elected_proclaims_is_observed_and_resigns() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn lk_01_el_01_errors_are_texts_without_a_code() {
     on_both(async |_, client| {
         let leader = || LeaderKey { name: "e".into(), key: "e/1".into(), rev: 9, lease: 77 };
@@ -316,6 +322,7 @@ impl Drop for Etcdctl {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn cc_02_cc_03_sessions_of_etcdctl_wait_in_the_same_queue() {
     on_both(async |cluster, client| {
         let channel = client.channel();

@@ -41,6 +41,7 @@ fn wait_for_exit(cluster: &mut Cluster, members: &[usize]) -> Result<usize> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_member_with_an_old_copy_of_its_data_stops_as_etcds_does() -> Result<()> {
     for kind in [Kind::Etcd, Kind::Coracle] {
         let mut cluster = Cluster::start(kind, 3)?;
@@ -68,6 +69,7 @@ fn a_member_with_an_old_copy_of_its_data_stops_as_etcds_does() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn a_member_whose_log_folder_is_not_mounted_does_not_start() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (wal, elsewhere) = (folder.path().join("wal"), folder.path().join("elsewhere"));
@@ -106,6 +108,7 @@ fn two_members_do_not_share_a_log_folder() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn the_remedy_in_the_error_saves_the_rest_of_a_damaged_database() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
     for number in 1..=9 {

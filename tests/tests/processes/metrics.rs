@@ -7,7 +7,6 @@ use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::http::HttpClient;
 use coracle_tests::running::free_port;
-use coracle_tests::running::free_port;
 use coracle_tests::side_by_side::FLAGS;
 
 /// The families that Coracle must have.
@@ -275,6 +274,7 @@ async fn met_01_every_family_exists_and_changes() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn met_01_types_labels_and_buckets_are_etcds() -> Result<()> {
     let mut pages = Vec::new();
     for kind in [Kind::Etcd, Kind::Coracle] {
@@ -322,6 +322,7 @@ const COUNTED: &[&str] = &[
 ];
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn met_01_the_same_calls_count_as_with_etcd() -> Result<()> {
     let (etcd, coracle) = tokio::try_join!(counted(Kind::Etcd), counted(Kind::Coracle))?;
     for (member, (expected, found)) in etcd.iter().zip(&coracle).enumerate() {

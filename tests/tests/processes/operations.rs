@@ -116,6 +116,7 @@ fn run(script: &str, folder: &Path, programs: &Path) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn the_commands_of_the_operations_page_work() -> Result<()> {
     let page = fs::read_to_string(PAGE)?;
     let folder = tempfile::tempdir()?;

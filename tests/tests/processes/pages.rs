@@ -7,6 +7,7 @@ use coracle_tests::side_by_side::{FLAGS, clients, comparable, start_both};
 use http::Method;
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn gw_09_hosts_and_origins() -> Result<()> {
     let clusters =
         start_both(&["--host-whitelist=localhost,127.0.0.1", "--cors=http://a.example:80"])?;
@@ -51,6 +52,7 @@ async fn gw_09_hosts_and_origins() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn h_01_h_04_pages_and_methods_are_etcds() -> Result<()> {
     let clusters = start_both(&[])?;
     let [mut etcd, mut coracle] = clients(&clusters);
@@ -153,6 +155,7 @@ async fn gw_10_a_document_tells_the_paths_of_the_gateway() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn h_04_profiles_are_served_where_they_were_asked_for() -> Result<()> {
     let clusters = start_both(&["--enable-pprof"])?;
     let [mut etcd, mut coracle] = clients(&clusters);
@@ -175,6 +178,7 @@ async fn h_04_profiles_are_served_where_they_were_asked_for() -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn h_03_peers_are_told_the_version_too() -> Result<()> {
     for kind in [Kind::Etcd, Kind::Coracle] {
         let cluster = Cluster::start(kind, 1)?;

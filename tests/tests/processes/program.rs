@@ -34,6 +34,7 @@ fn told(output: &Output) -> Vec<(String, String)> {
 
 /// Invalid command lines must cause the same exit code and text as with etcd 3.5.
 #[test]
+#[ignore = "needs etcd"]
 fn cfg_03_cfg_04_invalid_flags_cause_etcds_errors() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let url = format!("http://127.0.0.1:{}", free_port()?);
@@ -106,6 +107,7 @@ fn cfg_03_version_and_help_succeed() -> Result<()> {
 /// other paths and ports. The service manager must be notified, probes must work without a client
 /// certificate but other clients need one, and the log must contain the expected lines.
 #[test]
+#[ignore = "needs etcd's tools"]
 fn cfg_05_tls_01_a_static_pods_command_line_starts() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let pki = Pki::new()?;
@@ -294,6 +296,7 @@ const LATER: &[&str] = &[
 /// Every flag of etcd must be defined. Each flag is given an invalid value; the error must not say
 /// that the flag is undefined.
 #[test]
+#[ignore = "needs etcd"]
 fn cfg_01_every_flag_of_etcd_is_known() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let mut etcd = Command::new(programs::etcd()?);

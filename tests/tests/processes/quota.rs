@@ -89,6 +89,7 @@ impl Member {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn mnt_02_writes_stop_at_the_same_size_as_with_etcd() -> Result<()> {
     let mut taken = Vec::new();
     for kind in [Kind::Etcd, Kind::Coracle] {
@@ -109,6 +110,7 @@ async fn mnt_02_writes_stop_at_the_same_size_as_with_etcd() -> Result<()> {
 
 /// The alert `etcdDatabaseQuotaLowSpace` divides by the quota, which must not be 0.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn met_01_without_a_quota_no_alert_fires() -> Result<()> {
     for kind in [Kind::Etcd, Kind::Coracle] {
         let cluster = Cluster::start_with(kind, 1, &["--quota-backend-bytes=-1"])?;

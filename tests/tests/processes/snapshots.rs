@@ -189,17 +189,20 @@ async fn from_etcd(kind: Kind, release: EtcdctlRelease) -> Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn mnt_07_a_snapshot_of_etcd_3_5_becomes_a_cluster_of_coracle() -> Result<()> {
     from_etcd(Kind::Etcd, EtcdctlRelease::V35).await
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn mnt_07_a_snapshot_of_etcd_3_4_becomes_a_cluster_of_coracle() -> Result<()> {
     from_etcd(Kind::Etcd34, EtcdctlRelease::V34).await
 }
 
 /// Restores a snapshot of Coracle into etcd 3.5 and 3.4, and into Coracle.
 #[tokio::test]
+#[ignore = "needs etcd's tools"]
 async fn mnt_07_a_snapshot_of_coracle_becomes_a_cluster_of_etcd() -> Result<()> {
     let folder = TempDir::new()?;
     let path = snapshot_path(&folder);
@@ -234,6 +237,7 @@ async fn mnt_07_a_snapshot_of_coracle_becomes_a_cluster_of_etcd() -> Result<()> 
 
 /// With `--wal-dir`, the restored member's log is in its own folder.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn mnt_07_a_member_is_restored_with_a_folder_for_its_log() -> Result<()> {
     let folder = TempDir::new()?;
     let path = snapshot_path(&folder);
@@ -269,6 +273,7 @@ async fn mnt_07_a_member_is_restored_with_a_folder_for_its_log() -> Result<()> {
 /// With `--bump-revision` and `--mark-compacted`, watchers of the old cluster receive an error and
 /// must begin again.
 #[tokio::test]
+#[ignore = "needs etcd's tools"]
 async fn mnt_07_a_bumped_revision_ends_old_watches() -> Result<()> {
     let folder = TempDir::new()?;
     let path = snapshot_path(&folder);
@@ -301,6 +306,7 @@ async fn mnt_07_a_bumped_revision_ends_old_watches() -> Result<()> {
 
 /// Takes over the database of a stopped etcd, and computes `hashkv` of it without a server.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn fs_01_a_data_directory_of_etcd_is_imported() -> Result<()> {
     let mut etcd = Cluster::start(Kind::Etcd, 1)?;
     let expected = member(&etcd, 0).await?.fill().await?;
@@ -340,6 +346,7 @@ async fn fs_01_a_data_directory_of_etcd_is_imported() -> Result<()> {
 
 /// Coracle starts in place of etcd on a directory that etcd's own tools restored.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn fs_01_data_restored_by_etcds_tools_is_imported_at_the_start() -> Result<()> {
     let folder = TempDir::new()?;
     let path = folder.path().join("s.db");
@@ -374,6 +381,7 @@ fn successor(folder: &Path) -> Result<Cluster> {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn fs_01_a_server_continues_with_the_data_of_a_stopped_etcd() -> Result<()> {
     let mut etcd = Cluster::start(Kind::Etcd, 1)?;
     let expected = member(&etcd, 0).await?.fill().await?;
@@ -384,6 +392,7 @@ async fn fs_01_a_server_continues_with_the_data_of_a_stopped_etcd() -> Result<()
 /// kubeadm adds members as learners. Until 3.5.19, etcd does not write their promotion into its
 /// database.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn fs_01_a_voter_that_was_once_a_learner_remains_a_voter() -> Result<()> {
     let mut etcd = Cluster::start_with(Kind::Etcd, 1, &["--strict-reconfig-check=false"])?;
     let first = etcd.endpoint(0);
@@ -420,6 +429,7 @@ async fn fs_01_a_voter_that_was_once_a_learner_remains_a_voter() -> Result<()> {
 
 /// A killed etcd may have entries only in its log. Coracle must not ignore them silently.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn fs_01_entries_that_only_etcds_log_contains_are_not_ignored() -> Result<()> {
     let flags = ["--backend-batch-interval=1h", "--backend-batch-limit=100000"];
     let mut etcd = Cluster::start_with(Kind::Etcd, 1, &flags)?;
@@ -441,6 +451,7 @@ async fn fs_01_entries_that_only_etcds_log_contains_are_not_ignored() -> Result<
 
 /// Compares the errors for invalid command lines with those of etcdutl.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn ctl_02_errors_and_exit_codes_are_those_of_etcdutl() -> Result<()> {
     let folder = TempDir::new()?;
     let etcd = Cluster::start(Kind::Etcd, 1)?;
@@ -499,6 +510,7 @@ async fn ctl_02_errors_and_exit_codes_are_those_of_etcdutl() -> Result<()> {
 
 /// Tests a snapshot in which two pages lead to the same page.
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn mnt_07_a_damaged_snapshot_causes_etcdutls_error() -> Result<()> {
     const PAGE: usize = 4096;
     /// The positions of the first and the second child in a branch page.

@@ -63,6 +63,7 @@ async fn cl_01_a_member_serves_clients_only_after_its_name_was_replicated() -> R
 /// A member without its data must not start again as the same member: its vote would count,
 /// although it has lost what it acknowledged.
 #[test]
+#[ignore = "needs etcd"]
 fn cl_03_a_member_without_its_data_does_not_start_again() -> Result<()> {
     for kind in [Kind::Etcd, Kind::Coracle] {
         let mut cluster = Cluster::start(kind, 3)?;
@@ -82,6 +83,7 @@ fn cl_03_a_member_without_its_data_does_not_start_again() -> Result<()> {
 
 /// The test also runs with etcd, which shows that the expected lines are right.
 #[test]
+#[ignore = "needs etcd"]
 fn log_01_the_log_has_the_lines_that_scripts_wait_for() -> Result<()> {
     let clusters = [Kind::Etcd, Kind::Coracle].map(|kind| thread::spawn(move || tells(kind)));
     clusters.into_iter().try_for_each(|cluster| cluster.join().expect("it does not panic"))

@@ -245,11 +245,13 @@ fn run_table(kind: Kind) -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn tls_01_w_01_w_02_the_table_holds_for_coracle() -> Result<()> {
     run_table(Kind::Coracle)
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn tls_01_the_table_holds_for_etcd() -> Result<()> {
     run_table(Kind::Etcd)
 }
@@ -330,6 +332,7 @@ fn tls_01_invalid_tls_flags_are_rejected() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn ctl_01_files_that_cannot_be_used_are_bad_arguments() -> Result<()> {
     for flags in [&["--cacert=/none"][..], &["--cert=/none", "--key=/none"], &["--cert=/none"]] {
         let run = |mut program: Command| -> Result<(Option<i32>, String)> {
@@ -413,6 +416,7 @@ fn tls_01_certificates_and_authorities_are_replaced_while_it_runs() -> Result<()
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn auth_11_gw_08_a_certificate_logs_in_except_at_the_gateway() -> Result<()> {
     let pki = Pki::new()?;
     let flags = "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
@@ -453,6 +457,7 @@ fn auth_11_gw_08_a_certificate_logs_in_except_at_the_gateway() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn tls_01_a_self_signed_certificate_is_its_own_authority() -> Result<()> {
     let pki = Pki::new()?;
     let flags = pki.fill("--cert-file=$D/self.pem --key-file=$D/self.key");

@@ -163,6 +163,7 @@ async fn four_calls(client: &RawClient) -> Result<()> {
 
 /// The same calls must cause the same spans with etcd and with Coracle.
 #[test]
+#[ignore = "needs etcd"]
 fn traces_of_calls_reach_a_collector() {
     for kind in [Kind::Etcd, Kind::Coracle] {
         block_on(async {

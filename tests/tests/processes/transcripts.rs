@@ -20,6 +20,7 @@ use coracle_tests::transcript::{differences, play};
 const PARALLEL: usize = 3;
 
 #[test]
+#[ignore = "needs etcd's tools"]
 fn transcripts_are_etcds() {
     let paths = paths().expect("the folder of transcripts is readable");
     assert!(!paths.is_empty(), "no transcript found");

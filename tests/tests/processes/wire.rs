@@ -31,6 +31,7 @@ fn w_10_unknown_fields_and_numbers_are_tolerated() -> Result<()> {
 
 /// A watch continues after its client has closed the stream of requests.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd"]
 async fn watch_19_a_half_closed_stream_continues() -> Result<()> {
     for kind in [Kind::Etcd, Kind::Coracle] {
         let cluster = tokio::task::block_in_place(|| Cluster::start(kind, 1))?;

@@ -276,8 +276,9 @@ fn only_the_raft_module_uses_openraft() {
 
 #[test]
 fn only_servers_and_tests_use_grpc() {
-    let may_not =
-        |source: &Source| !["server", "tests", "bench"].iter().any(|package| source.is_in(package));
+    let may_not = |source: &Source| {
+        !["server", "tests", "bench", "xtask/tidy"].iter().any(|package| source.is_in(package))
+    };
     let places = uses(may_not, &["tonic::", "tonic_prost::"]);
     expect_none("gRPC ends at the server's door", &places);
 }
