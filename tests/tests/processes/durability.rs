@@ -224,7 +224,7 @@ impl Traced {
             .stdout(log.try_clone()?)
             .stderr(log)
             .spawn()
-            .context("strace must be installed: `cargo xtask setup` does it")?;
+            .context("strace must be installed: `cargo xtask test` does it")?;
         Ok(Traced { strace, folder, endpoint })
     }
 
