@@ -13,6 +13,8 @@ use super::operation::{Answer, Operation};
 
 /// Leases with a shorter TTL, in seconds, might expire between two operations.
 const SHORTEST_TTL: i64 = 60;
+/// The lowest percentage of operations that must succeed.
+const LEAST_SUCCESS: usize = 50;
 
 struct Server {
     client: JsonClient,
@@ -41,7 +43,7 @@ impl Server {
 /// Carries out `operations` operations that follow from `seed` at both addresses.
 ///
 /// # Errors
-/// At the first difference between the responses.
+/// At the first difference between the responses, or if too few operations succeed.
 pub async fn compare(addresses: [&str; 2], seed: u64, operations: usize) -> Result<()> {
     let mut generator = Generator::new(seed);
     let mut model = Model::new();
@@ -50,7 +52,7 @@ pub async fn compare(addresses: [&str; 2], seed: u64, operations: usize) -> Resu
         anyhow::Ok(Server { client, leases: LeaseNames::default() })
     };
     let (mut reference, mut subject) = (server(addresses[0])?, server(addresses[1])?);
-    let mut compared = 0;
+    let (mut compared, mut succeeded) = (0, 0);
     while compared < operations {
         let operation = generator.next(&model);
         if matches!(&operation, Operation::LeaseGrant(request) if request.ttl < SHORTEST_TTL) {
@@ -73,6 +75,10 @@ pub async fn compare(addresses: [&str; 2], seed: u64, operations: usize) -> Resu
         );
         model.observe(&operation, &mut expected);
         compared += 1;
+        succeeded += usize::from(actual.is_ok());
     }
+    let percent = succeeded * 100 / compared.max(1);
+    println!("{compared} operations, {percent} % successful");
+    ensure!(percent >= LEAST_SUCCESS, "only {percent} % of the operations succeeded");
     Ok(())
 }

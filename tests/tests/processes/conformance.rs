@@ -23,8 +23,8 @@ use coracle_tests::conformance::{run_scenario, run_sequence, scenarios};
 const FIXED_SEED: u64 = 20_260_801;
 /// The number of operations in a sequence, unless the environment sets another.
 const OPERATIONS: usize = 5_000;
-/// The number of operations in the short run's sequence with a new seed, which may find differences
-/// before the next long run.
+/// The number of operations in the short run's other sequences. The one with a new seed may find
+/// differences before the next long run.
 const FRESH_OPERATIONS: usize = 500;
 /// The number of sequences in a long run; together they have 1,000,000 operations.
 const LONG_SEQUENCES: u64 = 200;
@@ -52,6 +52,33 @@ const RARE: [&str; 12] = [
     "9 etcdserver: root user does not have root role",
     "9 etcdserver: user name not found",
 ];
+/// The other operations that a long run must contain.
+const FREQUENT: [&str; 24] = [
+    "Range",
+    "Put",
+    "DeleteRange",
+    "Txn",
+    "Compact",
+    "LeaseGrant",
+    "LeaseRevoke",
+    "LeaseKeepAlive",
+    "LeaseTimeToLive",
+    "LeaseLeases",
+    "HashKV",
+    "Status",
+    "MemberList",
+    "MemberAdd",
+    "MemberRemove",
+    "MemberUpdate",
+    "MemberPromote",
+    "MoveLeader",
+    "Alarm",
+    "watch create",
+    "watch cancel",
+    "watch progress",
+    "watch settle",
+    "watch in JSON",
+];
 /// Among some hundred hashes, etcd 3.5.1 disagrees with itself about one (H-1). More differences
 /// would be Coracle's.
 const HASHES_PER_DIFFERENT_ONE: u64 = 10;
@@ -72,10 +99,11 @@ fn subject() -> Kind {
     }
 }
 
-/// The seeds of a short run: a fixed one, and one from the current time.
+/// The seeds of a short run: two fixed ones, and one from the current time. Only sequences of even
+/// seeds compare hashes.
 fn short_seeds() -> Vec<u64> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    vec![FIXED_SEED, now.as_millis() as u64]
+    vec![FIXED_SEED, FIXED_SEED + 1, now.as_millis() as u64]
 }
 
 #[test]
@@ -132,6 +160,8 @@ fn compare() -> Result<()> {
         coverage.success_percent()
     );
     let (equal, different) = coverage.hashes;
+    // A sequence that is repeated alone may be one that compares no hashes.
+    ensure!(equal > 0 || seeds.len() == 1, "no hashes were found equal; {different} differ");
     ensure!(
         different * HASHES_PER_DIFFERENT_ONE <= equal + different,
         "{different} hashes differ, {equal} are equal"
@@ -183,6 +213,11 @@ fn run_all(seeds: &[u64], operations: usize, fresh: usize) -> Result<Coverage> {
 }
 
 fn ensure_everything_met(coverage: &Coverage) -> Result<()> {
+    let is_missing = |name: &&str| {
+        !coverage.operations.contains_key(*name) && !coverage.errors.contains_key(*name)
+    };
+    let missing: Vec<_> = FREQUENT.into_iter().chain(RARE).filter(is_missing).collect();
+    ensure!(missing.is_empty(), "never met: {missing:#?}");
     let rare: Vec<String> = [&coverage.operations, &coverage.options, &coverage.errors]
         .into_iter()
         .flatten()
