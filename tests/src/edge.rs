@@ -53,20 +53,25 @@ impl EdgeStore {
     /// # Errors
     /// If it does not answer.
     pub async fn start(members: u8, secret: &str) -> Result<EdgeStore> {
+        let mut store = EdgeStore::new(members, secret)?;
+        store.restart().await?;
+        Ok(store)
+    }
+
+    /// A store without data that does not run until [`EdgeStore::restart`] is called.
+    pub fn new(members: u8, secret: &str) -> Result<EdgeStore> {
         let app = from_environment("CORACLE_EDGE_APP", "the built store")?;
         let workerd = from_environment("CORACLE_WORKERD", "workerd")?;
         let folder = TempDir::new()?;
         prepare(&app, folder.path())?;
-        let mut store = EdgeStore {
+        Ok(EdgeStore {
             workerd,
             folder,
             port: free_port()?,
             members,
             secret: secret.to_owned(),
             process: None,
-        };
-        store.restart().await?;
-        Ok(store)
+        })
     }
 
     /// `host:port`
@@ -114,7 +119,7 @@ impl EdgeStore {
             .arg(&variables)
             .arg(format!("--socket-addr=http={}", self.address()))
             .arg("--data-dir")
-            .arg(self.folder.path().join("data"))
+            .arg(self.data_dir())
             .arg("--verbose")
             .arg(self.folder.path().join(CONFIGURATION))
             .stdin(Stdio::null())
@@ -144,6 +149,11 @@ impl EdgeStore {
     /// The folder of everything that is this store's.
     pub fn folder(&self) -> &Path {
         self.folder.path()
+    }
+
+    /// The folder in which workerd stores the objects.
+    pub fn data_dir(&self) -> PathBuf {
+        self.folder.path().join("data")
     }
 
     fn log(&self) -> PathBuf {

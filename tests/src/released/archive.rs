@@ -5,13 +5,14 @@ use std::io::{Read, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 
-/// Stores the folder `from` in compressed form as the folder `to`.
+/// Stores the folder `from` in compressed form as the new folder `to`.
 pub fn pack(from: &Path, to: &Path) -> Result<()> {
+    ensure!(!to.exists(), "{} exists, and stored data is never changed", to.display());
     copy(from, to, &|from, to| write(to, &fs::read(from)?))
 }
 

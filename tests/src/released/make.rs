@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use super::archive::{pack, write};
 use super::description::{keys_once_there, revisions};
 use super::member::{Connection, Member, client_url, peer_url};
-use super::{ALONE, CLUSTER, Stored, term_and_data};
+use super::{ALONE, CLUSTER, KILLED, STOPPED, Stored, term_and_data};
 use crate::grpc::{KvClient, MaintenanceClient};
 use crate::programs;
 
@@ -65,13 +65,28 @@ const USERS: &[&str] = &[
 const SHORT_LOG: [&str; 3] =
     ["--snapshot-count=100", "--snapshot-catchup-entries=2", "--strict-reconfig-check=false"];
 
-/// Makes all stored data of a format in the new folder `format`.
+/// Makes [`ALONE`], its snapshot, [`CLUSTER`] and the experiments in the folder `format`.
 pub async fn make(format: &Path) -> Result<()> {
-    fs::create_dir(format).with_context(|| format.display().to_string())?;
     let folder = TempDir::with_prefix("coracle-released-")?;
     alone(folder.path(), format).await?;
     cluster(folder.path(), format).await?;
     super::experiments::make(format)
+}
+
+/// Makes [`STOPPED`] and [`KILLED`] in the folder `format`.
+pub async fn make_voters(format: &Path) -> Result<()> {
+    voters(&STOPPED, Member::stop, format).await?;
+    voters(&KILLED, Member::kill, format).await
+}
+
+async fn voters(stored: &Stored, end: fn(Member) -> Result<()>, format: &Path) -> Result<()> {
+    let folder = TempDir::with_prefix("coracle-released-")?;
+    let folder = folder.path();
+    let members = stored.voters.iter().map(|name| member(folder, name, stored.voters, "new"));
+    let mut members = members.collect::<Result<VecDeque<_>>>()?;
+    fill(connect_all(&mut members).await?.remove(0), folder, "n1").await?;
+    members.into_iter().try_for_each(end)?;
+    store(stored, folder, format).await.map(drop)
 }
 
 async fn alone(folder: &Path, format: &Path) -> Result<()> {

@@ -4,12 +4,14 @@
 //! unix sockets with relative paths, which are files in the folder where the member runs.
 
 use std::fs::{self, File};
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use coracle_core::api::etcdserverpb::{AuthenticateRequest, StatusRequest};
+use rustix::process::{Pid, Signal, kill_process};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -18,7 +20,7 @@ use tonic::{Request, Status};
 
 use crate::cluster::Kind;
 use crate::grpc::{AuthClient, MaintenanceClient};
-use crate::running::{DEADLINE, Running};
+use crate::running::{DEADLINE, Running, eventually};
 
 /// The number of log lines in an error.
 const LOG_LINES_MAX: usize = 20;
@@ -104,6 +106,18 @@ impl Member {
         let status = MaintenanceClient::new(connection.clone()).status(StatusRequest {}).await?;
         ensure!(status.into_inner().leader != 0, "there is no leader");
         Ok(connection)
+    }
+
+    /// Stops the member with SIGTERM, and waits until it has exited.
+    pub fn stop(mut self) -> Result<()> {
+        let process = &mut self.process.0;
+        kill_process(Pid::from_child(process), Signal::TERM)?;
+        eventually("the member's exit", || !matches!(process.try_wait(), Ok(None)))?;
+        let status = process.wait()?;
+        // Like etcd, a member raises the signal again after it has stopped.
+        let is_clean = status.signal() == Some(Signal::TERM.as_raw());
+        ensure!(is_clean, "member {} exited with {status}:\n{}", self.name, self.log());
+        Ok(())
     }
 
     /// Kills the member with SIGKILL.

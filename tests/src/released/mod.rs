@@ -16,15 +16,35 @@ pub mod experiments;
 pub mod make;
 pub mod member;
 
-use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::{env, fs};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use coracle_core::api::etcdserverpb::StatusRequest;
 
 use self::description::describe;
 use self::member::{Connection, Member};
 use crate::grpc::MaintenanceClient;
+
+/// The folders of releases that have every kind of data.
+pub const RELEASES: [&str; 1] = ["released/0387762"];
+
+/// The folder in which a test stores this version's data: `CORACLE_KEEP_DATA`, or `temporary`.
+pub fn destination(temporary: &Path) -> PathBuf {
+    env::var_os("CORACLE_KEEP_DATA").map_or(temporary.to_owned(), PathBuf::from)
+}
+
+/// Compares two descriptions; the error shows the first line that differs.
+pub fn check_same(found: &str, expected: &str) -> Result<()> {
+    let (mut found, mut expected) = (found.lines(), expected.lines());
+    loop {
+        match (found.next(), expected.next()) {
+            (None, None) => return Ok(()),
+            (found, expected) if found == expected => {}
+            (found, expected) => bail!("{found:?} instead of {expected:?}"),
+        }
+    }
+}
 
 /// Members whose data directories are stored together.
 pub struct Stored {
@@ -44,6 +64,13 @@ pub const ALONE: Stored =
 /// other members before.
 pub const CLUSTER: Stored =
     Stored { name: "cluster", voters: &["n1", "n2"], learners: &["n4"], root: None };
+
+/// Three voters that were stopped with SIGTERM.
+pub const STOPPED: Stored =
+    Stored { name: "stopped", voters: &["n1", "n2", "n3"], learners: &[], root: None };
+
+/// Three voters that were killed directly after a write.
+pub const KILLED: Stored = Stored { name: "killed", ..STOPPED };
 
 impl Stored {
     /// Starts members on their data directories in `folder`, and connects to them in this order.

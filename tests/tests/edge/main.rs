@@ -3,6 +3,7 @@
 mod faults;
 mod load;
 mod pages;
+mod released;
 mod tls;
 
 use std::path::{Path, PathBuf};

@@ -2,7 +2,7 @@
 //! description of the data must equal that of the version that wrote it.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -11,37 +11,21 @@ use coracle_tests::programs;
 use coracle_tests::released::archive::{read, unpack};
 use coracle_tests::released::description::{keys, keys_once_there, revisions};
 use coracle_tests::released::experiments::{DISKS, FRESH};
-use coracle_tests::released::make::{ctl, make};
+use coracle_tests::released::make::{ctl, make, make_voters};
 use coracle_tests::released::member::peer_url;
-use coracle_tests::released::{ALONE, CLUSTER, Stored, stored_term_and_data, term_and_data};
+use coracle_tests::released::{
+    ALONE, CLUSTER, KILLED, RELEASES, STOPPED, Stored, check_same, destination,
+    stored_term_and_data, term_and_data,
+};
 use coracle_worker::protocol::{Answer, Request};
 use tempfile::TempDir;
 
-/// The environment variable with the folder in which this version's data is stored.
-const KEEP: &str = "CORACLE_KEEP_DATA";
+/// The oldest data, which has no clusters of three voters.
+const FORMAT_1: &str = "released/format-1";
 
-/// The folders of all formats.
-fn formats() -> Result<Vec<PathBuf>> {
-    let entries = fs::read_dir("released")?.map(|entry| Ok(entry?.path()));
-    let mut formats = entries.collect::<Result<Vec<_>>>()?;
-    formats.retain(|path| path.is_dir());
-    ensure!(!formats.is_empty(), "the stored data has moved");
-    Ok(formats)
-}
-
-fn check_same(found: &str, expected: &str) -> Result<()> {
-    let (mut found, mut expected) = (found.lines(), expected.lines());
-    loop {
-        match (found.next(), expected.next()) {
-            (None, None) => return Ok(()),
-            (found, expected) if found == expected => {}
-            (found, expected) => bail!("{found:?} instead of {expected:?}"),
-        }
-    }
-}
-
-/// Starts copies of the stored members; every member must have the stored data.
-async fn open(format: &Path, stored: &Stored) -> Result<()> {
+/// Starts copies of the stored members; every member must have the stored data. Then runs `check`
+/// with the folder of the running members.
+async fn open(format: &Path, stored: &Stored, check: fn(&Path) -> Result<()>) -> Result<()> {
     let folder = TempDir::with_prefix("coracle-released-")?;
     unpack(&format.join(stored.name), folder.path())?;
     let (old_term, data) = stored_term_and_data(format, stored)?;
@@ -61,10 +45,18 @@ async fn open(format: &Path, stored: &Stored) -> Result<()> {
             check_same(&found.await?, &expected.await?)?;
         }
     }
-    match stored.root {
-        Some(_) => check_rights(folder.path()),
-        None => check_alarm(folder.path()),
+    check(folder.path())
+}
+
+/// The last stored write must exist, and every voter must accept a new one.
+fn check_writes(folder: &Path) -> Result<()> {
+    let mut last = "zwei";
+    for name in ["n1", "n2", "n3", "n1"] {
+        let printed = ctl(folder, name, &format!("put a/2 {name} --prev-kv"))?;
+        check_same(&printed, &format!("OK\na/2\n{last}"))?;
+        last = name;
     }
+    Ok(())
 }
 
 /// Passwords, roles and permissions must still be valid.
@@ -125,8 +117,8 @@ fn load(format: &Path, name: &str, keys: &[&str]) -> Result<()> {
 }
 
 async fn open_all(format: &Path) -> Result<()> {
-    open(format, &ALONE).await.context("the member alone")?;
-    open(format, &CLUSTER).await.context("the cluster")?;
+    open(format, &ALONE, check_rights).await.context("the member alone")?;
+    open(format, &CLUSTER, check_alarm).await.context("the cluster")?;
     restore(format).await.context("the snapshot")?;
     load(format, FRESH, &["first", "last", "links", "one", "two", "typed"])?;
     load(format, DISKS, &["after", "before", "without"])
@@ -134,8 +126,8 @@ async fn open_all(format: &Path) -> Result<()> {
 
 #[tokio::test]
 async fn data_of_released_versions_is_read_completely() -> Result<()> {
-    for format in formats()? {
-        open_all(&format).await.with_context(|| format.display().to_string())?;
+    for format in [FORMAT_1].into_iter().chain(RELEASES) {
+        open_all(Path::new(format)).await.context(format)?;
     }
     Ok(())
 }
@@ -143,7 +135,28 @@ async fn data_of_released_versions_is_read_completely() -> Result<()> {
 #[tokio::test]
 async fn data_of_this_version_is_read_completely() -> Result<()> {
     let folder = TempDir::with_prefix("coracle-released-")?;
-    let format = std::env::var_os(KEEP).map_or(folder.path().join("format"), PathBuf::from);
+    let format = destination(folder.path());
     make(&format).await?;
     open_all(&format).await
+}
+
+async fn open_voters(format: &Path) -> Result<()> {
+    open(format, &STOPPED, check_writes).await.context("the stopped voters")?;
+    open(format, &KILLED, check_writes).await.context("the killed voters")
+}
+
+#[tokio::test]
+async fn three_voters_of_released_versions_keep_their_data() -> Result<()> {
+    for release in RELEASES {
+        open_voters(Path::new(release)).await.context(release)?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn three_voters_of_this_version_keep_their_data() -> Result<()> {
+    let folder = TempDir::with_prefix("coracle-released-")?;
+    let format = destination(folder.path());
+    make_voters(&format).await?;
+    open_voters(&format).await
 }

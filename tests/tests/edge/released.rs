@@ -1,0 +1,142 @@
+//! Starts the store on workerd's data folders of released versions (`tests/released`), and makes
+//! such folders.
+
+use std::fmt::Write as _;
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use coracle_tests::edge::EdgeStore;
+use coracle_tests::released::archive::{pack, unpack};
+use coracle_tests::released::{RELEASES, check_same, destination};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::until;
+
+/// The revision up to which [`fill`] compacts, and the revision after its last write.
+const COMPACTED: usize = 4;
+const NEWEST: usize = 9;
+const LEASE: u64 = 7;
+/// About 95 years, so that the stored lease does not expire.
+const TTL: u64 = 3_000_000_000;
+
+/// The response of a member to a request that must succeed.
+async fn call(store: &EdgeStore, member: u8, path: &str, request: Value) -> Result<Value> {
+    let path = format!("/v3/{path}?member={member}");
+    let reply = store.client().post(&path, &request.to_string()).await?;
+    ensure!(reply.status.is_success(), "{path}: {}\n{}", reply.text(), store.said());
+    Ok(reply.json())
+}
+
+/// Writes versions of the keys `a` to `d`, among them a value larger than a page of the database
+/// and a key with a lease; deletes one and compacts a part.
+async fn fill(store: &EdgeStore) -> Result<()> {
+    let txn = json!({ "success": [
+        { "request_put": { "key": "YQ==", "value": "AP8A" } },
+        { "request_delete_range": { "key": "Yg==" } },
+    ] });
+    for (path, request) in [
+        ("kv/put", json!({ "key": "YQ==", "value": "MQ==" })),
+        ("kv/put", json!({ "key": "YQ==", "value": "Mg==" })),
+        ("kv/put", json!({ "key": "Yg==", "value": "MQ==" })),
+        ("lease/grant", json!({ "ID": LEASE, "TTL": TTL })),
+        ("kv/put", json!({ "key": "Yw==", "value": "MQ==", "lease": LEASE })),
+        ("kv/put", json!({ "key": "ZA==", "value": "eHh4".repeat(2_000) })),
+        ("kv/compaction", json!({ "revision": COMPACTED, "physical": true })),
+        // Writes the database, so that the log is not the only copy of the keys.
+        ("maintenance/defragment", json!({})),
+        ("kv/put", json!({ "key": "ZA==" })),
+        ("kv/txn", txn),
+        ("kv/put", json!({ "key": "Yg==", "value": "Mg==" })),
+    ] {
+        call(store, 1, path, request).await?;
+    }
+    Ok(())
+}
+
+/// Describes a member's data: the keys at each available revision, the hash, leases and members.
+async fn describe(store: &EdgeStore, member: u8) -> Result<String> {
+    let ask = async |path: &str, request: Value| call(store, member, path, request).await;
+    until("a read", async || Ok(ask("kv/range", json!({ "key": "YQ==" })).await.is_ok())).await?;
+    let hash = ask("maintenance/hashkv", json!({})).await?;
+    let (newest, compacted) = (&hash["header"]["revision"], &hash["compact_revision"]);
+    let mut text = format!("revision {newest}, compacted {compacted}, hash {}\n", hash["hash"]);
+    for revision in COMPACTED..=NEWEST {
+        writeln!(text, "keys at {revision}:")?;
+        let all = json!({ "key": "AA==", "range_end": "AA==", "revision": revision });
+        for kv in ask("kv/range", all).await?["kvs"].as_array().context("no keys")? {
+            let fields = ["key", "value", "create_revision", "mod_revision", "version", "lease"];
+            writeln!(text, "  {}", shown(kv, &fields))?;
+        }
+    }
+    for lease in ask("lease/leases", json!({})).await?["leases"].as_array().context("no lease")? {
+        let lease = ask("lease/timetolive", json!({ "ID": lease["ID"], "keys": true })).await?;
+        writeln!(text, "lease {}", shown(&lease, &["ID", "grantedTTL", "keys"]))?;
+    }
+    let list = ask("cluster/member/list", json!({})).await?;
+    for member in list["members"].as_array().context("no members")? {
+        writeln!(text, "member {}", shown(member, &["ID", "peerURLs"]))?;
+    }
+    Ok(text)
+}
+
+fn shown(object: &Value, fields: &[&str]) -> String {
+    fields.iter().map(|name| format!("{name} {}", object[name])).collect::<Vec<_>>().join(", ")
+}
+
+/// Stores the data folder of a killed store in `release`, with its description.
+async fn make(release: &Path, members: u8) -> Result<()> {
+    let stored = release.join(format!("edge-{members}"));
+    let mut store = EdgeStore::start(members, "").await?;
+    fill(&store).await?;
+    let description = describe(&store, 1).await?;
+    store.kill();
+    pack(&store.data_dir(), &stored)?;
+    Ok(fs::write(stored.with_extension("txt"), description)?)
+}
+
+/// Starts a copy of a stored folder. Every member must have the stored data, and new writes must
+/// continue it.
+async fn open(release: &Path, members: u8) -> Result<()> {
+    let stored = release.join(format!("edge-{members}"));
+    let mut store = EdgeStore::new(members, "")?;
+    unpack(&stored, &store.data_dir())?;
+    let expected = fs::read_to_string(stored.with_extension("txt")).context("the description")?;
+    store.restart().await?;
+    for member in 1..=members {
+        check_same(&describe(&store, member).await?, &expected)
+            .with_context(|| format!("member {member} of {members}"))?;
+    }
+    call(&store, 1, "lease/revoke", json!({ "ID": LEASE })).await?;
+    call(&store, 1, "kv/put", json!({ "key": "YQ==", "value": "Mw==" })).await?;
+    let all = json!({ "key": "AA==", "range_end": "AA==" });
+    let found = call(&store, members, "kv/range", all).await?;
+    assert_eq!(found["count"], "3", "the lease's key is deleted: {found}");
+    assert_eq!(found["kvs"][0]["value"], "Mw==");
+    assert_eq!(found["kvs"][0]["mod_revision"], (NEWEST + 2).to_string());
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn stores_of_released_versions_are_read_completely() -> Result<()> {
+    for release in RELEASES {
+        for members in [1, 3] {
+            open(Path::new(release), members).await.context(release)?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn stores_of_this_version_are_read_completely() -> Result<()> {
+    let folder = TempDir::with_prefix("coracle-released-")?;
+    let release = destination(folder.path());
+    for members in [1, 3] {
+        make(&release, members).await?;
+        open(&release, members).await?;
+    }
+    Ok(())
+}
