@@ -278,7 +278,7 @@ test("a saved experiment is the same in another browser", async (t) => {
 });
 
 test("an experiment that ran natively takes the same course in wasm", async (t) => {
-  // A test in `tests/tests/in_process/laboratory.rs`, which xtask runs first, writes this file.
+  // xtask first runs the test in `in_process/laboratory.rs` that writes this file.
   const saved = await readFile(process.env.CORACLE_EXPERIMENT, "utf8");
   const coracle = lab(await open(await browser(t)));
   // `load` fails if the trace differs in a single byte.
