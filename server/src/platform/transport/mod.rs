@@ -39,6 +39,7 @@ use coracle_core::api::coraclepb::{Hello, PeerRequest, PeerResponse, peer_reques
 use coracle_core::platform::{PeerTarget, Transport, TransportError};
 use coracle_core::protocol;
 use futures_util::future::BoxFuture;
+use prost::Message;
 use socket2::SockRef;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -57,6 +58,9 @@ const MAX_NAMELESS: usize = 1024;
 const STRANGER_IDLE: Duration = Duration::from_secs(10);
 /// Requests on one connection that wait for an answer.
 const MAX_IN_FLIGHT: usize = 4096;
+/// Larger requests have their own connection. On a slow link they would hold up heartbeats, and the
+/// members would take each other for dead.
+const BULK_BYTES: usize = 32 * 1024;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Includes looking up the name of the caller's address.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,7 +75,8 @@ pub(crate) struct Identity {
     pub(crate) member_id: u64,
 }
 
-/// The [`Transport`] over TCP, with one connection per peer, opened on demand.
+/// The [`Transport`] over TCP, with two connections per peer, opened on demand: one for large
+/// requests, and one for all others.
 pub(crate) struct TcpTransport {
     identity: watch::Sender<Option<Identity>>,
     peers: Arc<Peers>,
@@ -97,6 +102,8 @@ struct PeerKey {
     anonymous: bool,
     /// The cluster's protocol when the connection was opened.
     protocol: u32,
+    /// Whether it carries the large requests.
+    is_bulk: bool,
 }
 
 impl TcpTransport {
@@ -142,7 +149,7 @@ impl Transport for TcpTransport {
                 // Fails only if the transport is dropped, and the node with it.
                 own = identity.wait_for(Option::is_some).await.map_or(None, |own| *own);
             }
-            peers.peer(target, own).call(&request).await
+            peers.peer(target, own, request.encoded_len() > BULK_BYTES).call(&request).await
         };
         Box::pin(async move {
             timeout(limit, call).await.unwrap_or(Err(TransportError::Timeout(limit)))
@@ -152,10 +159,10 @@ impl Transport for TcpTransport {
 
 impl Peers {
     /// The peer for `target`, to which this process has the identity `own`.
-    fn peer(&self, target: PeerTarget, own: Option<Identity>) -> Peer {
+    fn peer(&self, target: PeerTarget, own: Option<Identity>, is_bulk: bool) -> Peer {
         let PeerTarget { id, urls, protocol } = target;
         let named_by = if id == 0 { urls.clone() } else { Vec::new() };
-        let key = PeerKey { id, urls: named_by, anonymous: own.is_none(), protocol };
+        let key = PeerKey { id, urls: named_by, anonymous: own.is_none(), protocol, is_bulk };
         let mut by_key = self.by_key.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(peer) = by_key.get(&key) {
             peer.is_at(urls);
@@ -163,7 +170,9 @@ impl Peers {
         }
         // This process now knows its cluster, or the cluster uses a newer protocol, so the
         // connection with the old Hello ends.
-        by_key.retain(|other, _| (other.id, &other.urls) != (key.id, &key.urls));
+        by_key.retain(|other, _| {
+            (other.id, &other.urls, other.is_bulk) != (key.id, &key.urls, is_bulk)
+        });
         let hello = hello(own, key.id, protocol);
         let dialler = Dialler {
             urls: Arc::new(Mutex::new(urls)),
