@@ -41,6 +41,11 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = 32 * 1024;
 pub const PEER_SNAPSHOT_CHUNK_BYTES: usize = 1024 * 1024;
 /// Entries in one message to a follower.
 pub const PAYLOAD_ENTRIES: u64 = 1_024;
+/// The size in bytes up to which the log is kept for a member that catches up after a snapshot,
+/// unless the backend's quota is smaller.
+pub const CATCHUP_LOG_BYTES: u64 = 2 * 1024 * 1024 * 1024;
+/// Changes of members that wait at the leader; further ones are tried again later.
+pub const MAX_QUEUED_MEMBER_CHANGES: usize = 16;
 /// Keys that a compaction removes in one step.
 pub const COMPACTION_BATCH: usize = 1_000;
 /// How often the leader records the remaining time of leases that live longer than this.

@@ -1,10 +1,7 @@
 //! The member table: the members of the cluster, as applied from the log.
 //!
-//! It is separate from Raft's membership for a reason. openraft's membership takes effect when an
-//! entry is *appended*, etcd's when it is *applied*: adding a second member to a one-member cluster
-//! must return before the new process runs, which openraft's voters cannot do. So the table is
-//! ordinary replicated state, and the leader brings Raft's membership in line with it
-//! (`node/task/membership.rs`): a new member is a non-blocking Raft learner until it has caught up.
+//! It is ordinary replicated state. The leader derives Raft's membership from it
+//! (`node/member_change.rs`).
 //!
 //! IDs are computed as in etcd (`server/etcdserver/api/membership`), so scripts with fixed IDs
 //! work.

@@ -40,17 +40,22 @@ impl Leadership {
             self.changes_seen.fetch_add(1, Ordering::Relaxed);
         }
         if former != role {
-            let woken = {
-                let mut waiters = lock(&self.waiters);
-                waiters.changes += 1;
-                std::mem::take(&mut waiters.wakers)
-            };
-            woken.into_values().for_each(Waker::wake);
+            self.wake();
         }
         former
     }
 
-    /// Returns at the next change of role after this call.
+    /// Wakes the waiting tasks, for example because the leader accepts writes now.
+    pub(crate) fn wake(&self) {
+        let woken = {
+            let mut waiters = lock(&self.waiters);
+            waiters.changes += 1;
+            std::mem::take(&mut waiters.wakers)
+        };
+        woken.into_values().for_each(Waker::wake);
+    }
+
+    /// Returns at the next change of role, or [`Leadership::wake`], after this call.
     pub(crate) fn changed(&self) -> RoleChanged<'_> {
         RoleChanged { leadership: self, seen: lock(&self.waiters).changes, ticket: None }
     }

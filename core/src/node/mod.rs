@@ -16,10 +16,10 @@ mod info;
 mod leadership;
 mod look;
 mod lost_log;
+mod member_change;
 mod peer;
 mod propose;
 mod read_index;
-mod removal;
 mod service;
 mod stop;
 mod task;
@@ -40,9 +40,10 @@ pub use task::auto_compaction::AutoCompaction;
 
 use self::incoming::IncomingSnapshot;
 use self::leadership::Leadership;
+use self::member_change::MemberChanges;
 use self::read_index::ReadIndexQueue;
-use self::removal::Leaving;
 use self::stop::StopSignal;
+use self::task::leader_link::LeaderLink;
 use crate::api::etcdserverpb::{AlarmType, Member, ResponseHeader};
 use crate::apply::Applier;
 use crate::auth::AuthStore;
@@ -50,9 +51,9 @@ use crate::backend::{Backend, BackendOptions};
 use crate::cluster::{Alarms, ClusterVersion, MemberIdentity, Members};
 use crate::error::Fatal;
 use crate::lease::Lessor;
+use crate::limits::CATCHUP_LOG_BYTES;
 use crate::meters::{Histogram, Meters};
 use crate::mvcc::Store;
-use crate::notify::Notify;
 use crate::platform::{Platform, Transport};
 use crate::quota::Quota;
 use crate::raft::log::{LogHost, LogMetrics, LogOptions, LogOwner, check_database};
@@ -90,9 +91,8 @@ pub struct Node<P: Platform> {
     leader_heard_millis: AtomicU64,
     read_index: ReadIndexQueue,
     incoming: IncomingSnapshot,
-    /// Notified after a change of the member table.
-    reconcile: Notify,
-    leaving: Leaving,
+    member_changes: MemberChanges,
+    leader_link: LeaderLink,
     stop: Arc<StopSignal>,
     trace: Trace,
     counters: Counters,
@@ -137,7 +137,7 @@ impl<P: Platform> Node<P> {
             on_removed: removed_handler(&stop),
             meters: meters.clone(),
             options: consensus_options(&config, start.keeps_leases),
-            quorum_silence: Arc::default(),
+            followers: Arc::default(),
             lease_keepers: Arc::default(),
             ballot: Arc::default(),
             acknowledged: Arc::default(),
@@ -181,8 +181,8 @@ impl<P: Platform> Node<P> {
             log,
             shared,
             read_index: ReadIndexQueue::new(),
-            reconcile: Notify::default(),
-            leaving: Leaving::default(),
+            member_changes: MemberChanges::default(),
+            leader_link: LeaderLink::default(),
             stop,
         });
         node.begin().await;
@@ -520,6 +520,11 @@ fn consensus_options(config: &NodeConfig, keeps_leases: bool) -> ConsensusOption
         keeps_leases,
         payload_entries: config.limits.payload_entries,
         snapshot_chunk_bytes: config.limits.snapshot_chunk_bytes,
+        catchup_log_bytes: match u64::try_from(config.quota_backend_bytes) {
+            // Two segments may consist mostly of purged entries and unused space.
+            Ok(quota @ 1..) => CATCHUP_LOG_BYTES.min(quota + 2 * config.wal.segment_bytes),
+            _ => CATCHUP_LOG_BYTES,
+        },
     }
 }
 

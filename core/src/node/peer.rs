@@ -1,7 +1,10 @@
 //! Requests from other members.
 
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+
+use futures_util::future::{Either, select};
 
 use super::propose::status;
 use super::{ETCD_VERSION, Node, StopReason};
@@ -43,12 +46,18 @@ impl<P: Platform> Node<P> {
         match request {
             Request::AppendEntries(message) => {
                 let silence = message.quorum_silence_millis;
+                if message.call_back {
+                    self.leader_link.expect_answer();
+                }
                 let answer = self.append_entries(from, message).await;
                 if answer.as_ref().is_ok_and(|answer| answer.kind() != Kind::HigherVote) {
                     let now = self.platform.monotonic().as_millis() as u64;
                     self.leader_heard_millis.store(now.saturating_sub(silence), Ordering::Relaxed);
                 }
-                answer.map_or_else(raft, Response::AppendEntries)
+                answer.map_or_else(raft, |mut answer| {
+                    answer.cannot_call_leader = self.leader_link.cannot_call(from);
+                    Response::AppendEntries(answer)
+                })
             }
             // A member that stops because it has lost entries must not elect a leader without them.
             Request::Vote(_) if self.stop.reason().is_some() => {
@@ -110,8 +119,23 @@ impl<P: Platform> Node<P> {
         self.call_peer_for(&Identity::Anonymous, id, request, timeout).await
     }
 
+    /// Sends a request that may be repeated to `leader`. Gives up when the leader changes, because
+    /// the former one may never answer.
+    pub(super) async fn call_leader(
+        &self,
+        who: &Identity,
+        leader: u64,
+        request: Request,
+    ) -> Result<Response, TransportError> {
+        let call = pin!(self.call_peer_for(who, leader, request, self.request_timeout()));
+        match select(call, self.leadership.changed()).await {
+            Either::Left((answer, _)) => answer,
+            Either::Right(_) => Err(TransportError::Broken("the leader has changed".to_owned())),
+        }
+    }
+
     /// Sends `request` to member `id` on behalf of `who`.
-    pub(super) async fn call_peer_for(
+    async fn call_peer_for(
         &self,
         who: &Identity,
         id: u64,
@@ -123,11 +147,17 @@ impl<P: Platform> Node<P> {
         };
         let target = self.members.target(member);
         let request = pb::PeerRequest { request: Some(request), asker: who.to_asker() };
+        let is_leader = self.leadership.role().leader == Some(id);
+        if is_leader {
+            self.leader_link.expect_answer();
+        }
         let answer = self.transport.call(target, request, timeout).await?;
+        if is_leader {
+            self.leader_link.note_answer();
+        }
         match answer.response {
             Some(Response::Error(status)) if status.message == REMOVED_TEXT => {
-                // A member that knows of its removal stops by itself. If it leads, it first has to
-                // leave Raft's voters.
+                // A member that knows of its removal stops by itself.
                 if !self.members.is_removed(self.member_id) {
                     self.stop.stop(StopReason::Removed);
                 }

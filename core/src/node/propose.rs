@@ -2,7 +2,7 @@
 //! the outcome.
 
 use std::future::Future;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::raft::types::AsyncRuntime;
@@ -10,6 +10,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::Node;
+use super::member_change::MemberChange;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
@@ -42,11 +43,11 @@ impl<P: Platform> Node<P> {
     /// `context deadline exceeded` (no leader accepted it), `Stopped`, or the error of applying it.
     pub(super) async fn propose(&self, who: &Identity, request: CommandRequest) -> Outcome {
         let id = self.next_command_id();
-        let removed = removed_by(&request);
+        let change = MemberChange::of(&request);
         let encoded = self.encode(id, who, request)?;
         let refused = AtomicBool::new(false);
         let leaders = self.leadership.changes_seen();
-        let proposed = self.propose_until_accepted(id, encoded, removed, &refused);
+        let proposed = self.propose_until_accepted(id, encoded, change, &refused);
         match self.await_outcome(proposed).await {
             Err(Error::Timeout) if refused.into_inner() => {
                 Err(Error::Other(Code::DeadlineExceeded, "context deadline exceeded".to_owned()))
@@ -90,22 +91,21 @@ impl<P: Platform> Node<P> {
 
     /// Waits for a proposal's outcome, at most for the request timeout.
     async fn await_outcome(&self, proposed: impl Future<Output = Outcome> + Send) -> Outcome {
-        self.counters.proposals_pending.fetch_add(1, Ordering::Relaxed);
+        let _pending = Pending::count(&self.counters.proposals_pending);
         let outcome = P::Runtime::timeout(self.request_timeout(), proposed).await;
-        self.counters.proposals_pending.fetch_sub(1, Ordering::Relaxed);
         outcome.unwrap_or_else(|_| {
             self.counters.proposals_failed.fetch_add(1, Ordering::Relaxed);
             Err(Error::Timeout)
         })
     }
 
-    /// Tries until a leader accepts the command. `removed` is the member that the command removes.
+    /// Tries until a leader accepts the command. `change` is what it does to the members.
     /// `refused` is set while the command is certainly in no log.
     async fn propose_until_accepted(
         &self,
         id: u64,
         command: Bytes,
-        removed: Option<u64>,
+        change: Option<MemberChange>,
         refused: &AtomicBool,
     ) -> Outcome {
         loop {
@@ -115,7 +115,7 @@ impl<P: Platform> Node<P> {
             }
             let attempt = match leader {
                 Some(leader) if leader == self.member_id => {
-                    self.propose_here(command.clone(), removed).await
+                    self.propose_here(command.clone(), change).await
                 }
                 Some(leader) => self.forward(leader, id, command.clone()).await,
                 // Raft may still name a leader that lost its quorum. A command that it accepts
@@ -144,15 +144,8 @@ impl<P: Platform> Node<P> {
         }
     }
 
-    async fn propose_here(&self, command: Bytes, removed: Option<u64>) -> Attempt {
-        let _leave = match removed {
-            Some(member) => match self.end_vote(member).await {
-                Ok(leave) => Some(leave),
-                Err(_) => return Attempt::Refused,
-            },
-            None => None,
-        };
-        match self.consensus.propose(command).await {
+    async fn propose_here(&self, command: Bytes, change: Option<MemberChange>) -> Attempt {
+        match self.submit(command, change).await {
             Ok((_, outcome)) => Attempt::Done(outcome),
             Err(ProposeError::NotAccepted) => Attempt::Refused,
             Err(ProposeError::Unknown) if self.stop.reason().is_none() => {
@@ -213,18 +206,13 @@ impl<P: Platform> Node<P> {
 
     /// Proposes a command that another member forwarded; returns its log index.
     ///
-    /// Raft accepts no proposals while the leader's lease has run out, which happens between two
-    /// heartbeats if a round trip takes longer than half an election timeout. The command waits
-    /// here for the next acknowledgement: a refusal would cost another round trip, after which the
-    /// lease may have run out again.
+    /// A leader accepts no proposals just after its election, and while it changes the voters. The
+    /// command waits here, because a refusal would cost another round trip.
     async fn propose_forwarded(&self, command: Bytes) -> Result<u64, Error> {
-        let _leave = match self.check_on_leader(&command)? {
-            Some(member) => Some(self.end_vote(member).await?),
-            None => None,
-        };
+        let change = self.check_on_leader(&command)?;
         let begun = self.meters.now();
         loop {
-            match self.consensus.propose(command.clone()).await {
+            match self.submit(command.clone(), change).await {
                 // If applying it fails, the member that forwarded it gets the same error from its
                 // own apply.
                 Ok((index, _)) => return Ok(index),
@@ -244,25 +232,32 @@ impl<P: Platform> Node<P> {
     }
 
     /// Makes the checks that only the leader can make: that the command can be decoded, and whether
-    /// a learner has caught up enough to be promoted. Returns the member that the command removes.
-    fn check_on_leader(&self, command: &Bytes) -> Result<Option<u64>, Error> {
+    /// a learner has caught up enough to be promoted. Returns what it does to the members.
+    fn check_on_leader(&self, command: &Bytes) -> Result<Option<MemberChange>, Error> {
         if !self.leadership.role().is_leader {
             return Err(Error::NotLeader);
         }
-        match apply::decode(command.clone())?.request {
-            Some(CommandRequest::MemberPromote(request)) => {
-                self.check_learner_ready(request.id).map(|()| None)
-            }
-            request => Ok(request.as_ref().and_then(removed_by)),
+        let request = apply::decode(command.clone())?.request;
+        if let Some(CommandRequest::MemberPromote(request)) = &request {
+            self.check_learner_ready(request.id)?;
         }
+        Ok(request.as_ref().and_then(MemberChange::of))
     }
 }
 
-/// The member that `request` removes.
-fn removed_by(request: &CommandRequest) -> Option<u64> {
-    match request {
-        CommandRequest::MemberRemove(request) => Some(request.id),
-        _ => None,
+/// Counts a proposal as pending until it ends or its caller gives up.
+struct Pending<'a>(&'a AtomicU64);
+
+impl<'a> Pending<'a> {
+    fn count(gauge: &'a AtomicU64) -> Pending<'a> {
+        gauge.fetch_add(1, Ordering::Relaxed);
+        Pending(gauge)
+    }
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

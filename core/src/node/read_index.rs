@@ -161,7 +161,10 @@ impl<P: Platform> Node<P> {
         loop {
             let role = self.leadership.role();
             let index = match role.leader {
-                _ if role.is_leader => self.read_index_here().await?,
+                _ if role.is_leader => self
+                    .while_leading(role.term, self.read_index_here())
+                    .await
+                    .unwrap_or(Ok(None))?,
                 Some(leader) => self.read_index_of(leader).await,
                 None => None,
             };

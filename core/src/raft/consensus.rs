@@ -4,29 +4,31 @@
 //! rejected from those whose outcome is unknown, because only the former may be tried again.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::Instant;
+use futures_util::future::{Either, select};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
-use openraft::impls::{EmptyNode, OneshotResponder};
+use openraft::impls::OneshotResponder;
 use openraft::metrics::{RaftMetrics, RaftServerMetrics};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, ClientWriteResult, TransferLeaderRequest,
-    VoteRequest, VoteResponse,
 };
 use openraft::storage::{Snapshot, SnapshotMeta};
 use openraft::type_config::alias::WatchReceiverOf;
-use openraft::{AsyncRuntime, ChangeMembers, Precondition, Raft, ReadPolicy, ServerState};
+use openraft::{AsyncRuntime, LinearizerOption, Precondition, Raft, ServerState};
 
 use super::ballot::Ballot;
 use super::election::ElectionTimer;
+use super::followers::Followers;
 use super::lease::LeaseKeepers;
 use super::log::LogStore;
 use super::longest_log;
-use super::network::{NetworkFactory, QuorumSilence};
+use super::network::NetworkFactory;
 use super::options::{ConsensusOptions, check, config};
 use super::snapshot::RaftSnapshot;
 use super::state_machine::StateMachine;
@@ -38,8 +40,7 @@ use crate::api::coraclepb::append_entries_response::Kind;
 use crate::apply::Outcome;
 use crate::backend::Restorer;
 use crate::bugs::{Bug, is_on};
-use crate::humanize::humanize_duration;
-use crate::trace::{self, Event, Note, VoteRefusal};
+use crate::trace::{self, Event, Note};
 
 /// Why a proposal has no outcome.
 #[derive(Debug, PartialEq, Eq)]
@@ -79,8 +80,8 @@ pub struct Consensus<R: AsyncRuntime> {
     pub(super) options: ConsensusOptions,
     pub(super) timer: ElectionTimer,
     pub(super) ballot: Arc<Ballot>,
-    metrics: WatchReceiverOf<TypeConfig<R>, RaftMetrics<TypeConfig<R>>>,
-    quorum_silence: Arc<QuorumSilence>,
+    pub(super) log: LogStore<R>,
+    pub(super) metrics: WatchReceiverOf<TypeConfig<R>, RaftMetrics<TypeConfig<R>>>,
     lease_keepers: Arc<LeaseKeepers>,
     pub(super) network: NetworkFactory,
 }
@@ -93,7 +94,6 @@ impl<R: AsyncRuntime> Consensus<R> {
         state_machine: StateMachine,
     ) -> Result<Consensus<R>, String> {
         check(&network.options)?;
-        let quorum_silence = network.quorum_silence.clone();
         let lease_keepers = network.lease_keepers.clone();
         let ballot = network.ballot.clone();
         let (own_id, options) = (network.own.member_id, network.options);
@@ -102,7 +102,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             network.note_whole();
         }
         let config = Arc::new(config(&options));
-        let raft = Raft::new(own_id, config, network.clone(), log, state_machine)
+        let raft = Raft::new(own_id, config, network.clone(), log.clone(), state_machine)
             .await
             .map_err(|error| error.to_string())?;
         let metrics = raft.metrics();
@@ -110,17 +110,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         let voters =
             move || known.borrow_watched().membership_config.membership().voter_ids().collect();
         network.completeness.watch_voters(Box::new(voters), network.meters.now());
-        Ok(Consensus {
-            raft,
-            own_id,
-            options,
-            timer,
-            ballot,
-            metrics,
-            quorum_silence,
-            lease_keepers,
-            network,
-        })
+        Ok(Consensus { raft, own_id, options, timer, ballot, metrics, log, lease_keepers, network })
     }
 
     /// Forms a new cluster of `voters`. Every voter may call this, with the same set.
@@ -166,13 +156,21 @@ impl<R: AsyncRuntime> Consensus<R> {
         if is_on(Bug::ReadAlone) && self.status().is_leader {
             return Ok(self.committed());
         }
+        if self.network.followers.has_resigned(self.term()) {
+            return Err(ProposeError::NotAccepted);
+        }
+        let lease = LinearizerOption::new(Some(self.options.election_timeout), false);
+        let lease = lease.with_wait_timeout(Duration::ZERO);
         if by_lease
             && self.voters_keep_leases()
-            && let Ok((read_log_id, _)) = self.raft.get_read_log_id(ReadPolicy::LeaseRead).await
+            && let Ok((read_log_id, _)) = self.raft.get_read_log_id(lease).await
         {
             return Ok(read_log_id.index());
         }
-        match self.raft.get_read_log_id(ReadPolicy::ReadIndex).await {
+        // The heartbeat that confirms the leader may have to wait for the previous one.
+        let quorum = LinearizerOption::new(Some(Duration::ZERO), true);
+        let quorum = quorum.with_wait_timeout(self.options.round_trip_limit() * 2);
+        match self.raft.get_read_log_id(quorum).await {
             Ok((read_log_id, _)) => Ok(read_log_id.index()),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_)))
             | Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
@@ -216,8 +214,23 @@ impl<R: AsyncRuntime> Consensus<R> {
         applied.is_some_and(|last| last.leader_id.term == metrics.current_term)
     }
 
+    /// Waits until Raft reports entry `index` as applied, or has stopped.
+    pub async fn wait_applied(&self, index: u64) {
+        let mut metrics = self.metrics.clone();
+        loop {
+            let applied = metrics.borrow_and_update().last_applied;
+            if applied.is_some_and(|id| id.index >= index) || metrics.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
     pub fn status(&self) -> RaftStatus {
-        status(&self.metrics.borrow_watched())
+        let status = status(&self.metrics.borrow_watched());
+        match self.network.followers.has_resigned(status.term) {
+            true => RaftStatus { leader: None, is_leader: false, ..status },
+            false => status,
+        }
     }
 
     pub fn progress(&self) -> Progress {
@@ -239,133 +252,56 @@ impl<R: AsyncRuntime> Consensus<R> {
         self.metrics.borrow_watched().local_committed.map_or(0, |log_id| log_id.index)
     }
 
-    /// On the leader: the time since a quorum last acknowledged it, at its last heartbeat.
+    /// On the leader: for how long a quorum's answers were overdue at its last heartbeat.
     pub fn quorum_silence(&self) -> Duration {
-        Duration::from_millis(self.quorum_silence.millis())
+        Duration::from_millis(self.network.followers.quorum_silence.load(Ordering::Relaxed))
     }
 
     /// Watches role and membership.
     pub fn watch_role(&self) -> RoleWatch<R> {
-        RoleWatch { metrics: self.raft.server_metrics() }
-    }
-
-    /// While this member leads, sends a heartbeat to all members at every `interval`. Ends when
-    /// Raft stops.
-    pub async fn send_heartbeats(&self, interval: Duration) {
-        let mut metrics = self.raft.server_metrics();
-        let mut beats = 0u32;
-        loop {
-            let leads = metrics.borrow_and_update().state == ServerState::Leader;
-            let goes_on = if leads {
-                self.quorum_silence.set(self.silence_of_quorum(interval * beats));
-                beats = beats.saturating_add(1);
-                let former = self.timer.meters.now();
-                R::sleep(interval).await;
-                self.judge_heartbeat(interval, self.timer.meters.since(former));
-                self.raft.trigger().heartbeat().await.is_ok()
-            } else {
-                beats = 0;
-                self.quorum_silence.set(Duration::ZERO);
-                metrics.changed().await.is_ok()
-            };
-            if !goes_on {
-                return;
-            }
-        }
-    }
-
-    /// Logs a heartbeat that was sent `after` the previous one, if that is more than twice the
-    /// `interval`: this process or its thread was blocked. The text is etcd's, which blames the
-    /// disk.
-    fn judge_heartbeat(&self, interval: Duration, after: Duration) {
-        let Some(exceeded) = after.checked_sub(interval * 2).filter(|more| !more.is_zero()) else {
-            return;
-        };
-        let metrics = self.metrics.borrow_watched();
-        let members = metrics.membership_config.membership().nodes().map(|(id, _)| *id);
-        for to in members.filter(|id| *id != self.own_id) {
-            self.timer.meters.heartbeat_send_failures.add(1);
-            tracing::warn!(
-                to = format!("{to:x}"),
-                heartbeat_interval = humanize_duration(interval),
-                expected_duration = humanize_duration(interval * 2),
-                exceeded_duration = humanize_duration(exceeded),
-                "leader failed to send out heartbeat on time; took too long, leader is overloaded \
-                 likely from slow disk"
-            );
-        }
-    }
-
-    /// How long no quorum has acknowledged this leader, which has led for `led`. Zero if it is the
-    /// only voter.
-    fn silence_of_quorum(&self, led: Duration) -> Duration {
-        let metrics = self.metrics.borrow_watched();
-        match metrics.last_quorum_acked.as_ref() {
-            _ if metrics.membership_config.membership().voter_ids().count() == 1 => Duration::ZERO,
-            Some(acked) => acked.elapsed(),
-            None => led,
-        }
+        RoleWatch { metrics: self.raft.server_metrics(), followers: self.network.followers.clone() }
     }
 
     /// Starts an election at once.
     pub async fn elect(&self) {
+        self.leave_resigned_term().await;
         // Fails only if Raft has stopped, which is reported elsewhere.
         let _ = self.raft.trigger().elect(false).await;
     }
 
-    /// Adds a Raft learner without waiting for it to catch up.
-    pub async fn add_learner(&self, id: u64) -> Result<(), String> {
-        let added = self.raft.add_learner(id, EmptyNode::default(), false).await;
-        added.map(|_| ()).map_err(|error| error.to_string())
-    }
-
-    /// Changes the voters. Members that are no longer voters are removed from Raft.
+    /// Appends the next membership on the way to these voters and learners. Returns when it is in
+    /// effect, without waiting for its commit, which may need a member that has not started.
     ///
-    /// Adding or removing one voter takes one entry, which a majority of the new voters commits
-    /// (Raft's dissertation, section 4.1). So one of two voters can be removed even if it is
-    /// already gone. All other changes use joint consensus.
-    pub async fn change_voters(&self, voters: BTreeSet<u64>) -> Result<(), String> {
-        let last = self.raft.metrics().borrow_watched().membership_config.clone();
-        let membership: &Membership = last.membership();
-        let former: BTreeSet<u64> = membership.voter_ids().collect();
-        let is_one_step = membership.get_joint_config().len() == 1
-            && former.symmetric_difference(&voters).count() == 1;
-        if is_one_step {
-            let gone = former.difference(&voters).copied().collect();
-            return self.change_in_one_step(&last, voters, &gone).await;
-        }
-        let change = ChangeMembers::ReplaceAllVoters(voters);
-        let changed = self.raft.change_membership(change, false).await;
-        changed.map(|_| ()).map_err(|error| error.to_string())
-    }
-
-    /// Turns voter `id` into a Raft learner. A majority of the other voters commits this.
-    pub async fn demote(&self, id: u64) -> Result<(), String> {
-        let last = self.raft.metrics().borrow_watched().membership_config.clone();
-        let voters = last.membership().voter_ids().filter(|voter| *voter != id).collect();
-        self.change_in_one_step(&last, voters, &BTreeSet::new()).await
-    }
-
-    /// Replaces the membership `last` by one with these voters and without the members `gone`.
-    async fn change_in_one_step(
+    /// A difference of one voter takes one entry (Raft's dissertation, section 4.1). A larger one,
+    /// which older releases may leave behind, takes a joint membership first.
+    pub async fn append_membership(
         &self,
-        last: &StoredMembership,
         voters: BTreeSet<u64>,
-        gone: &BTreeSet<u64>,
+        learners: BTreeSet<u64>,
     ) -> Result<(), String> {
-        let nodes = last.membership().nodes().filter(|(id, _)| !gone.contains(id));
-        let nodes: BTreeMap<u64, EmptyNode> = nodes.map(|(id, node)| (*id, node.clone())).collect();
-        let new = Membership::new(vec![voters], nodes).map_err(|error| error.to_string())?;
+        let mut metrics = self.raft.server_metrics();
+        let last = metrics.borrow_and_update().membership_config.clone();
+        let configs = match last.membership().get_joint_config().as_slice() {
+            [only] if only.symmetric_difference(&voters).count() <= 1 => vec![voters],
+            joint if joint.contains(&voters) => vec![voters],
+            joint => joint.last().cloned().into_iter().chain([voters]).collect(),
+        };
+        let new = Membership::new_with_defaults(configs, learners);
         let unchanged =
             Precondition::LastMembershipLogId { last_membership_log_id: *last.log_id() };
-        let changed = self.raft.append_membership(new, Payload::Blank, [unchanged]).await;
-        changed.map(|_| ()).map_err(|error| error.to_string())
-    }
-
-    /// Removes Raft learners.
-    pub async fn remove_learners(&self, ids: BTreeSet<u64>) -> Result<(), String> {
-        let removed = self.raft.change_membership(ChangeMembers::RemoveNodes(ids), false).await;
-        removed.map(|_| ()).map_err(|error| error.to_string())
+        let applied = pin!(self.raft.append_membership(new, Payload::Blank, [unchanged]));
+        let in_effect = pin!(async {
+            while metrics.changed().await.is_ok() {
+                if metrics.borrow_and_update().membership_config.log_id() != last.log_id() {
+                    return Ok(());
+                }
+            }
+            Err("raft has stopped".to_owned())
+        });
+        match select(in_effect, applied).await {
+            Either::Left((result, _)) => result,
+            Either::Right((result, _)) => result.map(drop).map_err(|error| error.to_string()),
+        }
     }
 
     /// Asks `target` to take over. The status shows whether it did.
@@ -390,7 +326,11 @@ impl<R: AsyncRuntime> Consensus<R> {
         let vote: Vote = message.vote.ok_or("append entries without a vote")?.into();
         // The leader counts as heard now, however long storing the entries takes.
         if vote.leader_id.term >= self.term() {
-            self.timer.follow();
+            self.timer.follow(vote.leader_id.term);
+        }
+        // Otherwise the leader's repeated messages would pile up in memory.
+        if self.log.stalled_for() > self.options.stall_limit() {
+            return Err("this member's disk hangs".to_owned());
         }
         let request = AppendEntriesRequest {
             vote,
@@ -400,8 +340,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         };
         let answer = self.raft.append_entries(request).await.map_err(|error| error.to_string())?;
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-            // openraft may process the message later than it arrived, and refuses to stand for
-            // election within an election timeout after that.
+            // The leader may have waited for this answer before it sends its next message.
             self.timer.reset();
         }
         let keeps_leases = self.options.keeps_leases;
@@ -424,76 +363,6 @@ impl<R: AsyncRuntime> Consensus<R> {
             }
         }
         Ok(response)
-    }
-
-    /// Answers a candidate's request for a vote.
-    pub async fn vote(&self, mut message: pb::VoteRequest) -> Result<pb::VoteResponse, String> {
-        if is_on(Bug::VoteWithoutLog) {
-            message.last_log_id = Some(pb::LogId { term: u64::MAX, index: u64::MAX, node_id: 0 });
-        }
-        let asked = message;
-        if self.keeps_lease_from(&message) {
-            self.tell_refused(&asked, false, VoteRefusal::KeepsPromise);
-            return Ok(self.refusal());
-        }
-        if !self.network.may_elect::<R>(&message).await {
-            self.tell_refused(&asked, false, VoteRefusal::MayLackEntries);
-            return Ok(self.refusal());
-        }
-        let answer = self.raft.vote(vote_request(message)?).await;
-        let mut answer = answer.map(vote_response).map_err(|error| error.to_string())?;
-        if is_on(Bug::VoteTwice)
-            && asked.vote.map(|vote| vote.term) == answer.vote.map(|vote| vote.term)
-        {
-            (answer.vote, answer.granted) = (asked.vote, true);
-        }
-        if answer.granted {
-            self.timer.follow();
-        } else {
-            self.tell_refused(&asked, false, self.why_refused(&asked, &answer));
-        }
-        Ok(answer)
-    }
-
-    /// Answers a member that asks whether it would win an election.
-    ///
-    /// A member that voted a moment ago waits for the candidate it voted for. If members with equal
-    /// logs ask at the same time, only the one with the highest ID continues: otherwise all would
-    /// win the pre-vote, and each would then vote for itself.
-    pub async fn pre_vote(&self, mut message: pb::VoteRequest) -> Result<pb::VoteResponse, String> {
-        if is_on(Bug::VoteWithoutLog) {
-            message.last_log_id = Some(pb::LogId { term: u64::MAX, index: u64::MAX, node_id: 0 });
-        }
-        let has_leader =
-            self.keeps_lease_from(&message) || self.timer.follows(self.options.election_timeout);
-        let asked = message;
-        let candidate = message.vote.map_or(0, |vote| vote.node_id);
-        let their_log = message.last_log_id;
-        let answer = self.raft.pre_vote(vote_request(message)?).await;
-        let mut answer = answer.map(vote_response).map_err(|error| error.to_string())?;
-        let waits =
-            self.ballot.is_pre_vote() && candidate < self.own_id && answer.last_log_id == their_log;
-        if !answer.granted || has_leader {
-            self.tell_refused(&asked, true, self.why_refused(&asked, &answer));
-        } else if waits {
-            self.tell_refused(&asked, true, VoteRefusal::StandsItself);
-        }
-        // A refusal also contains the end of this log, because a member that may lack entries needs
-        // it.
-        answer.granted &= !has_leader && !waits;
-        Ok(answer)
-    }
-
-    /// Whether a vote could depose a leader that still relies on what this member promised before
-    /// its restart.
-    fn keeps_lease_from(&self, message: &pb::VoteRequest) -> bool {
-        self.options.keeps_leases
-            && !message.leadership_transfer
-            && self.timer.age() < self.options.election_timeout
-    }
-
-    fn refusal(&self) -> pb::VoteResponse {
-        pb::VoteResponse { vote: Some(self.current_vote()), granted: false, last_log_id: None }
     }
 
     /// Follows a leader's request to take over the leadership.
@@ -554,14 +423,19 @@ pub struct Progress {
 /// Waits for changes of role or membership. Entries and commits do not wake it.
 pub struct RoleWatch<R: AsyncRuntime> {
     metrics: WatchReceiverOf<TypeConfig<R>, RaftServerMetrics<TypeConfig<R>>>,
+    followers: Arc<Followers>,
 }
 
 impl<R: AsyncRuntime> RoleWatch<R> {
     /// The current role. A later [`RoleWatch::changed`] waits for a newer one.
     pub fn role(&mut self) -> Role {
         let metrics = self.metrics.borrow_and_update();
+        let term = metrics.vote.leader_id.term;
+        if self.followers.has_resigned(term) {
+            return Role { term, leader: None, is_leader: false, state: trace::Role::Follower };
+        }
         Role {
-            term: metrics.vote.leader_id.term,
+            term,
             leader: metrics.current_leader,
             is_leader: metrics.state == ServerState::Leader,
             state: match metrics.state {
@@ -615,23 +489,5 @@ fn status<R: AsyncRuntime>(metrics: &RaftMetrics<TypeConfig<R>>) -> RaftStatus {
         matched: matched.collect(),
         voters,
         learners,
-    }
-}
-
-fn vote_request<R: AsyncRuntime>(
-    message: pb::VoteRequest,
-) -> Result<VoteRequest<TypeConfig<R>>, String> {
-    Ok(VoteRequest {
-        vote: message.vote.ok_or("a vote request without a vote")?.into(),
-        last_log_id: message.last_log_id.map(LogId::from),
-        leadership_transfer: message.leadership_transfer,
-    })
-}
-
-fn vote_response<R: AsyncRuntime>(answer: VoteResponse<TypeConfig<R>>) -> pb::VoteResponse {
-    pb::VoteResponse {
-        vote: Some(answer.vote.into()),
-        granted: answer.vote_granted,
-        last_log_id: answer.last_log_id.map(Into::into),
     }
 }

@@ -1,36 +1,27 @@
-//! Decides when this member stands for election.
+//! Decides when this member stands for election. The rules and their reasons are in [the parent
+//! module](super).
 //!
-//! openraft's own election timer is switched off: its shortest wait is also its time limit for the
-//! answer to a vote, including the voter's sync, so no leader would be elected if a round trip and
-//! a sync take longer. This timer waits as etcd's does, for one to two election timeouts after it
-//! last heard the leader, and an answer may take equally long.
+//! The timer waits as etcd's does, for one to two election timeouts after it last heard the leader,
+//! and an answer may take equally long.
 //!
 //! In some cases it is faster than etcd's. The next attempt follows after a part of an election
 //! timeout:
 //! - after a start
 //! - when all voters have answered, but too few have granted their vote
 //! - when a voter was in a later term, which this member has now reached
-//!
-//! A member that lacks entries of another voter waits as long as etcd's. Otherwise its attempts
-//! would raise the term before that voter, which can win, has asked all others. A member that may
-//! not know yet that it lacks entries, because it has heard no leader since its start, always asks
-//! for pre-votes first.
-//!
-//! A voter that has promised not to depose a leader whose lease it has renewed (`--lease-reads`)
-//! keeps this promise after a restart: in its first election timeout it neither votes nor stands
-//! for election.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
+use openraft::raft::TransferLeaderRequest;
 use openraft::{AsyncRuntime, ServerState};
 
 use super::consensus::Consensus;
 use super::options::ConsensusOptions;
-use super::types::TypeConfig;
+use super::types::{NO_MEMBER, TypeConfig};
 use crate::bugs::{Bug, is_on};
 use crate::meters::Meters;
 use crate::trace::{Event, Trace};
@@ -43,15 +34,27 @@ const SHORTEST_SLEEP: Duration = Duration::from_millis(1);
 pub(super) struct ElectionTimer {
     pub(super) meters: Arc<Meters>,
     heard: Mutex<Duration>,
-    /// When it last heard a leader, or voted for another member.
-    followed: Mutex<Option<Duration>>,
+    followed: Mutex<Followed>,
     started: Duration,
+}
+
+/// The member that this one last supported, and when.
+#[derive(Clone, Copy)]
+enum Followed {
+    None,
+    Leader { term: u64, at: Duration },
+    Candidate { id: u64, at: Duration },
 }
 
 impl ElectionTimer {
     pub(super) fn start(meters: Arc<Meters>) -> ElectionTimer {
         let now = meters.now();
-        ElectionTimer { meters, heard: Mutex::new(now), followed: Mutex::new(None), started: now }
+        ElectionTimer {
+            meters,
+            heard: Mutex::new(now),
+            followed: Mutex::new(Followed::None),
+            started: now,
+        }
     }
 
     /// Restarts the timer, for example when this member itself asks for votes.
@@ -59,16 +62,46 @@ impl ElectionTimer {
         *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = self.meters.now();
     }
 
-    /// Restarts the timer because a leader was heard or a vote was granted.
-    pub(super) fn follow(&self) {
-        *self.followed.lock().unwrap_or_else(PoisonError::into_inner) = Some(self.meters.now());
-        self.reset();
+    /// Restarts the timer because a leader was heard.
+    pub(super) fn follow(&self, term: u64) {
+        let mut followed = self.followed();
+        // A late message of an earlier leader must not end the promise to the current one.
+        if !matches!(*followed, Followed::Leader { term: known, .. } if known > term) {
+            *followed = Followed::Leader { term, at: self.meters.now() };
+            self.reset();
+        }
     }
 
-    /// Whether this member heard a leader, or voted for another member, within the last `timeout`.
-    pub(super) fn follows(&self, timeout: Duration) -> bool {
-        let followed = *self.followed.lock().unwrap_or_else(PoisonError::into_inner);
-        followed.is_some_and(|followed| self.meters.since(followed) < timeout)
+    /// Restarts the timer because a vote was granted, unless `candidate` has failed to win with the
+    /// previous one.
+    pub(super) fn note_vote(&self, candidate: u64, asked: Duration) {
+        let mut followed = self.followed();
+        let is_new = match *followed {
+            Followed::None => true,
+            // A leader that was heard since the request arrived relies on this member.
+            Followed::Leader { at, .. } => at < asked,
+            Followed::Candidate { id, .. } => id != candidate,
+        };
+        if is_new {
+            *followed = Followed::Candidate { id: candidate, at: self.meters.now() };
+            self.reset();
+        }
+    }
+
+    /// Whether this member heard a leader of `own_term` or a later one within the last `timeout`.
+    pub(super) fn follows(&self, own_term: u64, timeout: Duration) -> bool {
+        let Followed::Leader { term, at } = *self.followed() else { return false };
+        term >= own_term && self.meters.since(at) < timeout
+    }
+
+    /// Whether this member voted for another one within the last `timeout`.
+    pub(super) fn has_voted(&self, timeout: Duration) -> bool {
+        let followed = *self.followed();
+        matches!(followed, Followed::Candidate { at, .. } if self.meters.since(at) < timeout)
+    }
+
+    fn followed(&self) -> MutexGuard<'_, Followed> {
+        self.followed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn heard(&self) -> Duration {
@@ -183,9 +216,10 @@ impl<R: AsyncRuntime> Consensus<R> {
         (self.options.election_timeout / LOOKS).max(SHORTEST_SLEEP)
     }
 
-    /// Whether this member is a voter and does not lead.
+    /// Whether this member is a voter, by the last or the committed membership, and does not lead.
     fn may_stand(&self, metrics: &RaftServerMetrics<TypeConfig<R>>) -> bool {
-        let mut voters = metrics.membership_config.membership().voter_ids();
+        let committed = metrics.committed_membership_config.membership().voter_ids();
+        let mut voters = metrics.membership_config.membership().voter_ids().chain(committed);
         metrics.state != ServerState::Leader && voters.any(|voter| voter == self.own_id)
     }
 
@@ -200,6 +234,9 @@ impl<R: AsyncRuntime> Consensus<R> {
         let mut limit = draw(after_silence(election_timeout), random());
         let mut round = None;
         let pre_vote = pre_vote || !self.network.is_whole();
+        // openraft asks for no pre-votes during its own lease. A transfer to no member ends that.
+        let end_lease = TransferLeaderRequest::new(self.current_vote().into(), NO_MEMBER, None);
+        self.raft.handle_transfer_leader(end_lease).await.ok()?.ok()?;
         self.raft.trigger().elect(pre_vote).await.ok()?;
         let look = self.look();
         while self.timer.meters.since(begun) < limit {

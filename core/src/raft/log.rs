@@ -53,7 +53,7 @@ use openraft::type_config::TypeConfigExt;
 use openraft::{OptionalSend, RaftLogReader};
 
 use super::only_voter::OnlyVoter;
-use super::types::{AsyncRuntime, Entry, LeaderId, LogId, TypeConfig, Vote};
+use super::types::{AsyncRuntime, Entry, LeaderId, LogId, NO_MEMBER, TypeConfig, Vote};
 use crate::bugs::{Bug, is_on};
 use crate::error::Fatal;
 use crate::platform::{Disk, Worker};
@@ -141,6 +141,8 @@ struct State<R: AsyncRuntime> {
     queue: VecDeque<Queued<R>>,
     /// Whether a drain job is submitted or running.
     draining: bool,
+    /// When that job was submitted, or last finished a write.
+    progress_at: Duration,
     failure: Option<Failure>,
 }
 
@@ -198,6 +200,7 @@ impl<R: AsyncRuntime> LogStore<R> {
             committed_unwritten: false,
             queue: VecDeque::new(),
             draining: false,
+            progress_at: Duration::ZERO,
             failure: None,
         };
         let shared = Shared {
@@ -216,6 +219,20 @@ impl<R: AsyncRuntime> LogStore<R> {
     /// Whether the log never had an entry.
     pub fn is_new(&self) -> bool {
         lock(&self.shared.state).index.last().is_none()
+    }
+
+    /// The index after the last purged entry.
+    pub(super) fn first_index(&self) -> u64 {
+        lock(&self.shared.state).index.first()
+    }
+
+    /// For how long the current write has been waiting for the disk; zero without one.
+    pub(super) fn stalled_for(&self) -> Duration {
+        let state = lock(&self.shared.state);
+        match state.draining {
+            true => (self.shared.host.clock)().saturating_sub(state.progress_at),
+            false => Duration::ZERO,
+        }
     }
 
     /// A handle that shows how far the log is durable, now and later.
@@ -284,6 +301,9 @@ impl<R: AsyncRuntime> LogStore<R> {
         };
         state.queue.push_back(Queued { request, bytes, done });
         let idle = !std::mem::replace(&mut state.draining, true);
+        if idle {
+            state.progress_at = (self.shared.host.clock)();
+        }
         drop(state);
         if idle {
             let shared = self.shared.clone();
@@ -377,11 +397,13 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStore<R> {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = *vote;
-        self.shared.host.trace.emit(|| Event::Voted {
-            term: vote.leader_id.term,
-            candidate: vote.leader_id.voted_for,
-            committed: vote.committed,
-        });
+        if vote.leader_id.voted_for != NO_MEMBER {
+            self.shared.host.trace.emit(|| Event::Voted {
+                term: vote.leader_id.term,
+                candidate: vote.leader_id.voted_for,
+                committed: vote.committed,
+            });
+        }
         if is_on(Bug::ForgottenVote) {
             lock(&self.shared.state).vote = Some(vote);
             return Ok(());

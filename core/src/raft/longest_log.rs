@@ -4,7 +4,8 @@
 //! committed entries could be elected, or this member could become that leader. So until a leader
 //! has shown that this member has all committed entries, it only takes part in electing the member
 //! with the longest log that it can find: if one of the running members still has the entries, that
-//! member becomes leader.
+//! member becomes leader. If it does not within [`VETO_TIMEOUTS`], for example because its disk
+//! hangs, any candidate will do that has all entries which a voter has reported as committed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,6 +24,9 @@ use crate::api::etcdserverpb::Member;
 use crate::bugs::{Bug, is_on};
 use crate::platform::{PeerTarget, TransportError};
 
+/// For how many election timeouts this member refuses candidates in favour of a longer log.
+const VETO_TIMEOUTS: u32 = 10;
+
 /// Returns the members that vote by the last membership in this member's log.
 type Voters = Box<dyn Fn() -> BTreeSet<u64> + Send + Sync>;
 
@@ -38,12 +42,15 @@ pub struct Completeness {
     /// The last answers of the other voters, and when they arrived. A member that refuses
     /// connections counts as one without entries.
     ends: Mutex<BTreeMap<u64, (Place, Duration)>>,
+    /// The last entry that another voter has reported as committed.
+    committed: Mutex<Place>,
+    /// When it first refused a candidate in favour of a longer log.
+    first_veto: OnceLock<Duration>,
 }
 
 struct Started {
     at: Duration,
-    /// Only these members can become leaders. The member table is no substitute: it calls a learner
-    /// a voter as soon as its promotion is applied, and the change of the voters may fail then.
+    /// Only these members can become leaders. The member table may be behind the log.
     voters: Voters,
 }
 
@@ -65,6 +72,10 @@ impl Completeness {
         let _ = self.started.set(Started { at, voters });
     }
 
+    fn committed(&self) -> MutexGuard<'_, Place> {
+        self.committed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn ends(&self) -> MutexGuard<'_, BTreeMap<u64, (Place, Duration)>> {
         self.ends.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -82,8 +93,7 @@ impl NetworkFactory {
     }
 
     /// How long an answer counts, and how long this member waits for the first ones after its
-    /// start. Where a round trip takes longer than one election timeout, no leader can be elected;
-    /// the second one allows for lost messages.
+    /// start. Where a round trip takes longer, no leader can be elected.
     fn patience(&self) -> Duration {
         self.options.election_timeout * 2
     }
@@ -135,11 +145,20 @@ impl NetworkFactory {
                 return true;
             }
             if let Some(ends) = self.other_ends(candidate) {
-                return ends.into_iter().all(|end| end <= place(request.last_log_id));
+                let theirs = place(request.last_log_id);
+                let is_longest = ends.into_iter().all(|end| end <= theirs);
+                return theirs >= *self.completeness.committed()
+                    && (is_longest || self.has_veto_ended());
             }
             R::sleep(self.options.election_timeout / LOOKS).await;
         }
         false
+    }
+
+    /// Starts the veto's time at the first call.
+    fn has_veto_ended(&self) -> bool {
+        let first = self.completeness.first_veto.get_or_init(|| self.meters.now());
+        self.meters.since(*first) >= self.options.election_timeout * VETO_TIMEOUTS
     }
 
     /// Asks a voter for the end of its log. The request changes nothing there.
@@ -149,6 +168,8 @@ impl NetworkFactory {
         let request = pb::PeerRequest { request: Some(Request::PreVote(question)), asker: None };
         let end = match self.transport.call(target, request, self.patience()).await {
             Ok(pb::PeerResponse { response: Some(Response::PreVote(answer)) }) => {
+                let mut committed = self.completeness.committed();
+                *committed = place(answer.committed).max(*committed);
                 place(answer.last_log_id)
             }
             Ok(_) | Err(TransportError::Timeout(_)) => return,

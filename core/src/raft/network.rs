@@ -11,7 +11,7 @@ mod transfer;
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -31,6 +31,7 @@ use openraft::{AsyncRuntime, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use super::acknowledged::{Acknowledged, Refusals};
 use super::ask::ask_until_answered;
 use super::ballot::{Answer, Ballot};
+use super::followers::{Contact, Followers};
 use super::lease::LeaseKeepers;
 use super::longest_log::Completeness;
 use super::only_voter::OnlyVoter;
@@ -54,6 +55,11 @@ pub const REMOVED_TEXT: &str = "the member has been permanently removed from the
 /// Pause between attempts to reach an unreachable member.
 const UNREACHABLE_BACKOFF: Duration = Duration::from_millis(100);
 
+/// Over a link of at least this many bytes a second, entries are sent only once.
+const SLOW_LINK_RATE: u64 = 64 * 1024;
+/// Down to this rate, the time limit for entries grows until they arrive.
+const SLOWEST_LINK_RATE: u64 = 1024;
+
 /// Creates the networks for the members to which Raft replicates.
 #[derive(Clone)]
 pub struct NetworkFactory {
@@ -64,7 +70,7 @@ pub struct NetworkFactory {
     pub on_removed: Arc<dyn Fn() + Send + Sync>,
     pub meters: Arc<Meters>,
     pub options: ConsensusOptions,
-    pub quorum_silence: Arc<QuorumSilence>,
+    pub followers: Arc<Followers>,
     pub lease_keepers: Arc<LeaseKeepers>,
     pub ballot: Arc<Ballot>,
     pub acknowledged: Arc<Acknowledged>,
@@ -73,17 +79,17 @@ pub struct NetworkFactory {
     pub trace: Trace,
 }
 
-/// The time since a quorum last answered this leader, which its followers are told.
-#[derive(Default)]
-pub struct QuorumSilence(AtomicU64);
-
-impl QuorumSilence {
-    pub fn millis(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
+impl NetworkFactory {
+    fn network(&self, target: u64) -> Network {
+        let patience = self.options.heartbeat_interval;
+        let refusals = Refusals::default();
+        Network { factory: self.clone(), target, patience, refusals, failed_transfers: 0 }
     }
 
-    pub(super) fn set(&self, silence: Duration) {
-        self.0.store(u64::try_from(silence.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    /// Whether member `id` answers a request that changes nothing there.
+    pub(super) async fn answers(&self, id: u64) -> bool {
+        let timeout = self.options.election_timeout * 2;
+        self.network(id).call(Request::Members(pb::Members {}), timeout).await.is_ok()
     }
 }
 
@@ -91,9 +97,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for NetworkFactory {
     type Network = Network;
 
     async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> Network {
-        let patience = self.options.heartbeat_interval;
-        let refusals = Refusals::default();
-        Network { factory: self.clone(), target, patience, refusals, failed_transfers: 0 }
+        self.network(target)
     }
 }
 
@@ -102,7 +106,7 @@ pub struct Network {
     factory: NetworkFactory,
     target: u64,
     /// The time limit for the answer to entries: twice the time of the last answer, doubled each
-    /// time that none comes; at least a heartbeat interval and at most two election timeouts.
+    /// time that none comes; at least a heartbeat interval. Their size adds to it.
     patience: Duration,
     refusals: Refusals,
     /// The number of failed snapshot transfers in a row.
@@ -110,6 +114,11 @@ pub struct Network {
 }
 
 impl Network {
+    fn with_contact<T>(&self, access: impl FnOnce(&mut Contact) -> T) -> T {
+        let new = || Contact::new(self.factory.meters.now(), self.factory.options.election_timeout);
+        access(self.factory.followers.contacts().entry(self.target).or_insert_with(new))
+    }
+
     /// Sends a request. An error in the answer is returned as an error.
     async fn call(&self, request: Request, timeout: Duration) -> Result<Response, TransportError> {
         match self.exchange(request, timeout).await? {
@@ -123,6 +132,11 @@ impl Network {
         request: Request,
         timeout: Duration,
     ) -> Result<Response, TransportError> {
+        if let Request::AppendEntries(pb::AppendEntries { vote: Some(vote), .. }) = &request
+            && self.factory.followers.has_resigned(vote.term)
+        {
+            return Err(TransportError::Unreachable("this leader has resigned".to_owned()));
+        }
         let Some(member) = self.factory.members.raft_peer(self.target) else {
             return Err(TransportError::Unreachable(format!(
                 "member {:x} is not in the member table",
@@ -178,8 +192,10 @@ impl Network {
             prev_log_id: rpc.prev_log_id.map(Into::into),
             entries: rpc.entries.into_iter().map(Into::into).collect(),
             leader_commit: leader_commit.map(Into::into),
-            quorum_silence_millis: self.factory.quorum_silence.millis(),
+            quorum_silence_millis: self.factory.followers.quorum_silence.load(Ordering::Relaxed),
+            call_back: self.factory.followers.call_back.load(Ordering::Relaxed),
         });
+        let start = self.factory.meters.now();
         let answer = match heartbeat {
             true => self.send_heartbeat(request, option.hard_ttl()).await,
             false => self.send_entries(request).await,
@@ -187,6 +203,14 @@ impl Network {
         let Response::AppendEntries(answer) = answer? else {
             return Err(unexpected("not the answer to append entries"));
         };
+        let now = self.factory.meters.now();
+        self.with_contact(|contact| {
+            contact.heard = now;
+            contact.cannot_call = answer.cannot_call_leader;
+            if heartbeat {
+                contact.round_trip = (now - start).min(self.factory.options.round_trip_limit());
+            }
+        });
         self.factory.lease_keepers.note(self.target, answer.keeps_leases);
         Ok(match answer.kind() {
             Kind::Success => AppendEntriesResponse::Success,
@@ -210,7 +234,9 @@ impl Network {
         request: Request,
     ) -> Result<Response, RPCError<TypeConfig<R>>> {
         let start = self.factory.meters.now();
-        let answer = self.call(request, self.patience).await;
+        let bytes = request.encoded_len() as u64;
+        let transfer = |rate: u64| Duration::from_millis(bytes * 1_000 / rate);
+        let answer = self.call(request, self.patience + transfer(SLOW_LINK_RATE)).await;
         let ConsensusOptions { heartbeat_interval: shortest, election_timeout, .. } =
             self.factory.options;
         let wanted = match &answer {
@@ -218,9 +244,16 @@ impl Network {
             Err(TransportError::Timeout(_)) => self.patience * 2,
             Err(_) => shortest,
         };
+        // While heartbeats are answered, the entries are probably still on their way, and a second
+        // copy would only delay them.
+        let contact = self.with_contact(|contact| *contact);
+        let mut longest = election_timeout * 2;
+        if contact.silence(self.factory.meters.now()) < election_timeout {
+            longest = longest.max(contact.round_trip * 2) + transfer(SLOWEST_LINK_RATE);
+        }
         self.patience = match is_on(Bug::HastyLeader) {
             true => shortest,
-            false => wanted.min(election_timeout * 2).max(shortest),
+            false => wanted.min(longest).max(shortest),
         };
         answer.map_err(|error| self.raft_error(RPCTypes::AppendEntries, error))
     }
@@ -322,7 +355,8 @@ impl Network {
             ..pb::SnapshotChunk::default()
         };
         // If its host is down, nothing refuses messages, and the time limit for a chunk is long.
-        let timeout = self.factory.options.election_timeout * 2;
+        let round_trip = self.with_contact(|contact| contact.round_trip);
+        let timeout = self.factory.options.election_timeout.max(round_trip) * 2;
         if let Err(error @ (TransportError::Timeout(_) | TransportError::Unreachable(_))) =
             self.exchange(Request::Members(pb::Members {}), timeout).await
         {
@@ -330,6 +364,7 @@ impl Network {
         }
         let mut offset = 0;
         let snapshot_index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
+        self.with_contact(|contact| contact.snapshot = Some(snapshot_index));
         let remote_peer_id = format!("{:x}", self.target);
         tracing::info!(snapshot_index, remote_peer_id, "sending database snapshot");
         let receiver = MemberIdentity { member_id: self.target, ..self.factory.own };
@@ -454,6 +489,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network {
             }
             Err(error) => {
                 peer.snapshots_failed.add(1);
+                self.with_contact(|contact| contact.snapshot = None);
                 if matches!(error, StreamingError::Network(_)) {
                     self.failed_transfers += 1;
                     let remote_peer_id = format!("{:x}", self.target);

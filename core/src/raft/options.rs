@@ -20,6 +20,20 @@ pub struct ConsensusOptions {
     pub payload_entries: u64,
     /// One chunk of a snapshot for another member, in bytes.
     pub snapshot_chunk_bytes: usize,
+    /// The log may grow to this size for a member that catches up after a snapshot.
+    pub catchup_log_bytes: u64,
+}
+
+impl ConsensusOptions {
+    /// The longest round trip with which a leader keeps leading.
+    pub(super) fn round_trip_limit(&self) -> Duration {
+        self.election_timeout * 5
+    }
+
+    /// After this time without progress, a disk counts as hung.
+    pub(super) fn stall_limit(&self) -> Duration {
+        self.election_timeout * 5
+    }
 }
 
 /// openraft's options.
@@ -27,24 +41,24 @@ pub(super) fn config(options: &ConsensusOptions) -> Config {
     let election = u64::try_from(options.election_timeout.as_millis()).unwrap_or(u64::MAX);
     Config {
         cluster_name: "coracle".to_owned(),
-        // openraft uses this as the time limit for answers to heartbeats and entries, so a round
-        // trip may take this long. The heartbeats themselves come from
-        // `Consensus::send_heartbeats`.
-        heartbeat_interval: election.saturating_mul(2),
+        // openraft uses this as the time limit for answers to heartbeats. The heartbeats themselves
+        // come from `Consensus::lead`.
+        heartbeat_interval: options.round_trip_limit().as_millis() as u64,
         // Elections come from `Consensus::hold_elections`.
         enable_elect: false,
-        // How long a voter respects its leader's lease.
-        election_timeout_max: election,
-        // The time limit for the answer to a vote: the longest that openraft allows.
-        election_timeout_min: election.saturating_sub(1),
+        // The length of openraft's lease, without which a leader refuses writes. It outlasts two of
+        // the longest round trips and the time until the leader resigns. `votes.rs` bypasses it.
+        election_timeout_max: election.saturating_mul(12),
+        // The time limit for the answer to a vote.
+        election_timeout_min: election.saturating_mul(2),
         max_payload_entries: options.payload_entries,
         // With 0, openraft would make snapshots endlessly, without new entries.
         snapshot_policy: SnapshotPolicy::LogsSinceLast(
             options.snapshot_count.max(u64::from(!is_on(Bug::EmptySnapshots))),
         ),
-        max_in_snapshot_log_to_keep: options.snapshot_catchup_entries,
+        // Purges come from `Consensus::purge_log`.
+        max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: options.snapshot_catchup_entries,
-        purge_batch_size: options.snapshot_count.clamp(1, 256),
         // The commit index is written without a sync. So a restarted leader must be elected again
         // before it may rely on it.
         enable_leader_restore: Some(false),

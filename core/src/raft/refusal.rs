@@ -3,7 +3,7 @@
 //! state of this member.
 
 use super::consensus::Consensus;
-use super::types::AsyncRuntime;
+use super::types::{AsyncRuntime, NO_MEMBER};
 use crate::api::coraclepb as pb;
 use crate::trace::{Event, Note, VoteRefusal};
 
@@ -20,16 +20,15 @@ impl<R: AsyncRuntime> Consensus<R> {
         answer: &pb::VoteResponse,
     ) -> VoteRefusal {
         let own = answer.vote.unwrap_or_default();
-        let timeout = self.options.election_timeout;
-        let leads = own.node_id == self.own_id && self.quorum_silence() < timeout;
-        let follows = self.timer.follows(timeout);
         let (theirs, ours) = (end(asked.last_log_id), end(answer.last_log_id));
         match asked.vote.unwrap_or_default() {
-            _ if own.committed && !asked.leadership_transfer && (leads || follows) => {
+            _ if own.committed && !asked.leadership_transfer && self.hears_leader() => {
                 VoteRefusal::HearsLeader { leader: own.node_id }
             }
             _ if theirs < ours => VoteRefusal::OlderLog { theirs, ours },
-            vote if vote.term < own.term => VoteRefusal::OlderTerm { term: own.term },
+            vote if vote.term < own.term || own.node_id == NO_MEMBER => {
+                VoteRefusal::OlderTerm { term: own.term }
+            }
             _ => VoteRefusal::HasVoted { candidate: own.node_id },
         }
     }

@@ -14,6 +14,9 @@ use crate::apply::Outcome;
 /// The type configuration for a host's runtime `R` (tokio or the step executor).
 pub struct TypeConfig<R>(PhantomData<fn() -> R>);
 
+/// An ID that no member has.
+pub(super) const NO_MEMBER: u64 = 0;
+
 /// A term has one leader, as in the Raft paper (section 5.2), so a log ID is (term, index).
 pub type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
 /// The leader part of a log id.

@@ -227,10 +227,10 @@ async fn cl_01_a_one_member_cluster_grows_before_the_new_process_runs() {
     let mut cluster = LocalCluster::start(1).await;
     cluster.leader().await;
     let first = cluster.nodes[&1].clone();
+    first.put(&INTERNAL, put("a", "1")).await.expect("a put");
     let add = pb::MemberAddRequest { peer_ur_ls: vec![peer_url(2)], is_learner: false };
     let added = first.member_add(&INTERNAL, add.clone()).await.expect("member add");
     assert_eq!(added.members.len(), 2);
-    first.put(&INTERNAL, put("a", "1")).await.expect("a put while the second member is not there");
     // Like etcd, the server checks whether enough members have started before it checks the new
     // one.
     let refused = first.member_add(&INTERNAL, add).await.expect_err("one has not started");

@@ -336,6 +336,9 @@ pub struct AppendEntries {
     /// How long ago a quorum last responded to the leader. Without one, it is no longer the leader.
     #[prost(uint64, tag = "5")]
     pub quorum_silence_millis: u64,
+    /// Asks the receiver to check whether it can call the leader, because another member cannot.
+    #[prost(bool, tag = "6")]
+    pub call_back: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendEntriesResponse {
@@ -349,6 +352,9 @@ pub struct AppendEntriesResponse {
     /// lease then remains valid during the restart.
     #[prost(bool, tag = "4")]
     pub keeps_leases: bool,
+    /// Whether the receiver's own requests do not reach the leader.
+    #[prost(bool, tag = "5")]
+    pub cannot_call_leader: bool,
 }
 /// Nested message and enum types in `AppendEntriesResponse`.
 pub mod append_entries_response {
@@ -412,6 +418,9 @@ pub struct VoteResponse {
     pub granted: bool,
     #[prost(message, optional, tag = "3")]
     pub last_log_id: ::core::option::Option<LogId>,
+    /// In the answer to a pre-vote: the last entry that the voter knows to be committed.
+    #[prost(message, optional, tag = "4")]
+    pub committed: ::core::option::Option<LogId>,
 }
 /// One part of a Raft snapshot. The first one contains the metadata, the last one has `done` set.
 #[derive(Clone, PartialEq, ::prost::Message)]

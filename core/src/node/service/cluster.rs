@@ -1,5 +1,5 @@
 //! The Cluster service: the member table changes through the log, Raft's membership follows it
-//! (see `reconcile`).
+//! (see `member_change`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -179,7 +179,7 @@ impl<P: Platform> Node<P> {
     /// How long member `id` has been up; `None` if it does not answer. It has two election
     /// timeouts: one for the round trip, which may take that long, and one for messages that are
     /// lost.
-    fn time_up(&self, id: u64) -> BoxFuture<'_, Option<Duration>> {
+    pub(in crate::node) fn time_up(&self, id: u64) -> BoxFuture<'_, Option<Duration>> {
         let (pause, timeout) = (self.config.heartbeat_interval, self.config.election_timeout * 2);
         let ask = move || -> BoxFuture<'_, _> {
             Box::pin(self.call_peer(id, PeerMessage::Members(Members {}), timeout))
@@ -271,10 +271,7 @@ impl<P: Platform> Node<P> {
         command: CommandRequest,
     ) -> Result<Vec<pb::Member>, Error> {
         match self.propose(who, command).await? {
-            Reply::Members(members) => {
-                self.reconcile_soon();
-                Ok(members)
-            }
+            Reply::Members(members) => Ok(members),
             other => Err(mismatch(other)),
         }
     }

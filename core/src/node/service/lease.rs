@@ -115,7 +115,7 @@ impl<P: Platform> Node<P> {
         id: i64,
     ) -> Result<LeaseKeepAliveReply, Error> {
         let message = PeerMessage::LeaseKeepAlive(pb::LeaseKeepAliveRequest { id });
-        match self.call_peer_for(who, leader, message, self.request_timeout()).await {
+        match self.call_leader(who, leader, message).await {
             Ok(PeerAnswer::LeaseKeepAlive(reply)) => Ok(reply),
             Ok(PeerAnswer::Error(status)) => Err(refusal(status)),
             Ok(_) => Err(Error::Other(Code::Internal, "unexpected answer of the leader".into())),
@@ -218,7 +218,7 @@ impl<P: Platform> Node<P> {
         request: &pb::LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveReply, Error> {
         let message = PeerMessage::LeaseTimeToLive(*request);
-        match self.call_peer_for(who, leader, message, self.request_timeout()).await {
+        match self.call_leader(who, leader, message).await {
             Ok(PeerAnswer::LeaseTimeToLive(reply)) => Ok(reply),
             Ok(PeerAnswer::Error(status)) => Err(refusal(status)),
             Ok(_) => Err(Error::Other(Code::Internal, "unexpected answer of the leader".into())),

@@ -2,6 +2,7 @@
 
 pub(super) mod auto_compaction;
 mod corruption;
+pub(super) mod leader_link;
 mod leases;
 mod membership;
 mod probe;
@@ -24,12 +25,14 @@ impl<P: Platform> Node<P> {
     pub(in crate::node) fn spawn_tasks(self: &Arc<Self>) {
         self.spawn(|node| async move { node.follow_role().await });
         self.spawn(|node| async move {
-            node.consensus.send_heartbeats(node.config.heartbeat_interval).await
+            node.consensus.lead(&|| node.take_role(node.consensus.watch_role().role())).await
         });
         self.spawn(|node| async move {
             node.consensus.hold_elections(&node.trace, &|| node.platform.random()).await
         });
         self.spawn(|node| async move { node.consensus.compare_logs().await });
+        self.spawn(|node| async move { node.consensus.purge_log().await });
+        self.spawn(|node| async move { node.check_leader_link().await });
         self.spawn(|node| async move { node.expire_leases().await });
         self.spawn(|node| async move { node.flush_backend().await });
         self.spawn(|node| async move { node.compact_physically().await });

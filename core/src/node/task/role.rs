@@ -41,12 +41,16 @@ impl<P: Platform> Node<P> {
                 let extend = self.config.election_timeout;
                 self.lessor.promote(self.platform.monotonic(), extend);
                 self.trace_leases();
+                self.member_changes.wake.notify();
                 self.spawn(|node| async move {
                     node.forget_lost_members().await;
                     node.propose_first_members().await;
                 });
             }
-            (true, false) => self.lessor.demote(),
+            (true, false) => {
+                self.refuse_writes();
+                self.lessor.demote();
+            }
             (false, false) => {}
         }
     }

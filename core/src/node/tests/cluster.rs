@@ -82,7 +82,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn url(tag: Tag) -> String {
+pub(super) fn url(tag: Tag) -> String {
     format!("http://127.0.0.1:{}", 10_000 + tag)
 }
 
@@ -129,9 +129,13 @@ impl Transport for TestTransport {
         let to = (1..10).find(|tag| target.urls.contains(&url(*tag)));
         Box::pin(async move {
             let to = to.ok_or_else(|| TransportError::Unreachable("no such node".to_owned()))?;
-            let answer = deliver(executor, board, from, to, request);
-            let answer = StepRuntime::timeout(timeout, answer).await;
-            answer.unwrap_or(Err(TransportError::Timeout(timeout)))
+            // A request that was sent arrives even if its caller gives up.
+            let (sender, answer) = oneshot::channel();
+            let delivery = deliver(executor.clone(), board, from, to, request);
+            executor.spawn(from, async move {
+                let _ = sender.send(StepRuntime::timeout(timeout, delivery).await.ok());
+            });
+            answer.await.ok().flatten().unwrap_or(Err(TransportError::Timeout(timeout)))
         })
     }
 }
@@ -271,6 +275,11 @@ impl Cluster {
         let added =
             self.run_on(leader, async move { node.member_add(&Caller::Internal, add).await });
         added.expect("the others are healthy");
+        self.join(tag);
+    }
+
+    /// Starts node `tag` as a member that was added to the running cluster.
+    pub(super) fn join(&mut self, tag: Tag) {
         self.added.insert(tag);
         self.start(tag);
     }
@@ -382,6 +391,17 @@ impl Cluster {
     /// All members except `tag`.
     pub(super) fn others(&self, tag: Tag) -> Vec<Tag> {
         self.nodes.keys().copied().filter(|other| *other != tag).collect()
+    }
+
+    /// Whether node `tag` confirms a write and a linearizable read within a second.
+    pub(super) fn serves(&self, tag: Tag) -> bool {
+        let node = self.nodes[&tag].clone();
+        let calls = async move {
+            let put = pb::PutRequest { key: "served".into(), ..Default::default() };
+            node.put(&Caller::Internal, put).await.is_ok() && node.linearize().await.is_ok()
+        };
+        let limit = Duration::from_secs(1) + *lock(&self.board.delay) * 16;
+        self.run_on(tag, async move { StepRuntime::timeout(limit, calls).await.unwrap_or(false) })
     }
 
     /// Puts a key through node `tag`.

@@ -28,7 +28,8 @@ fn left(cluster: &Cluster, node: &TestNode) -> i64 {
 
 #[test]
 fn lease_10_a_former_leader_does_not_revoke_leases_that_the_next_one_renews() {
-    let cluster = Cluster::new(3);
+    // With this timeout, the lease expires before the leader resigns.
+    let cluster = Cluster::with(3, |config| config.election_timeout = Duration::from_secs(2));
     let deposed = cluster.leader();
     grant(&cluster, deposed);
     cluster.run(Duration::from_secs(TTL as u64 - 1));
@@ -41,7 +42,7 @@ fn lease_10_a_former_leader_does_not_revoke_leases_that_the_next_one_renews() {
     assert_ne!(next, deposed);
     // The old leader finds the lease expired, and asks whether it still leads.
     cluster.run(Duration::from_secs(2));
-    assert!(cluster.nodes[&deposed].leadership.role().is_leader);
+    assert_eq!(cluster.nodes[&deposed].meters().leases_expired.get(), 1);
     cluster.heal();
     cluster.until("the old leader follows", |nodes| {
         nodes[&deposed].leadership.role().leader == nodes[&next].leadership.role().leader
@@ -107,13 +108,27 @@ fn lease_10_a_leader_without_a_quorum_renews_nothing() {
     cluster.run(Duration::from_secs(5));
     cluster.lose(move |sent| sent.from == leader || sent.to == leader);
     let node = cluster.nodes[&leader].clone();
-    let before = left(&cluster, &node);
     let request = pb::LeaseKeepAliveRequest { id: LEASE };
     let asked = node.clone();
     let renewed = cluster
         .run_on(leader, async move { asked.lease_keep_alive(&Caller::Internal, request).await });
     assert_eq!(renewed, Err(Error::NoLeader), "a member without a quorum does not lead");
-    assert!(left(&cluster, &node) < before);
+    assert_eq!(node.meters().leases_renewed.get(), 0);
+}
+
+#[test]
+fn a_renewal_that_a_silent_leader_does_not_answer_goes_to_the_next_leader() {
+    let cluster = Cluster::new(3);
+    let leader = cluster.leader();
+    grant(&cluster, leader);
+    cluster.lose(move |sent| sent.from == leader || sent.to == leader);
+    let through = cluster.others(leader)[0];
+    let (node, request) =
+        (cluster.nodes[&through].clone(), pb::LeaseKeepAliveRequest { id: LEASE });
+    let renew = async move { node.lease_keep_alive(&Caller::Internal, request).await };
+    let begun = cluster.executor.now();
+    assert_eq!(cluster.run_on(through, renew).map(|renewed| renewed.ttl), Ok(TTL));
+    assert!(cluster.executor.now() - begun < Duration::from_secs(1));
 }
 
 #[test]

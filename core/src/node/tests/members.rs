@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
-use super::cluster::{Cluster, HEALTH_INTERVAL};
+use futures_channel::oneshot;
+
+use super::cluster::{Cluster, HEALTH_INTERVAL, url};
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller;
 use crate::error::Error;
 use crate::node::StopReason;
+use crate::platform::step::Tag;
 
 #[test]
 fn cl_01_cl_03_members_change_only_after_the_others_were_connected_for_some_time() {
@@ -39,9 +42,9 @@ fn a_first_leader_whose_proposals_time_out_still_records_all_first_members() {
     let unrecorded =
         || cluster.nodes.values().map(|node| node.members.unrecorded_seeds().len()).max();
     assert_ne!(unrecorded(), Some(0));
-    // The followers receive the leader's heartbeats, so that they elect no other.
+    // Heartbeats are answered, so that the leader stays.
     cluster.lose(move |sent| {
-        sent.is_answer && sent.to == leader && matches!(sent.request, Request::AppendEntries(_))
+        matches!(sent.request, Request::AppendEntries(message) if !message.entries.is_empty())
     });
     cluster.run(Duration::from_secs(10));
     assert_ne!(unrecorded(), Some(0));
@@ -74,17 +77,83 @@ fn cl_03_once_a_removal_is_confirmed_the_remaining_members_decide_alone() {
 
 #[test]
 fn cl_03_a_member_whose_removal_fails_votes_again() {
-    let cluster = Cluster::new(3);
+    let mut cluster = Cluster::new(4);
     cluster.run(HEALTH_INTERVAL);
     let leader = cluster.leader();
-    let id = cluster.nodes[&cluster.others(leader)[0]].member_id();
-    let votes = |id: u64| cluster.nodes[&leader].consensus.voters().contains(&id);
+    let leaving = cluster.others(leader)[0];
+    let id = cluster.nodes[&leaving].member_id();
     let node = cluster.nodes[&leader].clone();
-    cluster.run_on(leader, async move {
-        node.end_vote(id).await.map(drop).expect("the others agree");
+    let _removal = cluster.spawn_on(leader, async move {
+        node.member_remove(&Caller::Internal, pb::MemberRemoveRequest { id }).await
     });
-    assert!(!votes(id));
-    cluster.until("it votes again", |_| votes(id));
+    cluster.until("its vote ends", |nodes| !nodes[&leaving].raft_voters().contains(&id));
+    cluster.kill(leader);
+    cluster.until("it votes again", |nodes| nodes[&leaving].raft_voters().contains(&id));
+    assert!(cluster.serves(leaving));
+}
+
+/// Asks `leader` to add node `tag` as a voter, or to remove it if it is a member.
+fn change(cluster: &Cluster, leader: Tag, tag: Tag) -> oneshot::Receiver<Result<(), Error>> {
+    let (node, by) = (cluster.nodes[&leader].clone(), &Caller::Internal);
+    let member = cluster.nodes.get(&tag).map(|member| member.member_id());
+    let add = pb::MemberAddRequest { peer_ur_ls: vec![url(tag)], is_learner: false };
+    cluster.spawn_on(leader, async move {
+        match member {
+            Some(id) => node.member_remove(by, pb::MemberRemoveRequest { id }).await.map(drop),
+            None => node.member_add(by, add).await.map(drop),
+        }
+    })
+}
+
+#[test]
+fn cl_01_a_second_voter_counts_before_it_has_started() {
+    let mut cluster = Cluster::new(1);
+    cluster.run(HEALTH_INTERVAL);
+    assert_eq!(cluster.wait(change(&cluster, 1, 2)), Ok(()));
+    assert!(!cluster.serves(1));
+    cluster.kill(1);
+    cluster.start(1);
+    assert!(!cluster.serves(1));
+    cluster.join(2);
+    assert!(cluster.serves(1) && cluster.serves(2));
+}
+
+#[test]
+fn cl_01_an_added_voter_helps_to_replace_a_leader_that_failed_before_its_start() {
+    for size in 2..=4 {
+        let mut cluster = Cluster::new(size);
+        cluster.run(HEALTH_INTERVAL);
+        let leader = cluster.leader();
+        assert_eq!(cluster.wait(change(&cluster, leader, size + 1)), Ok(()));
+        cluster.kill(leader);
+        cluster.join(size + 1);
+        assert!((0..3).any(|_| cluster.serves(size + 1)), "{size} voters and a new one");
+    }
+}
+
+#[test]
+fn a_majority_of_the_listed_voters_serves_whenever_the_leader_fails_during_a_change() {
+    for (size, adds) in [(2, true), (3, true), (4, true), (3, false), (4, false), (5, false)] {
+        for millis in 0..12 {
+            let mut cluster = Cluster::new(size);
+            cluster.run(HEALTH_INTERVAL);
+            let leader = cluster.leader();
+            let others = cluster.others(leader);
+            let (stays, changed) = (others[0], if adds { size + 1 } else { others[1] });
+            let _change = change(&cluster, leader, changed);
+            cluster.run(Duration::from_millis(millis));
+            cluster.kill(leader);
+            cluster.run(Duration::from_secs(1));
+            let listed = cluster.nodes[&stays].members.list().len();
+            if listed > size as usize {
+                cluster.join(changed);
+            }
+            // All listed voters run, except the former leader.
+            let is_majority = listed > 2;
+            let serves = (0..3).any(|_| cluster.serves(stays));
+            assert_eq!(serves, is_majority, "{size} voters, {listed} after {millis} ms");
+        }
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod elections;
+mod lasting_faults;
 mod leaders;
 mod leases;
 mod lost_logs;

@@ -18,6 +18,8 @@ fn catch_up_by_snapshot(cluster: &Cluster, tag: Tag) {
     for n in 0..50 {
         cluster.put(leader, format!("k{n}"), "v");
     }
+    // The leader purges no entries while it waits for the answer to them.
+    cluster.run(Duration::from_secs(1));
     cluster.heal();
     cluster.until("it has caught up", |nodes| {
         nodes[&tag].store.current_revision() == nodes[&leader].store.current_revision()

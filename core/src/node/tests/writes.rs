@@ -30,6 +30,8 @@ fn rev_07_a_forwarded_write_is_applied_once_if_the_leader_stops_meanwhile() {
     let leader = cluster.leader();
     let through = cluster.others(leader)[0];
     cluster.put(through, "a", "before");
+    // The entries of the cluster's start must not be taken for the next write.
+    cluster.run(Duration::from_secs(1));
     // From now on the leader's entries reach the others, but their acknowledgements do not reach
     // the leader, which cannot transfer leadership either.
     cluster.lose(move |sent| match sent.request {

@@ -75,6 +75,7 @@ impl<R: AsyncRuntime> Shared<R> {
     /// Records the positions of entries that have become durable. The cache may drop them now.
     fn place(&self, placed: Vec<(LogId, Position)>) {
         let mut state = lock(&self.state);
+        state.progress_at = (self.host.clock)();
         for (id, position) in placed {
             state.index.place(id, position);
         }

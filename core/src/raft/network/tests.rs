@@ -71,6 +71,7 @@ fn asked<F: Future<Output = ()>>(answer: Response, work: impl FnOnce(Network) ->
         keeps_leases: false,
         payload_entries: 1,
         snapshot_chunk_bytes: 1,
+        catchup_log_bytes: 1,
     };
     let mut factory = NetworkFactory {
         trace: Trace::default(),
@@ -80,7 +81,7 @@ fn asked<F: Future<Output = ()>>(answer: Response, work: impl FnOnce(Network) ->
         on_removed: Arc::new(|| ()),
         meters: Arc::new(Meters::new(Arc::new(move || clock.now()))),
         options,
-        quorum_silence: Arc::default(),
+        followers: Arc::default(),
         lease_keepers: Arc::default(),
         ballot: Arc::default(),
         acknowledged: Arc::default(),

@@ -1,0 +1,274 @@
+//! How the leader adds, promotes and removes members, so that Raft counts the listed voters.
+//!
+//! The member table decides who votes, and Raft's membership is derived from it. One entry cannot
+//! change both: openraft commits a membership with its *new* majority, but as in etcd, adding a
+//! second member must succeed before that member runs. So a change of one voter takes two entries,
+//! the table's command and Raft's membership, under two rules:
+//!
+//! 1. **Between the two, Raft has the odd set of voters and the table the even one.** Every
+//!    majority of the even set contains a majority of the odd one. So a majority of the listed
+//!    voters can elect a leader, whenever the previous one fails.
+//! 2. **The leader accepts no write between the two.** So every write is stored by a majority of
+//!    the listed voters.
+//!
+//! | voters | first | then |
+//! |---|---|---|
+//! | 1 → 2, 3 → 2, 3 → 4 | table | Raft |
+//! | 2 → 1, 2 → 3, 4 → 3 | Raft | table |
+//!
+//! A new leader first derives Raft's membership again, which finishes or undoes a half-made change.
+//! One task makes all changes, so a client that gives up does not interrupt one.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::future::Future;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use futures_channel::oneshot;
+use futures_util::future::{Either, select};
+
+use super::Node;
+use crate::api::coraclepb::command::Request as CommandRequest;
+use crate::apply::Outcome;
+use crate::bugs::{Bug, is_on};
+use crate::limits::MAX_QUEUED_MEMBER_CHANGES;
+use crate::notify::Notify;
+use crate::platform::Platform;
+use crate::raft::{ProposeError, RaftStatus};
+
+/// A command's log index and outcome.
+type Proposed = Result<(u64, Outcome), ProposeError>;
+
+/// What a command does to a member, if it succeeds.
+#[derive(Clone, Copy)]
+pub(super) enum MemberChange {
+    Voter(u64),
+    Learner,
+    Remove(u64),
+}
+
+impl MemberChange {
+    pub(super) fn of(request: &CommandRequest) -> Option<MemberChange> {
+        match request {
+            CommandRequest::MemberAdd(add) => match add.member.as_ref()? {
+                member if member.is_learner => Some(MemberChange::Learner),
+                member => Some(MemberChange::Voter(member.id)),
+            },
+            CommandRequest::MemberPromote(request) => Some(MemberChange::Voter(request.id)),
+            CommandRequest::MemberRemove(request) => Some(MemberChange::Remove(request.id)),
+            _ => None,
+        }
+    }
+}
+
+/// The changes that wait for the membership task.
+#[derive(Default)]
+pub(super) struct MemberChanges {
+    queue: Mutex<VecDeque<Queued>>,
+    /// Notified when a change is queued, and when this member becomes the leader.
+    pub(super) wake: Notify,
+    /// The term in which this leader accepts writes; 0 while Raft's voters may not be the table's.
+    writable_term: AtomicU64,
+}
+
+struct Queued {
+    command: Bytes,
+    change: MemberChange,
+    done: oneshot::Sender<Proposed>,
+}
+
+impl MemberChanges {
+    fn queue(&self) -> MutexGuard<'_, VecDeque<Queued>> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Tells the callers of all waiting changes to try again.
+    pub(super) fn refuse_all(&self) {
+        for queued in self.queue().drain(..) {
+            // Fails if the caller has given up.
+            let _ = queued.done.send(Err(ProposeError::NotAccepted));
+        }
+    }
+}
+
+impl<P: Platform> Node<P> {
+    /// Proposes a command on the leader. `change` is what it does to the members.
+    pub(super) async fn submit(&self, command: Bytes, change: Option<MemberChange>) -> Proposed {
+        if !self.is_writable() {
+            return Err(ProposeError::NotAccepted);
+        }
+        let Some(change) = change else { return self.consensus.propose(command).await };
+        let (done, outcome) = oneshot::channel();
+        {
+            let mut queue = self.member_changes.queue();
+            if queue.len() >= MAX_QUEUED_MEMBER_CHANGES {
+                return Err(ProposeError::NotAccepted);
+            }
+            queue.push_back(Queued { command, change, done });
+        }
+        self.member_changes.wake.notify();
+        outcome.await.unwrap_or(Err(ProposeError::Unknown))
+    }
+
+    pub(super) fn is_writable(&self) -> bool {
+        let term = self.member_changes.writable_term.load(Ordering::Acquire);
+        term != 0 && term == self.leadership.term()
+    }
+
+    pub(super) fn refuse_writes(&self) {
+        self.member_changes.writable_term.store(0, Ordering::Release);
+    }
+
+    /// One round of the leader of `term`: derives Raft's membership, and makes one waiting change.
+    pub(super) async fn lead_membership(&self, term: u64) {
+        self.while_leading(term, self.follow_table(term, false)).await;
+        let Some(Queued { command, change, done }) = self.member_changes.queue().pop_front() else {
+            return;
+        };
+        if done.is_canceled() {
+            return;
+        }
+        let mut outcome = Err(ProposeError::NotAccepted);
+        let changing = async {
+            if let Some(is_raft_first) = self.prepare_change(change).await {
+                outcome = Err(ProposeError::Unknown);
+                outcome = self.consensus.propose_in_term(term, command).await;
+                // A removed member stays a learner for now, so that it learns of its removal.
+                self.follow_table(term, true).await;
+                if is_raft_first {
+                    // Tells a majority that the command is committed, so that a new member can join
+                    // through them if this one fails now. The outcome stands if that fails.
+                    let _ = self.consensus.read_index(false).await;
+                }
+            }
+        };
+        self.while_leading(term, changing).await;
+        // Fails if the caller has given up.
+        let _ = done.send(outcome);
+    }
+
+    /// Does what has to precede the table's command. Returns whether that changed Raft's voters, or
+    /// `None` if the command must not be proposed now.
+    async fn prepare_change(&self, change: MemberChange) -> Option<bool> {
+        let status = self.consensus.status();
+        if !self.is_writable() || !status.membership_settled {
+            return None;
+        }
+        let mut voters = status.voters.clone();
+        let changes_voters = match change {
+            _ if self.forgetting.load(Ordering::Acquire) => false,
+            MemberChange::Voter(id) => voters.insert(id),
+            MemberChange::Remove(id) => !is_on(Bug::UnfinishedRemoval) && voters.remove(&id),
+            MemberChange::Learner => false,
+        };
+        if !changes_voters || voters.is_empty() {
+            return Some(false);
+        }
+        if !voters.contains(&self.member_id) {
+            // The next leader removes this member.
+            self.hand_over().await;
+            return None;
+        }
+        self.refuse_writes();
+        let is_raft_first = voters.len() % 2 == 1;
+        if is_raft_first {
+            self.append_membership(voters, &status.voters | &status.learners).await?;
+            self.apply_whole_log().await;
+        }
+        Some(is_raft_first)
+    }
+
+    /// Moves Raft's membership to the table's, and accepts writes once their voters are equal.
+    async fn follow_table(&self, term: u64, keeps_removed: bool) {
+        if !self.is_writable() {
+            self.apply_whole_log().await;
+            if !self.consensus.has_applied_this_term() {
+                return;
+            }
+        }
+        if self.members.is_removed(self.member_id) {
+            return self.refuse_writes();
+        }
+        let status = self.consensus.status();
+        let (voters, mut members) = self.listed_membership(&status);
+        let in_raft = &status.voters | &status.learners;
+        if keeps_removed {
+            members.extend(&in_raft);
+        }
+        let has_voters = |status: &RaftStatus| !status.membership_joint && status.voters == voters;
+        if !has_voters(&status) {
+            self.refuse_writes();
+        }
+        // After a restart, this member must know from its log that the second member is listed,
+        // because it cannot commit anything without that member.
+        if status.voters.len() == 1 && voters.len() > 1 && self.log.flush().await.is_err() {
+            return;
+        }
+        if status.membership_settled && (!has_voters(&status) || in_raft != members) {
+            self.append_membership(voters.clone(), members).await;
+        }
+        if has_voters(&self.consensus.status()) && !self.is_writable() {
+            self.member_changes.writable_term.store(term, Ordering::Release);
+            self.leadership.wake();
+        }
+    }
+
+    /// The voters and all members that Raft should have.
+    fn listed_membership(&self, status: &RaftStatus) -> (BTreeSet<u64>, BTreeSet<u64>) {
+        let in_raft = &status.voters | &status.learners;
+        let mut listed = self.members.list();
+        // A member that has joined knows first members that the log has not recorded yet.
+        listed.extend(in_raft.iter().filter_map(|id| self.members.get(*id)));
+        let voters = listed.iter().filter(|member| !member.is_learner);
+        let mut voters: BTreeSet<u64> = voters.map(|member| member.id).collect();
+        if is_on(Bug::UnfinishedRemoval) {
+            voters.extend(&status.voters);
+        }
+        // After `--force-new-cluster`, the table still has the lost members.
+        if self.forgetting.load(Ordering::Acquire) || voters.is_empty() {
+            return (status.voters.clone(), in_raft);
+        }
+        let members = listed.iter().map(|member| member.id).chain(voters.clone()).collect();
+        (voters, members)
+    }
+
+    async fn append_membership(&self, voters: BTreeSet<u64>, members: BTreeSet<u64>) -> Option<()> {
+        let learners = &members - &voters;
+        let appended = self.consensus.append_membership(voters, learners).await;
+        appended.map_err(|error| tracing::info!(error, "could not change raft's membership")).ok()
+    }
+
+    async fn apply_whole_log(&self) {
+        self.consensus.wait_applied(self.consensus.progress().last_log_index).await;
+    }
+
+    /// Runs `work` until it ends, or until this member no longer leads in `term`.
+    pub(super) async fn while_leading<T>(
+        &self,
+        term: u64,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
+        let mut work = pin!(work);
+        loop {
+            let changed = self.leadership.changed();
+            let role = self.leadership.role();
+            if !role.is_leader || role.term != term {
+                return None;
+            }
+            if let Either::Right((result, _)) = select(changed, work.as_mut()).await {
+                return Some(result);
+            }
+        }
+    }
+
+    /// Transfers leadership to the best successor. If that fails, this member resigns, and the
+    /// voters elect a leader after their timeout.
+    pub(super) async fn hand_over(&self) {
+        if let Some(successor) = self.consensus.successor() {
+            // A failure is logged there.
+            let _ = self.transfer_leadership(successor, self.config.election_timeout * 2).await;
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Finds out whether a follower's requests reach the leader.
+//!
+//! Each member dials the others, so a leader may reach its followers while they cannot reach it.
+//! They report that in their answers to its heartbeats, and the leader then hands over.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use futures_util::FutureExt;
+
+use crate::node::Node;
+use crate::notify::Notify;
+use crate::platform::Platform;
+use crate::raft::types::AsyncRuntime;
+
+/// The state of this member's requests to the leader.
+#[derive(Default)]
+pub(in crate::node) struct LeaderLink {
+    expected: Notify,
+    /// Whether the leader has answered a request since the last check.
+    answered: AtomicBool,
+    /// The leader that this member cannot call, or 0.
+    unreachable: AtomicU64,
+}
+
+impl LeaderLink {
+    /// Has the link checked, unless the leader answers a request soon.
+    pub(in crate::node) fn expect_answer(&self) {
+        self.expected.notify();
+    }
+
+    pub(in crate::node) fn note_answer(&self) {
+        self.answered.store(true, Ordering::Relaxed);
+    }
+
+    pub(in crate::node) fn cannot_call(&self, leader: u64) -> bool {
+        leader != 0 && self.unreachable.load(Ordering::Relaxed) == leader
+    }
+}
+
+impl<P: Platform> Node<P> {
+    /// Probes the leader while requests to it stay unanswered. A request alone proves nothing: the
+    /// leader may be waiting for a majority, or the client may have given up.
+    pub(super) async fn check_leader_link(&self) {
+        let link = &self.leader_link;
+        loop {
+            link.expected.notified().await;
+            P::Runtime::sleep(self.config.election_timeout / 2).await;
+            let has_answered = link.answered.swap(false, Ordering::Relaxed);
+            if has_answered {
+                // That also settles the requests that were sent during the wait.
+                link.expected.notified().now_or_never();
+            }
+            let unreachable = match self.live_leader() {
+                Some(leader) if !has_answered && self.time_up(leader).await.is_none() => leader,
+                _ => 0,
+            };
+            link.unreachable.store(unreachable, Ordering::Relaxed);
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! A healthy majority keeps serving while another member has a fault that does not end.
+
+use std::time::Duration;
+
+use super::cluster::Cluster;
+use crate::api::etcdserverpb as pb;
+use crate::auth::Caller;
+use crate::node::NodeConfig;
+use crate::platform::step::Tag;
+
+const SECOND: Duration = Duration::from_secs(1);
+const FOREVER: Duration = Duration::from_secs(1_000_000);
+
+/// Clusters of three with several seeds, with and without pre-votes, each with its leader.
+fn clusters() -> impl Iterator<Item = (Cluster, Tag)> {
+    let settings: [fn(&mut NodeConfig); 2] = [|_| (), |config| config.pre_vote = false];
+    (0..6).map(move |seed| {
+        let cluster = Cluster::seeded(seed as u64, 3, settings[seed % 2]);
+        cluster.run(SECOND);
+        let leader = cluster.leader();
+        (cluster, leader)
+    })
+}
+
+/// The members except `faulty` must serve within three attempts, and then without a failure.
+#[track_caller]
+fn expect_others_serve(cluster: &Cluster, faulty: Tag) {
+    let others = cluster.others(faulty);
+    assert!((0..3).any(|_| cluster.serves(others[0])), "the majority does not serve");
+    for _ in 0..3 {
+        cluster.run(SECOND);
+        assert!(others.iter().all(|tag| cluster.serves(*tag)), "the majority stops serving");
+    }
+    assert!(!cluster.nodes[&faulty].info().is_leader, "the faulty member leads");
+}
+
+#[test]
+fn a_leader_that_receives_nothing_is_replaced() {
+    for (cluster, leader) in clusters() {
+        cluster.lose(move |sent| sent.to == leader);
+        // Two election timeouts until it resigns, and at most two until another member stands.
+        cluster.run(Duration::from_millis(450));
+        assert_ne!(cluster.leader(), leader);
+        expect_others_serve(&cluster, leader);
+        cluster.heal();
+        assert!((0..3).any(|_| cluster.serves(leader)));
+    }
+}
+
+#[test]
+fn a_leader_that_cannot_be_called_hands_over() {
+    for (cluster, leader) in clusters() {
+        cluster.lose(move |sent| sent.to == leader && !sent.is_answer);
+        expect_others_serve(&cluster, leader);
+    }
+}
+
+#[test]
+fn a_follower_that_cannot_call_does_not_depose_the_leader() {
+    for (cluster, leader) in clusters() {
+        let (follower, term) = (cluster.others(leader)[0], cluster.nodes[&leader].info().term);
+        cluster.lose(move |sent| sent.from == follower && !sent.is_answer);
+        assert!(!(0..3).any(|_| cluster.serves(follower)));
+        expect_others_serve(&cluster, follower);
+        assert_eq!(cluster.nodes[&leader].info().term, term);
+    }
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_hands_over() {
+    for (cluster, leader) in clusters() {
+        cluster.slow_down(leader, "wal", FOREVER);
+        expect_others_serve(&cluster, leader);
+    }
+}
+
+#[test]
+fn a_leader_that_resigned_keeps_its_term_and_can_be_elected_again() {
+    for (mut cluster, leader) in clusters() {
+        let (others, term) = (cluster.others(leader), cluster.nodes[&leader].info().term);
+        others.iter().for_each(|tag| cluster.kill(*tag));
+        // This write makes its log the longest.
+        assert!(!cluster.serves(leader));
+        let info = cluster.nodes[&leader].info();
+        assert_eq!((info.is_leader, info.term, info.proposals_pending), (false, term, 0));
+        cluster.start(others[0]);
+        assert!((0..3).any(|_| cluster.serves(others[0])));
+        assert_eq!(cluster.leader(), leader);
+    }
+}
+
+#[test]
+fn a_longer_log_that_cannot_win_delays_an_election_for_a_limited_time() {
+    for (mut cluster, leader) in clusters() {
+        let others = cluster.others(leader);
+        others.iter().for_each(|tag| cluster.kill(*tag));
+        assert!(!cluster.serves(leader));
+        cluster.lose(move |sent| sent.from == leader && !sent.is_answer);
+        others.iter().for_each(|tag| cluster.start(*tag));
+        expect_others_serve(&cluster, leader);
+    }
+}
+
+#[test]
+fn a_leader_serves_over_round_trips_of_several_election_timeouts() {
+    for (cluster, leader) in clusters() {
+        for millis in (10..=150).step_by(10) {
+            cluster.delay(Duration::from_millis(millis));
+            cluster.run(SECOND / 2);
+        }
+        assert!((1..=3).all(|tag| cluster.serves(tag)));
+        assert_eq!(cluster.leader(), leader);
+    }
+}
+
+/// Lets a member return under steady writes of `value`, during which a transfer takes longer than
+/// several snapshot intervals. Returns how many snapshots it was sent.
+fn snapshots_for_a_returning_member(value: &'static str) -> u64 {
+    let mut cluster = Cluster::with(3, |config| {
+        (config.snapshot_count, config.snapshot_catchup_entries) = (20, 5);
+        config.limits.snapshot_chunk_bytes = 100;
+        config.quota_backend_bytes = 1 << 20;
+    });
+    cluster.run(SECOND);
+    let leader = cluster.leader();
+    let away = cluster.others(leader)[0];
+    let id = cluster.nodes[&away].member_id();
+    cluster.kill(away);
+    (0..200).for_each(|number| cluster.put(leader, format!("{number:0100}"), ""));
+    cluster.start(away);
+    for _ in 0..1_000 {
+        // Deleting a missing key fills the log, but not the database.
+        let node = cluster.nodes[&leader].clone();
+        let request = pb::DeleteRangeRequest { key: value.into(), ..Default::default() };
+        let delete = async move { node.delete_range(&Caller::Internal, request).await };
+        cluster.run_on(leader, delete).expect("the majority serves");
+    }
+    assert!((0..5).any(|_| cluster.serves(away)));
+    cluster.nodes[&leader].meters().peer(id).snapshots_sent.get()
+}
+
+#[test]
+fn the_log_is_kept_for_a_member_that_receives_a_snapshot_up_to_a_limit() {
+    assert_eq!(snapshots_for_a_returning_member("small"), 1);
+    assert!(snapshots_for_a_returning_member("large".repeat(10_000).leak()) > 1);
+}

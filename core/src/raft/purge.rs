@@ -1,0 +1,75 @@
+//! Removes old entries from the log after each Raft snapshot.
+//!
+//! A member that receives a snapshot needs the entries that are written meanwhile. If they were
+//! purged, it would need the next snapshot, and under steady writes it would never catch up. So the
+//! leader keeps them while that member answers and the log is within its limit.
+
+use openraft::AsyncRuntime;
+
+use super::consensus::Consensus;
+use crate::humanize::humanize_bytes;
+
+/// Fewer entries than this are not worth a purge, unless snapshots are more frequent.
+const PURGE_BATCH: u64 = 256;
+/// For how many election timeouts a member may be silent while entries are kept for it. It answers
+/// no heartbeats while it installs the snapshot.
+const SILENT_TIMEOUTS: u32 = 120;
+
+impl<R: AsyncRuntime> Consensus<R> {
+    /// Purges after each snapshot, until Raft stops.
+    pub async fn purge_log(&self) {
+        let mut snapshots = self.raft.watch_snapshot_progress();
+        let batch = self.options.snapshot_count.clamp(1, PURGE_BATCH);
+        while snapshots.changed().await.is_ok() {
+            loop {
+                let after_snapshot = snapshots.get().map_or(0, |id| id.index + 1);
+                let wanted = after_snapshot.saturating_sub(self.options.snapshot_catchup_entries);
+                let first = self.first_to_keep(wanted);
+                if first >= self.log.first_index() + batch {
+                    // Fails only if Raft has stopped, which is reported elsewhere.
+                    let _ = self.raft.trigger().purge_log(first - 1).await;
+                }
+                if first == wanted {
+                    break;
+                }
+                R::sleep(self.options.election_timeout).await;
+            }
+        }
+    }
+
+    /// The first entry that members need after their snapshots; at most `wanted`.
+    fn first_to_keep(&self, wanted: u64) -> u64 {
+        let (status, now) = (self.status(), self.timer.meters.now());
+        let mut first = wanted;
+        for (id, contact) in self.network.followers.contacts().iter_mut() {
+            let (Some(snapshot), Some(&matched)) = (contact.snapshot, status.matched.get(id))
+            else {
+                continue;
+            };
+            let needed = snapshot.max(matched) + 1;
+            let has_caught_up = matched >= snapshot && needed >= wanted;
+            let is_gone = contact.silence(now) > self.options.election_timeout * SILENT_TIMEOUTS;
+            if has_caught_up || is_gone || (needed < wanted && self.is_log_full(*id)) {
+                contact.snapshot = None;
+            } else {
+                first = first.min(needed);
+            }
+        }
+        first
+    }
+
+    /// Whether the log has outgrown its limit for `member`; logs it if so.
+    fn is_log_full(&self, member: u64) -> bool {
+        let limit = self.options.catchup_log_bytes;
+        let is_full = !self.log.size().is_ok_and(|(_, bytes)| bytes <= limit);
+        if is_full {
+            tracing::warn!(
+                remote_peer_id = format!("{member:x}"),
+                limit = humanize_bytes(limit),
+                "the log kept for a member has reached its limit, so the member will need another \
+                 snapshot; it receives data more slowly than clients write"
+            );
+        }
+        is_full
+    }
+}
