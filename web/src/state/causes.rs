@@ -103,6 +103,9 @@ impl Causes {
                 Some(trace::gives_way(node, term, Some(leader), names))
             }
             (Role::Follower, None) if led => Some(trace::gives_way(node, term, None, names)),
+            (Role::Follower, None) if before == Some((Role::Leader, term)) => {
+                Some(trace::steps_down(node))
+            }
             (Role::Follower, None) if before.is_some_and(|(_, before)| before < term) => {
                 Some(trace::hears_of_term(node, term))
             }

@@ -197,8 +197,8 @@ pub(crate) mod faults {
 pub(crate) mod scenarios {
     pub(crate) const MINORITY: (&str, &str) = (
         "Leader without a majority",
-        "Cuts the leader off from most nodes. It still thinks it leads; the others elect a new \
-         leader.",
+        "Cuts the leader off from most nodes. It thinks it leads for two more election timeouts; \
+         the others elect a new leader.",
     );
     pub(crate) const MAJORITY: (&str, &str) = (
         "Followers cut off",

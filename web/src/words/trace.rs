@@ -72,6 +72,11 @@ pub(crate) fn gives_way(who: NodeNumber, term: u64, leader: Option<u64>, names: 
     }
 }
 
+/// A leader gives up within its term.
+pub(crate) fn steps_down(who: NodeNumber) -> String {
+    format!("{} stops leading: it cannot work with a majority.", node_first(who))
+}
+
 pub(crate) fn hears_of_term(who: NodeNumber, term: u64) -> String {
     format!(
         "{} has heard that term {term} has begun, and does not know its leader yet.",
