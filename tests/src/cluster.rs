@@ -59,7 +59,8 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub(crate) fn command(self) -> Result<Command> {
+    /// The command that starts a member, without flags.
+    pub fn command(self) -> Result<Command> {
         let mut command = match self {
             Kind::Etcd => Command::new(programs::etcd()?),
             Kind::Etcd34 => Command::new(programs::etcd34()?),

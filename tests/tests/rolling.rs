@@ -5,7 +5,7 @@
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use coracle_core::api::etcdserverpb::{
@@ -92,6 +92,32 @@ fn both_releases_read_the_same_from_log_and_snapshots() -> Result<()> {
     mixed.cluster.replace_program(2, Kind::Released);
     let joined = mixed.join()?;
     mixed.expect_snapshot_and_agreement(joined)
+}
+
+/// One member of three is upgraded. Under a leader of either release, a member is then replaced by
+/// one of the other release. The new one must have a vote: the former leader is killed.
+#[test]
+#[ignore = "needs a released binary: cargo xtask test upgrade"]
+fn a_member_is_replaced_in_the_middle_of_an_upgrade() -> Result<()> {
+    for (leader, joins) in [(0, Kind::Released), (1, Kind::Coracle)] {
+        let mut mixed = Mixed::start()?;
+        mixed.cluster.stop(0)?;
+        mixed.write(0, AWAY / 2)?;
+        mixed.cluster.replace_program(0, Kind::Coracle);
+        mixed.cluster.restart(0)?;
+        mixed.cluster.wait_healthy()?;
+        mixed.make_leader(leader)?;
+        mixed.remove(2)?;
+        mixed.cluster.replace_program(2, joins);
+        let joined = mixed.join()?;
+        mixed.expect_snapshot_and_agreement(joined)?;
+        // A released leader gives the vote some time after the member has caught up.
+        mixed.make_leader(joined)?;
+        mixed.cluster.kill(leader)?;
+        mixed.cluster.wait_healthy().with_context(|| mixed.cluster.log_tails())?;
+        mixed.expect_agreement()?;
+    }
+    Ok(())
 }
 
 /// Nodes in this process pretend to know a newer protocol. The released version must stop at the
@@ -192,13 +218,17 @@ impl Mixed {
     fn make_leader(&self, index: usize) -> Result<()> {
         self.runtime.block_on(async {
             let mut target = MaintenanceClient::connect(self.cluster.endpoint(index)).await?;
+            let deadline = Instant::now() + RESUME_DEADLINE;
             loop {
+                ensure!(Instant::now() < deadline, "member {index} does not become the leader");
                 let status = target.status(StatusRequest {}).await?.into_inner();
                 let target_id = status.header.context("a status has a header")?.member_id;
                 if status.leader == target_id {
                     return Ok(());
                 }
-                for other in (0..3).filter(|other| *other != index) {
+                for other in
+                    (0..3).filter(|it| *it != index && self.cluster.process_id(*it).is_some())
+                {
                     let endpoint = self.cluster.endpoint(other);
                     let mut other = MaintenanceClient::connect(endpoint).await?;
                     // Only the leader can do this. After an error, the loop looks for the leader

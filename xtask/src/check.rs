@@ -57,19 +57,23 @@ enum Part {
     Traces,
     /// The laboratory in a browser
     Browser,
+    /// Real members of Coracle and etcd under lasting faults; only by name or with --long
+    Lasting,
     /// The packages, installed and used; only by name or with --long
     Dist,
 }
 
 /// Test binaries that have their own command below. The part `native` runs all others.
 const SEPARATE_TESTS: [&str; 6] = ["source", "processes", "long", "rolling", "edge", "page"];
+/// The module of the test binary `long` that is a part of its own.
+const LASTING: &str = "lasting_faults";
 /// Tests with processes wait more than they compute, so this many run on each core.
 const TESTS_PER_CORE: usize = 3;
 
 /// Runs the parts; prints their durations and what did not run, also after a failure.
 pub(crate) fn test(options: &Options) -> Result<()> {
     let is_wanted = |part: &Part| match options.parts.is_empty() {
-        true => options.long || *part != Part::Dist,
+        true => options.long || ![Part::Lasting, Part::Dist].contains(part),
         false => options.parts.contains(part),
     };
     let (mut steps, mut outcome, mut not_run) = (Steps::default(), Ok(()), Vec::new());
@@ -126,6 +130,9 @@ impl Part {
                 visit.set_environment(&mut tests);
                 run(tests.args(["--test", "page", "--", "--include-ignored"]))
             }
+            Part::Lasting => {
+                run(tests_with_processes("long", is_long)?.args([LASTING, "--nocapture"]))
+            }
             Part::Dist => {
                 dist::dist(&dist::Options { try_out: true, ..dist::Options::default() })?;
                 install()
@@ -146,7 +153,9 @@ fn native(is_long: bool) -> Result<()> {
     run(cargo_test(is_long).arg("--doc"))?;
     run(&mut tests_with_processes("processes", is_long)?)?;
     match is_long {
-        true => run(tests_with_processes("long", is_long)?.env("CORACLE_PROTOC", setup::protoc()?)),
+        true => run(tests_with_processes("long", is_long)?
+            .args(["--skip", LASTING])
+            .env("CORACLE_PROTOC", setup::protoc()?)),
         // Lists them as ignored.
         false => run(cargo_test(is_long).args(["--test", "long"])),
     }

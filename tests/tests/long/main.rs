@@ -1,3 +1,5 @@
 //! Tests that take minutes. Only `cargo xtask test --long` runs them.
 
+mod lasting_faults;
+mod relay;
 mod rust_clients;

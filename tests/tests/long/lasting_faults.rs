@@ -1,0 +1,184 @@
+//! Gives one of three real members a fault that does not end, with Coracle and with etcd, and
+//! prints for how long the two others confirm no write. `docs/testing.md` has the table.
+
+use std::cell::RefCell;
+use std::fs::{self, File};
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use coracle_tests::cluster::Kind;
+use coracle_tests::http::HttpClient;
+use coracle_tests::running::{DEADLINE, Running, free_port};
+use futures_util::future::join_all;
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+use tokio::net::TcpListener;
+use tokio::time::{sleep, timeout};
+
+use crate::relay::{LinkFault, Network};
+
+/// Each healthy member gets this many puts, one every [`INTERVAL`].
+const PUTS: u32 = 150;
+const INTERVAL: Duration = Duration::from_millis(100);
+/// etcdctl's time limit for a command.
+const PUT_LIMIT: Duration = Duration::from_secs(5);
+/// A member serves if it confirms one of this many last puts.
+const LAST_PUTS: usize = 20;
+
+#[derive(Clone, Copy)]
+enum Fault {
+    Signal(Signal),
+    Link(LinkFault),
+    /// What strace does to the system calls that write and sync files.
+    Disk(&'static str),
+}
+
+const FAULTS: [(&str, Fault); 8] = [
+    ("dead", Fault::Signal(Signal::KILL)),
+    ("paused", Fault::Signal(Signal::STOP)),
+    ("deaf", Fault::Link(LinkFault::Deaf)),
+    ("mute", Fault::Link(LinkFault::Mute)),
+    ("not dialled", Fault::Link(LinkFault::NotDialled)),
+    ("slow link", Fault::Link(LinkFault::Slow)),
+    ("hung disk", Fault::Disk("delay_enter=600s")),
+    ("full disk", Fault::Disk("error=ENOSPC")),
+];
+
+#[test]
+#[ignore = "needs etcd, strace and minutes: cargo xtask test lasting"]
+fn the_majority_serves_under_every_lasting_fault() -> Result<()> {
+    println!("\n| fault | leader: Coracle | leader: etcd | follower: Coracle | follower: etcd |");
+    println!("|---|--:|--:|--:|--:|");
+    let mut failed = Vec::new();
+    for (name, fault) in FAULTS {
+        let cases = [
+            (Kind::Coracle, true),
+            (Kind::Etcd, true),
+            (Kind::Coracle, false),
+            (Kind::Etcd, false),
+        ];
+        let runs = cases.map(|(kind, leads)| thread::spawn(move || measure(kind, leads, fault)));
+        let gaps = runs.map(|run| run.join().expect("no panic"));
+        let mut row = format!("| {name} |");
+        for (gap, (kind, _)) in gaps.into_iter().zip(cases) {
+            match gap.with_context(|| format!("{kind:?}, {name}"))? {
+                Some(gap) => row += &format!(" {:.1} s |", gap.as_secs_f64()),
+                None => {
+                    row += " no writes |";
+                    failed.extend((kind == Kind::Coracle).then_some(name));
+                }
+            }
+        }
+        println!("{row}");
+    }
+    ensure!(failed.is_empty(), "Coracle does not serve: {failed:?}");
+    Ok(())
+}
+
+/// The longest time without a confirmed write at a healthy member; `None` if writes do not resume.
+#[tokio::main(flavor = "current_thread")]
+async fn measure(kind: Kind, on_leader: bool, fault: Fault) -> Result<Option<Duration>> {
+    let (folder, network) = (TempDir::new()?, Arc::new(Network::default()));
+    let members = start(kind, &folder, &network).await?;
+    let mut faulty = None;
+    for (index, (_, address)) in members.iter().enumerate() {
+        let status = HttpClient::new(address).post("/v3/maintenance/status", "{}").await?.json();
+        if (status["leader"] == status["header"]["member_id"]) == on_leader {
+            faulty = Some(index);
+        }
+    }
+    let faulty = faulty.context("no member leads")?;
+    let process = &members[faulty].0.0;
+    let mut _tracer = None;
+    match fault {
+        Fault::Signal(signal) => kill_process(Pid::from_child(process), signal)?,
+        Fault::Link(fault) => _ = network.fault.set((faulty, fault)),
+        Fault::Disk(effect) => _tracer = Some(break_disk(process.id(), effect, &folder).await?),
+    }
+    let healthy = members.iter().enumerate().filter(|(index, _)| *index != faulty);
+    let gaps = join_all(healthy.map(|(_, (_, address))| longest_gap(address))).await;
+    Ok(gaps.into_iter().try_fold(Duration::ZERO, |longest, gap| Some(longest.max(gap?))))
+}
+
+/// Starts three members behind relays, and waits until each confirms a write. Returns them with
+/// their client addresses.
+async fn start(
+    kind: Kind,
+    folder: &TempDir,
+    network: &Arc<Network>,
+) -> Result<Vec<(Running, String)>> {
+    let url = |port: u16| format!("http://127.0.0.1:{port}");
+    let relays = [free_port()?, free_port()?, free_port()?];
+    let initial = [0, 1, 2].map(|index| format!("n{index}={}", url(relays[index]))).join(",");
+    let mut members = Vec::new();
+    for (index, relay) in relays.into_iter().enumerate() {
+        let (client, peer) = (free_port()?, free_port()?);
+        let listener = TcpListener::bind(("127.0.0.1", relay)).await?;
+        tokio::spawn(network.clone().relay(listener, index, peer));
+        let mut command = kind.command()?;
+        command.current_dir(folder.path()).stdout(Stdio::null()).stderr(Stdio::null()).args([
+            format!("--name=n{index}"),
+            format!("--listen-client-urls={}", url(client)),
+            format!("--advertise-client-urls={}", url(client)),
+            format!("--listen-peer-urls={}", url(peer)),
+            format!("--initial-advertise-peer-urls={}", url(relay)),
+            format!("--initial-cluster={initial}"),
+        ]);
+        members.push((Running(command.spawn()?), format!("127.0.0.1:{client}")));
+    }
+    network.processes.get_or_init(|| members.iter().map(|(member, _)| member.0.id()).collect());
+    let deadline = Instant::now() + DEADLINE;
+    for (_, address) in &members {
+        while !put(&mut HttpClient::new(address)).await {
+            ensure!(Instant::now() < deadline, "the cluster does not start");
+            sleep(INTERVAL).await;
+        }
+    }
+    Ok(members)
+}
+
+/// Attaches strace to the process; the disk is broken until the result is dropped.
+async fn break_disk(process: u32, effect: &str, folder: &TempDir) -> Result<Running> {
+    const CALLS: &str = "fsync,fdatasync,pwrite64,fallocate";
+    let log = folder.path().join("strace.log");
+    let mut strace = Command::new("strace");
+    strace.args(["-f", "-o", "/dev/null", "-p", &process.to_string()]);
+    strace.args([format!("--trace={CALLS}"), format!("--inject={CALLS}:{effect}")]);
+    let mut tracer = Running(strace.stderr(File::create(&log)?).spawn()?);
+    loop {
+        let has_ended = tracer.0.try_wait()?.is_some();
+        let said = fs::read_to_string(&log)?;
+        if said.contains("attached") {
+            return Ok(tracer);
+        }
+        ensure!(!has_ended, "strace cannot attach; root or kernel.yama.ptrace_scope=0 may: {said}");
+        sleep(INTERVAL / 10).await;
+    }
+}
+
+async fn longest_gap(address: &str) -> Option<Duration> {
+    let begun = Instant::now();
+    // Closed connections would fill the table of sockets that the relays search.
+    let idle = RefCell::new(Vec::new());
+    let confirmed = join_all((0..PUTS).map(async |number| {
+        sleep(INTERVAL * number).await;
+        let mut client = idle.borrow_mut().pop().unwrap_or_else(|| HttpClient::new(address));
+        put(&mut client).await.then(|| {
+            idle.borrow_mut().push(client);
+            begun.elapsed()
+        })
+    }))
+    .await;
+    confirmed.iter().rev().take(LAST_PUTS).flatten().next()?;
+    let mut times: Vec<_> = confirmed.into_iter().flatten().chain([Duration::ZERO]).collect();
+    times.sort();
+    times.windows(2).map(|pair| pair[1] - pair[0]).max()
+}
+
+async fn put(client: &mut HttpClient) -> bool {
+    let reply = timeout(PUT_LIMIT, client.post("/v3/kv/put", r#"{"key":"YQ=="}"#)).await;
+    matches!(reply, Ok(Ok(reply)) if reply.status.is_success())
+}
