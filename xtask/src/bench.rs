@@ -74,7 +74,7 @@ fn laboratory() -> Result<()> {
     let mut steps = Steps::default();
     let site = steps.step("www", "page and workers", || www::build(Build::Published))?;
     steps.step("measure", "the page, with a fresh profile for each figure", || {
-        let visit = Visit::prepare(&site)?;
+        let visit = Visit::prepare(&site, Build::Published)?;
         let mut command = Command::new("node");
         visit.set_environment(&mut command);
         command

@@ -13,6 +13,7 @@ use anyhow::Result;
 
 use crate::run::{cargo, run};
 use crate::setup::Browser;
+use crate::wasm::Build;
 use crate::{paths, setup, site};
 
 /// The native test that saves an experiment for the browser to repeat, and its file.
@@ -27,8 +28,8 @@ pub(crate) struct Visit {
 
 impl Visit {
     /// Serves the page in `dist`, and installs a browser if there is none.
-    pub(crate) fn prepare(dist: &Path) -> Result<Visit> {
-        Ok(Visit { browser: setup::browser()?, address: site::serve(dist, 0)? })
+    pub(crate) fn prepare(dist: &Path, build: Build) -> Result<Visit> {
+        Ok(Visit { browser: setup::browser(build)?, address: site::serve(dist, 0)? })
     }
 
     /// Sets the variables through which the tests find the page and the browser.

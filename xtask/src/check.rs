@@ -25,7 +25,7 @@ use clap::ValueEnum;
 use serde_json::Value;
 
 use crate::browser::Visit;
-use crate::run::{Steps, capture, cargo, run};
+use crate::run::{Beside, Steps, capture, cargo, run};
 use crate::wasm::Build;
 use crate::{build, dist, edge, paths, released, scripts, setup, sim, www};
 
@@ -49,14 +49,14 @@ enum Part {
     Native,
     /// Clusters with members of a released version and of this one
     Upgrade,
-    /// A hundred simulated clusters with faults
-    Sim,
     /// A store in Durable Objects
     Edge,
     /// Simulated clusters run the same way natively and as WebAssembly
     Traces,
     /// The laboratory in a browser
     Browser,
+    /// A hundred simulated clusters with faults
+    Sim,
     /// Real members of Coracle and etcd under lasting faults; only by name or with --long
     Lasting,
     /// The packages, installed and used; only by name or with --long
@@ -77,11 +77,19 @@ pub(crate) fn test(options: &Options) -> Result<()> {
         false => options.parts.contains(part),
     };
     let (mut steps, mut outcome, mut not_run) = (Steps::default(), Ok(()), Vec::new());
+    let mut simulator = None;
     for part in Part::value_variants() {
         let value = part.to_possible_value().context("every part has a name")?;
         if outcome.is_ok() && is_wanted(part) {
             let purpose = value.get_help().map(ToString::to_string).unwrap_or_default();
-            outcome = steps.step(value.get_name(), &purpose, || part.run(options.long));
+            outcome = steps.step(value.get_name(), &purpose, || {
+                part.run(options.long, &mut simulator)?;
+                // The next parts often leave a core idle.
+                if *part == Part::Native && is_wanted(&Part::Sim) {
+                    simulator = Some(sim::start_test()?);
+                }
+                Ok(())
+            });
         } else {
             not_run.push(value.get_name().to_owned());
         }
@@ -97,7 +105,8 @@ pub(crate) fn test(options: &Options) -> Result<()> {
 }
 
 impl Part {
-    fn run(self, is_long: bool) -> Result<()> {
+    /// `simulator` is the run of [`Part::Sim`], if that was started in advance.
+    fn run(self, is_long: bool, simulator: &mut Option<Beside>) -> Result<()> {
         // A long run tests the WebAssembly that is published.
         let build = if is_long { Build::Published } else { Build::Quick };
         match self {
@@ -118,13 +127,13 @@ impl Part {
                     run(tests.env("CORACLE_RELEASED_BIN", released::binary(commit)?))
                 })
             }
-            Part::Sim => sim::test_last_commit(),
+            Part::Sim => sim::finish_test(simulator.take().map_or_else(sim::start_test, Ok)?),
             Part::Edge => run(tests_with_processes("edge", is_long)?
                 .env("CORACLE_EDGE_APP", edge::build(build)?)
                 .env("CORACLE_WORKERD", setup::workerd()?)),
             Part::Traces => sim::compare_with_wasm(),
             Part::Browser => {
-                let visit = Visit::prepare(&www::build(build)?)?;
+                let visit = Visit::prepare(&www::build(build)?, build)?;
                 visit.test(None, is_long)?;
                 let mut tests = cargo_test(is_long);
                 visit.set_environment(&mut tests);

@@ -10,11 +10,13 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::build::{binary, bindgen};
-use crate::run::{capture, cargo, run};
+use crate::run::{Beside, capture, cargo, run};
 use crate::{paths, wasm};
 
 /// The simulator's profile in `Cargo.toml`.
 const PROFILE: &str = "sim";
+/// The file in the target folder for the output of [`start_test`].
+const TEST_LOG: &str = "sim-test.log";
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -74,13 +76,20 @@ pub(crate) fn sim(options: &Options) -> Result<()> {
     }
 }
 
-/// Runs a hundred seeds with the simulator that the other tests have built. The first seed follows
-/// from the content of the last commit, so each change is tested with new seeds, and a failure
-/// repeats.
-pub(crate) fn test_last_commit() -> Result<()> {
-    let first = first_seed().to_string();
-    let mut simulator = Command::new(binary("coracle-sim")?);
-    run(simulator.current_dir(paths::root()).args(["--seed", &first, "--seeds", "100"]))
+/// Starts a hundred seeds at the lowest priority. The first seed follows from the content of the
+/// last commit, so each change is tested with new seeds, and a failure repeats.
+pub(crate) fn start_test() -> Result<Beside> {
+    let mut simulator = Command::new("nice");
+    simulator.current_dir(paths::root()).args(["-n", "19"]).arg(binary("coracle-sim")?);
+    simulator.args(["--seed", &first_seed().to_string(), "--seeds", "100"]);
+    Beside::start(simulator, &paths::target().join(TEST_LOG))
+}
+
+/// Waits for the seeds of [`start_test`], and prints their result.
+pub(crate) fn finish_test(simulator: Beside) -> Result<()> {
+    simulator.finish()?;
+    print!("{}", fs::read_to_string(paths::target().join(TEST_LOG))?);
+    Ok(())
 }
 
 fn first_seed() -> u64 {

@@ -57,11 +57,12 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn www(options: &Options) -> Result<()> {
-    let dist = build(if options.dev { Build::Quick } else { Build::Published })?;
+    let kind = if options.dev { Build::Quick } else { Build::Published };
+    let dist = build(kind)?;
     println!("    the site is in {}", paths::shown(&dist));
     if let Some(pattern) = &options.test {
         let pattern = Some(pattern.as_str()).filter(|pattern| !pattern.is_empty());
-        Visit::prepare(&dist)?.test(pattern, false)?;
+        Visit::prepare(&dist, kind)?.test(pattern, false)?;
     }
     if let Some(port) = options.serve {
         let address = site::serve(&dist, port)?;
