@@ -5,11 +5,15 @@
 //! the order of the tree. A file that still is what the last clean stop left needs no such check.
 //! Reading it from front to back for its checksum is several times as fast.
 //!
+//! The file is read as a [`CheckedFile`], so one that was damaged while the member ran gets no
+//! record.
+//!
 //! The record needs no sync, and no protection against releases that do not know it: if the file or
 //! the record is another one, the checksum differs, and the pages are checked.
 
 use std::io;
 
+use super::checked::CheckedFile;
 use super::files;
 use crate::error::Fatal;
 use crate::platform::{Disk, File};
@@ -19,20 +23,28 @@ use crate::platform::{Disk, File};
 const LARGEST: u64 = 1 << 30;
 /// The file is read in pieces of this size, in bytes.
 const PIECE: usize = 1 << 20;
+/// The checksum's initial value. Releases that also record damaged files begin with 0, so their
+/// records never match.
+const SEED: u32 = 1;
 
 /// Records what database file `number` contains. It must not change any more.
-pub(super) fn record(disk: &dyn Disk, number: u64, file: &dyn File) -> io::Result<()> {
+pub(super) fn record(disk: &dyn Disk, number: u64, file: &CheckedFile) -> io::Result<()> {
     if file.len()? <= LARGEST {
+        let summary = summary(file)?;
         let record = disk.open(&files::closed(number), true)?;
         record.set_len(0)?;
-        record.write_at(0, &summary(file)?)?;
+        record.write_at(0, &summary)?;
     }
     Ok(())
 }
 
 /// Whether database file `number` is what its record says. Removes the record, because the file is
 /// about to change.
-pub(super) fn is_unchanged(disk: &dyn Disk, number: u64, file: &dyn File) -> Result<bool, Fatal> {
+pub(super) fn is_unchanged(
+    disk: &dyn Disk,
+    number: u64,
+    file: &CheckedFile,
+) -> Result<bool, Fatal> {
     let name = files::closed(number);
     let recorded = match disk.open(&name, false) {
         Ok(record) => {
@@ -54,7 +66,7 @@ pub(super) fn is_unchanged(disk: &dyn Disk, number: u64, file: &dyn File) -> Res
 fn summary(file: &dyn File) -> io::Result<[u8; 12]> {
     let length = file.len()?;
     let mut piece = vec![0; PIECE];
-    let (mut at, mut checksum) = (0, 0);
+    let (mut at, mut checksum) = (0, SEED);
     while at < length {
         let size = (length - at).min(PIECE as u64) as usize;
         file.read_exact_at(at, &mut piece[..size])?;

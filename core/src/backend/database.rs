@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use redb::{ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition};
 
+use super::checked::CheckedFile;
 use super::layer::Layer;
 use super::size::Size;
 use super::{Bucket, Entries, Visit, closed, files};
@@ -47,7 +48,7 @@ pub(super) struct Database {
 
 struct DatabaseFile {
     redb: redb::Database,
-    file: Arc<dyn File>,
+    file: Arc<CheckedFile>,
     name: String,
     number: u64,
 }
@@ -157,8 +158,8 @@ impl Database {
             Ok(write.commit()?)
         });
         committed.map_err(|error| file.failed(error))?;
-        let recorded = closed::record(disk, number, &*file.file);
-        recorded.map_err(|error| files::failed("recording the end of", &file.name, error))
+        closed::record(disk, number, &file.file)
+            .map_err(|error| file.failed(redb::Error::Io(error)))
     }
 
     pub(super) fn size(&self) -> &Size {
@@ -338,11 +339,12 @@ impl DatabaseFile {
             let detail = "the file is empty".to_owned();
             return Err(Fatal::Corrupt { file: name, offset: 0, detail });
         }
+        let file = Arc::new(CheckedFile::new(file));
         let storage = Storage { file: file.clone() };
         let mut builder = redb::Builder::new();
         // Checks every page, unless the file is what a clean stop left. Otherwise redb would trust
         // the pages, and could panic later.
-        let is_unchanged = !create && closed::is_unchanged(disk, number, &*file)?;
+        let is_unchanged = !create && closed::is_unchanged(disk, number, &file)?;
         builder.set_cache_size(cache).set_check_integrity_on_open(!is_unchanged);
         let opened = builder.create_with_backend(storage);
         let redb = opened.map_err(|error| redb_failed(&name, error.into()))?;
@@ -407,7 +409,9 @@ impl DatabaseFile {
     }
 
     fn failed(&self, error: redb::Error) -> Fatal {
-        redb_failed(&self.name, error)
+        let Some(offset) = self.file.damage() else { return redb_failed(&self.name, error) };
+        let detail = "the page has changed since it was written".to_owned();
+        Fatal::Corrupt { file: self.name.clone(), offset, detail }
     }
 }
 

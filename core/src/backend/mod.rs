@@ -27,10 +27,9 @@
 //!
 //! Opening a file verifies the checksum of every page or, after a clean stop, of the whole file, so
 //! damage that happened while the member was down stops it at start. If a page is damaged while the
-//! member runs, this is noticed when a value in it is read. If a failing disk damages an inner page
-//! of a tree, redb reports an error or, at worst, hides keys until the members compare their
-//! hashes.
+//! member runs, this is noticed when the page is read from the disk, or else at the next start.
 
+mod checked;
 mod closed;
 mod database;
 mod defragment;

@@ -634,6 +634,47 @@ fn the_pages_are_checked_unless_the_file_is_what_a_clean_stop_left() {
     assert!(matches!(refused, Some(Fatal::Corrupt { .. })), "{refused:?}");
 }
 
+/// A running backend, in whose file byte `at` of the page with the key `key00234` is damaged.
+fn damaged_while_open(disk: &MemoryDisk, at: usize) -> Backend {
+    let options = BackendOptions { cache_bytes: 0, ..OPTIONS };
+    let backend = Backend::open(Arc::new(disk.clone()), options).unwrap();
+    (0..500).for_each(|n| put(&backend, &format!("key{n:05}"), &format!("value{n:05}")));
+    backend.defragment().unwrap();
+    let stored = contents(disk, &files::name(2));
+    for (page, bytes) in stored.chunks(4096).enumerate() {
+        if bytes.windows(10).any(|part| part == b"value00234") {
+            let file = disk.open(&files::name(2), false).unwrap();
+            file.write_at((page * 4096 + at) as u64, &[bytes[at] ^ 16]).unwrap();
+        }
+    }
+    backend
+}
+
+fn assert_names_the_file(error: Option<Fatal>) {
+    let is_named = matches!(&error, Some(Fatal::Corrupt { file, .. }) if *file == files::name(2));
+    assert!(is_named, "{error:?}");
+}
+
+#[test]
+fn a_clean_stop_does_not_hide_damage() {
+    for at in [0, 2, 3, 5, 7, 100, 1_000] {
+        let disk = MemoryDisk::default();
+        damaged_while_open(&disk, at).close().unwrap();
+        assert_names_the_file(Backend::open(Arc::new(disk), OPTIONS).err());
+    }
+}
+
+#[test]
+fn a_page_that_is_damaged_while_the_backend_runs_is_neither_read_nor_copied() {
+    for at in [0, 2, 3, 5, 7, 100, 1_000] {
+        let backend = damaged_while_open(&MemoryDisk::default(), at);
+        assert_names_the_file(try_everything(&backend).err());
+        let backend = damaged_while_open(&MemoryDisk::default(), at);
+        put(&backend, "key00234", "new");
+        assert_names_the_file(backend.flush().err());
+    }
+}
+
 fn contents(disk: &MemoryDisk, name: &str) -> Vec<u8> {
     let file = disk.open(name, false).unwrap();
     let mut contents = vec![0; file.len().unwrap() as usize];

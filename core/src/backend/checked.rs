@@ -1,0 +1,92 @@
+//! Notices when a database file returns other bytes than it had before.
+//!
+//! redb verifies its pages only when it opens a file. Later it could panic on a damaged page, or
+//! copy the damage into a new page with a correct checksum. So the checksum of each page is kept in
+//! memory from the time when the page is written or first read, and later reads are compared with
+//! it. That takes 2 MiB per GiB. Opening a database reads and verifies all pages that are in use.
+
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use crate::platform::File;
+
+/// The size of redb's smallest pages, in bytes. Only the file's header is accessed in other units.
+const PAGE: usize = 4096;
+
+/// A file whose reads fail for a page that has changed without a write. A page must not be read
+/// while it is being written.
+pub(super) struct CheckedFile {
+    file: Arc<dyn File>,
+    /// The CRC-32C of each page, if it is known.
+    checksums: Mutex<Vec<Option<u32>>>,
+    damage: OnceLock<u64>,
+}
+
+impl CheckedFile {
+    pub(super) fn new(file: Arc<dyn File>) -> CheckedFile {
+        CheckedFile { file, checksums: Mutex::default(), damage: OnceLock::new() }
+    }
+
+    /// The offset of the first damaged page that was read.
+    pub(super) fn damage(&self) -> Option<u64> {
+        self.damage.get().copied()
+    }
+
+    /// The checksums, with a place for at least `pages` of them.
+    fn checksums(&self, pages: usize) -> MutexGuard<'_, Vec<Option<u32>>> {
+        let mut checksums = self.checksums.lock().unwrap_or_else(PoisonError::into_inner);
+        if checksums.len() < pages {
+            checksums.resize(pages, None);
+        }
+        checksums
+    }
+}
+
+/// The number of the page that contains `offset`.
+fn page_at(offset: u64) -> usize {
+    (offset / PAGE as u64) as usize
+}
+
+/// The number and the checksum of each whole page in `data`, which begins at `offset` in the file.
+fn whole_pages(offset: u64, data: &[u8]) -> impl Iterator<Item = (usize, u32)> {
+    let start = offset.next_multiple_of(PAGE as u64);
+    let aligned = data.get((start - offset) as usize..).unwrap_or_default();
+    (page_at(start)..).zip(aligned.chunks_exact(PAGE).map(crc32c::crc32c))
+}
+
+impl File for CheckedFile {
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.file.read_at(offset, buffer)?;
+        for (page, checksum) in whole_pages(offset, &buffer[..count]) {
+            if *self.checksums(page + 1)[page].get_or_insert(checksum) != checksum {
+                self.damage.get_or_init(|| page as u64 * PAGE as u64);
+                return Err(io::ErrorKind::InvalidData.into());
+            }
+        }
+        Ok(count)
+    }
+
+    fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        // The checksum stays unknown if the write fails, or covers only a part of the page.
+        let end = page_at((offset + data.len() as u64).next_multiple_of(PAGE as u64));
+        self.checksums(end)[page_at(offset)..end].fill(None);
+        self.file.write_at(offset, data)?;
+        for (page, checksum) in whole_pages(offset, data) {
+            self.checksums(end)[page] = Some(checksum);
+        }
+        Ok(())
+    }
+
+    fn set_len(&self, length: u64) -> io::Result<()> {
+        self.checksums(0).truncate(page_at(length));
+        self.file.set_len(length)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.file.len()
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.file.sync()
+    }
+}
