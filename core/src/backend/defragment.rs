@@ -3,22 +3,47 @@
 //! A flush also writes into the copy, as far as the copying has come; the rest will be copied later
 //! with the flush's changes. So once everything is copied, the copy is equal to the file, and
 //! replaces it.
+//!
+//! Until then nothing depends on the copy. If it cannot be written, it is removed, and the backend
+//! continues with the current file.
 
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
 use super::database::Database;
 use super::layer::Layer;
-use super::{Backend, Bucket, Restorer, files};
+use super::reserve::ReservingDisk;
+use super::{Backend, Bucket, Restored, Restorer, files};
 use crate::error::Fatal;
 
 /// Approximate number of bytes copied in one step.
 const STEP_BYTES: usize = 4 << 20;
 
+/// Why a defragmentation failed.
+#[derive(Debug, thiserror::Error)]
+pub enum DefragmentError {
+    /// A file other than the current database could not be written or removed. The backend works as
+    /// before.
+    #[error("{0}; the data is intact: free space on the disk or repair it, and defragment again")]
+    Aborted(Fatal),
+    /// The backend itself has failed.
+    #[error(transparent)]
+    Fatal(#[from] Fatal),
+}
+
+impl DefragmentError {
+    /// The failure of the disk.
+    pub fn into_cause(self) -> Fatal {
+        let (DefragmentError::Aborted(cause) | DefragmentError::Fatal(cause)) = self;
+        cause
+    }
+}
+
 /// An unfinished copy of the current file without its free pages.
 pub(super) struct FileCopy {
-    restorer: Restorer,
+    /// After a failed write, the error; the file is removed then.
+    restorer: Result<Restorer, Fatal>,
     /// Buckets before this one are copied, and in this one all keys before `from`.
     bucket: usize,
     from: Bytes,
@@ -28,7 +53,7 @@ impl Backend {
     /// Copies the database to a new file without the free pages of the old one.
     ///
     /// Blocks until this is done; [`Backend::defragment_step`] does not.
-    pub fn defragment(&self) -> Result<(), Fatal> {
+    pub fn defragment(&self) -> Result<(), DefragmentError> {
         while self.defragment_step()? {}
         Ok(())
     }
@@ -38,7 +63,7 @@ impl Backend {
     ///
     /// Does nothing while a raft snapshot is being received, which will replace the file anyway. If
     /// a snapshot is installed meanwhile, the defragmentation ends.
-    pub fn defragment_step(&self) -> Result<bool, Fatal> {
+    pub fn defragment_step(&self) -> Result<bool, DefragmentError> {
         let mut writing = self.lock_writing();
         self.check_not_failed()?;
         let mut copy = match writing.take() {
@@ -54,20 +79,40 @@ impl Backend {
             return Ok(true);
         }
         drop(database);
-        copy.restorer.complete()?;
+        let copied = self.finish_copy(copy.restorer.map_err(DefragmentError::Aborted)?)?;
         // The copy equals the file; only pending writes are not in either.
-        self.restored_while(writing)?.adopt_beside_pending().remove()?;
+        let replaced = Restored::new(self, copied, writing).adopt_beside_pending();
+        replaced.remove().map_err(DefragmentError::Aborted)?;
         Ok(false)
     }
 
-    fn begin_copy(&self, writing: &mut Writing<'_>) -> Result<Option<FileCopy>, Fatal> {
+    fn begin_copy(&self, writing: &mut Writing<'_>) -> Result<Option<FileCopy>, DefragmentError> {
         self.flush_while(writing)?;
+        let restorer = self.create_copy().map_err(DefragmentError::Aborted)?;
+        Ok(restorer.map(|new| FileCopy { restorer: Ok(new), bucket: 0, from: Bytes::new() }))
+    }
+
+    /// Creates the file for a copy, unless another new file is being written.
+    fn create_copy(&self) -> Result<Option<Restorer>, Fatal> {
         let _numbering = self.numbering.lock().unwrap_or_else(PoisonError::into_inner);
-        if files::highest(&*self.disk)? > self.state().database.number() {
+        let database = self.state().database.clone();
+        if files::highest(&*self.disk)? > database.number() {
             return Ok(None);
         }
-        let restorer = Restorer::create(self.disk.clone())?;
-        Ok(Some(FileCopy { restorer, bucket: 0, from: Bytes::new() }))
+        let name = files::name(database.number());
+        let disk = ReservingDisk::new(self.disk.clone(), &name, database.size().entries())?;
+        Restorer::create(Arc::new(disk)).map(Some)
+    }
+
+    /// Completes the copy and opens it, or else removes it.
+    fn finish_copy(&self, restorer: Restorer) -> Result<Database, DefragmentError> {
+        let number = restorer.number();
+        let open = |()| Database::open(&*self.disk, number, self.options.cache_bytes);
+        restorer.complete().and_then(open).or_else(|cause| {
+            // The next start would use a complete copy, which lacks all later flushes.
+            files::remove_database(&*self.disk, number).inspect_err(|_| self.fail())?;
+            Err(DefragmentError::Aborted(cause))
+        })
     }
 }
 
@@ -75,10 +120,12 @@ impl Backend {
 pub(super) type Writing<'a> = MutexGuard<'a, Option<FileCopy>>;
 
 impl FileCopy {
-    /// Copies part of `database`; returns false if there was nothing left.
+    /// Copies part of `database`; returns false if there was nothing left, or the copy has failed.
     fn go_on(&mut self, database: &Database) -> Result<bool, Fatal> {
         let mut copied = 0;
-        while let Some(bucket) = Bucket::ALL.get(self.bucket) {
+        while let Some(bucket) = Bucket::ALL.get(self.bucket)
+            && self.restorer.is_ok()
+        {
             if copied >= STEP_BYTES {
                 return Ok(true);
             }
@@ -89,23 +136,32 @@ impl FileCopy {
             }
             for (key, value) in page {
                 copied += key.len() + value.len();
-                self.restorer.record(*bucket, key, value)?;
+                self.write(*bucket, key, Some(value));
             }
         }
         Ok(false)
     }
 
     /// Repeats the changes of `layer` to entries that are copied already.
-    pub(super) fn follow(&mut self, layer: &Layer) -> Result<(), Fatal> {
+    pub(super) fn follow(&mut self, layer: &Layer) {
         for (number, bucket) in Bucket::ALL.into_iter().enumerate().take(self.bucket + 1) {
-            let is_copied = |key: &Bytes| number < self.bucket || key < &self.from;
-            for (key, value) in layer.entries(bucket).iter().filter(|(key, _)| is_copied(key)) {
-                match value {
-                    Some(value) => self.restorer.record(bucket, key.clone(), value.clone())?,
-                    None => self.restorer.remove(bucket, key.clone())?,
+            for (key, value) in layer.entries(bucket) {
+                if number < self.bucket || *key < self.from {
+                    self.write(bucket, key.clone(), value.clone());
                 }
             }
         }
-        Ok(())
+    }
+
+    /// Adds an entry to the copy or, without a value, removes it.
+    fn write(&mut self, bucket: Bucket, key: Bytes, value: Option<Bytes>) {
+        let Ok(restorer) = &mut self.restorer else { return };
+        let written = match value {
+            Some(value) => restorer.record(bucket, key, value),
+            None => restorer.remove(bucket, key),
+        };
+        if let Err(cause) = written {
+            self.restorer = Err(cause);
+        }
     }
 }

@@ -68,6 +68,14 @@ impl Disk for FencedDisk {
     fn remove(&self, name: &str) -> io::Result<()> {
         self.fence.pass(|| self.disk.remove(name))
     }
+
+    fn free_bytes(&self, name: &str) -> Option<u64> {
+        self.disk.free_bytes(name)
+    }
+
+    fn folder_of(&self, name: &str) -> String {
+        self.disk.folder_of(name)
+    }
 }
 
 struct FencedFile {

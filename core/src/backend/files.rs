@@ -82,6 +82,12 @@ pub(super) fn remove_below(disk: &dyn Disk, kept: u64) -> Result<(), Fatal> {
     remove_all(disk, |number| number < kept)
 }
 
+/// Removes database file `number`, complete or not.
+pub(super) fn remove_database(disk: &dyn Disk, number: u64) -> Result<(), Fatal> {
+    remove(disk, &(name(number) + COMPLETE))?;
+    remove(disk, &name(number))
+}
+
 fn remove_all(disk: &dyn Disk, is_stale: impl Fn(u64) -> bool) -> Result<(), Fatal> {
     let names = list(disk)?;
     let stale = |name: &str| number(name).is_some_and(&is_stale);

@@ -39,6 +39,7 @@ mod layer;
 pub mod own;
 mod recent;
 mod replace;
+mod reserve;
 mod restore;
 pub mod salvage;
 mod size;
@@ -55,6 +56,7 @@ use crate::error::Fatal;
 use crate::platform::Disk;
 
 use database::Database;
+pub use defragment::DefragmentError;
 use defragment::{FileCopy, Writing};
 use fence::FencedDisk;
 use layer::{Layer, Overlay};
@@ -442,7 +444,7 @@ impl Backend {
         };
         let committed = database.commit(&layer).inspect_err(|_| self.fail())?;
         if let Some(copy) = writing.as_mut() {
-            copy.follow(&layer).inspect_err(|_| self.fail())?;
+            copy.follow(&layer);
         }
         self.remember(&layer);
         let flushed = {

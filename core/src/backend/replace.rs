@@ -34,23 +34,20 @@ impl Backend {
         let mut writing = self.lock_writing();
         // A copy of the current file is no longer needed.
         drop(writing.take());
-        self.restored_while(writing)
-    }
-
-    pub(super) fn restored_while<'a>(
-        &'a self,
-        writing: Writing<'a>,
-    ) -> Result<Restored<'a>, Fatal> {
         let newest = files::newest_complete(&*self.disk)?;
         let Some(number) = newest.filter(|number| *number > self.state().database.number()) else {
             return Err(Fatal::Invariant("there is no restored database to adopt".into()));
         };
-        let database = Arc::new(Database::open(&*self.disk, number, self.options.cache_bytes)?);
-        Ok(Restored { backend: self, database, writing })
+        let database = Database::open(&*self.disk, number, self.options.cache_bytes)?;
+        Ok(Restored::new(self, database, writing))
     }
 }
 
 impl<'a> Restored<'a> {
+    pub(super) fn new(backend: &'a Backend, database: Database, writing: Writing<'a>) -> Self {
+        Restored { backend, database: Arc::new(database), writing }
+    }
+
     /// A view of the new state.
     pub fn view(&self) -> BackendView {
         BackendView::new(self.database.clone())

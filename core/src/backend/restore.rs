@@ -24,7 +24,8 @@ const LONGEST_FRAME: usize = 64 * (PEER_SNAPSHOT_CHUNK_BYTES + MAX_REQUEST_BYTES
 /// Writes a new database file. If it is dropped before [`Restorer::finish`], the file is removed.
 pub struct Restorer {
     disk: Arc<dyn Disk>,
-    /// `None` once the file is complete.
+    number: u64,
+    /// `None` once the last commit has begun.
     database: Option<Database>,
     layer: Layer,
     /// Received bytes of an incomplete frame.
@@ -40,9 +41,11 @@ impl Restorer {
     /// [`Backend::restorer`](super::Backend::restorer).
     pub(crate) fn create(disk: Arc<dyn Disk>) -> Result<Restorer, Fatal> {
         let number = files::highest(&*disk)? + 1;
-        let database = Some(Database::create(&*disk, number, CACHE_BYTES)?);
+        let database = Database::create(&*disk, number, CACHE_BYTES);
+        let database = Some(database.inspect_err(|_| discard(&*disk, number))?);
         Ok(Restorer {
             disk,
+            number,
             database,
             layer: Layer::default(),
             partial: BytesMut::new(),
@@ -50,6 +53,11 @@ impl Restorer {
             ended: false,
             own: Entries::new(),
         })
+    }
+
+    /// The number of the new file.
+    pub(super) fn number(&self) -> u64 {
+        self.number
     }
 
     /// Replaces the sender's own records by `own`.
@@ -156,7 +164,7 @@ impl Restorer {
         let Some(database) = self.database.take() else {
             return Err(Fatal::Invariant("a restorer finishes once".into()));
         };
-        let number = database.number();
+        let number = self.number;
         if is_on(Bug::EarlyComplete) {
             files::mark_complete(&*self.disk, number)?;
         }
@@ -173,13 +181,16 @@ impl Restorer {
 impl Drop for Restorer {
     fn drop(&mut self) {
         if let Some(database) = self.database.take() {
-            let name = files::name(database.number());
             drop(database);
-            // If this fails, the next start removes the incomplete file.
-            if let Err(error) = files::remove(&*self.disk, &name) {
-                tracing::warn!(%error, "an abandoned database file remains until the next start");
-            }
+            discard(&*self.disk, self.number);
         }
+    }
+}
+
+/// Removes the incomplete file `number`. If that fails, the next start removes it.
+fn discard(disk: &dyn Disk, number: u64) {
+    if let Err(error) = files::remove(disk, &files::name(number)) {
+        tracing::warn!(%error, "an abandoned database file remains until the next start");
     }
 }
 

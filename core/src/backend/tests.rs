@@ -350,6 +350,66 @@ fn mnt_05_a_snapshot_ends_a_defragmentation() {
     assert_eq!(disk.list().unwrap(), ["db-0000000000000004", "db-0000000000000004.complete"]);
 }
 
+/// A flushed backend with `count` values of 100 kB.
+fn with_large_values(disk: &FaultyDisk, count: usize) -> Backend {
+    let backend = Backend::open(Arc::new(disk.clone()), OPTIONS).unwrap();
+    (0..count).for_each(|n| put(&backend, &format!("key{n:03}"), &"v".repeat(100_000)));
+    backend.flush().unwrap();
+    backend
+}
+
+/// Checks that `error` has left no copy, and that later writes are durable.
+fn assert_continues(disk: &FaultyDisk, backend: &Backend, error: &DefragmentError) {
+    assert!(matches!(error, DefragmentError::Aborted(_)), "{error}");
+    assert_eq!(disk.list().unwrap(), ["db-0000000000000001", "db-0000000000000001.complete"]);
+    put(backend, "later", "1");
+    backend.flush().unwrap();
+    let state = everything(backend);
+    assert!(everything(&Backend::open(Arc::new(disk.crash(1)), OPTIONS).unwrap()) == state);
+}
+
+#[test]
+fn mnt_05_the_backend_continues_whichever_write_of_the_copy_fails() {
+    for fault in [Fault::DiskFull, Fault::SyncError] {
+        let mut failures = 0;
+        for skip in 0..80 {
+            let disk = FaultyDisk::default();
+            let backend = with_large_values(&disk, 1);
+            disk.inject(fault, skip);
+            let Err(error) = backend.defragment() else { break };
+            assert_continues(&disk, &backend, &error);
+            failures += 1;
+        }
+        assert!((5..80).contains(&failures), "{fault:?}: {failures}");
+    }
+}
+
+#[test]
+fn mnt_05_a_copy_leaves_room_for_other_writes() {
+    let disk = FaultyDisk::default();
+    disk.set_capacity(Some(4 << 20));
+    let reserving = |least| reserve::ReservingDisk::new(Arc::new(disk.clone()), "db", least);
+    assert!(reserving(7 << 19).is_err(), "a copy that cannot fit is not begun");
+    let file = reserving(0).unwrap().open("copy", true).unwrap();
+    let error = (0..2_000).find_map(|page| file.write_at(page * 4096, &[1; 4096]).err()).unwrap();
+    assert!(error.to_string().starts_with("no space left on device"), "{error}");
+    assert!((700_000..1_100_000).contains(&disk.free_bytes("copy").unwrap()));
+}
+
+#[test]
+fn mnt_05_a_flush_succeeds_although_it_cannot_write_into_the_copy() {
+    let disk = FaultyDisk::default();
+    disk.set_capacity(Some(1 << 30));
+    let backend = with_large_values(&disk, 50);
+    assert!(backend.defragment_step().unwrap());
+    // Another program takes space, so that less than the reserve is left.
+    disk.set_capacity(Some(64 << 20));
+    backend.put(Bucket::Key, bytes("long"), vec![7; 13 << 20].into());
+    backend.flush().unwrap();
+    assert_eq!(disk.list().unwrap().len(), 2, "the copy's space is free at once");
+    assert_continues(&disk, &backend, &backend.defragment_step().unwrap_err());
+}
+
 #[test]
 fn a_mark_without_its_file_does_not_hide_the_existing_file() {
     let disk = MemoryDisk::default();
@@ -516,7 +576,7 @@ fn run_until_failure(disk: &FaultyDisk, random: &mut SplitMix64) -> [Vec<(Bytes,
         // The power may have failed while an old file was being closed, which is not awaited.
         let Ok(state) = try_everything(&backend) else { return [durable.clone(), durable] };
         let done = match random.below(6) {
-            0 => backend.defragment(),
+            0 => backend.defragment().map_err(DefragmentError::into_cause),
             1 => {
                 let view = backend.view();
                 view.and_then(|view| restore_into(&backend, &view))

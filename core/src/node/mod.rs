@@ -47,7 +47,7 @@ use self::task::leader_link::LeaderLink;
 use crate::api::etcdserverpb::{AlarmType, Member, ResponseHeader};
 use crate::apply::Applier;
 use crate::auth::AuthStore;
-use crate::backend::{Backend, BackendOptions};
+use crate::backend::{Backend, BackendOptions, DefragmentError};
 use crate::cluster::{Alarms, ClusterVersion, MemberIdentity, Members};
 use crate::error::Fatal;
 use crate::lease::Lessor;
@@ -410,12 +410,15 @@ fn defragment_at_start(backend: &Backend, threshold: u64) -> Result<(), Fatal> {
         );
         return Ok(());
     }
-    backend.defragment()?;
-    tracing::info!(
-        current_db_size_bytes_diff = size - backend.size().min(size),
-        current_db_size_bytes = backend.size(),
-        "finished defragmentation"
-    );
+    match backend.defragment() {
+        Ok(()) => tracing::info!(
+            current_db_size_bytes_diff = size - backend.size().min(size),
+            current_db_size_bytes = backend.size(),
+            "finished defragmentation"
+        ),
+        Err(DefragmentError::Fatal(fatal)) => return Err(fatal),
+        Err(error) => tracing::warn!(%error, "failed to defragment"),
+    }
     Ok(())
 }
 

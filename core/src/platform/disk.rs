@@ -19,6 +19,11 @@ pub trait Disk: Send + Sync + 'static {
     /// Removes `name`. This is durable when it returns.
     fn remove(&self, name: &str) -> io::Result<()>;
 
+    /// How many more bytes fit into the folder of the file `name`; `None` if that is not known.
+    fn free_bytes(&self, _name: &str) -> Option<u64> {
+        None
+    }
+
     /// The folder of the file `name`, for messages to an operator.
     fn folder_of(&self, _name: &str) -> String {
         "the member's folder".to_owned()

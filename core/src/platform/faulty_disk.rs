@@ -153,6 +153,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl State {
+    /// The size of all files together.
+    fn used(&self) -> u64 {
+        self.files.values().map(|file| lock(file).current.len() as u64).sum()
+    }
+
     fn check_power(&self) -> io::Result<()> {
         match self.powered_off {
             true => Err(io::Error::other("the disk has no power")),
@@ -183,8 +188,7 @@ impl State {
         }
         if let Some(capacity) = self.capacity {
             let growth = change.end().saturating_sub(lock(content).current.len()) as u64;
-            let all: u64 = self.files.values().map(|file| lock(file).current.len() as u64).sum();
-            if growth > 0 && all + growth > capacity {
+            if growth > 0 && self.used() + growth > capacity {
                 return Err(io::ErrorKind::StorageFull.into());
             }
         }
@@ -295,6 +299,11 @@ impl Disk for FaultyDisk {
         let state = lock(&self.state);
         state.check_power()?;
         Ok(state.files.keys().cloned().collect())
+    }
+
+    fn free_bytes(&self, _name: &str) -> Option<u64> {
+        let state = lock(&self.state);
+        Some(state.capacity?.saturating_sub(state.used()))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {

@@ -165,6 +165,12 @@ impl Disk for NativeDisk {
         self.sync_folder(folder)
     }
 
+    fn free_bytes(&self, name: &str) -> Option<u64> {
+        let space = rustix::fs::fstatvfs(&self.folder(name).open).ok()?;
+        // File systems without a fixed size report no blocks at all.
+        (space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize))
+    }
+
     fn folder_of(&self, name: &str) -> String {
         self.folder(name).path.display().to_string()
     }

@@ -34,7 +34,7 @@ use coracle_core::api::etcdserverpb::{
 };
 use coracle_core::api::mvccpb::KeyValue;
 use coracle_core::apply::{self, ApplyContext, LeaseKeeper};
-use coracle_core::backend::{Backend, BackendOptions, Bucket};
+use coracle_core::backend::{Backend, BackendOptions, Bucket, DefragmentError};
 use coracle_core::error::Fatal;
 use coracle_core::limits::COMPACTION_BATCH;
 use coracle_core::mvcc::Store;
@@ -420,7 +420,9 @@ impl Member {
                     self.commands(script, end, progress)?;
                 }
                 Action::Flush => self.backend.flush()?,
-                Action::Defragment => self.backend.defragment()?,
+                Action::Defragment => {
+                    self.backend.defragment().map_err(DefragmentError::into_cause)?
+                }
                 Action::CompactStep => drop(self.store.compact_step(COMPACTION_BATCH)),
                 Action::Purge => self.purge(random)?,
             }

@@ -13,7 +13,8 @@ use crate::api::etcdserverpb::AlarmType;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::apply::Reply;
 use crate::auth::{Caller, Identity};
-use crate::error::{Error, Fatal};
+use crate::backend::DefragmentError;
+use crate::error::{Code, Error, Fatal};
 use crate::humanize::{humanize_bytes, humanize_duration};
 use crate::limits;
 use crate::meters::Meters;
@@ -134,17 +135,24 @@ impl<P: Platform> Node<P> {
         let measured = backend.clone();
         let (shared, stop, meters) = (self.shared.clone(), self.stop.clone(), self.meters.clone());
         let compact_revision = store.compact_revision();
-        let step = move || -> Result<Option<()>, Fatal> {
+        let step = move || -> Result<Option<Result<(), Error>>, Fatal> {
             // The next start removes an unfinished copy.
             if stop.reason().is_some() {
-                return Ok(Some(()));
+                return Ok(Some(Err(Error::Stopped)));
             }
             // Compacted revisions are removed first: the copy would only take their space again.
             if store.is_removing(compact_revision) {
                 store.compact_step(limits::COMPACTION_BATCH)?;
                 return Ok(None);
             }
-            Ok((!backend.defragment_step()?).then_some(()))
+            match backend.defragment_step() {
+                Ok(continues) => Ok((!continues).then_some(Ok(()))),
+                Err(DefragmentError::Fatal(fatal)) => Err(fatal),
+                Err(error) => {
+                    tracing::warn!(%error, "failed to defragment");
+                    Ok(Some(Err(Error::Other(Code::Unknown, error.to_string()))))
+                }
+            }
         };
         let (sender, done) = oneshot::channel();
         // A task of its own completes the work even if the caller stops waiting.
@@ -159,7 +167,10 @@ impl<P: Platform> Node<P> {
                 "defragmenting"
             );
             meters.defrag_inflight.add(1);
-            let done = in_steps(&shared.worker, step).await;
+            let done = in_steps(&shared.worker, step).await.unwrap_or_else(|fatal| {
+                (shared.on_fatal)(fatal);
+                Err(Error::Stopped)
+            });
             meters.defrag_inflight.subtract(1);
             let took = meters.since(start);
             meters.backend_defrag.took(took);
@@ -177,10 +188,6 @@ impl<P: Platform> Node<P> {
                 );
                 tracing::info!("finished defragment");
             }
-            let done = done.map_err(|fatal| {
-                (shared.on_fatal)(fatal);
-                Error::Stopped
-            });
             // The caller may be gone.
             let _ = sender.send(done);
         }));
@@ -368,7 +375,7 @@ async fn send_export(mut export: Export, worker: Arc<dyn Worker>, mut sender: Bl
                 piece
             }
             Err(fatal) => {
-                let error = Error::Other(crate::error::Code::Internal, fatal.to_string());
+                let error = Error::Other(Code::Internal, fatal.to_string());
                 // If this fails, the client is gone.
                 let _ = sender.send(Err(error)).await;
                 return;
