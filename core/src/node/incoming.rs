@@ -3,18 +3,23 @@
 //! A leader that gets no answer to a chunk asks again. It then gets the answer, or learns that this
 //! member is still writing: a slow disk takes minutes to install a large state. The transfer fails
 //! only when the disk has done nothing at all for [`STANDSTILL`].
+//!
+//! A leader does not announce that it gives a transfer up. The unfinished file takes space and
+//! prevents defragmentation, so it is removed when there is a newer leader or no more chunks come.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::Node;
 use crate::api::coraclepb as pb;
 use crate::backend::Restorer;
 use crate::humanize::{humanize_bytes, humanize_duration};
+use crate::meters::PeerMeters;
 use crate::platform::{Platform, on_worker};
 use crate::raft::network::AT_WORK_TEXT;
 
-/// How long the disk may do nothing while a chunk waits for it.
+/// How long the disk may do nothing while a chunk waits for it, and how long the next chunk may
+/// take to arrive.
 const STANDSTILL: Duration = Duration::from_secs(300);
 const NOT_CONTINUED: &str = "this chunk does not continue the transfer under way";
 
@@ -32,9 +37,27 @@ struct Transfer {
     restorer: Option<Box<Restorer>>,
     /// The answer to the last chunk, once the state is installed.
     installed: Option<pb::Vote>,
-    /// The disk's operations when they were last counted, and when that count last grew.
+    /// The disk's operations when they were last counted, and when the transfer last advanced.
     operations: u64,
     moved: Duration,
+    /// `None` once the state is installed.
+    in_flight: Option<InFlight>,
+}
+
+/// Counts a transfer in the metrics until it is dropped.
+struct InFlight(Arc<PeerMeters>);
+
+impl InFlight {
+    fn new(peer: Arc<PeerMeters>) -> InFlight {
+        peer.snapshots_receiving.add(1);
+        InFlight(peer)
+    }
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        self.0.snapshots_receiving.subtract(1);
+    }
 }
 
 /// Identifies a transfer: a leader numbers its own, and has another vote after a restart.
@@ -70,9 +93,6 @@ impl<P: Platform> Node<P> {
     ) -> Result<pb::Vote, String> {
         let (first, done) = (chunk.offset == 0, chunk.done);
         let peer = self.meters.peer(from);
-        if first {
-            peer.snapshots_receiving.set(1);
-        }
         if first && !chunk.again {
             tracing::info!(
                 local_member_id = format!("{:x}", self.member_id),
@@ -83,13 +103,26 @@ impl<P: Platform> Node<P> {
         }
         let taken = self.take_chunk(from, chunk).await;
         match &taken {
-            Ok(_) if !done => return taken,
+            Ok(_) if !done => {}
             Ok(_) => peer.snapshots_received.add(1),
-            Err(text) if text == AT_WORK_TEXT => return taken,
+            Err(text) if text == AT_WORK_TEXT => {}
             Err(_) => peer.snapshots_receive_failed.add(1),
         }
-        peer.snapshots_receiving.set(0);
         taken
+    }
+
+    /// Ends a transfer whose next chunk is no longer expected.
+    pub(super) fn discard_abandoned_snapshot(&self) {
+        let role = self.leadership.role();
+        let is_abandoned = |transfer: &mut Transfer| {
+            let is_earlier = transfer.key.vote.is_some_and(|vote| vote.term < role.term);
+            let is_stale = is_earlier && role.leader.is_some();
+            let is_silent = self.meters.since(transfer.moved) >= STANDSTILL;
+            transfer.restorer.is_some() && (is_stale || is_silent)
+        };
+        let Some(transfer) = self.incoming.lock().take_if(is_abandoned) else { return };
+        self.meters.peer(transfer.key.from).snapshots_receive_failed.add(1);
+        self.shared.worker.submit(Box::new(move || drop(transfer)));
     }
 
     async fn take_chunk(&self, from: u64, chunk: pb::SnapshotChunk) -> Result<pb::Vote, String> {
@@ -112,7 +145,7 @@ impl<P: Platform> Node<P> {
                 "received and saved database snapshot"
             );
             let vote = self.consensus.install_received(chunk, *restorer).await?;
-            work.end(|transfer| transfer.installed = Some(vote))?;
+            work.end(|transfer| (transfer.installed, transfer.in_flight) = (Some(vote), None))?;
             self.meters.peer(from).snapshot_receive.took(self.meters.since(begun));
             return Ok(vote);
         }
@@ -125,7 +158,10 @@ impl<P: Platform> Node<P> {
             Ok(restorer)
         });
         let restorer = written.await.map_err(|fatal| fatal.to_string())?;
-        work.end(|transfer| (transfer.next, transfer.restorer) = (next, Some(restorer)))?;
+        work.end(|transfer| {
+            (transfer.next, transfer.restorer) = (next, Some(restorer));
+            transfer.moved = self.meters.now();
+        })?;
         Ok(sender)
     }
 
@@ -147,6 +183,7 @@ impl<P: Platform> Node<P> {
                 installed: None,
                 operations,
                 moved: now,
+                in_flight: Some(InFlight::new(self.meters.peer(key.from))),
             });
             // The worker drops the former transfer, since removing its file takes a while.
             self.shared.worker.submit(Box::new(move || drop(former)));

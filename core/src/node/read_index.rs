@@ -151,8 +151,10 @@ impl<P: Platform> Node<P> {
             tell(others, &result);
             // The next confirmation need not wait until this index is applied.
             self.spawn(|node| async move {
-                node.shared.applied.wait(index).await;
-                tell(readers, &Ok(index));
+                // Without a limit, these tasks would pile up on a member that applies nothing.
+                let applied = node.shared.applied.wait(index);
+                let applied = P::Runtime::timeout(node.request_timeout(), applied).await;
+                tell(readers, &applied.map(|()| index).map_err(|_| Error::Timeout));
             });
         }
     }

@@ -50,8 +50,12 @@ impl BcryptThreads {
         work: impl FnOnce() -> Result<T, Error> + Send + 'static,
     ) -> BoxFuture<'static, Result<T, Error>> {
         let (sender, result) = oneshot::channel();
-        // Fails if the caller is gone.
-        let job = Box::new(move || drop(sender.send(work())));
+        let job = Box::new(move || {
+            // Work for callers that have given up would delay the others until they give up too.
+            if !sender.is_closed() {
+                drop(sender.send(work()));
+            }
+        });
         let queued = self.queue.try_send(job);
         Box::pin(async move {
             match queued {
@@ -105,6 +109,14 @@ mod tests {
         assert!(!verify("", Some("")), "an imported user without a password");
         let empty = wait(threads.hash(String::new())).unwrap();
         assert!(verify("", Some(&empty)), "an empty password is one");
+    }
+
+    #[test]
+    fn no_password_is_hashed_for_a_caller_that_has_given_up() {
+        let (queue, jobs) = sync_channel(1);
+        let threads = BcryptThreads { cost: 4, queue };
+        drop(threads.run::<()>(|| panic!("the work is done")));
+        jobs.recv().unwrap()();
     }
 
     #[test]

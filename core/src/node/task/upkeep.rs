@@ -1,4 +1,4 @@
-//! Makes applied state durable, and frees the space of compacted revisions.
+//! Makes applied state durable, and frees the space of compacted revisions and abandoned snapshots.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -21,6 +21,7 @@ impl<P: Platform> Node<P> {
     /// rest on the WAL.
     pub(super) async fn flush_backend(self: &Arc<Self>) {
         loop {
+            self.discard_abandoned_snapshot();
             let next = self.shared.applied.get() + 1;
             if self.backend.pending_bytes() == 0 {
                 // An idle member does not wake up for every interval.

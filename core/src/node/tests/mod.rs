@@ -1,5 +1,6 @@
 //! Nodes in virtual time: behaviour that depends on when things happen.
 
+mod abandoned;
 mod cluster;
 mod elections;
 mod lasting_faults;
