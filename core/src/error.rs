@@ -202,8 +202,8 @@ pub enum Fatal {
          {known}): start that release again, or restore a snapshot"
     )]
     Newer { file: String, format: u64, known: u64 },
-    /// The member's log and database do not belong together, or one of them lacks entries. The text
-    /// says what to do.
+    /// The member's log and database do not belong together or to its cluster, or one of them lacks
+    /// entries. The text says what to do.
     #[error("{0}")]
     Incomplete(String),
     /// The state backend failed or contradicts itself.

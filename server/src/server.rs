@@ -348,6 +348,8 @@ fn run_node(
             };
             announcements::member(&member.info(), peers.turn_away);
             serve_peers(&member, listeners, &handshakes, &stopping);
+            let watched = member.clone();
+            tokio::spawn(async move { watched.stop_if_superseded().await });
             member.check_before_serving().await?;
             let (seen, outlook) = watch::channel(Outlook::default());
             tokio::spawn(rpc::keep_looking(member.clone(), election_timeout, seen));

@@ -27,6 +27,12 @@ pub fn cluster_id(members: &[Member]) -> u64 {
     prefix(&bytes)
 }
 
+/// The ID of a cluster that was restored from data with this `checksum`. It differs from the ID of
+/// the former cluster with the same members, so the two refuse each other's connections.
+pub(crate) fn restored_cluster_id(members: &[Member], checksum: u64) -> u64 {
+    prefix(&[cluster_id(members).to_be_bytes(), checksum.to_be_bytes()].concat())
+}
+
 /// The members in `--initial-cluster` with their IDs, ordered by name.
 pub fn bootstrap_members(initial_cluster: &[(String, String)], token: &str) -> Vec<Member> {
     let mut urls_by_name: BTreeMap<&str, Vec<String>> = BTreeMap::new();

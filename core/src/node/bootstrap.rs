@@ -66,9 +66,12 @@ pub(super) async fn bootstrap<P: Platform>(
     check_initial_cluster(config)?;
     let (identity, form) = match config.initial_cluster_state {
         InitialClusterState::New => {
-            let formed = form_new(config, initial, members)?;
-            refuse_a_second_start(config, platform, formed.0).await?;
-            formed
+            let (own, voters) = form_new(config, initial, members)?;
+            let mut answers = refuse_a_second_start(config, platform, own).await?.into_iter();
+            match answers.find(|answer| is_restored(answer, own)) {
+                Some(restored) => (adopt(config, restored, members)?.0, BTreeSet::new()),
+                None => (own, voters),
+            }
         }
         InitialClusterState::Existing => (join(config, platform, members).await?, BTreeSet::new()),
     };
@@ -182,16 +185,23 @@ fn form_new(
     Ok((identity, voters))
 }
 
+/// Whether `answer` is from a cluster of the same members as `own`'s that was restored from a
+/// snapshot. A member without data cannot compute the ID of such a cluster, so it joins it.
+fn is_restored(answer: &pb::MembersResponse, own: MemberIdentity) -> bool {
+    answer.cluster_id != own.cluster_id && cluster_id(&answer.members) == own.cluster_id
+}
+
 /// Fails if other members know that this member has started before: its data is lost then. As a new
 /// member it could vote for a leader that lacks entries which it has acknowledged. (etcd:
-/// `isMemberBootstrapped`)
+/// `isMemberBootstrapped`) Otherwise returns their answers.
 async fn refuse_a_second_start<P: Platform>(
     config: &NodeConfig,
     platform: &P,
     own: MemberIdentity,
-) -> Result<(), StartError> {
+) -> Result<Vec<pb::MembersResponse>, StartError> {
+    let mut answers = Vec::new();
     if config.bootstrap_patience.is_zero() {
-        return Ok(());
+        return Ok(answers);
     }
     let others = config.initial_cluster.iter().filter(|(name, _)| *name != config.name);
     for (_, url) in others {
@@ -207,8 +217,9 @@ async fn refuse_a_second_start<P: Platform>(
                 own.member_id
             )));
         }
+        answers.push(answer);
     }
-    Ok(())
+    Ok(answers)
 }
 
 /// Asks the member at `url` for its member table.

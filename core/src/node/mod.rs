@@ -22,6 +22,7 @@ mod propose;
 mod read_index;
 mod service;
 mod stop;
+mod superseded;
 mod task;
 
 use std::collections::BTreeSet;
@@ -36,6 +37,7 @@ pub use service::election::NodeObserver;
 pub use service::maintenance::{ETCD_VERSION, MaintenanceSnapshot, STORAGE_VERSION};
 pub use service::range_stream::NodeRangeStream;
 pub use service::watch::NodeWatch;
+pub use superseded::{OTHER_CLUSTER_REMEDY, OTHER_CLUSTER_TEXT};
 pub use task::auto_compaction::AutoCompaction;
 
 use self::incoming::IncomingSnapshot;

@@ -17,6 +17,7 @@ use crate::api::mvccpb::KeyValue;
 use crate::backend::{Bucket, Restorer};
 use crate::cluster::{
     MemberIdentity, alarm_key, bootstrap_members, cluster_id, member_record, own_member,
+    restored_cluster_id,
 };
 use crate::error::{Fatal, hex};
 use crate::mvcc::{FINISHED_COMPACTION, Revision, SCHEDULED_COMPACTION};
@@ -51,12 +52,15 @@ pub struct NewCluster {
     /// By how much to increase the newest revision. The history before it is compacted then, so
     /// that watchers of the old cluster are told to start again.
     pub bump_revision: Option<u64>,
+    /// Whether the cluster's ID also depends on the data. Members of the former cluster, and those
+    /// that were restored from other data, then cannot take part in it.
+    pub id_from_data: bool,
 }
 
 impl NewCluster {
     /// The cluster of `members` with their existing IDs; `own` is one of them.
     pub fn of(members: Vec<Member>, own: u64) -> NewCluster {
-        NewCluster { members, own, bump_revision: None }
+        NewCluster { members, own, bump_revision: None, id_from_data: false }
     }
 
     /// The cluster of the `initial` members (name and peer URL), with the member called `name` and
@@ -82,6 +86,9 @@ pub struct Import {
     restorer: Restorer,
     /// The newest revision seen.
     latest: i64,
+    /// The sum of the checksums of all keys, leases, users and roles. Every release must compute
+    /// the same one, because the members of a cluster may be restored by different releases.
+    checksum: u64,
     /// Unknown buckets with the number of their entries.
     unknown: BTreeMap<String, u64>,
 }
@@ -90,7 +97,7 @@ impl Import {
     /// Begins a backend on an empty `disk`.
     pub fn create(disk: Arc<dyn Disk>) -> Result<Import, Fatal> {
         let restorer = Restorer::create(disk)?;
-        Ok(Import { restorer, latest: 1, unknown: BTreeMap::new() })
+        Ok(Import { restorer, latest: 1, checksum: 0, unknown: BTreeMap::new() })
     }
 
     /// Adds an entry from the snapshot's bucket `name`.
@@ -120,9 +127,17 @@ impl Import {
             }
         }
         if let Some(bucket) = bucket {
-            self.restorer.record(bucket, key, value)?;
+            self.record(bucket, key, value)?;
         }
         Ok(())
+    }
+
+    fn record(&mut self, bucket: Bucket, key: Bytes, value: Bytes) -> Result<(), Fatal> {
+        if matches!(bucket, Bucket::Key | Bucket::Lease | Bucket::AuthUsers | Bucket::AuthRoles) {
+            let checksum = crc32c::crc32c_append(crc32c::crc32c(&key), &value);
+            self.checksum = self.checksum.wrapping_add(checksum.into());
+        }
+        self.restorer.record(bucket, key, value)
     }
 
     /// Buckets that were not imported because they are unknown, with the number of their entries.
@@ -135,8 +150,11 @@ impl Import {
         if let Some(amount) = cluster.bump_revision {
             self.bump(amount)?;
         }
-        let own =
-            MemberIdentity { member_id: cluster.own, cluster_id: cluster_id(&cluster.members) };
+        let cluster_id = match cluster.id_from_data {
+            true => restored_cluster_id(&cluster.members, self.checksum),
+            false => cluster_id(&cluster.members),
+        };
+        let own = MemberIdentity { member_id: cluster.own, cluster_id };
         let (name, record) = own.record();
         self.restorer.record(Bucket::Meta, name, record)?;
         let (name, record) = applied_record(&first_state(&cluster.members));
@@ -156,7 +174,7 @@ impl Import {
             .filter(|bumped| *bumped <= LAST_NUMBER)
             .ok_or_else(|| ImportError::Cluster(format!("the revision cannot grow by {amount}")))?;
         let change = Bytes::from(Revision::put(bumped, 0).stored_key());
-        self.restorer.record(Bucket::Key, change.clone(), Bytes::new())?;
+        self.record(Bucket::Key, change.clone(), Bytes::new())?;
         let name = Bytes::from_static(SCHEDULED_COMPACTION);
         self.restorer.record(Bucket::Meta, name, change)?;
         Ok(())

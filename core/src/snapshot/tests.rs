@@ -192,6 +192,24 @@ fn mnt_07_the_state_is_restored_into_a_new_cluster() {
 }
 
 #[test]
+fn mnt_07_members_form_one_cluster_only_if_they_were_restored_from_the_same_data() {
+    let id = |content: &Content, bump_revision| {
+        let mut cluster = cluster(bump_revision);
+        cluster.id_from_data = true;
+        let restored = imported(content, &cluster).unwrap();
+        crate::cluster::MemberIdentity::load(&restored.backend).unwrap().unwrap().cluster_id
+    };
+    let mut content = content(&exported(&filled()));
+    let first = id(&content, None);
+    assert_ne!(first, crate::cluster::cluster_id(cluster(None).members()));
+    assert_ne!(first, id(&content, Some(1_000)));
+    content.remove("members");
+    assert_eq!(first, id(&content, None));
+    content.get_mut("key").unwrap().pop();
+    assert_ne!(first, id(&content, None));
+}
+
+#[test]
 fn mnt_07_a_bumped_revision_compacts_all_earlier_ones() {
     let applier = filled();
     let restored = imported(&content(&exported(&applier)), &cluster(Some(1_000))).unwrap();

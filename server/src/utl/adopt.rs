@@ -92,7 +92,9 @@ fn take_over(
         // still have the former ones.
         let added = log.changes.iter().map(|(_, change)| member(&change.context));
         let members = added.collect::<Result<_, _>>()?;
-        cluster(members, node, true)?
+        let mut restored = cluster(members, node, true)?;
+        restored.id_from_data = true;
+        restored
     };
     tracing::info!(path = %path.display(), "taking over the state of etcd");
     restore::import(&database, disk, &cluster)?;

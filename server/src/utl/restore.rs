@@ -101,6 +101,7 @@ fn cluster(parsed: &Parsed, bump_revision: Option<u64>) -> Result<NewCluster, Fa
     let cluster = NewCluster::new(&initial, token, parsed.text("name"), &urls);
     let mut cluster = cluster.map_err(Failure::error)?;
     cluster.bump_revision = bump_revision;
+    cluster.id_from_data = true;
     Ok(cluster)
 }
 

@@ -6,6 +6,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::programs;
+use coracle_tests::running::eventually;
 
 /// The output of `coracle` with the arguments `words`.
 fn coracle(words: &[&str]) -> Result<String> {
@@ -31,4 +32,71 @@ fn a_member_serves_after_a_defragmentation_has_failed() -> Result<()> {
     ctl(&cluster, 0, &["defrag"])?;
     ensure!(copy.is_file() && !cluster.has_exited(0)?);
     Ok(())
+}
+
+fn backup(cluster: &Cluster) -> String {
+    cluster.folder().join("backup.db").display().to_string()
+}
+
+/// Three members with a snapshot in which the key `a` is `saved`. It was changed afterwards.
+fn changed_after_backup() -> Result<Cluster> {
+    let cluster = Cluster::start(Kind::Coracle, 3)?;
+    ctl(&cluster, 0, &["put", "a", "saved"])?;
+    ctl(&cluster, 0, &["snapshot", "save", &backup(&cluster)])?;
+    ctl(&cluster, 2, &["put", "a", "later"])?;
+    Ok(cluster)
+}
+
+/// Restores the snapshot for `member`, and starts it.
+fn restore(cluster: &mut Cluster, member: usize) -> Result<()> {
+    cluster.kill(member)?;
+    fs::remove_dir_all(cluster.data_dir(member))?;
+    coracle(&[
+        "utl",
+        "snapshot",
+        "restore",
+        &backup(cluster),
+        &format!("--name={}", cluster.name(member)),
+        &format!("--data-dir={}", cluster.data_dir(member).display()),
+        &format!("--initial-cluster={}", cluster.initial_cluster(member)),
+        &format!("--initial-advertise-peer-urls=http://{}", cluster.peer_address(member)),
+    ])?;
+    cluster.restart(member)
+}
+
+fn check_all_have_the_saved_value(cluster: &mut Cluster) -> Result<()> {
+    cluster.wait_healthy()?;
+    for member in 0..cluster.size() {
+        assert_eq!(ctl(cluster, member, &["get", "a"])?, "a\nsaved\n");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_member_that_was_left_out_of_a_restore_stops_and_names_the_way_out() -> Result<()> {
+    let mut cluster = changed_after_backup()?;
+    cluster.stop(2)?;
+    restore(&mut cluster, 0)?;
+    restore(&mut cluster, 1)?;
+    cluster.restart(2)?;
+    cluster.wait_for_exit(2)?;
+    let log = cluster.log(2);
+    let reason = log.lines().find(|line| line.contains("the member must stop"));
+    ensure!(reason.is_some_and(|line| line.contains("restore the same snapshot")), "{log}");
+    restore(&mut cluster, 2)?;
+    check_all_have_the_saved_value(&mut cluster)
+}
+
+#[test]
+fn members_that_still_run_do_not_undo_a_restore() -> Result<()> {
+    let mut cluster = changed_after_backup()?;
+    restore(&mut cluster, 0)?;
+    eventually("a refusal", || cluster.log(0).contains("restore the same snapshot"))?;
+    restore(&mut cluster, 1)?;
+    cluster.wait_for_exit(2)?;
+    cluster.wait_healthy()?;
+    // Without its data, the third member gets the restored data from the others.
+    fs::remove_dir_all(cluster.data_dir(2))?;
+    cluster.restart(2)?;
+    check_all_have_the_saved_value(&mut cluster)
 }

@@ -36,6 +36,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use coracle_core::api::coraclepb::{Hello, PeerRequest, PeerResponse, peer_request::Request};
+use coracle_core::node::OTHER_CLUSTER_TEXT;
 use coracle_core::platform::{PeerTarget, Transport, TransportError};
 use coracle_core::protocol;
 use futures_util::future::BoxFuture;
@@ -229,7 +230,7 @@ fn check_hello(theirs: &Hello, ours: &Hello) -> Result<(), String> {
         ))
     } else if is_foreign(theirs, ours) {
         let (theirs, ours) = (theirs.cluster_id, ours.cluster_id);
-        Err(format!("the peer belongs to cluster {theirs:x}, this member to {ours:x}"))
+        Err(format!("{OTHER_CLUSTER_TEXT} {theirs:x}, this member to {ours:x}"))
     } else {
         Ok(())
     }

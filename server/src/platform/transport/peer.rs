@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_core::api::coraclepb::{Hello, PeerRequest, PeerResponse};
+use coracle_core::node::OTHER_CLUSTER_REMEDY;
 use coracle_core::platform::TransportError;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -198,6 +199,7 @@ async fn greet(socket: &Socket, hello: &Hello) -> Result<(FrameReader, Hello), T
             local_member_id = format!("{:x}", hello.from),
             local_member_cluster_id = format!("{:x}", hello.cluster_id),
             error = "cluster ID mismatch",
+            remedy = OTHER_CLUSTER_REMEDY,
             "request sent was ignored by remote peer due to cluster ID mismatch"
         );
     }
