@@ -12,7 +12,7 @@ use super::{InitialClusterState, NodeConfig, StartError};
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
-use crate::api::etcdserverpb::Member;
+use crate::api::etcdserverpb::{Member, MemberUpdateRequest};
 use crate::backend::{Backend, Bucket, own};
 use crate::cluster::{
     ClusterVersion, MemberIdentity, Members, Verdict, Version, bootstrap_members, cluster_id,
@@ -25,6 +25,8 @@ use crate::raft::types::AsyncRuntime;
 
 /// `--name` of a member that is started without the flag.
 const DEFAULT_NAME: &str = "default";
+/// `--initial-advertise-peer-urls` of a member that is started without the flag.
+const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 /// How long the members of the cluster to join may take to answer, all asked at once.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a joining member keeps asking the cluster, and how long it waits between two rounds.
@@ -112,6 +114,10 @@ fn confirm_identity(
     stored: MemberIdentity,
     members: &Members,
 ) -> Result<MemberIdentity, StartError> {
+    // A member that continues alone may have any name and address, also those of a lost member.
+    if config.force_new_cluster {
+        return Ok(stored);
+    }
     match judge(stored.member_id, members, &config.name, &config.advertise_peer_urls) {
         Verdict::Right => Ok(stored),
         Verdict::BelongsTo(member_id) => {
@@ -126,9 +132,10 @@ fn confirm_identity(
         Verdict::Foreign(_) if config.name == DEFAULT_NAME => Ok(stored),
         Verdict::Foreign(other) => Err(StartError::Config(format!(
             "the data directory has the identity of member {:x} ({}, {}), and the cluster has no \
-             member {} with the peer URLs {}. If this member was removed from the cluster, delete \
-             the directory and add the member again. If it is {} under a new name, start it once \
-             with --name={} or with its former --initial-advertise-peer-urls",
+             member {} with the peer URLs {}. If it is {} under a new name, start it once with \
+             --name={} or with its former --initial-advertise-peer-urls. If the other members are \
+             lost, start it once with --force-new-cluster. Only if the cluster works without this \
+             member, move the directory aside and add the member again",
             stored.member_id,
             other.name,
             other.peer_ur_ls.join(","),
@@ -247,6 +254,15 @@ pub(super) fn member_alone(config: &NodeConfig, own: MemberIdentity, members: &M
         ..Member::default()
     });
     Member { is_learner: false, ..known }
+}
+
+/// The change that gives `own` the peer URLs of its flags, if these name other ones. A member that
+/// continues alone on another machine must be reachable for the members that are added later.
+pub(super) fn new_address(config: &NodeConfig, own: &Member) -> Option<MemberUpdateRequest> {
+    let urls = &config.advertise_peer_urls;
+    let is_same = BTreeSet::from_iter(urls) == BTreeSet::from_iter(&own.peer_ur_ls);
+    let has_moved = !is_same && *urls != [DEFAULT_PEER_URL];
+    has_moved.then(|| MemberUpdateRequest { id: own.id, peer_ur_ls: urls.clone() })
 }
 
 fn check_initial_cluster(config: &NodeConfig) -> Result<(), StartError> {

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, Kind, copy_folder};
 use coracle_tests::programs;
 use coracle_tests::running::eventually;
 
@@ -99,4 +99,31 @@ fn members_that_still_run_do_not_undo_a_restore() -> Result<()> {
     fs::remove_dir_all(cluster.data_dir(2))?;
     cluster.restart(2)?;
     check_all_have_the_saved_value(&mut cluster)
+}
+
+#[test]
+fn the_last_copy_continues_alone_under_another_name_and_address() -> Result<()> {
+    let mut lost = Cluster::start(Kind::Coracle, 3)?;
+    ctl(&lost, 2, &["put", "a", "saved"])?;
+    lost.stop(2)?;
+    (0..2).try_for_each(|member| lost.kill(member))?;
+    let copy = |new: &Cluster, member| copy_folder(&lost.data_dir(2), &new.data_dir(member));
+
+    let refused = Cluster::start_prepared(Kind::Coracle, 1, &["--name=rescue"], copy).err();
+    let refused = format!("{refused:?}");
+    ensure!(refused.contains("once with --force-new-cluster"), "{refused}");
+    ensure!(!refused.contains("delete"), "{refused}");
+
+    // The second name is that of another lost member.
+    for name in ["rescue", "n1"] {
+        let flags = ["--force-new-cluster", &format!("--name={name}")];
+        let mut rescued = Cluster::start_prepared(Kind::Coracle, 1, &flags, copy)?;
+        let listed = format!(", {name}, http://{}, ", rescued.peer_address(0));
+        eventually("a list with the new name and address alone", || {
+            let list = ctl(&rescued, 0, &["member", "list"]).unwrap_or_default();
+            list.lines().count() == 1 && list.contains(&listed)
+        })?;
+        check_all_have_the_saved_value(&mut rescued)?;
+    }
+    Ok(())
 }

@@ -12,6 +12,7 @@ use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::etcdserverpb::{Member, MemberPromoteRequest, MemberRemoveRequest};
 use crate::auth::Identity;
+use crate::node::bootstrap::new_address;
 use crate::node::{Node, StopReason};
 use crate::platform::Platform;
 use crate::raft::types::AsyncRuntime;
@@ -61,6 +62,9 @@ impl<P: Platform> Node<P> {
         }
         if let Some(lost) = self.lost_seeds.iter().find(|seed| !self.members.is_removed(seed.id)) {
             return Some(add(Member { is_learner: true, ..lost.clone() }));
+        }
+        if let Some(update) = members.first().and_then(|own| new_address(&self.config, own)) {
+            return Some(CommandRequest::MemberUpdate(update));
         }
         let promote = MemberPromoteRequest { id: self.member_id };
         self.is_learner().then_some(CommandRequest::MemberPromote(promote))
