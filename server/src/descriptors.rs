@@ -1,9 +1,26 @@
-//! File descriptors: raises the process's limit, and reserves some for files and peers.
+//! File descriptors: raises the process's limit, and divides it among the kinds of connections.
+//!
+//! Without these shares, connections could take the descriptors that a snapshot or a log segment
+//! needs, and the member would stop. The limit is the process's, so each share is for all listeners
+//! of its kind together.
 
 use std::io;
+use std::sync::{Arc, LazyLock};
 
-/// Descriptors reserved for a member's files and peers (etcd: `reservedInternalFDNum`).
+use tokio::sync::Semaphore;
+
+/// The fewest descriptors that clients do not get (etcd: `reservedInternalFDNum`).
 const RESERVED: u64 = 150;
+/// The most descriptors that clients do not get.
+const MOST_RESERVED: u64 = 4096;
+
+/// The places for connections of clients.
+pub(crate) static CLIENTS: LazyLock<Arc<Semaphore>> =
+    LazyLock::new(|| places(total().saturating_sub(reserved())));
+/// The places for connections to `--listen-metrics-urls`, which answer when clients have to wait.
+pub(crate) static METRICS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| places(reserved() / 8));
+/// The places for connections to the peer URLs that are not known to come from a member.
+pub(crate) static NAMELESS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| places(reserved() / 4));
 
 /// Raises this process's limit of open files to the hard limit, as Go's runtime does.
 ///
@@ -23,12 +40,19 @@ pub fn raise() -> io::Result<()> {
     Ok(())
 }
 
-/// How many client connections a listener may have. Without this limit they could take the
-/// descriptors that a snapshot or a log segment needs, and the member would stop.
-pub(crate) fn for_clients() -> usize {
-    let limit = limit().map_or(u64::MAX, |limit| limit.rlim_cur);
-    let most = tokio::sync::Semaphore::MAX_PERMITS;
-    usize::try_from(limit.saturating_sub(RESERVED)).map_or(most, |places| places.min(most))
+fn total() -> u64 {
+    limit().map_or(u64::MAX, |limit| limit.rlim_cur)
+}
+
+/// The descriptors that clients do not get. What [`METRICS`] and [`NAMELESS`] leave of them is for
+/// files, runtimes and connections between members.
+fn reserved() -> u64 {
+    (total() / 7).clamp(RESERVED, MOST_RESERVED)
+}
+
+fn places(count: u64) -> Arc<Semaphore> {
+    let count = usize::try_from(count).unwrap_or(usize::MAX);
+    Arc::new(Semaphore::new(count.min(Semaphore::MAX_PERMITS)))
 }
 
 fn limit() -> io::Result<libc::rlimit> {

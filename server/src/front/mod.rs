@@ -38,7 +38,7 @@ use coracle_http2::PREFACE;
 use futures_util::future::BoxFuture;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncReadExt;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -170,13 +170,18 @@ async fn accept(
         Err(error) => return tracing::error!(%error, "cannot watch a listening socket"),
     };
     // Clients without a permit wait in the listener's backlog.
-    let places = Arc::new(Semaphore::new(descriptors::for_clients()));
+    let places = match settings.http {
+        Plain::Metrics => &*descriptors::METRICS,
+        Plain::Client | Plain::Nothing => &*descriptors::CLIENTS,
+    };
     let mut next = 0;
     loop {
         let accept_next = async {
+            // Accepts first, so that a listener without clients holds no place.
+            let stream = listener.accept().await?;
             // The semaphore is never closed.
             let place = places.clone().acquire_owned().await.map_err(std_io::Error::other)?;
-            Ok::<_, std_io::Error>((listener.accept().await?, place))
+            Ok::<_, std_io::Error>((stream, place))
         };
         let accepted = tokio::select! {
             accepted = accept_next => accepted,

@@ -221,6 +221,41 @@ fn w_04_connections_do_not_use_up_a_members_files() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn idle_connections_to_all_ports_leave_room_for_files_and_peers() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let ports = [free_port()?, free_port()?, free_port()?, free_port()?];
+    let [client, second, metrics, peer] = ports.map(|port| format!("127.0.0.1:{port}"));
+    let mut command = with_files(200, folder.path(), ports[0])?;
+    command
+        .arg(format!("--listen-client-urls=http://{client},http://{second}"))
+        .arg(format!("--listen-metrics-urls=http://{metrics}"))
+        .arg(format!("--listen-peer-urls=http://{peer}"));
+    let _member = Running(command.stderr(Stdio::null()).spawn()?);
+    eventually("the member", || http_get(&client, "/version").is_ok())?;
+    let mut first = TcpStream::connect(&client)?;
+    // Connections are accepted in order, so the first one has its place after this.
+    http_get(&client, "/version")?;
+    let mut idle = Vec::new();
+    for (address, count) in [(&client, 60), (&second, 60), (&metrics, 60), (&peer, 200)] {
+        for _ in 0..count {
+            idle.push(TcpStream::connect(address)?);
+        }
+    }
+    ensure!(http_get(&peer, "/version")?.contains("etcdserver"), "peers are not answered");
+    for _ in 0..100 {
+        idle.push(TcpStream::connect(&peer)?);
+    }
+    first.set_read_timeout(Some(DEADLINE))?;
+    first.write_all(
+        b"POST /v3/maintenance/defragment HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{}",
+    )?;
+    let mut answer = [0; 12];
+    first.read_exact(&mut answer)?;
+    ensure!(&answer == b"HTTP/1.1 200", "{}", String::from_utf8_lossy(&answer));
+    Ok(())
+}
+
 /// The error for a missing command must name an alternative.
 #[test]
 fn the_grpc_proxy_does_not_exist() -> Result<()> {

@@ -9,17 +9,17 @@ use bytes::Bytes;
 use coracle_core::api::coraclepb::{Hello, PeerRequest, PeerResponse, peer_request::Request};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::frame::{self, FrameReader, Kind, MAX_FRAME, MAX_HELLO};
+use super::nameless::Place;
 use super::page;
 use super::status::Ends;
 use super::traffic::{PeerTraffic, Traffic};
 use super::{
-    HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, Handshakes, Identity, MAX_IN_FLIGHT, MAX_NAMELESS,
-    STRANGER_IDLE, check_hello, hello, is_foreign, prepare, release_of,
+    HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, Handshakes, Identity, MAX_IN_FLIGHT, STRANGER_IDLE,
+    check_hello, hello, is_foreign, prepare, release_of,
 };
 use crate::front::io::{Socket, flushing};
 use crate::front::report_rejected;
@@ -58,10 +58,9 @@ where
     /// Serves `listener` until `stopping`. Nothing that a peer sends can end it.
     pub(crate) async fn serve(self, listener: AsyncListener) {
         let listener_of_all = Arc::new(self);
-        let nameless = Arc::new(Semaphore::new(MAX_NAMELESS));
         let next = async || {
-            let place = nameless.clone().acquire_owned().await.map_err(io::Error::other)?;
-            Ok::<_, io::Error>((place, listener.accept().await?))
+            let stream = listener.accept().await?;
+            Ok::<_, io::Error>((Place::take().await, stream))
         };
         loop {
             let accepted = tokio::select! {
@@ -70,7 +69,9 @@ where
             };
             match accepted {
                 Ok((place, stream)) => {
-                    tokio::spawn(listener_of_all.clone().connection(stream, place));
+                    let evicted = place.evicted.clone();
+                    let connection = listener_of_all.clone().connection(stream, place);
+                    tokio::spawn(async move { evicted.run_until_cancelled(connection).await });
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a peer connection; trying again");
@@ -81,8 +82,8 @@ where
     }
 
     /// Serves a connection. It keeps its `place` among the unidentified ones until the peer has
-    /// identified itself.
-    async fn connection(self: Arc<Self>, accepted: Accepted, place: OwnedSemaphorePermit) {
+    /// identified itself as a member.
+    async fn connection(self: Arc<Self>, accepted: Accepted, place: Place) {
         let Ok(stream) = accepted.into_async() else { return };
         let remote = stream.remote_address();
         if prepare(&stream).is_err() {
@@ -118,7 +119,7 @@ where
         }
     }
 
-    async fn answer(&self, socket: &Socket, place: OwnedSemaphorePermit) -> io::Result<()> {
+    async fn answer(&self, socket: &Socket, place: Place) -> io::Result<()> {
         let mut reader = FrameReader::default();
         let mut io = socket.io(Bytes::new());
         let hello = match timeout(HELLO_TIMEOUT, reader.next(&mut io, MAX_HELLO)).await? {
@@ -130,11 +131,11 @@ where
             hello => hello?,
         };
         let theirs = self.welcome(socket, hello).await?;
-        drop(place);
-        match theirs.cluster_id {
-            0 => self.answer_stranger(socket, reader).await,
-            _ => self.answer_peer(socket, reader, &theirs).await,
+        if theirs.cluster_id == 0 {
+            return self.answer_stranger(socket, reader).await;
         }
+        drop(place);
+        self.answer_peer(socket, reader, &theirs).await
     }
 
     /// Answers a process that does not know its cluster yet, one request at a time.

@@ -22,6 +22,7 @@
 mod frame;
 mod handshakes;
 mod listener;
+mod nameless;
 mod page;
 mod peer;
 mod status;
@@ -53,8 +54,6 @@ pub(crate) use self::traffic::Traffic;
 use crate::net::Bare;
 use crate::tls::Connector;
 
-/// Connections whose peers have not identified themselves yet; more of them wait to be accepted.
-const MAX_NAMELESS: usize = 1024;
 /// How long a process without a cluster may be silent.
 const STRANGER_IDLE: Duration = Duration::from_secs(10);
 /// Requests on one connection that wait for an answer.
