@@ -28,7 +28,7 @@ use coracle_http2::Head;
 use http::HeaderMap;
 use prost::Message;
 
-use super::counters::Started;
+use super::counters::{CancelOnDrop, Started};
 use super::local::{LocalRequests, Mailbox};
 use super::metadata::Metadata;
 use super::slow::Watched;
@@ -160,6 +160,7 @@ impl Call {
             Ok(request) => request,
             Err(status) => return self.refuse(status),
         };
+        let waiting = CancelOnDrop(&self.counters);
         let result = {
             // Not passed to another function, because that would store the work twice.
             let mut work = pin!(handle(request));
@@ -169,6 +170,7 @@ impl Call {
             })
             .await
         };
+        waiting.disarm();
         if let Some(watched) = self.watched.take() {
             watched.ended(&self.remote, result.as_ref().and_then(|result| result.as_ref().ok()));
         }

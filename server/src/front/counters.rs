@@ -57,3 +57,18 @@ impl Started {
         self.counters.send_failures.fetch_add(1, Ordering::Relaxed);
     }
 }
+
+/// Counts a call as cancelled if its work is dropped, which is how a JSON request is cancelled.
+pub(super) struct CancelOnDrop<'a>(pub(super) &'a Started);
+
+impl CancelOnDrop<'_> {
+    pub(super) fn disarm(self) {
+        std::mem::forget(self);
+    }
+}
+
+impl Drop for CancelOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.canceled();
+    }
+}

@@ -256,6 +256,24 @@ fn idle_connections_to_all_ports_leave_room_for_files_and_peers() -> Result<()> 
     Ok(())
 }
 
+#[test]
+fn a_json_call_that_is_given_up_counts_as_cancelled() -> Result<()> {
+    let (folder, port) = (tempfile::tempdir()?, free_port()?);
+    let _member = Running(with_files(200, folder.path(), port)?.stderr(Stdio::null()).spawn()?);
+    let address = format!("127.0.0.1:{port}");
+    let has = |text: &str| http_get(&address, "/metrics").is_ok_and(|page| page.contains(text));
+    eventually("the member", || has("etcd_server_has_leader 1"))?;
+    let mut clients = [TcpStream::connect(&address)?, TcpStream::connect(&address)?];
+    for client in &mut clients {
+        client.write_all(b"POST /v3/lock/lock HTTP/1.1\r\nHost: a\r\n")?;
+        client.write_all(b"Content-Length: 2\r\n\r\n{}")?;
+    }
+    eventually("a call that waits for the lock", || has("mvcc_watch_stream_total 1"))?;
+    drop(clients);
+    let labels = r#"grpc_method="Lock",grpc_service="v3lockpb.Lock",grpc_type="unary""#;
+    eventually("the count", || has(&format!("{{grpc_code=\"Canceled\",{labels}}} 1")))
+}
+
 /// The error for a missing command must name an alternative.
 #[test]
 fn the_grpc_proxy_does_not_exist() -> Result<()> {
