@@ -333,6 +333,26 @@ pub enum Action {
     },
     /// A fault that only the simulator causes.
     Fault(NodeNumber, Fault),
+    /// Writes to these files of the node do not end, and those to its other files continue. Only
+    /// the simulator uses this action and the following ones.
+    HangDisk(NodeNumber, HungFiles),
+    /// The first node cannot call the second one, but still answers its calls, until
+    /// [`Action::Mend`].
+    BlockCalls(NodeNumber, NodeNumber),
+    /// Limits each direction of a link to this number of bytes per second, until [`Action::Mend`].
+    Bandwidth(NodeNumber, NodeNumber, u32),
+    /// Adds a node that votes from the beginning.
+    AddVoter(bool),
+    /// In each later change of the membership, the operator cancels its first requests after this
+    /// number of microseconds. With `None`, it waits as usual.
+    CancelChanges(Option<u32>),
+}
+
+/// The files of a disk that hang.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HungFiles {
+    pub log: bool,
+    pub state: bool,
 }
 
 /// A client in the picture.
@@ -800,6 +820,7 @@ pub struct NodeSetup {
 pub struct DiskFaults {
     pub latency_us: u32,
     pub full: bool,
+    pub hung: HungFiles,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

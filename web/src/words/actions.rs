@@ -72,10 +72,26 @@ fn to_cluster(action: &Action) -> String {
         Action::RemoveClient(n) => format!("You remove client {n}."),
         Action::DropMessage(_) => "You drop a message.".into(),
         Action::DelayMessage(_, ms) => format!("You delay a message by {ms} ms."),
-        Action::Fault(n, _) => format!("Node {n}'s disk fails."),
         Action::Failed { node, reason } => {
             format!("Your browser ended the process of node {node}: {reason}")
         }
+        other => of_simulator(other),
+    }
+}
+
+/// Describes an action that only saved runs of the simulator contain.
+fn of_simulator(action: &Action) -> String {
+    match action {
+        Action::Fault(n, _) => format!("Node {n}'s disk fails."),
+        Action::HangDisk(n, hung) if hung.log || hung.state => format!("Node {n}'s disk hangs."),
+        Action::HangDisk(n, _) => format!("Node {n}'s disk works again."),
+        Action::BlockCalls(a, b) => format!("Node {a} can answer node {b}, but no longer call it."),
+        Action::Bandwidth(a, b, bytes) => {
+            format!("The link between {} now carries {bytes} bytes a second.", ends(*a, *b))
+        }
+        Action::AddVoter(_) => "You add a node that has a vote at once.".into(),
+        Action::CancelChanges(Some(_)) => "Requests to add or remove nodes now end early.".into(),
+        Action::CancelChanges(None) => "Requests to add or remove nodes wait again.".into(),
         of_commands => command(of_commands),
     }
 }

@@ -123,10 +123,11 @@ impl ClientProcess {
         operation: Operation,
         nodes: Vec<NodeNumber>,
         election_timeout: Duration,
+        cancel_after: Option<Duration>,
     ) {
         let client = LabClient::new(self.wire.clone(), nodes);
         let work = async move {
-            let result = operator::operate(client, operation, election_timeout).await;
+            let result = operator::operate(client, operation, election_timeout, cancel_after).await;
             Ended::Operation(operation, result)
         };
         self.add(work.boxed_local());

@@ -20,14 +20,20 @@ use crate::protocol::NodeNumber;
 /// The maximum number of attempts, with [`PAUSE`] between them.
 const ATTEMPTS: u32 = 150;
 const PAUSE: Duration = Duration::from_millis(200);
+/// How many attempts are cancelled early, if any are.
+const CANCELLED_ATTEMPTS: u32 = 2;
 /// The minimum time limit of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A change of the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
-    /// Adds a member to the cluster. The node's process may start afterwards.
+    /// Adds a learner to the cluster. The node's process may start afterwards.
     Add {
+        node: NodeNumber,
+    },
+    /// The same for a member that votes at once.
+    AddVoter {
         node: NodeNumber,
     },
     /// Promotes a learner, once it has caught up.
@@ -47,6 +53,7 @@ impl Operation {
     /// The node that it concerns.
     pub(crate) fn node(self) -> NodeNumber {
         let (Operation::Add { node }
+        | Operation::AddVoter { node }
         | Operation::Promote { node }
         | Operation::Remove { node }
         | Operation::Replace { node }) = self;
@@ -57,19 +64,23 @@ impl Operation {
 /// Carries out `operation`; returns a sentence if it fails. Before a member changes the membership,
 /// it asks all others, and waits two election timeouts for one that is down. The messages before
 /// and after that take almost as long on a slow network. The time limit of a request is therefore
-/// longer.
+/// longer. With `cancel_after`, the first attempts wait only that long for the change itself.
 pub(super) async fn operate(
     mut client: LabClient,
     operation: Operation,
     election_timeout: Duration,
+    cancel_after: Option<Duration>,
 ) -> Result<(), String> {
     let timeout = REQUEST_TIMEOUT.max(election_timeout * 5);
     let mut last = String::new();
     let mut leaving = None;
     for number in 0..ATTEMPTS {
+        let change_timeout =
+            cancel_after.filter(|_| number < CANCELLED_ATTEMPTS).unwrap_or(timeout);
         // A node that does not answer may be disconnected, so each attempt begins with another
         // node.
-        let asked = TimedClient { client: client.beginning_with(number as usize), timeout };
+        let asked =
+            TimedClient { client: client.beginning_with(number as usize), timeout, change_timeout };
         match attempt(&asked, operation, &mut leaving).await {
             Ok(()) => return Ok(()),
             // Authentication is enabled. The client uses its rights only from here on, so that
@@ -109,14 +120,28 @@ impl From<RpcError> for Refusal {
 struct TimedClient {
     client: LabClient,
     timeout: Duration,
+    /// The limit of the requests that change the membership.
+    change_timeout: Duration,
 }
 
 impl TimedClient {
-    async fn wait<T>(
+    async fn list(&self, linearizable: bool) -> Result<Vec<Member>, Refusal> {
+        let answer = self.client.member_list(MemberListRequest { linearizable });
+        Ok(Self::wait(self.timeout, answer).await?.members)
+    }
+
+    async fn change<T>(
         &self,
         answer: impl Future<Output = Result<T, RpcError>>,
     ) -> Result<T, Refusal> {
-        match select(pin!(answer), StepRuntime::sleep(self.timeout)).await {
+        Self::wait(self.change_timeout, answer).await
+    }
+
+    async fn wait<T>(
+        timeout: Duration,
+        answer: impl Future<Output = Result<T, RpcError>>,
+    ) -> Result<T, Refusal> {
+        match select(pin!(answer), StepRuntime::sleep(timeout)).await {
             Either::Left((answer, _)) => Ok(answer?),
             Either::Right(_) => Err(Refusal::NotNow("no member answered in time".to_owned())),
         }
@@ -135,12 +160,13 @@ async fn attempt(
             Some(_) => Ok(()),
             None => add(asked, node).await,
         },
+        Operation::AddVoter { node } => add_voter(asked, node).await,
         Operation::Promote { node } => {
             let found = member(asked, node).await?;
             match found {
                 Some(found) if found.is_learner => {
                     let request = MemberPromoteRequest { id: found.id };
-                    asked.wait(asked.client.member_promote(request)).await?;
+                    asked.change(asked.client.member_promote(request)).await?;
                     Ok(())
                 }
                 Some(_) => Ok(()),
@@ -162,8 +188,26 @@ async fn attempt(
 
 async fn add(asked: &TimedClient, node: NodeNumber) -> Result<(), Refusal> {
     let request = MemberAddRequest { peer_ur_ls: vec![member_url(node)], is_learner: true };
-    asked.wait(asked.client.member_add(request)).await?;
+    asked.change(asked.client.member_add(request)).await?;
     Ok(())
+}
+
+/// Adds a voter, unless an earlier attempt has done so. The cluster may then have no quorum until
+/// the new member runs, so the list is read without one.
+async fn add_voter(asked: &TimedClient, node: NodeNumber) -> Result<(), Refusal> {
+    let peer_ur_ls = vec![member_url(node)];
+    let is_new = |member: &Member| member.peer_ur_ls == peer_ur_ls && member.name.is_empty();
+    if asked.list(false).await?.iter().any(is_new) {
+        return Ok(());
+    }
+    let request = MemberAddRequest { peer_ur_ls, is_learner: false };
+    match asked.change(asked.client.member_add(request)).await {
+        // The member that has not started may be the one of an earlier attempt.
+        Err(Refusal::Final(reason)) if reason == Error::MemberNotEnoughStarted.message() => {
+            Err(Refusal::NotNow(reason))
+        }
+        answer => answer.map(drop),
+    }
 }
 
 /// Removes the node's member. If an earlier attempt removed it without an answer, a new member may
@@ -175,15 +219,13 @@ async fn remove(
 ) -> Result<(), Refusal> {
     let Some(found) = member(asked, node).await? else { return Ok(()) };
     if *leaving.get_or_insert(found.id) == found.id {
-        asked.wait(asked.client.member_remove(MemberRemoveRequest { id: found.id })).await?;
+        asked.change(asked.client.member_remove(MemberRemoveRequest { id: found.id })).await?;
     }
     Ok(())
 }
 
 /// The member at the node's peer URL.
 async fn member(asked: &TimedClient, node: NodeNumber) -> Result<Option<Member>, Refusal> {
-    let request = MemberListRequest { linearizable: true };
-    let list = asked.wait(asked.client.member_list(request)).await?;
     let url = member_url(node);
-    Ok(list.members.into_iter().find(|member| member.peer_ur_ls.contains(&url)))
+    Ok(asked.list(true).await?.into_iter().find(|member| member.peer_ur_ls.contains(&url)))
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::client::Operation;
 use crate::protocol::{
-    Action, CLIENT, Condition, Fault, Input, MAX_NODES, MILLISECOND, Nanos, NodeNumber, Tamper,
-    What,
+    Action, CLIENT, Condition, DiskFaults, Fault, Input, MAX_NODES, MILLISECOND, Nanos, NodeNumber,
+    Tamper, What,
 };
 
 use super::clients::{client_of, is_client};
@@ -63,7 +63,9 @@ impl Conductor {
             Action::Transfer(_) if self.leader().is_none() => {
                 Err("there is no leader that could transfer its leadership".to_owned())
             }
-            Action::AddNode(_) | Action::AddLearner(_) if self.free_number().is_none() => {
+            Action::AddNode(_) | Action::AddLearner(_) | Action::AddVoter(_)
+                if self.free_number().is_none() =>
+            {
                 Err(format!("there are {MAX_NODES} nodes already, the most that fit"))
             }
             Action::SkewClock(_, rate) if !(0.1..=10.0).contains(rate) => {
@@ -80,6 +82,7 @@ impl Conductor {
             Action::DelayMessage(_, millis) if !(0.0..=600_000.0).contains(millis) => {
                 Err(format!("a delay must be 0 to 600000 milliseconds, not {millis}"))
             }
+            Action::Bandwidth(_, _, 0) => Err("a bandwidth must not be 0".to_owned()),
             _ => Ok(()),
         }
     }
@@ -100,13 +103,10 @@ impl Conductor {
             Action::LoseDisk(node) => self.lose_disk(node),
             Action::TearLog(node) => self.tamper(node, Tamper::TearLog),
             Action::CorruptLog(node) => self.tamper(node, Tamper::CorruptLog),
-            Action::FillDisk(node, full) => {
-                self.node(node).disk.full = full;
-                self.send_disk(node);
-            }
+            Action::FillDisk(node, full) => self.change_disk(node, |disk| disk.full = full),
+            Action::HangDisk(node, hung) => self.change_disk(node, |disk| disk.hung = hung),
             Action::SlowDisk(node, millis) => {
-                self.node(node).disk.latency_us = (millis * 1000.0).round() as u32;
-                self.send_disk(node);
+                self.change_disk(node, |disk| disk.latency_us = (millis * 1000.0).round() as u32);
             }
             Action::SkewClock(node, rate) => self.set_clock(node, (rate * 1000.0).round() as u32),
             Action::Elect(node) => self.input(node, Input::Elect),
@@ -120,6 +120,8 @@ impl Conductor {
                 self.links.cut(other, one);
             }
             Action::CutOneWay(from, to) => self.links.cut(from, to),
+            Action::BlockCalls(from, to) => self.links.block_calls(from, to),
+            Action::Bandwidth(one, other, bytes) => self.links.limit(one, other, bytes),
             Action::Mend(one, other) => self.links.mend(one, other),
             Action::Link(one, other, change) => self.links.change_link(one, other, &change)?,
             Action::Partition(groups) => {
@@ -130,8 +132,10 @@ impl Conductor {
             }
             Action::Network(change) => self.links.change_all(&change)?,
             Action::Heal(_) => self.heal(),
-            Action::AddNode(_) => self.add_node(true),
-            Action::AddLearner(_) => self.add_node(false),
+            Action::AddNode(_) => self.add_node(true, |node| Operation::Add { node }),
+            Action::AddLearner(_) => self.add_node(false, |node| Operation::Add { node }),
+            Action::AddVoter(_) => self.add_node(false, |node| Operation::AddVoter { node }),
+            Action::CancelChanges(micros) => self.cancel_changes = micros,
             Action::Promote(node) => self.operate(Operation::Promote { node }, CLIENT),
             Action::RemoveNode(node) => self.operate(Operation::Remove { node }, node),
             Action::AddClient(setup) => self.add_client(setup),
@@ -232,7 +236,8 @@ impl Conductor {
         self.node(node).tamper = Some(kind);
     }
 
-    fn send_disk(&mut self, node: NodeNumber) {
+    fn change_disk(&mut self, node: NodeNumber, change: impl FnOnce(&mut DiskFaults)) {
+        change(&mut self.node(node).disk);
         let faults = self.node(node).disk;
         self.input(node, Input::Disk(faults));
     }
@@ -247,11 +252,9 @@ impl Conductor {
         let numbers: Vec<NodeNumber> = self.nodes.keys().copied().collect();
         for node in numbers {
             let latency_us = self.boot.settings.disk_latency_us;
-            let state = self.node(node);
-            if state.disk.full || state.disk.latency_us != latency_us {
-                state.disk.full = false;
-                state.disk.latency_us = latency_us;
-                self.send_disk(node);
+            let healthy = DiskFaults { latency_us, ..DiskFaults::default() };
+            if self.node(node).disk != healthy {
+                self.change_disk(node, |disk| *disk = healthy);
             }
             if self.node(node).clock_permille != crate::node::TRUE_RATE {
                 self.set_clock(node, crate::node::TRUE_RATE);
@@ -270,7 +273,7 @@ impl Conductor {
         (1..=MAX_NODES).find(|number| !self.nodes.contains_key(number))
     }
 
-    fn add_node(&mut self, promote: bool) {
+    fn add_node(&mut self, promote: bool, operation: fn(NodeNumber) -> Operation) {
         let Some(number) = self.free_number() else { return };
         let latency = self.boot.settings.disk_latency_us;
         let mut state = NodeState::new(number, true, latency);
@@ -279,7 +282,7 @@ impl Conductor {
         self.nodes.insert(number, state);
         // The links of a removed node with this number may still be cut.
         self.links.mend_all(number);
-        self.operate(Operation::Add { node: number }, number);
+        self.operate(operation(number), number);
     }
 
     /// Starts a change of the membership, with requests to all running nodes except `but`.
@@ -300,7 +303,8 @@ impl Conductor {
         }
         self.operations.push(operation);
         let election_timeout = Duration::from_millis(self.boot.settings.election_ms.into());
-        self.client.operate(operation, nodes, election_timeout);
+        let cancel_after = self.cancel_changes.map(|micros| Duration::from_micros(micros.into()));
+        self.client.operate(operation, nodes, election_timeout, cancel_after);
     }
 
     /// Continues after a change of the membership has succeeded or failed.
@@ -311,13 +315,13 @@ impl Conductor {
         }
         if let Err(reason) = result {
             self.record(node, What::Failed(reason));
-            if matches!(operation, Operation::Add { .. }) {
+            if matches!(operation, Operation::Add { .. } | Operation::AddVoter { .. }) {
                 self.nodes.remove(&node);
             }
             return;
         }
         match operation {
-            Operation::Add { .. } | Operation::Replace { .. } => {
+            Operation::Add { .. } | Operation::AddVoter { .. } | Operation::Replace { .. } => {
                 if !self.nodes.contains_key(&node) || self.node(node).has_process() {
                     return;
                 }
@@ -372,6 +376,7 @@ fn nodes_of(action: &Action) -> Vec<NodeNumber> {
         | Action::CorruptLog(node)
         | Action::FillDisk(node, _)
         | Action::SlowDisk(node, _)
+        | Action::HangDisk(node, _)
         | Action::SkewClock(node, _)
         | Action::Elect(node)
         | Action::Transfer(node)
@@ -382,6 +387,8 @@ fn nodes_of(action: &Action) -> Vec<NodeNumber> {
         Action::Cut(one, other)
         | Action::CutOneWay(one, other)
         | Action::Mend(one, other)
+        | Action::BlockCalls(one, other)
+        | Action::Bandwidth(one, other, _)
         | Action::Link(one, other, _) => vec![*one, *other],
         Action::Partition(groups) => groups.iter().flatten().copied().collect(),
         Action::Exec { node, .. } => node.iter().copied().collect(),

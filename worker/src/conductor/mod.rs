@@ -13,6 +13,7 @@
 
 mod actions;
 mod answers;
+mod bandwidth;
 mod check;
 mod clients;
 mod describe;
@@ -103,6 +104,8 @@ pub struct Conductor {
     clients: Clients,
     /// Changes of the membership that have not ended.
     operations: Vec<Operation>,
+    /// See [`Action::CancelChanges`].
+    cancel_changes: Option<u32>,
     links: Links,
     /// Packets that have not arrived, by arrival time and number.
     parcels: BTreeMap<(Nanos, PacketId), Parcel>,
@@ -168,6 +171,7 @@ impl Conductor {
             client: ClientProcess::new(seed),
             clients: Clients::default(),
             operations: Vec::new(),
+            cancel_changes: None,
             links: Links::new(seed, boot.settings.network),
             boots: memory.boots,
             boot,
@@ -254,6 +258,17 @@ impl Conductor {
         let of_node = self.operations.iter().filter(|operation| operation.node() == node);
         let mut promotions = of_node.map(|operation| *operation == Operation::Promote { node });
         promotions.next() == Some(true) && promotions.all(|is_one| is_one)
+    }
+
+    /// Whether each of two nodes can call the other one and receive its answers.
+    pub fn are_connected(&self, one: NodeNumber, other: NodeNumber) -> bool {
+        self.links.can_call(one, other) && self.links.can_call(other, one)
+    }
+
+    /// Whether the link between two nodes is as it was at the start.
+    pub fn is_link_healthy(&self, one: NodeNumber, other: NodeNumber) -> bool {
+        let usual = self.boot.settings.network;
+        self.are_connected(one, other) && self.links.behaves_like((one, other), usual)
     }
 
     /// Carries out the next request, if there is one.

@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use coracle_core::platform::SplitMix64;
 
+use super::bandwidth::Bottleneck;
 use super::clients::is_client;
-use crate::protocol::{LinkView, Nanos, Network, NetworkChange, NodeNumber};
+use crate::protocol::{Body, LinkView, Nanos, Network, NetworkChange, NodeNumber};
 
 type Way = (NodeNumber, NodeNumber);
 
@@ -20,6 +21,9 @@ pub(super) struct Links {
     seed: u64,
     pub(super) network: Network,
     cut: BTreeSet<Way>,
+    /// The directions that lose requests, but not answers.
+    blocked: BTreeSet<Way>,
+    narrow: BTreeMap<Way, Bottleneck>,
     own: BTreeMap<Way, Network>,
     random: BTreeMap<Way, SplitMix64>,
 }
@@ -35,8 +39,8 @@ pub(super) struct Fate {
 
 impl Links {
     pub(super) fn new(seed: u64, network: Network) -> Links {
-        let (cut, own, random) = Default::default();
-        Links { seed, network, cut, own, random }
+        let (cut, blocked, narrow, own, random) = Default::default();
+        Links { seed, network, cut, blocked, narrow, own, random }
     }
 
     fn behaviour(&self, way: Way) -> Network {
@@ -68,6 +72,19 @@ impl Links {
         }
     }
 
+    /// Like [`Links::fate`], and also applies the link's bandwidth to a packet that is sent `at`.
+    pub(super) fn transmit(&mut self, at: Nanos, way: Way, body: &Body) -> Fate {
+        let fate = self.fate(way.0, way.1);
+        let (Some(link), Body::PeerRequest { data, .. } | Body::PeerAnswer { data, .. }) =
+            (self.narrow.get_mut(&way), body)
+        else {
+            return fate;
+        };
+        let Some(wait) = link.send(at, data.len()) else { return Fate { lost: true, ..fate } };
+        let duplicate = fate.duplicate.map(|delay| delay + wait);
+        Fate { delay: fate.delay + wait, duplicate, ..fate }
+    }
+
     /// The shortest possible delay of any packet.
     pub(super) fn lookahead(&self) -> Nanos {
         let own = self.own.values().map(|network| network.delay_us);
@@ -79,6 +96,31 @@ impl Links {
         self.cut.contains(&(from, to))
     }
 
+    /// Whether the packet is lost because its link is cut or blocks calls.
+    pub(super) fn stops(&self, from: NodeNumber, to: NodeNumber, body: &Body) -> bool {
+        let is_call = matches!(body, Body::PeerRequest { .. });
+        self.is_cut(from, to) || is_call && self.blocked.contains(&(from, to))
+    }
+
+    pub(super) fn can_call(&self, from: NodeNumber, to: NodeNumber) -> bool {
+        !self.is_cut(from, to) && !self.is_cut(to, from) && !self.blocked.contains(&(from, to))
+    }
+
+    /// Whether the link has these settings and an unlimited bandwidth.
+    pub(super) fn behaves_like(&self, way: Way, network: Network) -> bool {
+        self.behaviour(way) == network && !self.narrow.contains_key(&way)
+    }
+
+    pub(super) fn block_calls(&mut self, from: NodeNumber, to: NodeNumber) {
+        self.blocked.insert((from, to));
+    }
+
+    pub(super) fn limit(&mut self, one: NodeNumber, other: NodeNumber, bytes_per_second: u32) {
+        for way in [(one, other), (other, one)] {
+            self.narrow.insert(way, Bottleneck::new(bytes_per_second));
+        }
+    }
+
     pub(super) fn cut(&mut self, from: NodeNumber, to: NodeNumber) {
         if from != to {
             self.cut.insert((from, to));
@@ -88,6 +130,8 @@ impl Links {
     pub(super) fn mend(&mut self, one: NodeNumber, other: NodeNumber) {
         for way in [(one, other), (other, one)] {
             self.cut.remove(&way);
+            self.blocked.remove(&way);
+            self.narrow.remove(&way);
             self.own.remove(&way);
         }
     }
@@ -96,11 +140,15 @@ impl Links {
     pub(super) fn mend_all(&mut self, node: NodeNumber) {
         let is_others = |(from, to): &(NodeNumber, NodeNumber)| *from != node && *to != node;
         self.cut.retain(is_others);
+        self.blocked.retain(is_others);
+        self.narrow.retain(|way, _| is_others(way));
         self.own.retain(|way, _| is_others(way));
     }
 
     pub(super) fn heal(&mut self) {
         self.cut.clear();
+        self.blocked.clear();
+        self.narrow.clear();
         self.own.clear();
     }
 
@@ -199,6 +247,18 @@ mod tests {
         assert!(links.is_cut(4, 1) && links.is_cut(2, 4), "4 is in no group");
         links.heal();
         assert!(links.views().is_empty());
+    }
+
+    #[test]
+    fn a_node_that_cannot_call_still_answers() {
+        let mut links = links();
+        let request = Body::PeerRequest { call: 1, member: 1, to: 2, data: Vec::new() };
+        let answer = Body::PeerAnswer { call: 1, data: Vec::new() };
+        links.block_calls(1, 2);
+        assert!(links.stops(1, 2, &request));
+        assert!(!links.stops(2, 1, &request) && !links.stops(1, 2, &answer));
+        links.mend(2, 1);
+        assert!(!links.stops(1, 2, &request));
     }
 
     #[test]

@@ -42,7 +42,7 @@ impl NodeState {
             condition: Condition::Down,
             incarnation: 0,
             existing,
-            disk: DiskFaults { latency_us: disk_latency_us, full: false },
+            disk: DiskFaults { latency_us: disk_latency_us, ..DiskFaults::default() },
             clock_permille: TRUE_RATE,
             tamper: None,
             disk_lost: false,

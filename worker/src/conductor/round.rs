@@ -262,7 +262,7 @@ impl Conductor {
             let Parcel { from, to, body, lost, incarnation, sent, .. } = parcel;
             let loss = match () {
                 () if lost => Some(Loss::Chance),
-                () if self.links.is_cut(from, to) => Some(Loss::Cut),
+                () if self.links.stops(from, to, &body) => Some(Loss::Cut),
                 () if self.clients.is_broken(from, to, &body) => Some(Loss::Cut),
                 () if self.incarnation(to) != Some(incarnation) => Some(Loss::Down),
                 () => None,
@@ -409,7 +409,7 @@ impl Conductor {
         body: Body,
         records: &mut Vec<Record>,
     ) {
-        let fate = self.links.fate(from, to);
+        let fate = self.links.transmit(at, (from, to), &body);
         let asked = self.kind_of_call(from, to, &body);
         let message = describe(&body, asked);
         self.remember_call(from, to, &body, message.kind);
@@ -441,13 +441,14 @@ impl Conductor {
             None => self.clients.incarnation(to).unwrap_or(0),
         };
         self.follow_packet(sent, from, to, &body, None);
+        let is_stopped = self.links.stops(from, to, &body);
         let parcel = Parcel { from, to, sent, body, kind: message.kind, lost, incarnation };
         self.parcels.insert((arrives, id), parcel);
         self.flights.insert(id, arrives);
         if self.sent.len() == FLIGHTS_PER_FRAME {
             self.sent.pop_front();
         }
-        let lost = lost || self.links.is_cut(from, to);
+        let lost = lost || is_stopped;
         self.sent.push_back(Flight { id, from, to, sent, arrives, message: message.clone(), lost });
         id
     }

@@ -62,7 +62,8 @@ impl Conductor {
         self.hash_requests.push(id);
         for node in self.nodes.values_mut() {
             node.status.store_hash = None;
-            if node.condition == Condition::Up {
+            // The hash is read from the disk.
+            if node.condition == Condition::Up && !node.disk.hung.state {
                 node.inputs.push((self.now, Input::Hash));
                 self.hashes.insert(node.number);
             }

@@ -1,13 +1,29 @@
 //! Answers looks from the state of the process, without running its tasks.
 
-use coracle_core::api::etcdserverpb::RangeRequest;
+use coracle_core::api::etcdserverpb::{Member, MemberListRequest, RangeRequest};
 use coracle_core::api::mvccpb::KeyValue;
+use coracle_core::auth::Caller;
 use coracle_core::lease::LeaseView;
+use futures_util::FutureExt;
 
 use super::{NodeProcess, TAG};
 use crate::looks::{Key, Keys, KeysOf, Lease, Leases, Look, Seen, Watches};
 
 impl NodeProcess {
+    /// What a serializable `member list` shows, if the node runs.
+    pub fn members(&self) -> Option<Vec<Member>> {
+        let node = self.shared.lock().node.clone()?;
+        let request = MemberListRequest { linearizable: false };
+        let list = || node.member_list(&Caller::Internal, request).now_or_never();
+        Some(self.executor.enter(TAG, list)?.ok()?.members)
+    }
+
+    /// The metric `etcd_server_proposals_pending`, if the node runs.
+    pub fn proposals_pending(&self) -> Option<u64> {
+        let node = self.shared.lock().node.clone()?;
+        Some(self.executor.enter(TAG, || node.info().proposals_pending))
+    }
+
     /// Answers a look that only the node can answer.
     ///
     /// # Errors

@@ -7,6 +7,7 @@
 
 mod clock;
 mod disk;
+mod hang;
 mod look;
 mod passwords;
 mod platform;
@@ -35,8 +36,10 @@ use prost::Message;
 use self::clock::Clock;
 pub(crate) use self::clock::TRUE_RATE;
 use self::disk::LabDisk;
+use self::hang::HeldJobs;
 use self::platform::Lab;
 pub(crate) use self::platform::member_url;
+pub use self::platform::number_at;
 use self::rpc::Calls;
 use self::tamper::{keep_copy, tamper};
 use self::unsynced::Unsynced;
@@ -86,6 +89,7 @@ pub(crate) struct State {
     /// The client's call that the node currently handles.
     pub(crate) caller: Option<ClientCall>,
     pub(crate) disk: DiskFaults,
+    held_jobs: HeldJobs,
     /// The fault that will occur in one of the next operations of the disk.
     pub(crate) fault: Option<Fault>,
     /// There is no power: nothing reaches the disk or the network.
@@ -141,6 +145,7 @@ impl Drop for NodeProcess {
         self.executor.crash(TAG);
         let node = self.shared.lock().node.take();
         self.executor.enter(TAG, || drop(node));
+        self.executor.enter(TAG, || drop(self.shared.take_held_jobs()));
     }
 }
 
@@ -211,7 +216,7 @@ impl NodeProcess {
         match input {
             Input::Start(setup) => self.start(at, *setup),
             Input::Packet { from, body } => self.receive(from, body),
-            Input::Disk(faults) => self.shared.lock().disk = faults,
+            Input::Disk(faults) => self.shared.set_disk(faults),
             Input::Fault(Fault::KeepCopy) => {
                 // If the disk has no space for the copy, there is none.
                 let _ = keep_copy(&*self.disk.below);
@@ -304,6 +309,7 @@ impl NodeProcess {
             let node = self.shared.lock().node.take();
             drop(node);
             self.executor.crash(TAG);
+            self.executor.enter(TAG, || drop(self.shared.take_held_jobs()));
             self.executor = Executor::new(0);
             if power_is_off {
                 // If this fails, the next start fails too, and reports the error.

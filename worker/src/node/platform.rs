@@ -17,6 +17,7 @@ use futures_util::future::BoxFuture;
 use prost::Message;
 
 use super::disk::LabDisk;
+use super::hang::DiskWorker;
 use super::passwords::LabPasswords;
 use super::{Shared, TAG};
 use crate::protocol::{Body, NodeNumber, NodeSetup};
@@ -75,12 +76,13 @@ impl Platform for Lab {
     }
 
     fn worker(&self, name: &str) -> Arc<dyn Worker> {
-        let (shared, slow) = (self.shared.clone(), name == LOG_WORKER);
-        let latency = move || match slow {
+        let (shared, writes_log) = (self.shared.clone(), name == LOG_WORKER);
+        let latency = move || match writes_log {
             true => Duration::from_micros(shared.lock().disk.latency_us.into()),
             false => Duration::ZERO,
         };
-        Arc::new(StepWorker::new(&self.executor, TAG, Arc::new(latency)))
+        let below = Arc::new(StepWorker::new(&self.executor, TAG, Arc::new(latency)));
+        Arc::new(DiskWorker { below, shared: self.shared.clone(), writes_log })
     }
 
     fn passwords(&self) -> Option<Arc<dyn Passwords>> {
@@ -98,7 +100,7 @@ pub(crate) fn member_url(number: NodeNumber) -> String {
 }
 
 /// The node at a peer URL.
-fn number_at(url: &str) -> Option<NodeNumber> {
+pub fn number_at(url: &str) -> Option<NodeNumber> {
     let rest = url.strip_prefix("http://node")?;
     rest.split(':').next()?.parse().ok()
 }

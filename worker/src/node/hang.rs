@@ -1,0 +1,50 @@
+//! A disk that hangs: the jobs of the workers that use it wait until it continues.
+
+use std::sync::Arc;
+
+use coracle_core::platform::Worker;
+use coracle_core::platform::step::StepWorker;
+
+use super::Shared;
+use crate::protocol::DiskFaults;
+
+type Job = Box<dyn FnOnce() + Send>;
+
+/// The jobs that wait for the disk, in the order of their submission.
+pub(super) type HeldJobs = Vec<(DiskWorker, Job)>;
+
+/// A worker that starts no new job while its files hang.
+#[derive(Clone)]
+pub(super) struct DiskWorker {
+    pub(super) below: Arc<StepWorker>,
+    pub(super) shared: Arc<Shared>,
+    /// Whether it writes the log, and not the state.
+    pub(super) writes_log: bool,
+}
+
+impl Worker for DiskWorker {
+    fn submit(&self, job: Job) {
+        let mut state = self.shared.lock();
+        let hangs = if self.writes_log { state.disk.hung.log } else { state.disk.hung.state };
+        if hangs {
+            state.held_jobs.push((self.clone(), job));
+        } else {
+            drop(state);
+            self.below.submit(job);
+        }
+    }
+}
+
+impl Shared {
+    /// Changes the faults of the disk, and starts the jobs whose files no longer hang.
+    pub(super) fn set_disk(&self, faults: DiskFaults) {
+        self.lock().disk = faults;
+        for (worker, job) in self.take_held_jobs() {
+            worker.submit(job);
+        }
+    }
+
+    pub(super) fn take_held_jobs(&self) -> HeldJobs {
+        std::mem::take(&mut self.lock().held_jobs)
+    }
+}
