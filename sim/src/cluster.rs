@@ -3,19 +3,25 @@
 //! The operator follows the documentation: it restarts a member that is down. If a member refuses
 //! to start because its disk was damaged, the operator removes it and adds a new one.
 
+mod changes;
+mod majority;
+
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use coracle_core::platform::SplitMix64;
 use coracle_core::trace::Role;
 use coracle_worker::protocol::{
-    Action, Condition, Fault as DiskFault, Lab, MILLISECOND, Nanos, NetworkChange, NodeNumber,
-    NodeView, Settings,
+    Action, Condition, Fault as DiskFault, HungFiles, Lab, MILLISECOND, Nanos, NetworkChange,
+    NodeNumber, NodeView, Settings,
 };
 
+use self::changes::Trigger;
+use crate::durability::Durability;
 use crate::fault::{Fault, Kind, Victim};
 use crate::laboratory::{Laboratory, Seen, leader_of};
+use crate::membership::Membership;
 use crate::raft::RaftChecks;
 use crate::violation::{Property, Violation};
 
@@ -34,6 +40,11 @@ pub struct Cluster {
     members: BTreeMap<NodeNumber, Member>,
     /// Faults that have begun, each with the node that it affects.
     active: Vec<(Fault, NodeNumber)>,
+    membership: Rc<RefCell<Membership>>,
+    /// A fault that waits for a step of a membership change.
+    trigger: Option<Trigger>,
+    /// While the faults of all other nodes last: the nodes that were healed.
+    healed: Option<BTreeSet<NodeNumber>>,
 }
 
 /// What the simulator knows about a member.
@@ -43,6 +54,8 @@ struct Member {
     held: u32,
     /// The member may have lost entries that it had acknowledged, until it has applied this index.
     lacks: Option<u64>,
+    /// The id of the member that may have lost them. Its replacement has another one.
+    damaged: u64,
     /// Whether the member may stop by itself because of a disk fault.
     may_stop: bool,
     /// When the last fault that kept it from running ended.
@@ -69,14 +82,26 @@ impl Cluster {
     pub fn new(settings: Settings) -> Cluster {
         let checks = Rc::new(RefCell::new(RaftChecks::default()));
         let told = checks.clone();
+        let membership = Rc::new(RefCell::new(Membership::default()));
+        let lists = membership.clone();
+        let mut durability = Durability::default();
         let observe = move |node, seen: Seen<'_>| {
             let mut checks = told.borrow_mut();
             match seen {
-                Seen::Started { is_new: true } => checks.tampered(node),
+                Seen::Started { is_new: true } => {
+                    checks.tampered(node);
+                    durability.replace_disk(node);
+                }
                 Seen::Started { is_new: false } => checks.restarted(node),
-                Seen::Stepped(output) => {
+                Seen::Stepped(output, process) => {
                     output.events.iter().for_each(|(at, event)| checks.look(node, *at, event));
                     output.packets.iter().for_each(|packet| checks.look_at_packet(node, packet));
+                    let mut lists = lists.borrow_mut();
+                    let former = lists.look(node, output, process);
+                    let voters = [lists.newest(), former.as_deref().unwrap_or(lists.newest())];
+                    for (at, event) in &output.events {
+                        checks.violations.extend(durability.look(node, *at, event, &voters));
+                    }
                 }
                 Seen::Panicked(said) => {
                     let detail = format!("node {node}: {said}");
@@ -87,7 +112,17 @@ impl Cluster {
         let lab = Laboratory::observed(settings.clone(), Box::new(observe));
         let members = (1..=settings.nodes).map(|node| (node, Member::default())).collect();
         let (violations, active) = (Vec::new(), Vec::new());
-        Cluster { lab, checks, violations, settings, members, active }
+        Cluster {
+            lab,
+            checks,
+            violations,
+            settings,
+            members,
+            active,
+            membership,
+            trigger: None,
+            healed: None,
+        }
     }
 
     /// The current state of all nodes.
@@ -139,26 +174,41 @@ impl Cluster {
     /// Whether the cluster can lose the data of one member: all members run, vote, and have all
     /// entries.
     fn can_spare_one(&self, state: &Lab) -> bool {
+        state.nodes.len() >= 3 && self.is_complete(state)
+    }
+
+    /// Whether there is a leader, and all members have started, run, vote, and lack no entries.
+    fn is_complete(&self, state: &Lab) -> bool {
         let is_whole = |view: &NodeView| {
             view.condition == Condition::Up
                 && view.role != Role::Learner
                 && !self.lab.conductor.is_changing(view.id)
                 && self.members.get(&view.id).is_some_and(|member| member.lacks.is_none())
         };
-        state.nodes.len() >= 3 && leader_of(state).is_some() && state.nodes.iter().all(is_whole)
+        let have_started = self.membership.borrow().newest().iter().all(|voter| voter.has_started);
+        have_started && leader_of(state).is_some() && state.nodes.iter().all(is_whole)
+    }
+
+    fn may_begin(&self, kind: Kind, state: &Lab) -> bool {
+        let has_room = state.nodes.len() < usize::from(self.settings.nodes) + 2;
+        match kind {
+            Kind::AddNode => has_room,
+            // A new voter raises the quorum, which members that lost their data could not restore.
+            Kind::AddVoter => has_room && self.is_complete(state),
+            Kind::RemoveNode => state.nodes.len() > 3 && self.can_spare_one(state),
+            kind => !kind.destroys() || self.can_spare_one(state),
+        }
     }
 
     /// Starts `fault`, unless the cluster is not guaranteed to survive it in its present state.
     pub fn begin(&mut self, fault: Fault) {
         let state = self.state();
         let Some(node) = self.victim(fault.victim, &state) else { return };
-        let may_begin = match fault.kind {
-            Kind::AddNode => state.nodes.len() < usize::from(self.settings.nodes) + 2,
-            Kind::RemoveNode => state.nodes.len() > 3 && self.can_spare_one(&state),
-            kind => !kind.destroys() || self.can_spare_one(&state),
-        };
-        if !may_begin {
+        if !self.may_begin(fault.kind, &state) {
             return;
+        }
+        if matches!(fault.kind, Kind::FailedChange | Kind::CancelledChange) {
+            return self.begin_change(fault, &state);
         }
         let others: Vec<NodeNumber> =
             state.nodes.iter().map(|view| view.id).filter(|id| *id != node).collect();
@@ -190,6 +240,9 @@ impl Cluster {
     fn actions(&self, fault: Fault, node: NodeNumber, others: &[NodeNumber]) -> Vec<Action> {
         let amount = fault.amount;
         let network = |change| vec![Action::Network(change)];
+        let each =
+            |action: &dyn Fn(NodeNumber) -> Action| others.iter().copied().map(action).collect();
+        let slow = NetworkChange { delay_ms: Some(amount.into()), ..Default::default() };
         match fault.kind {
             Kind::Crash => vec![Action::Crash(node)],
             Kind::PowerLoss | Kind::Blackout => {
@@ -208,10 +261,13 @@ impl Cluster {
                 let pairs = with.iter().flat_map(|one| without.iter().map(move |two| (*one, *two)));
                 pairs.map(|(one, two)| Action::Cut(one, two)).collect()
             }
-            Kind::Mute => others.iter().map(|other| Action::CutOneWay(node, *other)).collect(),
-            Kind::Deaf => others.iter().map(|other| Action::CutOneWay(*other, node)).collect(),
+            Kind::Mute => each(&|other| Action::CutOneWay(node, other)),
+            Kind::Deaf => each(&|other| Action::CutOneWay(other, node)),
+            Kind::NotDialled => each(&|other| Action::BlockCalls(other, node)),
+            Kind::NotDialling => each(&|other| Action::BlockCalls(node, other)),
+            Kind::NarrowLinks => each(&|other| Action::Bandwidth(node, other, amount)),
+            Kind::SlowLinks => each(&|other| Action::Link(node, other, slow)),
             Kind::SlowLink => {
-                let slow = NetworkChange { delay_ms: Some(amount.into()), ..Default::default() };
                 let other = others.get(amount as usize % others.len().max(1));
                 other.map(|other| Action::Link(node, *other, slow)).into_iter().collect()
             }
@@ -233,6 +289,13 @@ impl Cluster {
             Kind::PutBack => vec![Action::Fault(node, DiskFault::KeepCopy)],
             Kind::FlipBit => vec![Action::Fault(node, DiskFault::FlipBit(amount))],
             Kind::TearLog => vec![Action::TearLog(node)],
+            Kind::HungDisk => {
+                let hung = HungFiles { log: amount % 4 != 1, state: amount % 4 != 2 };
+                vec![Action::HangDisk(node, hung)]
+            }
+            Kind::AddVoter => vec![Action::AddVoter(true)],
+            // These consist of other faults.
+            Kind::FailedChange | Kind::CancelledChange => Vec::new(),
         }
     }
 
@@ -240,6 +303,11 @@ impl Cluster {
     fn note(&mut self, kind: Kind, node: NodeNumber, state: &Lab) {
         let newest = newest_entry(state);
         let member = self.member(node);
+        if kind.destroys()
+            && let Some(view) = state.nodes.iter().find(|view| view.id == node)
+        {
+            member.damaged = view.member;
+        }
         match kind {
             Kind::Crash => member.held += 1,
             Kind::PowerLoss | Kind::DiskError | Kind::FullDisk => {
@@ -259,6 +327,9 @@ impl Cluster {
     /// Ends the faults whose time is over. Halfway through a [`Kind::PutBack`], replaces the disk
     /// with the older copy; that is also when the member that was paused with it resumes.
     pub fn continue_faults(&mut self) {
+        if self.healed.is_some() {
+            return;
+        }
         let now = self.lab.conductor.now() / MILLISECOND;
         let ended: Vec<(Fault, NodeNumber)> =
             self.active.extract_if(.., |(fault, _)| now >= fault.end).collect();
@@ -299,7 +370,18 @@ impl Cluster {
                 // It may notice only now what happened to its disk.
                 self.member(node).released = self.lab.conductor.now();
             }
-            Kind::Isolate | Kind::Mute | Kind::Deaf | Kind::SlowLink => {
+            Kind::HungDisk => {
+                self.act([Action::HangDisk(node, HungFiles::default())]);
+                self.member(node).released = self.lab.conductor.now();
+            }
+            Kind::Isolate
+            | Kind::Mute
+            | Kind::Deaf
+            | Kind::SlowLink
+            | Kind::SlowLinks
+            | Kind::NarrowLinks
+            | Kind::NotDialled
+            | Kind::NotDialling => {
                 let others = self.state().nodes.into_iter().map(|view| view.id);
                 self.act(others.filter(|id| *id != node).map(|other| Action::Mend(node, other)));
             }
@@ -308,7 +390,10 @@ impl Cluster {
                 let pairs = all.iter().flat_map(|one| all.iter().map(move |other| (*one, *other)));
                 self.act(pairs.filter(|(one, other)| one < other).map(|(a, b)| Action::Mend(a, b)));
             }
-            Kind::LossyNetwork | Kind::Reordering => self.act([self.usual_network()]),
+            Kind::LossyNetwork | Kind::Reordering => {
+                self.act([Action::Network(self.usual_network())])
+            }
+            Kind::CancelledChange => self.act([Action::CancelChanges(None)]),
             Kind::WrongClock | Kind::JumpingClock => self.act([Action::SkewClock(node, 1.0)]),
             _ => {}
         }
@@ -321,18 +406,20 @@ impl Cluster {
         member.released = now;
     }
 
-    fn usual_network(&self) -> Action {
+    fn usual_network(&self) -> NetworkChange {
         let network = self.settings.network;
-        Action::Network(NetworkChange {
+        NetworkChange {
             delay_ms: Some(f64::from(network.delay_us) / 1000.0),
             jitter_ms: Some(f64::from(network.jitter_us) / 1000.0),
             loss: Some(0.0),
             duplicate: Some(0.0),
-        })
+        }
     }
 
     /// Ends all faults. The operator continues to restart members.
     pub fn mend(&mut self) {
+        self.trigger = None;
+        self.healed = None;
         for (fault, node) in std::mem::take(&mut self.active) {
             self.end(fault, node);
         }
@@ -383,6 +470,7 @@ impl Cluster {
     }
 
     fn tend_stopped(&mut self, node: NodeNumber, why: Option<&String>, now: Nanos) {
+        let stays_down = self.healed.as_ref().is_some_and(|healed| !healed.contains(&node));
         let member = self.member(node);
         if let Some(why) = why
             && member.lacks.is_none()
@@ -394,7 +482,7 @@ impl Cluster {
             self.violations.push(Violation::new(Property::RunningMembers, detail));
             return;
         }
-        if member.held > 0 || now < member.next_attempt {
+        if stays_down || member.held > 0 || now < member.next_attempt {
             return;
         }
         member.next_attempt = now + ATTEMPT_PAUSE;

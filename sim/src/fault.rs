@@ -4,6 +4,9 @@ use std::fmt;
 
 use coracle_core::platform::SplitMix64;
 
+/// The end of a fault that lasts until its member is healed.
+pub const LASTING: u64 = u64::MAX;
+
 /// One fault of a run. Times are virtual milliseconds since its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fault {
@@ -95,6 +98,19 @@ kinds! {
     /// The amount selects the bit.
     FlipBit "is killed, and a bit of its disk flips"
     TearLog "is killed, and its log loses its last bytes"
+    /// The amount determines whether the log hangs, the state, or both.
+    HungDisk "has a disk that hangs"
+    NotDialled "can call the others, but cannot be called"
+    NotDialling "can be called, but cannot call the others"
+    /// The amount is the bandwidth of each of its links, in bytes per second.
+    NarrowLinks "has links with little bandwidth"
+    /// The amount is the delay of messages on all its links, in milliseconds.
+    SlowLinks "has slow links to all others"
+    AddVoter "is joined by a new member that votes at once"
+    /// The amount determines the change, the step and the failure.
+    FailedChange "fails right after a step of a membership change"
+    /// The amount determines the change, and when its requests are cancelled.
+    CancelledChange "sees a membership change whose client gives up"
 }
 
 impl Kind {
@@ -110,11 +126,29 @@ impl Kind {
         matches!(self, Kind::PutBack | Kind::FlipBit | Kind::TearLog)
     }
 
+    /// Whether the fault affects links, and not the member itself.
+    pub fn affects_links(self) -> bool {
+        use Kind::*;
+        matches!(self, Isolate | Partition | Mute | Deaf | NotDialled | NotDialling)
+            || matches!(self, SlowLink | SlowLinks | NarrowLinks | LossyNetwork | Reordering)
+    }
+
+    /// Whether the fault is a state that can last, and not a single event.
+    pub fn can_last(self) -> bool {
+        use Kind::*;
+        let is_request =
+            matches!(self, Elect | Transfer | AddNode | AddVoter | RemoveNode | CancelledChange);
+        !is_request && !self.destroys()
+    }
+
     /// Draws a random amount for a fault of this kind.
     pub fn draw_amount(self, random: &mut SplitMix64) -> u32 {
         match self {
             Kind::PowerLoss | Kind::DiskError => logarithmic(random, 1, 200) as u32 - 1,
-            Kind::SlowDisk | Kind::SlowLink => logarithmic(random, 5, 2_000) as u32,
+            Kind::NarrowLinks => logarithmic(random, 10_000, 1_000_000) as u32,
+            Kind::SlowDisk | Kind::SlowLink | Kind::SlowLinks => {
+                logarithmic(random, 5, 2_000) as u32
+            }
             Kind::LossyNetwork => 10 + random.below(300) as u32,
             Kind::Reordering => logarithmic(random, 5, 1_000) as u32,
             Kind::WrongClock => match random.chance(50) {
@@ -142,7 +176,10 @@ pub fn mostly_large(random: &mut SplitMix64, least: u64, most: u64) -> u64 {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = |millis: u64| millis as f64 / 1000.0;
-        write!(f, "{:.3} s to {:.3} s: ", seconds(self.begin), seconds(self.end))?;
+        match self.end {
+            LASTING => write!(f, "from {:.3} s on: ", seconds(self.begin))?,
+            end => write!(f, "{:.3} s to {:.3} s: ", seconds(self.begin), seconds(end))?,
+        }
         match self.victim {
             Victim::Leader => write!(f, "the leader")?,
             Victim::Node(place) => write!(f, "existing node {}", place + 1)?,

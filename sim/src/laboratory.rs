@@ -28,10 +28,9 @@ pub struct Output {
 /// What an [`Observer`] receives about a node.
 pub enum Seen<'a> {
     /// A process starts, with the disk of the previous process or with an empty one.
-    Started {
-        is_new: bool,
-    },
-    Stepped(&'a StepOutput),
+    Started { is_new: bool },
+    /// The output of a step, and the process after it.
+    Stepped(&'a StepOutput, &'a NodeProcess),
     /// The process panicked and has ended.
     Panicked(&'a str),
 }
@@ -141,7 +140,7 @@ impl Laboratory {
                 if let Some(observer) = &mut self.observer {
                     match catch(|| process.step(input)) {
                         Ok(output) => {
-                            observer(node, Seen::Stepped(&output));
+                            observer(node, Seen::Stepped(&output, process));
                             self.conductor.stepped(node, output);
                         }
                         Err(said) => {
@@ -283,6 +282,13 @@ impl Laboratory {
     /// How often the node's process was started. It identifies the process that gives an answer.
     pub fn starts(&self, node: NodeNumber) -> u64 {
         self.starts.get(&node).copied().unwrap_or(0)
+    }
+
+    /// The running nodes that count pending proposals, each with their number.
+    pub fn pending_proposals(&self) -> Vec<(NodeNumber, u64)> {
+        let all = self.processes.iter();
+        let counts = all.filter_map(|(node, process)| Some((*node, process.proposals_pending()?)));
+        counts.filter(|(_, count)| *count > 0).collect()
     }
 
     /// Bytes on the node's disk.

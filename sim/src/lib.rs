@@ -8,7 +8,8 @@
 //! | [`cluster`], [`space`] | the nodes, their faults, and the operator who repairs them |
 //! | [`load`], [`watchers`], [`commands`], [`users`] | the clients, which use etcdctl |
 //! | [`run`] | runs a plan and checks the result |
-//! | [`check`], [`raft`], [`leases`] | the checks |
+//! | [`check`], [`raft`], [`leases`], [`durability`], [`probes`] | the checks |
+//! | [`membership`] | the lists of members that the nodes show |
 //! | [`shrink`], [`report`], [`panics`] | turn a failure into something that can be examined |
 //!
 //! All faults are actions of the laboratory. Therefore a run can be written as an experiment in the
@@ -21,12 +22,15 @@ pub mod bugs;
 pub mod check;
 pub mod cluster;
 pub mod commands;
+pub mod durability;
 pub mod fault;
 pub mod laboratory;
 pub mod leases;
 pub mod load;
+pub mod membership;
 pub mod panics;
 pub mod plan;
+pub mod probes;
 pub mod raft;
 pub mod report;
 pub mod run;

@@ -25,6 +25,19 @@ const LOYALTY: u64 = 90;
 const KEEPERS: u32 = 2;
 /// How long such a client waits after a failed renewal.
 const RETRY_PAUSE: Nanos = 100 * MILLISECOND;
+/// The probability, in percent, that a client gives up at a random moment of its call.
+const IMPATIENCE: u64 = 8;
+/// The same for maintenance, which is rare.
+const UPKEEP_IMPATIENCE: u64 = 30;
+/// Calls that change nothing, and whose answers are not checked.
+const QUERIES: [&str; 6] = [
+    "endpoint status",
+    "endpoint hashkv",
+    "member list",
+    "alarm list",
+    "lease list",
+    "snapshot save backup",
+];
 
 pub struct Load {
     random: SplitMix64,
@@ -36,6 +49,9 @@ pub struct Load {
     /// The newest revision that a client requested to compact.
     pub compacted: i64,
     pause: u64,
+    /// The shortest pause of a client between two commands.
+    least_pause: Nanos,
+    round_trip_us: u64,
     /// Whether the load exhausts the quota: with long values and without compactions.
     fills_quota: bool,
     values: u64,
@@ -96,10 +112,18 @@ impl Load {
             leases: Vec::new(),
             compacted: 0,
             pause: plan.pause,
+            least_pause: 0,
+            round_trip_us: plan.round_trip_us(),
             fills_quota: plan.settings.tuning.quota_bytes > 0,
             values: 0,
             seen: BTreeMap::new(),
         }
+    }
+
+    /// Limits the load to one command per round trip. With low limits and a slow network, clients
+    /// that give up early would otherwise add entries faster than any cluster can replicate them.
+    pub fn throttle(&mut self) {
+        self.least_pause = self.clients.len() as u64 * self.round_trip_us * 1_000;
     }
 
     /// When the next client starts a command.
@@ -129,12 +153,22 @@ impl Load {
             Work::KeepLease(None) => self.grant(),
             Work::KeepLease(Some(place)) => self.renew(place),
         };
-        let patience = [300, 1_000, 5_000][self.random.below(3) as usize];
-        line.text.push_str(&format!(" -w protobuf --command-timeout={patience}ms"));
+        let patience = self.draw_timeout_us(&purpose);
+        line.text.push_str(&format!(" -w protobuf --command-timeout={patience}us"));
         if !matches!(purpose, Purpose::Recorded(_)) {
             line.text = line.text.replace(" -w protobuf", "");
         }
         Some(Given { node, line, call: GivenCall(Call { client, purpose }) })
+    }
+
+    fn draw_timeout_us(&mut self, purpose: &Purpose) -> u64 {
+        let is_upkeep = matches!(purpose, Purpose::Upkeep);
+        match self.random.chance(if is_upkeep { UPKEEP_IMPATIENCE } else { IMPATIENCE }) {
+            true => {
+                logarithmic(&mut self.random, self.round_trip_us / 20 + 1, self.round_trip_us * 4)
+            }
+            false => [300_000, 1_000_000, 5_000_000][self.random.below(3) as usize],
+        }
     }
 
     fn draw_command(&mut self, now: Nanos, told: i64) -> (Line, Purpose) {
@@ -284,7 +318,7 @@ impl Load {
                 format!("compaction {revision}")
             }
             0..8 => "defrag".to_owned(),
-            _ => "endpoint status".to_owned(),
+            _ => QUERIES[self.random.below(QUERIES.len() as u64) as usize].to_owned(),
         };
         (Line::new(line), Purpose::Upkeep)
     }
@@ -299,7 +333,7 @@ impl Load {
     pub fn ended(&mut self, id: u64, command: &Command, now: Nanos, is_same: bool) -> bool {
         let Some(Call { client, purpose }) = self.calls.remove(&id) else { return false };
         let pause = logarithmic(&mut self.random, (self.pause / 10).max(1), self.pause * 3);
-        self.clients[client].next = Some(now + pause * MILLISECOND);
+        self.clients[client].next = Some(now + self.least_pause.max(pause * MILLISECOND));
         match purpose {
             Purpose::Recorded(request) => {
                 self.record(format!("client {client}"), request, command, now, is_same);
@@ -430,7 +464,7 @@ fn transaction_of(guard: Option<&Guard>, writes: &[Write]) -> Line {
 }
 
 /// The id and the TTL in seconds from `lease 694d... granted with TTL(5s)`.
-fn granted_lease(text: &str) -> Option<(i64, u64)> {
+pub(crate) fn granted_lease(text: &str) -> Option<(i64, u64)> {
     let rest = text.strip_prefix("lease ")?;
     let (id, rest) = rest.split_once(" granted with TTL(")?;
     let ttl = rest.split_once("s)")?.0;

@@ -3,7 +3,7 @@
 use coracle_core::platform::SplitMix64;
 use coracle_worker::protocol::{Network, NodeNumber, Settings, StorageKind, Tuning};
 
-use crate::fault::{Fault, Kind, Victim, logarithmic, mostly_large};
+use crate::fault::{Fault, Kind, LASTING, Victim, logarithmic, mostly_large};
 
 /// There are no faults before this time (virtual milliseconds), so that a first leader is elected.
 const CALM_START: u64 = 2_000;
@@ -15,8 +15,10 @@ const RECOGNITION: u64 = 12_000;
 pub struct Plan {
     pub seed: u64,
     pub settings: Settings,
-    /// Virtual milliseconds with faults and load. After them all faults end.
+    /// Virtual milliseconds with faults and load. After them no fault begins.
     pub millis: u64,
+    /// Whether only a majority is healed at first, which must serve while the other faults last.
+    pub checks_liveness: bool,
     pub faults: Vec<Fault>,
     pub clients: u32,
     /// The mean pause of a client between two commands, in milliseconds.
@@ -30,36 +32,52 @@ impl Plan {
     pub fn draw(seed: u64, minutes: f64, nodes: Option<NodeNumber>) -> Plan {
         let mut random = SplitMix64(seed ^ 0x5eed);
         let millis = (minutes * 60_000.0) as u64;
+        let checks_liveness = random.chance(50);
+        // The check takes about the last quarter of the time.
+        let millis = if checks_liveness { millis - millis / 4 } else { millis };
         let mut settings = draw_settings(seed, nodes, &mut random);
-        let faults = draw_faults(&settings, millis, &mut random);
+        let mut faults = draw_faults(&settings, millis, &mut random);
+        if checks_liveness {
+            add_lasting_faults(&mut faults, &settings, millis, &mut random);
+        }
         // Reads with the leader's lease require correct clocks.
         let is_wrong = |fault: &Fault| matches!(fault.kind, Kind::WrongClock | Kind::JumpingClock);
         settings.tuning.lease_reads = random.chance(20) && !faults.iter().any(is_wrong);
         settings.tuning.batch_interval_ms = mostly_large(&mut random, 10, 5_000) as u32;
         settings.tuning.low_limits = random.chance(50);
-        if random.chance(15) {
+        // The alarm of one member stops the writes of all, so it cannot be a lasting fault.
+        if !checks_liveness && random.chance(30) {
             settings.tuning.quota_bytes = logarithmic(&mut random, 300_000, 1_000_000) as i64;
         }
         let clients = 2 + random.below(5) as u32;
         let pause = mostly_large(&mut random, 30, 600);
         let has_users = random.chance(15);
-        Plan { seed, settings, millis, faults, clients, pause, has_users }
+        Plan { seed, settings, millis, checks_liveness, faults, clients, pause, has_users }
     }
 
     /// The longest time that a cluster of healthy members may take to recover, in milliseconds:
-    /// some elections, and a transfer of the whole state to members that were replaced. With low
-    /// limits, a message contains at most three of the log's `entries`.
+    /// some elections, and a transfer of the whole state to members that were replaced.
     pub fn patience(&self, entries: u64) -> u64 {
+        30_000 + 20 * u64::from(self.settings.election_ms) + self.catch_up_time(entries)
+    }
+
+    /// The time after which a healed majority must serve, in milliseconds. Its members may wait ten
+    /// election timeouts for a faulty one before their elections begin.
+    pub fn liveness_limit(&self, entries: u64) -> u64 {
+        10_000 + 30 * u64::from(self.settings.election_ms) + self.catch_up_time(entries)
+    }
+
+    /// How many milliseconds a member may need to catch up. With low limits, a message contains at
+    /// most three of the log's `entries`.
+    fn catch_up_time(&self, entries: u64) -> u64 {
         let round_trips =
             if self.settings.tuning.low_limits { (entries / 2).max(200) } else { 200 };
-        let elections = 20 * u64::from(self.settings.election_ms);
-        30_000 + elections + round_trips * self.round_trip_us() / 1_000
+        round_trips * self.round_trip_us() / 1_000
     }
 
     /// The longest duration of a message, a sync and the answer without faults.
     pub fn round_trip_us(&self) -> u64 {
-        let Network { delay_us, jitter_us, .. } = self.settings.network;
-        2 * u64::from(delay_us + jitter_us) + u64::from(self.settings.disk_latency_us)
+        round_trip_us(&self.settings)
     }
 
     /// The most memory that all nodes, their disks and the recorded history may use together, in
@@ -70,6 +88,12 @@ impl Plan {
         let nodes = u64::from(self.settings.nodes) + 2;
         (nodes * A_NODE + self.millis.div_ceil(60_000) * A_MINUTE_OF_HISTORY) as isize
     }
+}
+
+/// See [`Plan::round_trip_us`].
+pub(crate) fn round_trip_us(settings: &Settings) -> u64 {
+    let Network { delay_us, jitter_us, .. } = settings.network;
+    2 * u64::from(delay_us + jitter_us) + u64::from(settings.disk_latency_us)
 }
 
 fn draw_settings(seed: u64, nodes: Option<NodeNumber>, random: &mut SplitMix64) -> Settings {
@@ -127,6 +151,9 @@ fn draw_faults(settings: &Settings, millis: u64, random: &mut SplitMix64) -> Vec
         at += logarithmic(random, rate / 10, rate * 3);
         let kind = kinds[random.below(kinds.len() as u64) as usize];
         let mut end = at + logarithmic(random, 20, longest);
+        if kind == Kind::FailedChange {
+            end += change_time(settings);
+        }
         if kind.deceives() {
             at = at.max(latest_end + 2 * u64::from(settings.election_ms) + 1_000);
             end = at + RECOGNITION + 10 * u64::from(settings.election_ms);
@@ -134,10 +161,7 @@ fn draw_faults(settings: &Settings, millis: u64, random: &mut SplitMix64) -> Vec
         if end >= millis {
             break;
         }
-        let victim = match random.chance(40) {
-            true => Victim::Leader,
-            false => Victim::Node(random.below(9) as u8),
-        };
+        let victim = draw_victim(40, random);
         faults.push(Fault { kind, begin: at, end, victim, amount: kind.draw_amount(random) });
         latest_end = latest_end.max(end);
         if kind.deceives() {
@@ -147,6 +171,44 @@ fn draw_faults(settings: &Settings, millis: u64, random: &mut SplitMix64) -> Vec
     faults.extend(unrest);
     faults.sort_by_key(|fault| fault.begin);
     faults
+}
+
+/// Draws the leader with a probability of `percent`, and otherwise any node.
+fn draw_victim(percent: u64, random: &mut SplitMix64) -> Victim {
+    match random.chance(percent) {
+        true => Victim::Leader,
+        false => Victim::Node(random.below(9) as u8),
+    }
+}
+
+/// The milliseconds in which most changes of the membership end.
+fn change_time(settings: &Settings) -> u64 {
+    1_000 + 4 * u64::from(settings.election_ms)
+}
+
+/// Adds up to three faults that begin shortly before `millis` and do not end.
+fn add_lasting_faults(
+    faults: &mut Vec<Fault>,
+    settings: &Settings,
+    millis: u64,
+    random: &mut SplitMix64,
+) {
+    let kinds: Vec<Kind> = Kind::ALL.iter().copied().filter(|kind| kind.can_last()).collect();
+    let deceiving = faults.iter().filter(|fault| fault.kind.deceives());
+    let earliest = deceiving.map(|fault| fault.end).max().unwrap_or(CALM_START);
+    for number in 0..=random.below(3) {
+        let (kind, lead) = match number == 0 && random.chance(30) {
+            true => (Kind::FailedChange, change_time(settings)),
+            false => {
+                let kind = kinds[random.below(kinds.len() as u64) as usize];
+                (kind, logarithmic(random, 20, change_time(settings)))
+            }
+        };
+        let begin = millis.saturating_sub(lead).max(earliest);
+        let victim = draw_victim(70, random);
+        faults.push(Fault { kind, begin, end: LASTING, victim, amount: kind.draw_amount(random) });
+    }
+    faults.sort_by_key(|fault| fault.begin);
 }
 
 /// Faults that hit several leaders soon after their election. Members then have entries of several

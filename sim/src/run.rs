@@ -1,6 +1,7 @@
 //! One run: applies a plan, and then judges what was recorded.
 
 mod judge;
+mod liveness;
 
 use std::collections::BTreeMap;
 
@@ -101,6 +102,10 @@ impl<'a> Run<'a> {
         while self.now() < end && !self.has_failed() {
             self.go_on();
         }
+        self.next_fault = self.plan.faults.len();
+        if self.plan.checks_liveness && !self.has_failed() {
+            self.check_liveness();
+        }
         let (mut violations, mut report) = (Vec::new(), Report::default());
         if !self.has_failed() {
             match self.judge() {
@@ -136,9 +141,14 @@ impl<'a> Run<'a> {
         let now = self.now();
         let fault = self.plan.faults.get(self.next_fault).map(|fault| fault.begin * MILLISECOND);
         let call = self.load.next().filter(|_| self.is_loaded);
-        let next = [fault, call].into_iter().flatten().min().unwrap_or(Nanos::MAX);
+        let next = [fault, call, self.cluster.next_trigger_check()]
+            .into_iter()
+            .flatten()
+            .min()
+            .unwrap_or(Nanos::MAX);
         self.cluster.lab.run_to(next.clamp(now + 1, now + GLANCE));
         self.listen();
+        self.cluster.check_trigger();
         let now = self.now();
         if let Some(fault) = self.plan.faults.get(self.next_fault)
             && fault.begin * MILLISECOND <= now

@@ -39,6 +39,9 @@ properties! {
     BoundedMemory "bounded memory";
     BoundedRetries "bounded retries";
     NoPanic "no panic";
+    Liveness "liveness";
+    Durability "durability";
+    CancelledCalls "cancelled calls";
 }
 
 /// A broken property, with the evidence.

@@ -3,6 +3,7 @@
 use std::env;
 use std::process::Command;
 
+use coracle_sim::fault::{Fault, Kind, LASTING, Victim};
 use coracle_sim::laboratory::{Laboratory, settings};
 use coracle_sim::{Plan, Run};
 use coracle_worker::protocol::{Answer, Request};
@@ -43,4 +44,26 @@ fn two_processes_give_the_same_trace() {
     let output = again.env(IS_SECOND, "1").output().expect("it runs");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains(&format!("trace hash: {hash}.")), "not {hash}: {text}");
+}
+
+#[test]
+fn a_majority_serves_while_a_fault_of_its_leader_lasts() {
+    use Kind::*;
+    for kind in [Deaf, HungDisk, NotDialled, NotDialling] {
+        let fault = Fault { kind, begin: 2_900, end: LASTING, victim: Victim::Leader, amount: 0 };
+        let plan = Plan {
+            seed: 1,
+            settings: settings(3, 1),
+            millis: 3_000,
+            checks_liveness: true,
+            faults: vec![fault],
+            clients: 2,
+            pause: 300,
+            has_users: false,
+        };
+        let mut run = Run::new(&plan);
+        assert_eq!(run.complete().violations, [], "{kind:?}");
+        let terms = run.cluster.state().nodes.into_iter().map(|node| node.term);
+        assert!(terms.min() > Some(1), "{kind:?} does not end the first term");
+    }
 }

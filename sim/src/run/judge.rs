@@ -26,7 +26,6 @@ impl<'a> Run<'a> {
     /// Ends the faults, waits for the cluster to recover, and checks everything that was recorded.
     pub(super) fn judge(&mut self) -> Result<Report, Vec<Violation>> {
         let fail = |property, detail: String| Err(vec![Violation::new(property, detail)]);
-        self.next_fault = self.plan.faults.len();
         self.is_loaded = false;
         self.cluster.mend();
         if self.plan.settings.tuning.quota_bytes > 0 {
@@ -57,6 +56,7 @@ impl<'a> Run<'a> {
         let finals = self.finals()?;
         let last = finals.iter().map(|last| last.revision).max().unwrap_or(0);
         self.wait(patience, |run| run.watchers.have_reached(last));
+        let pending = self.check_pending();
         self.compare_states()?;
         self.check_attached(&finals)?;
         let watchers = std::mem::replace(&mut self.watchers, Watchers::new(0, 0));
@@ -64,7 +64,21 @@ impl<'a> Run<'a> {
         let finals = finals.into_iter().map(|last| Final { events: events.clone(), ..last });
         let operations = std::mem::take(&mut self.load.operations);
         let history = History { operations, watches, finals: finals.collect() };
-        check(&history).map_err(|found| found.into_iter().map(Violation::from).collect())
+        let report = check(&history)
+            .map_err(|found| found.into_iter().map(Violation::from).collect::<Vec<_>>())?;
+        pending.map(|()| report)
+    }
+
+    /// Checks that no member counts a pending proposal once all calls have ended. The members' own
+    /// proposals get some time.
+    fn check_pending(&mut self) -> Result<(), Vec<Violation>> {
+        let limit = 5_000 * MILLISECOND + 20 * self.plan.round_trip_us() * 1_000;
+        if self.wait(limit, |run| run.cluster.lab.pending_proposals().is_empty()) {
+            return Ok(());
+        }
+        let pending = self.cluster.lab.pending_proposals();
+        let detail = format!("these nodes still count pending proposals: {pending:?}");
+        Err(vec![Violation::new(Property::CancelledCalls, detail)])
     }
 
     fn patience(&self) -> Nanos {

@@ -1,0 +1,110 @@
+//! Heals a majority of the listed voters and the links between them, while all other faults last.
+
+use coracle_core::platform::SplitMix64;
+use coracle_core::trace::Role;
+use coracle_worker::protocol::{Action, Condition, Lab, NodeNumber, NodeView};
+
+use super::Cluster;
+use crate::fault::{Fault, Kind};
+use crate::membership::{Voter, is_majority};
+
+/// The probability, in percent, that members without a fault are chosen first. Otherwise the choice
+/// would often end all faults.
+const PREFERS_HEALTHY: u64 = 80;
+
+impl Cluster {
+    /// Makes all faults last until [`Cluster::mend`], and heals nodes until they are a majority of
+    /// the newest list and of each list that one of them shows. Returns whether it healed any.
+    pub fn heal_majority(&mut self, random: &mut SplitMix64) -> bool {
+        self.trigger = None;
+        self.healed.get_or_insert_default();
+        let state = self.state();
+        let mut has_healed = false;
+        while let Some(mut candidates) = self.candidates(&state) {
+            let is_healthy = |node: &NodeNumber| !self.has_fault(*node, Kind::can_last);
+            if candidates.iter().any(is_healthy) && random.chance(PREFERS_HEALTHY) {
+                candidates.retain(is_healthy);
+            }
+            self.heal(candidates[random.below(candidates.len() as u64) as usize]);
+            has_healed = true;
+        }
+        has_healed
+    }
+
+    /// The nodes that can be healed in the first list that has no healed majority.
+    fn candidates(&self, state: &Lab) -> Option<Vec<NodeNumber>> {
+        let membership = self.membership.borrow();
+        let healed = state.nodes.iter().filter(|view| self.is_healed(view.id));
+        let shown = healed.map(|view| membership.shown_by(view.id));
+        [membership.newest()].into_iter().chain(shown).find_map(|list| {
+            let usable = list.iter().filter(|voter| self.has_its_data(voter, state));
+            let (healed, others): (Vec<_>, Vec<_>) =
+                usable.map(|voter| voter.node).partition(|node| self.is_healed(*node));
+            (healed.len() <= list.len() / 2 && !others.is_empty()).then_some(others)
+        })
+    }
+
+    /// Whether the voter's node exists, and has not lost the disk or the entries of this member.
+    fn has_its_data(&self, voter: &Voter, state: &Lab) -> bool {
+        let Some(view) = state.nodes.iter().find(|view| view.id == voter.node) else {
+            return false;
+        };
+        let is_damaged = self
+            .members
+            .get(&view.id)
+            .is_some_and(|member| member.lacks.is_some() && member.damaged == voter.id);
+        [0, voter.id].contains(&view.member) && !view.disk_lost && !is_damaged
+    }
+
+    fn is_healed(&self, node: NodeNumber) -> bool {
+        self.healed.as_ref().is_some_and(|healed| healed.contains(&node))
+    }
+
+    fn has_fault(&self, node: NodeNumber, counts: impl Fn(Kind) -> bool) -> bool {
+        self.active.iter().any(|(fault, victim)| *victim == node && counts(fault.kind))
+    }
+
+    /// Ends the faults of `node`, and those of its links to the other healed nodes.
+    pub fn heal(&mut self, node: NodeNumber) {
+        let is_own = |(fault, victim): &mut (Fault, NodeNumber)| {
+            *victim == node && !fault.kind.affects_links()
+        };
+        let ended: Vec<_> = self.active.extract_if(.., is_own).collect();
+        for (fault, _) in ended {
+            self.end(fault, node);
+        }
+        for other in self.healed.clone().unwrap_or_default() {
+            // With its own settings, the link is exempt from the faults of the whole network.
+            self.act([Action::Mend(node, other), Action::Link(node, other, self.usual_network())]);
+        }
+        self.healed.get_or_insert_default().insert(node);
+    }
+
+    /// The healed nodes that are voters in the newest list.
+    pub fn healed_voters(&self) -> Vec<NodeNumber> {
+        let membership = self.membership.borrow();
+        let listed = membership.newest().iter().map(|voter| voter.node);
+        let mut nodes: Vec<_> = listed.filter(|node| self.is_healed(*node)).collect();
+        nodes.sort_unstable();
+        nodes
+    }
+
+    /// A leader that was not healed and has a faulty link to a healed voter, but has no reason to
+    /// give way: its disk works, and it is connected to a majority in both directions.
+    pub fn leader_behind_faulty_link(&self) -> Option<NodeView> {
+        let (state, conductor) = (self.state(), &self.lab.conductor);
+        let running = || state.nodes.iter().filter(|view| view.condition == Condition::Up);
+        let leaders = running().filter(|view| view.role == Role::Leader);
+        let leader = leaders.max_by_key(|view| view.term)?;
+        let follows = |voter: &Voter| {
+            running().any(|view| view.id == voter.node)
+                && conductor.are_connected(leader.id, voter.node)
+        };
+        let works = is_majority(self.membership.borrow().newest(), follows)
+            && !self.has_fault(leader.id, |kind| kind == Kind::HungDisk);
+        let is_faulty = |node| !conductor.is_link_healthy(leader.id, node);
+        let is_apart =
+            !self.is_healed(leader.id) && self.healed_voters().into_iter().any(is_faulty);
+        (works && is_apart).then(|| leader.clone())
+    }
+}

@@ -1,0 +1,111 @@
+//! Follows the voters that `member list` shows at each node, and the steps of their changes.
+
+use std::collections::BTreeMap;
+
+use coracle_core::api::etcdserverpb::Member;
+use coracle_core::trace::{Change, Event, Note};
+use coracle_worker::node::{NodeProcess, number_at};
+use coracle_worker::protocol::{Nanos, NodeNumber, StepOutput};
+
+/// A listed member that is not a learner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Voter {
+    pub id: u64,
+    pub node: NodeNumber,
+    /// Whether it has published its name.
+    pub has_started: bool,
+}
+
+#[derive(Default)]
+pub struct Membership {
+    shown: BTreeMap<NodeNumber, Vec<Voter>>,
+    /// The list of the node that has applied the most entries, and the last of them at that time.
+    newest: (Vec<Voter>, u64),
+    /// The term and index of the newest entry of a change that was created.
+    created: (u64, u64),
+    /// The index of the newest entry of a change that was applied.
+    applied: u64,
+    /// The times of all steps of changes: an entry is created, or is applied for the first time.
+    pub steps: Vec<Nanos>,
+}
+
+impl Membership {
+    /// The newest list that any node has shown.
+    pub fn newest(&self) -> &[Voter] {
+        &self.newest.0
+    }
+
+    /// The last list that `node` has shown.
+    pub fn shown_by(&self, node: NodeNumber) -> &[Voter] {
+        self.shown.get(&node).map_or(&[], Vec::as_slice)
+    }
+
+    /// Processes a step of `node`. If that replaces the newest list, returns the former one.
+    pub fn look(
+        &mut self,
+        node: NodeNumber,
+        output: &StepOutput,
+        process: &NodeProcess,
+    ) -> Option<Vec<Voter>> {
+        for (at, event) in &output.events {
+            self.note_step(*at, event);
+        }
+        if !output.events.iter().any(|(_, event)| may_change_list(event)) {
+            return None;
+        }
+        let members = process.members()?;
+        // A new member shows the lists of the past while it applies the entries before its own.
+        let is_listed = members.iter().any(|member| member.id == output.status.member);
+        let voters: Vec<Voter> = members.iter().filter_map(voter).collect();
+        self.shown.insert(node, if is_listed { voters.clone() } else { Vec::new() });
+        let applied = output.status.applied;
+        let is_newest = applied > self.newest.1 || self.newest.0.is_empty();
+        is_newest.then(|| std::mem::replace(&mut self.newest, (voters, applied)).0)
+    }
+
+    fn note_step(&mut self, at: Nanos, event: &Event) {
+        match event {
+            Event::Note(Note::Entry { index, term, change, .. })
+                if is_step(change) && (*term, *index) > self.created =>
+            {
+                self.created = (*term, *index);
+            }
+            Event::Applied { index, change, .. } if is_step(change) && *index > self.applied => {
+                self.applied = *index;
+            }
+            _ => return,
+        }
+        self.steps.push(at);
+    }
+}
+
+/// Whether `counts` holds for more than half of `voters`.
+pub fn is_majority<T>(voters: &[T], counts: impl Fn(&T) -> bool) -> bool {
+    voters.iter().filter(|voter| counts(voter)).count() > voters.len() / 2
+}
+
+fn voter(member: &Member) -> Option<Voter> {
+    let node = number_at(member.peer_ur_ls.first()?)?;
+    let has_started = !member.name.is_empty();
+    (!member.is_learner).then_some(Voter { id: member.id, node, has_started })
+}
+
+fn is_step(change: &Change) -> bool {
+    matches!(
+        change,
+        Change::Membership { .. }
+            | Change::MemberAdd { .. }
+            | Change::MemberRemove { .. }
+            | Change::MemberPromote { .. }
+    )
+}
+
+fn may_change_list(event: &Event) -> bool {
+    match event {
+        Event::Started { .. } | Event::SnapshotInstalled { .. } => true,
+        Event::Applied { change, .. } => {
+            is_step(change) || matches!(change, Change::MemberPublish { .. })
+        }
+        _ => false,
+    }
+}

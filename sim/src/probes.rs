@@ -1,0 +1,139 @@
+//! Clients that test whether some members serve without interruption.
+//!
+//! At each member, one client puts a key and reads it linearizably, in turns. A member answers both
+//! only after it has applied all earlier entries, so they also show that it has caught up. Another
+//! client renews a lease at one member after the other, for longer than its TTL.
+
+use bytes::Bytes;
+use coracle_core::error::Error;
+use coracle_worker::protocol::{MILLISECOND, Nanos, NodeNumber};
+
+use crate::check::{Request, Write};
+use crate::commands::{Command, Line};
+use crate::load::granted_lease;
+use crate::plan::Plan;
+
+const SECOND: Nanos = 1_000 * MILLISECOND;
+/// The pause of each client between two commands.
+const PAUSE: Nanos = 400 * MILLISECOND;
+/// How often a request is repeated because permissions have changed.
+const MOST_REPETITIONS: u32 = 100;
+const KEY: &str = "probe";
+
+/// One attempt, in which every command must succeed.
+pub struct Probes {
+    nodes: Vec<NodeNumber>,
+    /// One for each of the nodes, and then the one with the lease.
+    clients: Vec<Client>,
+    timeout_ms: u64,
+    /// In seconds.
+    ttl: u64,
+    /// The lease's id, and when it would have been revoked without renewals.
+    lease: Option<(i64, Nanos)>,
+    has_kept_lease: bool,
+    /// A description of the first command that failed.
+    pub failure: Option<String>,
+}
+
+#[derive(Clone)]
+struct Client {
+    successes: usize,
+    /// How often its current request was repeated.
+    repetitions: u32,
+    /// When it starts its next command; `None` while one is running.
+    next: Option<Nanos>,
+}
+
+/// A command of one of the clients.
+pub struct Probe {
+    client: usize,
+    pub node: NodeNumber,
+    pub line: Line,
+    /// What the history must contain about it.
+    pub request: Option<Request>,
+}
+
+impl Probes {
+    /// An attempt at `nodes`, which begins a moment after `now`.
+    pub fn new(plan: &Plan, nodes: Vec<NodeNumber>, now: Nanos) -> Probes {
+        let round_trips_ms = |count| count * plan.round_trip_us() / 1_000;
+        let client = Client { successes: 0, repetitions: 0, next: Some(now + PAUSE) };
+        Probes {
+            clients: vec![client; nodes.len() + 1],
+            nodes,
+            timeout_ms: 5_000 + round_trips_ms(20),
+            ttl: 3 + round_trips_ms(12) / 1_000,
+            lease: None,
+            has_kept_lease: false,
+            failure: None,
+        }
+    }
+
+    /// Whether every member has served a write, a read and a renewal, and the lease has outlived
+    /// its TTL.
+    pub fn have_passed(&self) -> bool {
+        let have_served = self.clients.iter().all(|client| client.successes >= 2);
+        self.failure.is_none() && self.has_kept_lease && have_served
+    }
+
+    /// The next command that is due, unless the attempt has passed or failed.
+    pub fn draw(&mut self, now: Nanos) -> Option<Probe> {
+        if self.failure.is_some() || self.have_passed() {
+            return None;
+        }
+        let is_due = |client: &Client| client.next.is_some_and(|next| next <= now);
+        let client = self.clients.iter().position(is_due)?;
+        self.clients[client].next = None;
+        let turn = self.clients[client].successes;
+        let own = self.nodes.get(client).copied();
+        let key = Bytes::from(KEY);
+        let (text, request) = match (own, self.lease) {
+            (Some(node), _) if turn.is_multiple_of(2) => {
+                let value = format!("{node}-{now}");
+                let text = format!("put {KEY} {value} --prev-kv -w protobuf");
+                let writes = vec![Write::Put { key, value: value.into() }];
+                (text, Some(Request::Write { guard: None, writes }))
+            }
+            (Some(_), _) => {
+                let read = Request::Read { key, range_end: Bytes::new(), serializable: false };
+                (format!("get {KEY} -w protobuf"), Some(read))
+            }
+            (None, None) => (format!("lease grant {}", self.ttl), None),
+            (None, Some((id, _))) => (format!("lease keep-alive --once {id:x}"), None),
+        };
+        let node = own.unwrap_or(self.nodes[turn % self.nodes.len()]);
+        let limit = self.timeout_ms;
+        let line =
+            Line::new(format!("{text} --command-timeout={limit}ms --dial-timeout={limit}ms"));
+        Some(Probe { client, node, line, request })
+    }
+
+    /// Processes the end of `probe`'s command.
+    pub fn ended(&mut self, probe: &Probe, command: &Command, now: Nanos) {
+        let client = &mut self.clients[probe.client];
+        client.next = Some(now + PAUSE);
+        let Some(text) = command.text() else {
+            // etcd's client repeats a request during which the permissions have changed.
+            let is_repeated = command.complaint.contains(Error::AuthOldRevision.message());
+            if !is_repeated || client.repetitions == MOST_REPETITIONS {
+                let (line, node, error) = (&probe.line.text, probe.node, command.complaint.trim());
+                self.failure.get_or_insert(format!("`{line}` at node {node}: {error}"));
+            }
+            client.repetitions += 1;
+            return;
+        };
+        client.repetitions = 0;
+        client.successes += 1;
+        if probe.request.is_some() {
+            return;
+        }
+        match self.lease {
+            None => {
+                self.lease = granted_lease(&text).map(|(id, ttl)| (id, now + (ttl + 1) * SECOND))
+            }
+            Some((_, end)) => {
+                self.has_kept_lease = command.started > end && client.successes > self.nodes.len()
+            }
+        }
+    }
+}

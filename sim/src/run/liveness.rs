@@ -1,0 +1,109 @@
+//! Liveness under lasting faults: a healed majority must serve while all other faults and the load
+//! continue. The model is TigerBeetle's "Simulation Testing For Liveness".
+
+use std::collections::BTreeMap;
+
+use coracle_core::platform::SplitMix64;
+use coracle_worker::protocol::{MILLISECOND, Nanos, NodeNumber, NodeView};
+
+use super::{ROUND, Run};
+use crate::probes::{Probe, Probes};
+use crate::violation::{Property, Violation};
+
+/// The healed voters.
+struct Majority {
+    random: SplitMix64,
+    nodes: Vec<NodeNumber>,
+    /// When they last changed.
+    since: Nanos,
+}
+
+impl Run<'_> {
+    /// Heals a majority, and probes it until an attempt passes. An attempt that begins after the
+    /// plan's limit must pass.
+    pub(super) fn check_liveness(&mut self) {
+        if self.plan.settings.tuning.low_limits {
+            self.load.throttle();
+        }
+        let entries = self.cluster.state().nodes.iter().map(|node| node.last_index).max();
+        let limit = self.plan.liveness_limit(entries.unwrap_or_default()) * MILLISECOND;
+        let random = SplitMix64(self.plan.seed ^ 0x11fe);
+        let mut majority = Majority { random, nodes: Vec::new(), since: self.now() };
+        while !self.has_failed() {
+            self.update(&mut majority);
+            let (begun, before) = (self.now(), self.cluster.leader_behind_faulty_link());
+            let Err(failure) = self.probe(&mut majority) else { return };
+            if let Some((before, after)) = before.zip(self.cluster.leader_behind_faulty_link())
+                && before.term == after.term
+                && before.commit < after.commit
+            {
+                // Raft does not replace a leader that commits with a majority of its own.
+                self.cluster.heal(after.id);
+            } else if begun > majority.since + limit {
+                let violation = self.describe(&majority, &failure);
+                self.cluster.violations.push(violation);
+            }
+        }
+    }
+
+    /// Heals more members if the lists have changed. The time limit then begins again.
+    fn update(&mut self, majority: &mut Majority) {
+        let has_healed = self.cluster.heal_majority(&mut majority.random);
+        let nodes = self.cluster.healed_voters();
+        if has_healed || nodes != majority.nodes {
+            majority.nodes = nodes;
+            majority.since = self.now();
+        }
+    }
+
+    /// Makes one attempt, and waits for all its commands. Returns the first failure.
+    fn probe(&mut self, majority: &mut Majority) -> Result<(), String> {
+        let mut probes = Probes::new(self.plan, majority.nodes.clone(), self.now());
+        let mut running: BTreeMap<u64, Probe> = BTreeMap::new();
+        let mut next_update = 0;
+        while !self.has_failed() {
+            self.go_on();
+            let now = self.now();
+            if now >= next_update {
+                next_update = now + ROUND;
+                self.update(majority);
+            }
+            while let Some((id, command)) = self.answers.pop_first() {
+                let Some(probe) = running.remove(&id) else { continue };
+                probes.ended(&probe, &command, now);
+                if let Some(request) = probe.request {
+                    let client = format!("the probe of node {}", probe.node);
+                    self.load.record(client, request, &command, now, false);
+                }
+            }
+            while let Some(probe) = probes.draw(now) {
+                let id = self.commands.begin(&mut self.cluster.lab, probe.node, probe.line.clone());
+                running.insert(id, probe);
+            }
+            if running.is_empty() && (probes.have_passed() || probes.failure.is_some()) {
+                break;
+            }
+        }
+        probes.failure.map_or(Ok(()), Err)
+    }
+
+    fn describe(&self, majority: &Majority, failure: &str) -> Violation {
+        let line = |view: &NodeView| {
+            let NodeView { id, condition, role, term, last_index, commit, applied, .. } = view;
+            format!(
+                "  node {id}: {condition:?}, {role:?} in term {term}, {} voters, last entry \
+                 {last_index}, committed {commit}, applied {applied}",
+                view.voters.len()
+            )
+        };
+        let lines: Vec<String> = self.cluster.state().nodes.iter().map(line).collect();
+        let detail = format!(
+            "nodes {:?} were healed at {:.3} s and do not serve at {:.3} s: {failure}\n{}",
+            majority.nodes,
+            majority.since as f64 / 1e9,
+            self.now() as f64 / 1e9,
+            lines.join("\n")
+        );
+        Violation::new(Property::Liveness, detail)
+    }
+}
