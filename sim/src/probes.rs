@@ -6,7 +6,8 @@
 
 use bytes::Bytes;
 use coracle_core::error::Error;
-use coracle_worker::protocol::{MILLISECOND, Nanos, NodeNumber};
+use coracle_core::trace::Role;
+use coracle_worker::protocol::{Lab, MILLISECOND, Nanos, NodeNumber};
 
 use crate::check::{Request, Write};
 use crate::commands::{Command, Line};
@@ -54,15 +55,18 @@ pub struct Probe {
 }
 
 impl Probes {
-    /// An attempt at `nodes`, which begins a moment after `now`.
-    pub fn new(plan: &Plan, nodes: Vec<NodeNumber>, now: Nanos) -> Probes {
+    /// An attempt at `nodes`, which begins a moment after `state`.
+    pub fn new(plan: &Plan, nodes: Vec<NodeNumber>, state: &Lab) -> Probes {
+        // The leader's clock measures the TTL, and may still run fast.
+        let leaders = state.nodes.iter().filter(|view| view.role == Role::Leader);
+        let permille = leaders.map(|view| u64::from(view.clock_permille)).fold(1_000, u64::max);
         let round_trips_ms = |count| count * plan.round_trip_us() / 1_000;
-        let client = Client { successes: 0, repetitions: 0, next: Some(now + PAUSE) };
+        let client = Client { successes: 0, repetitions: 0, next: Some(state.time + PAUSE) };
         Probes {
             clients: vec![client; nodes.len() + 1],
             nodes,
             timeout_ms: 5_000 + round_trips_ms(20),
-            ttl: 3 + round_trips_ms(12) / 1_000,
+            ttl: (3_000 + round_trips_ms(12)) * permille / 1_000_000,
             lease: None,
             has_kept_lease: false,
             failure: None,

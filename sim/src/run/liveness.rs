@@ -58,7 +58,7 @@ impl Run<'_> {
 
     /// Makes one attempt, and waits for all its commands. Returns the first failure.
     fn probe(&mut self, majority: &mut Majority) -> Result<(), String> {
-        let mut probes = Probes::new(self.plan, majority.nodes.clone(), self.now());
+        let mut probes = Probes::new(self.plan, majority.nodes.clone(), &self.cluster.state());
         let mut running: BTreeMap<u64, Probe> = BTreeMap::new();
         let mut next_update = 0;
         while !self.has_failed() {
