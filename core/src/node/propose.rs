@@ -68,6 +68,14 @@ impl<P: Platform> Node<P> {
         }
         let encoded = self.encode(self.next_command_id(), &Identity::Internal, request)?;
         let proposed = async {
+            // Like a client's write, it waits for the end of a change of the voters.
+            while !self.is_writable() {
+                let role = self.leadership.role();
+                if !role.is_leader || role.term != term {
+                    return Err(Error::NotLeader);
+                }
+                self.pause_for_leader().await?;
+            }
             match self.consensus.propose_in_term(term, encoded).await {
                 Ok((_, outcome)) => outcome,
                 Err(ProposeError::NotAccepted) => Err(Error::NotLeader),

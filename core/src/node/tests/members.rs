@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_channel::oneshot;
 
 use super::cluster::{Cluster, HEALTH_INTERVAL, url};
+use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller;
@@ -103,6 +104,22 @@ fn change(cluster: &Cluster, leader: Tag, tag: Tag) -> oneshot::Receiver<Result<
             None => node.member_add(by, add).await.map(drop),
         }
     })
+}
+
+#[test]
+fn no_lease_is_revoked_between_the_two_entries_of_a_change() {
+    let cluster = Cluster::new(4);
+    cluster.run(HEALTH_INTERVAL);
+    let leader = cluster.leader();
+    let node = cluster.nodes[&leader].clone();
+    let _removal = change(&cluster, leader, cluster.others(leader)[0]);
+    cluster.until("Raft has three voters", |_| node.raft_voters().len() == 3);
+    let (revoked, listed) = cluster.run_on(leader, async move {
+        let revoke = CommandRequest::LeaseRevoke(pb::LeaseRevokeRequest { id: 7 });
+        let revoked = node.propose_as_leader(node.leadership.term(), revoke).await;
+        (revoked.map(drop), node.members.list().len())
+    });
+    assert_eq!((revoked, listed), (Err(Error::LeaseNotFound), 3));
 }
 
 #[test]
