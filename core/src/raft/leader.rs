@@ -131,9 +131,13 @@ impl<R: AsyncRuntime> Consensus<R> {
         followers.quorum_silence.store(silence.as_millis() as u64, Ordering::Relaxed);
         followers.call_back.store(cut_off > 0, Ordering::Relaxed);
 
+        // The voters that do not answer this member may still answer its successor.
+        let useless_for = faults.not_callable.max(faults.apply_stalled);
+        let may_be_partitioned =
+            others.len() >= majority && useless_for >= self.options.stall_limit();
         if faults.no_quorum >= timeout * 2 {
             Some(Exit::Resign("quorum is not active"))
-        } else if answering < majority {
+        } else if answering < majority && !may_be_partitioned {
             let hangs = faults.log_stalled >= self.options.stall_limit();
             (hangs && others.len() >= majority).then_some(Exit::Resign("its log's disk hangs"))
         } else if faults.log_stalled >= timeout * 2 {

@@ -44,7 +44,8 @@
 //!     for 2 *T* or its state for 5 *T*: it would soon stop all writes. Without such a majority it
 //!     resigns when the log has been stuck for 5 *T*, because the others may reach each other.
 //! 11. It also hands over if no majority can call it, because followers serve clients through
-//!     requests to the leader.
+//!     requests to the leader. If too few others answer it, it waits 5 *T* before it does so, or
+//!     before it hands over a stuck state: the silent ones may be down, or only cut off from it.
 //! 12. A restarted leader must be elected again, because the commit index is not synced.
 //! 13. A leader accepts writes only while Raft's voters are those of the member table
 //!     (`node/member_change.rs`).

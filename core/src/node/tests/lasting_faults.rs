@@ -56,6 +56,17 @@ fn a_leader_that_cannot_be_called_hands_over() {
 }
 
 #[test]
+fn a_leader_that_cannot_be_called_and_reaches_only_one_follower_hands_over() {
+    for (cluster, leader) in clusters() {
+        let apart = cluster.others(leader)[1];
+        cluster.lose(move |sent| {
+            sent.to == leader && !sent.is_answer || (sent.from, sent.to) == (leader, apart)
+        });
+        expect_others_serve(&cluster, leader);
+    }
+}
+
+#[test]
 fn a_follower_that_cannot_call_does_not_depose_the_leader() {
     for (cluster, leader) in clusters() {
         let (follower, term) = (cluster.others(leader)[0], cluster.nodes[&leader].info().term);
