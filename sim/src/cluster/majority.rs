@@ -5,7 +5,7 @@ use coracle_core::trace::Role;
 use coracle_worker::protocol::{Action, Condition, Lab, NodeNumber, NodeView};
 
 use super::Cluster;
-use crate::fault::{Fault, Kind};
+use crate::fault::Fault;
 use crate::membership::{Voter, is_majority};
 
 /// The probability, in percent, that members without a fault are chosen first. Otherwise the choice
@@ -21,7 +21,7 @@ impl Cluster {
         let state = self.state();
         let mut has_healed = false;
         while let Some(mut candidates) = self.candidates(&state) {
-            let is_healthy = |node: &NodeNumber| !self.has_fault(*node, Kind::can_last);
+            let is_healthy = |node: &NodeNumber| !self.has_fault(*node);
             if candidates.iter().any(is_healthy) && random.chance(PREFERS_HEALTHY) {
                 candidates.retain(is_healthy);
             }
@@ -60,8 +60,8 @@ impl Cluster {
         self.healed.as_ref().is_some_and(|healed| healed.contains(&node))
     }
 
-    fn has_fault(&self, node: NodeNumber, counts: impl Fn(Kind) -> bool) -> bool {
-        self.active.iter().any(|(fault, victim)| *victim == node && counts(fault.kind))
+    fn has_fault(&self, node: NodeNumber) -> bool {
+        self.active.iter().any(|(fault, victim)| *victim == node && fault.kind.can_last())
     }
 
     /// Ends the faults of `node`, and those of its links to the other healed nodes.
@@ -89,8 +89,8 @@ impl Cluster {
         nodes
     }
 
-    /// A leader that was not healed and has a faulty link to a healed voter, but has no reason to
-    /// give way: its disk works, and it is connected to a majority in both directions.
+    /// A leader that was not healed and has a faulty link to a healed voter, but is connected to
+    /// a majority in both directions.
     pub fn leader_behind_faulty_link(&self) -> Option<NodeView> {
         let (state, conductor) = (self.state(), &self.lab.conductor);
         let running = || state.nodes.iter().filter(|view| view.condition == Condition::Up);
@@ -100,8 +100,7 @@ impl Cluster {
             running().any(|view| view.id == voter.node)
                 && conductor.are_connected(leader.id, voter.node)
         };
-        let works = is_majority(self.membership.borrow().newest(), follows)
-            && !self.has_fault(leader.id, |kind| kind == Kind::HungDisk);
+        let works = is_majority(self.membership.borrow().newest(), follows);
         let is_faulty = |node| !conductor.is_link_healthy(leader.id, node);
         let is_apart =
             !self.is_healed(leader.id) && self.healed_voters().into_iter().any(is_faulty);

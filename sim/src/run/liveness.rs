@@ -35,7 +35,7 @@ impl Run<'_> {
             let Err(failure) = self.probe(&mut majority) else { return };
             if let Some((before, after)) = before.zip(self.cluster.leader_behind_faulty_link())
                 && before.term == after.term
-                && before.commit < after.commit
+                && before.applied < after.applied
             {
                 // Raft does not replace a leader that commits with a majority of its own.
                 self.cluster.heal(after.id);
