@@ -327,7 +327,7 @@ const NO_MAJORITY: Scenario = Scenario {
             tab: None,
         },
         Stop {
-            script: &[Until(NEW_LEADER), Exec("NEW", "put colour blue"), Run(300)],
+            script: &[Until(NEW_LEADER), Exec("NEW", "put colour blue"), Run(180)],
             title: "Two leaders, and one that counts",
             text: "The others heard from no leader and elected node NEW in term TERM. It reaches a \
                    majority, so a write there succeeds at once. Node LEADER has not noticed any of \
