@@ -353,18 +353,18 @@ fn kv_07_a_distant_follower_reads_the_latest_writes() {
 }
 
 #[test]
-fn kv_07_requests_time_out_if_a_round_trip_exceeds_the_election_timeout() {
+fn kv_07_requests_time_out_if_a_round_trip_exceeds_five_election_timeouts() {
     let mut lab = Laboratory::new(settings(3, 21));
     lab.leader();
     lab.exec("put a 1", None);
     lab.run(500);
-    lab.act(Action::Network(NetworkChange { delay_ms: Some(1_000.0), ..Default::default() }));
+    lab.act(Action::Network(NetworkChange { delay_ms: Some(1_600.0), ..Default::default() }));
     lab.run(5_000);
     for node in 1..=3 {
-        let get = lab.exec("get a --command-timeout=10s", Some(node));
+        let get = lab.exec("get a --command-timeout=20s", Some(node));
         assert_eq!((get.code, get.stdout.as_str()), (1, ""), "{get:?}");
         assert!(get.stderr.contains("timed out"), "{get:?}");
-        let stale = lab.exec("get a --consistency=s --command-timeout=10s", Some(node));
+        let stale = lab.exec("get a --consistency=s --command-timeout=20s", Some(node));
         assert_eq!(stale.stdout, "a\n1\n", "{stale:?}");
     }
     lab.act(Action::Network(NetworkChange { delay_ms: Some(10.0), ..Default::default() }));
