@@ -6,7 +6,7 @@ use std::process::Command;
 use coracle_sim::fault::{Fault, Kind, LASTING, Victim};
 use coracle_sim::laboratory::{Laboratory, settings};
 use coracle_sim::{Plan, Run};
-use coracle_worker::protocol::{Answer, Request};
+use coracle_worker::protocol::{Action, Answer, NetworkChange, Request};
 
 /// This environment variable makes the test process print only the trace's hash.
 const IS_SECOND: &str = "CORACLE_PRINT_TRACE_HASH";
@@ -66,4 +66,18 @@ fn a_majority_serves_while_a_fault_of_its_leader_lasts() {
         let terms = run.cluster.state().nodes.into_iter().map(|node| node.term);
         assert!(terms.min() > Some(1), "{kind:?} does not end the first term");
     }
+}
+
+#[test]
+fn a_leader_that_cannot_be_called_hands_over_although_one_link_is_slow() {
+    let mut lab = Laboratory::new(settings(3, 1));
+    lab.run(3_000);
+    let leader = lab.leader();
+    let (near, far) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let slow = NetworkChange { delay_ms: Some(700.0), ..NetworkChange::default() };
+    lab.act(Action::Link(leader, far, slow));
+    lab.run(5_000);
+    lab.act(Action::BlockCalls(near, leader));
+    lab.act(Action::BlockCalls(far, leader));
+    assert!((0..4).any(|_| lab.exec("put k v", Some(near)).code == 0));
 }

@@ -109,9 +109,12 @@ impl<R: AsyncRuntime> Consensus<R> {
         let silence = others[..needed].last().map_or(Duration::ZERO, |(_, last)| last.silence(now));
         let contacts = others.iter().map(|(_, contact)| contact);
         let answering = contacts.filter(|contact| contact.silence(now) < timeout);
-        // Over a slow link, a follower takes a late answer for a missing one.
-        let cut_off = answering.clone().filter(|one| one.cannot_call && one.round_trip < timeout);
-        let (cut_off, answering) = (cut_off.count(), answering.count());
+        // Over a slow link, a follower takes a late answer for a missing one. So its report counts
+        // only together with that of a follower with a fast link.
+        let reports = answering.clone().filter(|one| one.cannot_call);
+        let is_credible = reports.clone().any(|one| one.round_trip < timeout);
+        let cut_off = if is_credible { reports.count() } else { 0 };
+        let answering = answering.count();
         let (applied, committed) = {
             let metrics = self.metrics.borrow_watched();
             (metrics.last_applied, metrics.local_committed)
