@@ -298,8 +298,12 @@ impl<P: Platform> Node<P> {
     /// Waits until the member table has this member's name and client URLs, so that clients see
     /// them in member lists. After `--force-new-cluster` it also waits until the lost members are
     /// removed: a later start without that flag must not bring them back.
+    ///
+    /// The only voter also waits until it has elected itself. Otherwise a watcher that reconnects
+    /// after a restart could be told that there is no leader, and would end.
     pub async fn published(&self) {
-        while !self.is_published() || self.forgetting.load(Ordering::Acquire) {
+        let is_electing = || !self.has_leader() && self.voters().iter().eq([&self.member_id]);
+        while !self.is_published() || is_electing() || self.forgetting.load(Ordering::Acquire) {
             P::Runtime::sleep(PUBLISHED_LOOKS).await;
         }
     }

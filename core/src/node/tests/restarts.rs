@@ -152,3 +152,17 @@ fn reads_at_once(cluster: &mut Cluster, tag: Tag) -> bool {
     cluster.run(Duration::from_micros(100));
     read.try_recv().expect("the member runs").is_some_and(|answer| answer.is_ok())
 }
+
+#[test]
+fn a_restarted_only_voter_is_ready_for_clients_when_it_leads() {
+    let mut cluster = Cluster::new(1);
+    cluster.run(Duration::from_secs(1));
+    cluster.kill(1);
+    cluster.slow_down(1, "wal", Duration::from_millis(20));
+    cluster.start(1);
+    let node = cluster.nodes[&1].clone();
+    assert!(cluster.run_on(1, async move {
+        node.published().await;
+        node.has_leader()
+    }));
+}
