@@ -31,7 +31,7 @@ use crate::{build, dist, edge, paths, released, scripts, setup, sim, www};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// The parts to run [default: all, in this order].
+    /// The parts to run [default: from source to sim, in this order].
     #[arg(value_name = "PART")]
     parts: Vec<Part>,
     /// Also run what takes long: more seeds, longer chaos, Firefox, Rust clients, the packages.
@@ -77,10 +77,14 @@ pub(crate) fn test(options: &Options) -> Result<()> {
         false => options.parts.contains(part),
     };
     let (mut steps, mut outcome, mut not_run) = (Steps::default(), Ok(()), Vec::new());
+    let is_default = options.parts.is_empty() && !options.long;
+    let skips_upgrade = is_default && !released::contains(paths::root(), released::COMMITS[0]);
     let mut simulator = None;
     for part in Part::value_variants() {
         let value = part.to_possible_value().context("every part has a name")?;
-        if outcome.is_ok() && is_wanted(part) {
+        if *part == Part::Upgrade && skips_upgrade {
+            not_run.push("upgrade (it needs the history: `git fetch --unshallow`)".to_owned());
+        } else if outcome.is_ok() && is_wanted(part) {
             let purpose = value.get_help().map(ToString::to_string).unwrap_or_default();
             outcome = steps.step(value.get_name(), &purpose, || {
                 part.run(options.long, &mut simulator)?;

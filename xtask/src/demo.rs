@@ -3,10 +3,10 @@
 //! The page comes first, so that the visitor can use it while the server is built. Both are built
 //! as for the tests, with little optimisation.
 //!
-//! The members are processes, each with its own data folder and log file.
-//! They run in their own process groups, so that Ctrl-C only reaches this program, which then stops
-//! them: it sends SIGTERM, waits, and kills those that remain. When a member ends during the demo,
-//! it is reported but not restarted, so that users can kill members and watch the others.
+//! The members are processes, each with its own data folder and log file. They run in their own
+//! process groups, so that Ctrl-C only reaches this program, which then stops them: it sends
+//! SIGTERM, waits, and kills those that remain. When a member ends during the demo, it is reported
+//! but not restarted, so that users can kill members and watch the others.
 
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};

@@ -47,15 +47,16 @@ fn adapt_manifest(path: &Path, commit: &str) -> Result<()> {
     Ok(fs::write(path, lines.join("\n"))?)
 }
 
+/// Whether `repository` has the commit. A shallow clone or an archive does not.
+pub(crate) fn contains(repository: &Path, commit: &str) -> bool {
+    let mut git = Command::new("git");
+    git.current_dir(repository).args(["rev-parse", "--verify", "--quiet"]);
+    capture(git.arg(format!("{commit}^{{commit}}"))).is_ok()
+}
+
 /// Writes the files of the commit, which `repository` must contain, to the folder `source`.
 fn unpack(repository: &Path, commit: &str, source: &Path) -> Result<()> {
-    let git = || {
-        let mut git = Command::new("git");
-        git.current_dir(repository);
-        git
-    };
-    let object = format!("{commit}^{{commit}}");
-    if capture(git().args(["rev-parse", "--verify", "--quiet", &object])).is_err() {
+    if !contains(repository, commit) {
         bail!(
             "this clone does not contain commit {commit}, a released version, which the upgrade \
              tests need: get the whole history with `git fetch --unshallow`"
@@ -63,7 +64,11 @@ fn unpack(repository: &Path, commit: &str, source: &Path) -> Result<()> {
     }
     fs::create_dir_all(source)?;
     let archive = source.with_extension("tar");
-    run(git().args(["archive", "--output"]).arg(&archive).arg(commit))?;
+    run(Command::new("git")
+        .current_dir(repository)
+        .args(["archive", "--output"])
+        .arg(&archive)
+        .arg(commit))?;
     run(Command::new("tar").arg("-xf").arg(&archive).arg("-C").arg(source))
 }
 
