@@ -19,7 +19,7 @@ pub const OTHER_CLUSTER_TEXT: &str = "the peer belongs to cluster";
 pub const OTHER_CLUSTER_REMEDY: &str = "if the cluster was restored, move the data directory of \
     each member that was left out aside, and restore the same snapshot for it with the same \
     release and flags, or remove the member and add it again; otherwise check --data-dir, \
-    --initial-cluster and --initial-cluster-token";
+    --initial-cluster, --initial-cluster-state and --initial-cluster-token";
 
 impl<P: Platform> Node<P> {
     /// Stops this member once another cluster answers in place of a majority of the voters. Hosts
