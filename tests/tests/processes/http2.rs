@@ -137,15 +137,19 @@ impl Http2 {
     fn range(&mut self) -> Result<()> {
         let request = pb::RangeRequest { key: "key".into(), ..Default::default() };
         let stream = self.call(RANGE, &request, true)?;
-        self.wait_for_status(stream)
+        ensure!(self.wait_for_status(stream)?, "the call has failed");
+        Ok(())
     }
 
-    fn wait_for_status(&mut self, stream: u32) -> Result<()> {
+    /// Waits for the end of a call; returns whether a message came before it.
+    fn wait_for_status(&mut self, stream: u32) -> Result<bool> {
+        let mut has_message = false;
         loop {
             let frame = self.next()?;
             ensure!(frame.kind != GOAWAY, "the server closes the connection");
+            has_message |= frame.stream == stream && frame.kind == DATA;
             if frame.stream == stream && frame.kind == HEADERS && frame.flags & END_STREAM != 0 {
-                return Ok(());
+                return Ok(has_message);
             }
         }
     }
@@ -329,7 +333,7 @@ fn w_04_late_messages_of_rejected_calls_do_not_end_the_connection() -> Result<()
         let mut connection = Http2::connect(&cluster.client_address(0))?;
         for _ in 0..REFUSALS {
             let stream = connection.begin("/etcdserverpb.Watch/Nothing")?;
-            connection.wait_for_status(stream)?;
+            ensure!(!connection.wait_for_status(stream)?, "an unknown method has answered");
             connection.message(stream, &pb::WatchRequest::default(), false)?;
             connection.send(RST_STREAM, 0, stream, &NO_ERROR)?;
         }
