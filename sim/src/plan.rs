@@ -62,10 +62,9 @@ impl Plan {
     }
 
     /// The time after which a healed majority must serve, in milliseconds. Its members may wait ten
-    /// election timeouts for a faulty one before their elections begin, and a leader repeats a lost
-    /// chunk of a snapshot after 32 seconds.
+    /// election timeouts for a faulty one before their elections begin.
     pub fn liveness_limit(&self, entries: u64) -> u64 {
-        40_000 + 30 * u64::from(self.settings.election_ms) + self.catch_up_time(entries)
+        10_000 + 30 * u64::from(self.settings.election_ms) + self.catch_up_time(entries)
     }
 
     /// How many milliseconds a member may need to catch up. With low limits, a message contains at

@@ -285,9 +285,9 @@ impl Network {
                 target: self.target,
                 timeout,
             }),
-            TransportError::Broken(_) => RPCError::Network(NetworkError::new(&error)),
+            TransportError::Broken(_) => unexpected(&error.to_string()),
             TransportError::Unreachable(_) | TransportError::Refused(_) => {
-                RPCError::Unreachable(Unreachable::new(&error))
+                RPCError::Unreachable(Unreachable::from_string(error))
             }
         }
     }
@@ -355,10 +355,8 @@ impl Network {
             ..pb::SnapshotChunk::default()
         };
         // If its host is down, nothing refuses messages, and the time limit for a chunk is long.
-        let round_trip = self.with_contact(|contact| contact.round_trip);
-        let timeout = self.factory.options.election_timeout.max(round_trip) * 2;
         if let Err(error @ (TransportError::Timeout(_) | TransportError::Unreachable(_))) =
-            self.exchange(Request::Members(pb::Members {}), timeout).await
+            self.exchange(Request::Members(pb::Members {}), self.answer_time()).await
         {
             return Err(StreamingError::Unreachable(Unreachable::new(&error)));
         }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::cluster::Cluster;
+use crate::api::coraclepb::peer_request::Request;
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller;
 use crate::node::NodeConfig;
@@ -154,4 +155,28 @@ fn snapshots_for_a_returning_member(value: &'static str) -> u64 {
 fn the_log_is_kept_for_a_member_that_receives_a_snapshot_up_to_a_limit() {
     assert_eq!(snapshots_for_a_returning_member("small"), 1);
     assert!(snapshots_for_a_returning_member("large".repeat(10_000).leak()) > 1);
+}
+
+#[test]
+fn a_lost_chunk_of_a_snapshot_is_repeated_within_seconds() {
+    for loses_answers in [false, true] {
+        let mut cluster = Cluster::with(3, |config| {
+            (config.snapshot_count, config.snapshot_catchup_entries) = (20, 5);
+        });
+        cluster.run(SECOND);
+        let leader = cluster.leader();
+        let away = cluster.others(leader)[0];
+        cluster.kill(away);
+        (0..200).for_each(|number| cluster.put(leader, number.to_string(), ""));
+        cluster.run(SECOND);
+        cluster.lose(move |sent| {
+            matches!(sent.request, Request::Snapshot(_)) && sent.is_answer == loses_answers
+        });
+        cluster.start(away);
+        cluster.run(SECOND);
+        assert!(!cluster.serves(away));
+        cluster.heal();
+        cluster.run(SECOND * 4);
+        assert!(cluster.serves(away));
+    }
 }

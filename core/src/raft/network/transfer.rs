@@ -4,8 +4,10 @@
 //! installs the whole state. So a transfer has no time limit while the member says that it is
 //! working. (A member of the first release does not say so, and gets [`ANSWER_TIME`].)
 
+use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::future::select;
 use openraft::AsyncRuntime;
 
 use super::{Network, Request, Response};
@@ -14,8 +16,10 @@ use crate::platform::TransportError;
 
 /// The text by which a member says that it is still working on a chunk.
 pub const AT_WORK_TEXT: &str = "this chunk is being worked on";
-/// How long to wait for an answer before asking for it again.
+/// The time limit for the answer to a chunk.
 const ANSWER_TIME: Duration = Duration::from_secs(30);
+/// Over a link of at least this many bytes a second, a chunk is sent only once.
+const CHUNK_RATE: u64 = 32 * 1024;
 /// How long a member may be silent or unreachable.
 const SILENCE: Duration = Duration::from_secs(60);
 /// Pause before a chunk is sent again.
@@ -34,7 +38,7 @@ impl Network {
         let meters = &self.factory.meters;
         let mut heard = meters.now();
         loop {
-            match self.exchange(Request::Snapshot(chunk.clone()), ANSWER_TIME).await {
+            match self.exchange_chunk::<R>(&chunk).await {
                 Ok(Response::Snapshot(answer)) => {
                     return answer.vote.ok_or_else(|| broken("a snapshot answer without a vote"));
                 }
@@ -52,6 +56,34 @@ impl Network {
             chunk.again = true;
             R::sleep(PAUSE).await;
         }
+    }
+
+    /// Sends `chunk`, and copies of it while the answer is overdue: a majority may need the member,
+    /// and the chunk may be lost. Errors for the copies are ignored, because a member of the first
+    /// release rejects them while it works on the original.
+    async fn exchange_chunk<R: AsyncRuntime>(
+        &self,
+        chunk: &pb::SnapshotChunk,
+    ) -> Result<Response, TransportError> {
+        let transfer = Duration::from_millis(chunk.data.len() as u64 * 1_000 / CHUNK_RATE);
+        let due = self.answer_time().max(PAUSE) + transfer;
+        let copies = pin!(async {
+            loop {
+                R::sleep(due).await;
+                let copy = Request::Snapshot(pb::SnapshotChunk { again: true, ..chunk.clone() });
+                if let Ok(answer) = self.call(copy, due).await {
+                    return Ok(answer);
+                }
+            }
+        });
+        let original = pin!(self.exchange(Request::Snapshot(chunk.clone()), ANSWER_TIME));
+        select(original, copies).await.factor_first().0
+    }
+
+    /// The time after which the answer to a small request counts as lost.
+    pub(super) fn answer_time(&self) -> Duration {
+        let round_trip = self.with_contact(|contact| contact.round_trip);
+        self.factory.options.election_timeout.max(round_trip) * 2
     }
 }
 
