@@ -430,8 +430,10 @@ impl Cluster {
         let state = self.state();
         for view in &state.nodes {
             // A member that is down while it waits for its promotion would never catch up.
-            let waits =
-                view.condition != Condition::Up && self.lab.conductor.awaits_promotion(view.id);
+            // A member of the healed majority may be needed to commit its own removal.
+            let is_needed = self.healed.as_ref().is_some_and(|healed| healed.contains(&view.id));
+            let waits = view.condition != Condition::Up
+                && (is_needed || self.lab.conductor.awaits_promotion(view.id));
             if self.lab.conductor.is_changing(view.id) && !waits {
                 continue;
             }
