@@ -2,38 +2,26 @@
 //! joins.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream::{FuturesUnordered, StreamExt};
 
+use super::join::{adopt, ask_for_members, join};
 use super::task::version::OWN_VERSION;
 use super::{InitialClusterState, NodeConfig, StartError};
 use crate::api::coraclepb as pb;
-use crate::api::coraclepb::peer_request::Request;
-use crate::api::coraclepb::peer_response::Response;
 use crate::api::etcdserverpb::{Member, MemberUpdateRequest};
 use crate::backend::{Backend, Bucket, own};
 use crate::cluster::{
-    ClusterVersion, MemberIdentity, Members, Verdict, Version, bootstrap_members, cluster_id,
-    judge, own_member,
+    ClusterVersion, MemberIdentity, Members, Verdict, bootstrap_members, cluster_id, judge,
+    own_member,
 };
 use crate::error::Fatal;
-use crate::platform::{PeerTarget, Platform, parse_peer_url};
-use crate::protocol;
-use crate::raft::types::AsyncRuntime;
+use crate::platform::{Platform, parse_peer_url};
 
 /// `--name` of a member that is started without the flag.
 const DEFAULT_NAME: &str = "default";
 /// `--initial-advertise-peer-urls` of a member that is started without the flag.
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";
-/// How long the members of the cluster to join may take to answer, all asked at once.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a joining member keeps asking the cluster, and how long it waits between two rounds.
-const JOIN_PATIENCE: Duration = Duration::from_secs(3);
-const JOIN_PAUSE: Duration = Duration::from_millis(100);
-/// How long it waits for each further answer once a member has answered.
-const STRAGGLER_PATIENCE: Duration = Duration::from_secs(1);
 
 /// The result of [`bootstrap`].
 pub(super) struct Bootstrap {
@@ -71,7 +59,7 @@ pub(super) async fn bootstrap<P: Platform>(
             let (own, voters) = form_new(config, initial, members)?;
             let mut answers = refuse_a_second_start(config, platform, own).await?.into_iter();
             match answers.find(|answer| is_restored(answer, own)) {
-                Some(restored) => (adopt(config, restored, members)?.0, BTreeSet::new()),
+                Some(restored) => (adopt(config, &restored, members)?, BTreeSet::new()),
                 None => (own, voters),
             }
         }
@@ -229,21 +217,6 @@ async fn refuse_a_second_start<P: Platform>(
     Ok(answers)
 }
 
-/// Asks the member at `url` for its member table.
-async fn ask_for_members<P: Platform>(
-    platform: &P,
-    url: &str,
-    patience: Duration,
-) -> Result<pb::MembersResponse, String> {
-    let target = PeerTarget { id: 0, urls: vec![url.to_owned()], protocol: protocol::OLDEST };
-    let request = pb::PeerRequest { request: Some(Request::Members(pb::Members {})), asker: None };
-    match platform.transport().call(target, request, patience).await {
-        Ok(pb::PeerResponse { response: Some(Response::Members(answer)) }) => Ok(answer),
-        Ok(_) => Err("an unexpected answer".to_owned()),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
 /// This member's record in a cluster of itself alone: the one in the member table or, if the log
 /// ended before it recorded this member, one from its own flags. A learner becomes a voter.
 pub(super) fn member_alone(config: &NodeConfig, own: MemberIdentity, members: &Members) -> Member {
@@ -281,150 +254,4 @@ fn check_initial_cluster(config: &NodeConfig) -> Result<(), StartError> {
         }
     }
     Ok(())
-}
-
-/// Finds the cluster to join. Members that have not applied `member add` yet do not know this
-/// member, or still know the one that it replaces, and some may not answer. So all are asked again
-/// for [`JOIN_PATIENCE`].
-async fn join<P: Platform>(
-    config: &NodeConfig,
-    platform: &P,
-    members: &Members,
-) -> Result<MemberIdentity, StartError> {
-    let begin = platform.monotonic();
-    loop {
-        let answer = ask_around(config, platform, members).await;
-        let is_late = platform.monotonic().saturating_sub(begin) > JOIN_PATIENCE;
-        match answer {
-            // A member that has started before may be the one that this member replaces.
-            Ok((identity, has_started)) if is_late || !has_started => return Ok(identity),
-            Err(refused) if is_late => return Err(refused),
-            _ => {}
-        }
-        P::Runtime::sleep(JOIN_PAUSE).await;
-    }
-}
-
-/// Asks the members of `--initial-cluster` for the member table, in which `member add` must have
-/// recorded this member.
-///
-/// One that lags may still have the member that this one replaces, with the same peer URLs. So all
-/// are asked, and a member that any of them knows as removed does not count. Also returns whether
-/// the member has started before.
-async fn ask_around<P: Platform>(
-    config: &NodeConfig,
-    platform: &P,
-    members: &Members,
-) -> Result<(MemberIdentity, bool), StartError> {
-    let others = config.initial_cluster.iter().filter(|(name, _)| *name != config.name);
-    let mut asked: FuturesUnordered<_> = others
-        .map(|(_, url)| async move {
-            let answer = ask_for_members(platform, url, JOIN_TIMEOUT).await;
-            answer.map_err(|error| format!("{url}: {error}"))
-        })
-        .collect();
-    let (mut answers, mut failures) = (Vec::new(), Vec::new());
-    loop {
-        let patience =
-            STRAGGLER_PATIENCE + if answers.is_empty() { JOIN_TIMEOUT } else { Duration::ZERO };
-        match P::Runtime::timeout(patience, asked.next()).await {
-            Ok(Some(Ok(answer))) => answers.push(answer),
-            Ok(Some(Err(failure))) => failures.push(failure),
-            Ok(None) | Err(_) => break,
-        }
-    }
-    let removed: BTreeSet<u64> =
-        answers.iter().flat_map(|answer| answer.removed.iter().copied()).collect();
-    let mut unknown = None;
-    for mut answer in answers {
-        answer.members.retain(|member| !removed.contains(&member.id));
-        match adopt(config, answer, members) {
-            Ok(identity) => return Ok(identity),
-            Err(refused) => unknown = Some(refused),
-        }
-    }
-    // One member's refusal explains more than another one's silence.
-    Err(unknown.unwrap_or_else(|| StartError::Join(format!(
-        "cannot fetch cluster info from peer urls: could not retrieve cluster information from the \
-         given URLs ({})",
-        failures.join("; ")
-    ))))
-}
-
-fn adopt(
-    config: &NodeConfig,
-    answer: pb::MembersResponse,
-    members: &Members,
-) -> Result<(MemberIdentity, bool), StartError> {
-    let mut advertised = config.advertise_peer_urls.clone();
-    advertised.sort_unstable();
-    let own = answer.members.iter().find(|member| {
-        let mut urls = member.peer_ur_ls.clone();
-        urls.sort_unstable();
-        urls == advertised
-    });
-    let Some(own) = own else {
-        return Err(StartError::Join(format!(
-            "the cluster has no member with the peer URLs {}: run `etcdctl member add {} \
-             --peer-urls={}` first",
-            advertised.join(","),
-            config.name,
-            advertised.join(",")
-        )));
-    };
-    if !own.name.is_empty() && own.name != config.name {
-        return Err(StartError::Join(format!(
-            "the member with these peer URLs has already started under the name {}; a member whose \
-             data is lost must be removed and added again",
-            own.name
-        )));
-    }
-    if answer.cluster_version.parse().is_ok_and(|version: Version| version > OWN_VERSION) {
-        return Err(StartError::Join(format!(
-            "incompatible with current running cluster: its version is {}, this member's {}",
-            answer.cluster_version,
-            OWN_VERSION.full()
-        )));
-    }
-    let identity = MemberIdentity { member_id: own.id, cluster_id: answer.cluster_id };
-    let has_started = !own.name.is_empty();
-    members.seed(answer.members, false);
-    Ok((identity, has_started))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use super::*;
-    use crate::backend::BackendOptions;
-    use crate::platform::MemoryDisk;
-
-    #[test]
-    fn cl_07_a_member_does_not_join_a_cluster_that_speaks_a_newer_version() {
-        let config = NodeConfig::single("new", "http://n:2380");
-        let disk = Arc::new(MemoryDisk::default());
-        let backend = Arc::new(Backend::open(disk, BackendOptions::default()).unwrap());
-        let members = Members::open(backend).unwrap();
-        let own = Member { id: 5, peer_ur_ls: vec!["http://n:2380".into()], ..<_>::default() };
-        for (cluster_version, joins) in
-            [("", true), ("3.6.0", true), ("3.7.0", true), ("3.8.0", false)]
-        {
-            let answer = pb::MembersResponse {
-                cluster_id: 7,
-                members: vec![own.clone()],
-                cluster_version: cluster_version.to_owned(),
-                ..<_>::default()
-            };
-            match adopt(&config, answer, &members) {
-                Ok((identity, _)) => {
-                    assert!(joins && identity.cluster_id == 7, "{cluster_version}")
-                }
-                Err(refused) => {
-                    let expected = "incompatible with current running cluster";
-                    assert!(!joins && refused.to_string().starts_with(expected), "{refused}");
-                }
-            }
-        }
-    }
 }

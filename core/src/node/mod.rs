@@ -13,6 +13,7 @@ mod bootstrap;
 mod config;
 mod incoming;
 mod info;
+mod join;
 mod leadership;
 mod look;
 mod lost_log;

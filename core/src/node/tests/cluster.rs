@@ -256,6 +256,12 @@ impl Cluster {
     /// Removes member `id`, whose node `tag` is down, and adds that node as a new member with an
     /// empty disk.
     pub(super) fn add_again(&mut self, tag: Tag, id: u64, leader: Tag) {
+        self.replace(tag, id, leader);
+        self.start(tag);
+    }
+
+    /// The same without starting the new member.
+    pub(super) fn replace(&mut self, tag: Tag, id: u64, leader: Tag) {
         let node = self.nodes[&leader].clone();
         let changed = self.run_on(leader, async move {
             node.member_remove(&Caller::Internal, pb::MemberRemoveRequest { id }).await?;
@@ -265,7 +271,6 @@ impl Cluster {
         changed.expect("the others are healthy");
         self.added.insert(tag);
         self.disks.remove(&tag);
-        self.start(tag);
     }
 
     /// Adds node `tag` as a learner.

@@ -107,6 +107,40 @@ fn a_replaced_member_restarts_before_another_one_has_reached_it() {
 }
 
 #[test]
+fn a_replacement_does_not_take_the_removed_id_from_a_member_that_lags() {
+    for has_run in [true, false] {
+        let mut cluster = Cluster::with(5, |config| config.strict_reconfig_check = false);
+        let leader = cluster.leader();
+        let [replaced, lagging, ..] = cluster.others(leader)[..] else { panic!("five members") };
+        cluster.run(Duration::from_secs(1));
+        let mut former = cluster.nodes[&replaced].member_id();
+        cluster.kill(replaced);
+        if !has_run {
+            cluster.replace(replaced, former, leader);
+            cluster.run(Duration::from_secs(1));
+            let listed = cluster.nodes[&lagging].members.list();
+            former = listed.iter().find(|member| member.name.is_empty()).unwrap().id;
+        }
+        // The new member reaches only the member that misses the replacement, for a time.
+        let minority = [replaced, lagging];
+        let executor = cluster.executor.clone();
+        let end = executor.now() + Duration::from_secs(if has_run { 20 } else { 8 });
+        cluster.lose(move |sent| {
+            executor.now() < end && minority.contains(&sent.from) != minority.contains(&sent.to)
+        });
+        cluster.replace(replaced, former, leader);
+        if has_run {
+            let refused = cluster.try_start(replaced).unwrap_err().to_string();
+            assert!(refused.contains("only a minority of the members answers"), "{refused}");
+        }
+        cluster.start(replaced);
+        assert_ne!(cluster.nodes[&replaced].member_id(), former);
+        names_one_leader(&cluster);
+        cluster.put(replaced, "after", "v");
+    }
+}
+
+#[test]
 fn kv_07_a_voter_keeps_the_lease_of_its_leader_over_a_restart() {
     for seed in 1..=10 {
         let mut cluster = Cluster::seeded(seed, 3, |config| config.lease_reads = true);
