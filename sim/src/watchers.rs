@@ -75,7 +75,8 @@ impl Watcher {
         if self.log.prev_kv {
             line.push_str(" --prev-kv");
         }
-        line.push_str(&format!(" --rev={} -w protobuf", self.revision));
+        // The limit applies to the login, whose four round trips can exceed the default of 5 s.
+        line.push_str(&format!(" --rev={} -w protobuf --command-timeout=20s", self.revision));
         Line::new(line)
     }
 
