@@ -285,6 +285,8 @@ impl<P: Platform> Node<P> {
 fn refusal(status: Status) -> Error {
     match Error::from_wire(status.code, status.message) {
         Error::Stopped => Error::NotLeader,
+        // The leader's clock may run fast. As in etcd, this member asks until its own time is up.
+        Error::Timeout | Error::TimeoutWaitAppliedIndex => Error::NotLeader,
         error => error,
     }
 }
@@ -293,6 +295,13 @@ fn refusal(status: Status) -> Error {
 mod tests {
     use super::*;
     use crate::node::propose::status;
+
+    #[test]
+    fn a_leader_that_times_out_is_asked_again() {
+        for error in [Error::Timeout, Error::TimeoutWaitAppliedIndex] {
+            assert_eq!(refusal(status(&error)), Error::NotLeader);
+        }
+    }
 
     #[test]
     fn lease_10_when_a_leader_stops_the_next_one_is_asked() {
