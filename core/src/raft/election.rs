@@ -11,6 +11,7 @@
 //! - when a voter was in a later term, which this member has now reached
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -36,6 +37,8 @@ pub(super) struct ElectionTimer {
     heard: Mutex<Duration>,
     followed: Mutex<Followed>,
     started: Duration,
+    /// The highest term in which a candidate has asked this member for its vote.
+    asked_term: AtomicU64,
 }
 
 /// The member that this one last supported, and when.
@@ -54,7 +57,12 @@ impl ElectionTimer {
             heard: Mutex::new(now),
             followed: Mutex::new(Followed::None),
             started: now,
+            asked_term: AtomicU64::new(0),
         }
+    }
+
+    pub(super) fn note_asked(&self, term: u64) {
+        self.asked_term.fetch_max(term, Ordering::Relaxed);
     }
 
     /// Restarts the timer, for example when this member itself asks for votes.
@@ -237,6 +245,13 @@ impl<R: AsyncRuntime> Consensus<R> {
         // openraft asks for no pre-votes during its own lease. A transfer to no member ends that.
         let end_lease = TransferLeaderRequest::new(self.current_vote().into(), NO_MEMBER, None);
         self.raft.handle_transfer_leader(end_lease).await.ok()?.ok()?;
+        let asked_term = self.timer.asked_term.load(Ordering::Relaxed);
+        if !pre_vote && asked_term > self.term() {
+            self.abstain(asked_term).await;
+            if self.timer.heard() != heard {
+                return Some(Next::AfterSilence);
+            }
+        }
         self.raft.trigger().elect(pre_vote).await.ok()?;
         let look = self.look();
         while self.timer.meters.since(begun) < limit {

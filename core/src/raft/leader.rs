@@ -210,12 +210,17 @@ impl<R: AsyncRuntime> Consensus<R> {
         missing == 0
     }
 
-    /// Makes a leader that has resigned a follower in openraft too: it gives its vote of the next
-    /// term to no member. Raft allows a voter to withhold its vote.
+    /// Makes a leader that has resigned a follower in openraft too.
     pub(super) async fn leave_resigned_term(&self) {
         let Some(term) = self.elected_term().filter(|_| !self.leads()) else { return };
+        self.abstain(term + 1).await;
+    }
+
+    /// Enters `term`, and gives its vote in it to no member. Raft allows a voter to withhold its
+    /// vote.
+    pub(super) async fn abstain(&self, term: u64) {
         let request = VoteRequest {
-            vote: Vote::new(term + 1, NO_MEMBER),
+            vote: Vote::new(term, NO_MEMBER),
             last_log_id: Some(LogId { leader_id: CommittedLeaderId::new(term), index: u64::MAX }),
             leadership_transfer: true,
         };

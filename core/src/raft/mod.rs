@@ -15,7 +15,9 @@
 //! 1. A voter stands after 1.1 to 2 *T* without a leader, and sooner after a start or a lost
 //!    election. openraft's timer is off, because its shortest wait is also its limit for a vote.
 //! 2. A member that lacks entries of another voter always waits the full time. Otherwise it would
-//!    raise the term before that voter can win.
+//!    raise the term before that voter can win. Without pre-votes, that voter stands in a term
+//!    above all in which it has refused its vote: openraft ignores the term of a candidate with a
+//!    shorter log, so two such candidates could stay ahead of it for ever.
 //! 3. A member whose loss of its vote is not committed yet still stands. It may have the longest
 //!    log, and the others may need its vote.
 //!

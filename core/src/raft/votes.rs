@@ -46,6 +46,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         if answer.granted {
             self.timer.note_vote(asked.vote.map_or(0, |vote| vote.node_id), begun);
         } else {
+            self.timer.note_asked(asked.vote.map_or(0, |vote| vote.term));
             self.tell_refused(&asked, false, self.why_refused(&asked, &answer));
         }
         Ok(answer)

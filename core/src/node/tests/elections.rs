@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::cluster::Cluster;
+use crate::api::coraclepb::{Vote, VoteRequest};
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller;
 
@@ -29,6 +30,22 @@ fn a_member_that_lacks_entries_does_not_prevent_the_election_of_another() {
     }
     // If the member stands again sooner than others, the elections take three times as long.
     assert!(waits < Duration::from_secs(70), "{waits:?}");
+}
+
+#[test]
+fn a_member_stands_in_a_later_term_than_the_candidates_that_it_has_refused() {
+    let cluster = Cluster::with(3, |config| config.pre_vote = false);
+    let voter = cluster.others(cluster.leader())[0];
+    cluster.run(Duration::from_secs(1));
+    cluster.lose(|_| true);
+    cluster.run(Duration::from_millis(300));
+    let node = cluster.nodes[&voter].clone();
+    let vote = Some(Vote { term: 100, node_id: node.others()[0], committed: false });
+    let without_log = VoteRequest { vote, ..Default::default() };
+    let answer = cluster.run_on(voter, async move { node.consensus.vote(without_log).await });
+    assert!(!answer.unwrap().granted);
+    cluster.run(Duration::from_millis(300));
+    assert!(cluster.nodes[&voter].leadership.role().term > 100);
 }
 
 /// Until a restarted member has heard a leader, it asks the others for the ends of their logs. Such
