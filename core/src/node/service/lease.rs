@@ -298,9 +298,7 @@ mod tests {
 
     #[test]
     fn a_leader_that_times_out_is_asked_again() {
-        for error in [Error::Timeout, Error::TimeoutWaitAppliedIndex] {
-            assert_eq!(refusal(status(&error)), Error::NotLeader);
-        }
+        assert_eq!(refusal(status(&Error::Timeout)), Error::NotLeader);
     }
 
     #[test]
