@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use super::archive::{pack, write};
 use super::description::{keys_once_there, revisions};
 use super::member::{Connection, Member, client_url, peer_url};
-use super::{ALONE, CLUSTER, KILLED, STOPPED, Stored, term_and_data};
+use super::{ALONE, CLUSTER, KILLED, STOPPED, Stored, term, term_and_data};
 use crate::grpc::{KvClient, MaintenanceClient};
 use crate::programs;
 
@@ -84,19 +84,23 @@ async fn voters(stored: &Stored, end: fn(Member) -> Result<()>, format: &Path) -
     let folder = folder.path();
     let members = stored.voters.iter().map(|name| member(folder, name, stored.voters, "new"));
     let mut members = members.collect::<Result<VecDeque<_>>>()?;
-    fill(connect_all(&mut members).await?.remove(0), folder, "n1").await?;
+    let connection = connect_all(&mut members).await?.remove(0);
+    fill(connection.clone(), folder, "n1").await?;
+    let last_term = term(&connection).await?;
+    drop(connection);
     members.into_iter().try_for_each(end)?;
-    store(stored, folder, format).await.map(drop)
+    store(stored, last_term, folder, format).await.map(drop)
 }
 
 async fn alone(folder: &Path, format: &Path) -> Result<()> {
     let mut member = Member::start(folder, "default", &[])?;
     fill(member.connect(None).await?, folder, "default").await?;
+    let last_term = term(&member.connect(None).await?).await?;
     for line in USERS {
         ctl(folder, "default", line)?;
     }
     member.kill()?;
-    let _running = store(&ALONE, folder, format).await?;
+    let _running = store(&ALONE, last_term, folder, format).await?;
     ctl(folder, "default", "--user=root:secret snapshot save snapshot.db")?;
     write(&format.join("snapshot.db"), &fs::read(folder.join("snapshot.db"))?)
 }
@@ -132,8 +136,9 @@ async fn cluster(folder: &Path, format: &Path) -> Result<()> {
         alarm: AlarmType::Nospace as i32,
     };
     MaintenanceClient::new(connections[0].clone()).alarm(alarm).await?;
+    let last_term = term(&connections[0]).await?;
     members.into_iter().try_for_each(Member::kill)?;
-    store(&CLUSTER, folder, format).await.map(drop)
+    store(&CLUSTER, last_term, folder, format).await.map(drop)
 }
 
 /// Starts a member that purges its log early.
@@ -155,12 +160,19 @@ async fn connect_all(members: &mut VecDeque<Member>) -> Result<Vec<Connection>> 
 
 /// Stores the data directories of stopped members. Then starts the voters again, stores the
 /// description of the first one's data, and returns them running.
-async fn store(stored: &Stored, folder: &Path, format: &Path) -> Result<Vec<(Member, Connection)>> {
+async fn store(
+    stored: &Stored,
+    last_term: u64,
+    folder: &Path,
+    format: &Path,
+) -> Result<Vec<(Member, Connection)>> {
     for name in stored.voters.iter().chain(stored.learners) {
         pack(&folder.join(name), &format.join(stored.name).join(name))?;
     }
     let members = stored.start(folder, stored.voters).await?;
-    let (term, data) = term_and_data(&members[0].1).await?;
+    let (_, data) = term_and_data(&members[0].1).await?;
+    // This start may have needed more elections than another one on the same data will.
+    let term = last_term + 1;
     let path = format.join(stored.name).with_extension("txt");
     fs::write(path, format!("term {term}\n{data}"))?;
     Ok(members)

@@ -87,9 +87,14 @@ impl Stored {
 
 /// Raft's term, and the description of the member's data.
 pub async fn term_and_data(connection: &Connection) -> Result<(u64, String)> {
+    // After a restart, reading the data waits for the election.
+    let data = describe(connection).await?;
+    Ok((term(connection).await?, data))
+}
+
+async fn term(connection: &Connection) -> Result<u64> {
     let mut maintenance = MaintenanceClient::new(connection.clone());
-    let term = maintenance.status(StatusRequest {}).await?.into_inner().raft_term;
-    Ok((term, describe(connection).await?))
+    Ok(maintenance.status(StatusRequest {}).await?.into_inner().raft_term)
 }
 
 /// The stored result of [`term_and_data`].
