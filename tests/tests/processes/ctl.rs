@@ -479,7 +479,9 @@ fn verdict(output: &Output) -> Result<Vec<String>> {
     let number = regex::Regex::new(r"\d+(\.\d+)?")?;
     let text = String::from_utf8_lossy(&output.stdout);
     let words = text.split(['\n', '\r']).filter_map(|line| {
-        let verdict = ["PASS", "FAIL"].iter().filter_map(|word| line.find(word)).min()?;
+        // etcdctl prints the last two without "FAIL".
+        let beginnings = ["PASS", "FAIL", "Slowest", "Stddev"];
+        let verdict = beginnings.iter().filter_map(|word| line.find(word)).min()?;
         Some(number.replace_all(&line[verdict..], "#").into_owned())
     });
     Ok(words.collect())
@@ -519,8 +521,8 @@ fn ctl_08_check_perf_reports_like_etcdctl() -> Result<()> {
             ],
             [
                 "FAIL: Throughput too low: # writes/s",
-                "FAIL: Slowest request took too long: #s",
-                "FAIL: Stddev too high: #s",
+                "Slowest request took too long: #s",
+                "Stddev too high: #s",
             ],
         ];
         ensure!(verdict.len() == 4, "{program:?}: {verdict:?}");
