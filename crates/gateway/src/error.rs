@@ -1,5 +1,6 @@
 //! Converts gRPC errors to HTTP responses (GW-04 to GW-06).
 
+use http::StatusCode;
 use serde_json::{Map, Value};
 
 /// The fields of an error in JSON.
@@ -8,7 +9,8 @@ pub enum ErrorForm {
     /// `{"code":…,"message":…}`, as in etcd 3.6 and later.
     #[default]
     Current,
-    /// Also has the message as `error`, which clients of etcd 3.5 and earlier read.
+    /// Also has the message as `error`, which clients of etcd 3.5 and earlier read. The error of
+    /// a stream has `grpc_code`, `http_code` and `http_status` instead.
     WithErrorKey,
 }
 
@@ -40,9 +42,15 @@ pub fn error_line(code: u32, message: &str, form: ErrorForm) -> String {
     let mut line = Map::new();
     let mut error = object(code, message, ErrorForm::Current);
     if let (ErrorForm::WithErrorKey, Some(fields)) = (form, error.as_object_mut()) {
-        let status = http_status(code);
+        let status = match http_status(code) {
+            // etcd 3.5 reports a cancelled call as a timeout.
+            499 => 408,
+            status => status,
+        };
+        let text = StatusCode::from_u16(status).ok().and_then(|status| status.canonical_reason());
         fields.insert("grpc_code".to_owned(), code.into());
         fields.insert("http_code".to_owned(), status.into());
+        fields.insert("http_status".to_owned(), text.unwrap_or_default().into());
     }
     line.insert("error".to_owned(), error);
     Value::Object(line).to_string() + "\n"

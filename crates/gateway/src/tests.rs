@@ -136,6 +136,20 @@ fn gw_04_error_bodies() {
 }
 
 #[test]
+fn gw_06_stream_errors_for_old_clients_have_the_http_status() {
+    for (code, status, text) in
+        [(14, 503, "Service Unavailable"), (16, 401, "Unauthorized"), (1, 408, "Request Timeout")]
+    {
+        let line = error_line(code, "x", ErrorForm::WithErrorKey);
+        let expected = format!(
+            "{{\"error\":{{\"code\":{code},\"grpc_code\":{code},\"http_code\":{status},\
+             \"http_status\":\"{text}\",\"message\":\"x\"}}}}\n"
+        );
+        assert_eq!(line, expected);
+    }
+}
+
+#[test]
 fn gw_06_values_are_found_in_pieces_of_any_length() {
     let body = br#" {"a":"}\"{"}{"b":[{},{}]}
         7 "x{" {"c":"\\"}"#;
