@@ -11,6 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::picture::{Member, Picture};
 use coracle_tests::programs::{self, EtcdctlRelease};
+use regex::Regex;
 use tempfile::TempDir;
 
 /// How long it may take until a cluster accepts new members.
@@ -132,15 +133,23 @@ async fn check(cluster: &Cluster, expected: &Picture) -> Result<()> {
     Ok(())
 }
 
-/// The output of `snapshot status` in every format; `coracle utl` must print the same as etcdutl.
-fn status(path: &Path) -> Result<String> {
-    let formats = ["simple", "json", "fields", "table"];
+/// The output of `snapshot status` in every format; `coracle utl` must print the same as etcdutl,
+/// except that it counts the `keys` that exist and has a field for the storage version.
+fn status(path: &Path, keys: usize) -> Result<String> {
+    // For each format: the part that differs in etcdutl 3.5, and its replacement.
+    let formats = [
+        ("simple", r"^(\w+, \d+), \d+,", format!("$1, {keys},")),
+        ("json", r#"Key":\d+,(.*)\}"#, format!(r#"Key":{keys},$1,"version":""}}"#)),
+        ("fields", r#"Keys" : \d+\n(.*)"#, format!("Keys\" : {keys}\n$1\n\"Version\" : ")),
+        ("table", r"[ \d]{10}( \|[^|]+B \|)", format!("{keys:>10}$1")),
+    ];
     let of = |mut command: Command, format| {
         run(command.args(["snapshot", "status", "-w", format]).arg(path))
     };
     let mut all = String::new();
-    for format in formats {
+    for (format, part, replacement) in formats {
         let real = of(Command::new(programs::etcdutl()?), format)?;
+        let real = Regex::new(part)?.replace(&real, replacement.as_str()).into_owned();
         let ours = of(coracle_utl()?, format)?;
         ensure!(ours == real, "-w {format}: {ours} instead of {real}");
         all += &ours;
@@ -161,7 +170,7 @@ async fn from_etcd(kind: Kind, release: EtcdctlRelease) -> Result<()> {
     add_users(&etcd)?;
     save(&etcd, release, &path)?;
     drop(etcd);
-    status(&path)?;
+    status(&path, expected.ranges[&0].len())?;
     let mut cluster = restored(Kind::Coracle, 3, Restorer::Coracle, &path, &[])?;
     check(&cluster, &expected).await?;
     let revision = member(&cluster, 1).await?.put("/after", b"1", 77).await?;
@@ -217,7 +226,7 @@ async fn mnt_07_a_snapshot_of_coracle_becomes_a_cluster_of_etcd() -> Result<()> 
     run(command.arg(&path))?;
     ensure!(std::fs::read(&path)? == saved, "one state, two different snapshots");
     drop(coracle);
-    let status = status(&path)?;
+    let status = status(&path, expected.ranges[&0].len())?;
     let revision = format!(", {}, ", expected.revision);
     ensure!(status.contains(&revision), "{status}");
     for (kind, size, restorer) in [
@@ -492,7 +501,13 @@ async fn ctl_02_errors_and_exit_codes_are_those_of_etcdutl() -> Result<()> {
     ] {
         let words = || line.split_whitespace();
         let in_folder = |mut command: Command| command.args(words()).current_dir(&folder).output();
-        let real = in_folder(Command::new(programs::etcdutl()?))?;
+        let mut real = in_folder(Command::new(programs::etcdutl()?))?;
+        if line == "snap stat s.db" {
+            // etcdutl 3.5 counts all records of the file, which has one key.
+            let mut cells: Vec<&str> = std::str::from_utf8(&real.stdout)?.split(", ").collect();
+            cells[2] = "1";
+            real.stdout = cells.join(", ").into_bytes();
+        }
         // Deletes the files that etcdutl leaves after an error.
         _ = std::fs::remove_dir_all(folder.path().join("new"));
         _ = std::fs::remove_dir_all(folder.path().join("new2"));
