@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::rights::is_range;
 use super::store::check_has_password;
 use super::{AuthStore, ROOT_ROLE, ROOT_USER};
+use crate::api::authpb::permission::Type;
 use crate::api::authpb::{Permission, Role, User};
 use crate::api::coraclepb::Authenticate;
 use crate::api::etcdserverpb as pb;
@@ -227,10 +228,17 @@ impl AuthStore {
         self.lock().users.keys().cloned().collect()
     }
 
-    /// The permissions of a role. The role root has none, because it permits everything.
+    /// The permissions of a role. The role root permits everything, whatever was granted to it.
     pub fn role_permissions(&self, name: &str) -> Result<Vec<Permission>, Error> {
         let state = self.lock();
         let role = state.roles.get(name).ok_or(Error::RoleNotFound)?;
+        if name == ROOT_ROLE {
+            return Ok(vec![Permission {
+                perm_type: Type::Readwrite.into(),
+                range_end: "\0".into(),
+                ..Permission::default()
+            }]);
+        }
         Ok(role.key_permission.clone())
     }
 

@@ -135,6 +135,8 @@ impl AuthGenerator {
             Ask::UserGet(request) if request.name.is_empty() => Ask::UserList,
             // U-1: 3.5.1 lets every caller revoke a lease without keys.
             Ask::LeaseRevoke if asker != "root" => Ask::RoleList,
+            // U-7: 3.5.1 does not list the permission of the role root for all keys.
+            Ask::RoleGet(request) if request.role == "root" => Ask::RoleList,
             ask => ask,
         };
         (asker, ask)

@@ -160,6 +160,11 @@ async fn users(connection: &Connection, text: &mut String) -> Result<()> {
     }
     for role in client.role_list(AuthRoleListRequest {}).await?.into_inner().roles {
         write!(text, "role {role}:")?;
+        // U-7: the permission of this role is not stored, and not every release lists it.
+        if role == "root" {
+            writeln!(text)?;
+            continue;
+        }
         for right in client.role_get(AuthRoleGetRequest { role }).await?.into_inner().perm {
             let kind = Type::try_from(right.perm_type)?.as_str_name();
             let (key, end) = (right.key.escape_ascii(), right.range_end.escape_ascii());
