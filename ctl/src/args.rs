@@ -109,7 +109,8 @@ impl Command {
 }
 
 /// The flags that every command has.
-pub(crate) static GLOBAL: [Flag; 21] = [
+pub(crate) static GLOBAL: [Flag; 22] = [
+    Flag::switch("all-columns", "print the columns of etcdctl 3.7 for endpoints (not in etcd)"),
     Flag::new(
         "auth-jwt-token",
         Kind::Text,

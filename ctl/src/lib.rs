@@ -5,13 +5,10 @@
 //! implements them with gRPC, a terminal and files, the page with messages to its worker. The crate
 //! uses no files, threads, sockets or clocks itself.
 //!
-//! The output and the exit codes are those of etcdctl 3.5 to the byte, because scripts read them.
-//! Most of the output is documented by etcd; the expected texts beside `format` were recorded with
-//! etcdctl. There are few deviations: flags take precedence over environment variables;
-//! `--command-timeout` also applies to commands that etcdctl lets wait for ever, except those that
-//! run for long by design; where etcdctl crashes, an error is reported; the log lines of etcdctl's
-//! client library (retries, the progress of a snapshot) are not printed; and some flags of newer
-//! releases are accepted.
+//! The output and the exit codes are etcdctl's to the byte, because scripts read them: results are
+//! printed as by release 3.7, tables and help as by 3.5. `docs/differences.md` lists the
+//! deviations. Where etcdctl crashes, an error is reported. The log lines of etcdctl's client
+//! library (retries, the progress of a snapshot) are not printed.
 //!
 //! | module | contains |
 //! |---|---|

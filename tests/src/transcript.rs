@@ -42,6 +42,7 @@ use std::fmt::Write as _;
 
 use anyhow::{Result, bail};
 
+use crate::cli::older;
 use crate::cluster::Kind;
 use crate::edge::EdgeStore;
 use crate::programs::EtcdctlRelease;
@@ -108,7 +109,7 @@ pub fn play(kind: Kind, text: &str) -> Result<String> {
     Ok(write(&steps, &outputs))
 }
 
-/// The release whose output Coracle's own commands print.
+/// The release with whose output that of Coracle's own commands is compared.
 const OURS: EtcdctlRelease = EtcdctlRelease::V35;
 
 /// Runs the transcript `text` in the laboratory's page, whose commands are those of `coracle ctl`;
@@ -119,8 +120,7 @@ const OURS: EtcdctlRelease = EtcdctlRelease::V35;
 pub fn play_in_page(page: &mut Page, text: &str) -> Result<String> {
     let steps = parse(text)?;
     page.start(members(&steps)?)?;
-    let outputs = play_with(page, &steps, OURS)?;
-    Ok(write(&steps, &[(OURS, outputs)]))
+    play_ours(page, &steps)
 }
 
 /// Runs the transcript `text` with `coracle ctl` against a new edge store; otherwise like
@@ -130,8 +130,16 @@ pub fn play_in_page(page: &mut Page, text: &str) -> Result<String> {
 /// If a step is invalid or takes too long.
 pub fn play_at_edge(store: EdgeStore, text: &str) -> Result<String> {
     let steps = parse(text)?;
-    let outputs = play_with(Processes::ours(store)?, &steps, OURS)?;
-    Ok(write(&steps, &[(OURS, outputs)]))
+    play_ours(Processes::ours(store)?, &steps)
+}
+
+/// Runs the steps with Coracle's commands; returns the transcript in the form of [`OURS`].
+fn play_ours(subject: impl Subject, steps: &[Step]) -> Result<String> {
+    let mut outputs = play_with(subject, steps, OURS)?;
+    for lines in outputs.iter_mut().flatten() {
+        *lines = older::convert(lines, false);
+    }
+    Ok(write(steps, &[(OURS, outputs)]))
 }
 
 /// The transcript `text` with only the outputs of the release [`OURS`], to be compared with the
@@ -139,7 +147,7 @@ pub fn play_at_edge(store: EdgeStore, text: &str) -> Result<String> {
 pub fn expected_of_page(text: &str) -> String {
     let mut expected = String::new();
     let mut applies = true;
-    for line in text.lines() {
+    for line in text.lines().filter(|line| line.trim_start() != older::ZERO_REVISION) {
         let header = line.strip_prefix("[etcdctl ").and_then(|line| line.strip_suffix(']'));
         if let Some(release) = header {
             applies = release == OURS.name();

@@ -4,6 +4,7 @@ use coracle_core::api::etcdserverpb::DefragmentRequest;
 
 use super::{Context, Failure, endpoint, told};
 use crate::args::{Command, Flag};
+use crate::go::format_duration;
 
 pub(super) const COMMAND: Command = Command {
     name: "defrag",
@@ -24,13 +25,16 @@ async fn defrag(context: &Context<'_>) -> Result<(), Failure> {
         let client = context.client_if_reachable(connection.to(&endpoint)).await?;
         let defragmented =
             async { context.within_timeout(client?.defragment(DefragmentRequest {})).await };
-        match defragmented.await {
-            Ok(_) => context.print(&format!("Finished defragmenting etcd member[{endpoint}]")),
+        let started = context.environment.now();
+        let result = defragmented.await;
+        let took = format_duration(context.environment.now().saturating_sub(started));
+        let details = format!("etcd member[{endpoint}]. took {took}");
+        match result {
+            Ok(_) => context.print(&format!("Finished defragmenting {details}")),
             Err(error) => {
                 has_failed = true;
                 let error = told(error);
-                context
-                    .complain(&format!("Failed to defragment etcd member[{endpoint}] ({error})"));
+                context.complain(&format!("Failed to defragment {details}. ({error})"));
             }
         }
     }

@@ -60,7 +60,7 @@ static GROUP_FLAGS: [Flag; 1] = [CLUSTER];
 static FLAGS: [Flag; 1] = [CLUSTER.inherited()];
 static HASHKV_FLAGS: [Flag; 2] = [
     CLUSTER.inherited(),
-    Flag::new("rev", Kind::Int64, "0", "maximum revision to hash (default: all revisions)"),
+    Flag::new("rev", Kind::Int64, "0", "maximum revision to hash (default: latest revision)"),
 ];
 
 /// The endpoints given, or with `--cluster` the client URLs of all members.

@@ -61,7 +61,7 @@ async fn get(context: &Context<'_>) -> Result<(), Failure> {
     if value_only && format != Format::Simple {
         return Err(Failure::arguments("print-value-only is only for `--write-out=simple`"));
     }
-    let style = Style { hex: context.parsed.is_on("hex"), value_only };
+    let style = Style { value_only, ..context.style() };
     context.show_in(&Output::Get(response), style)
 }
 
@@ -118,6 +118,8 @@ pub(super) fn request(parsed: &Parsed) -> Result<RangeRequest, Failure> {
     }
     let serializable = is_serializable(parsed)?;
     let (sort_order, sort_target) = sort(parsed)?;
+    let (min_create_revision, max_create_revision) = revision_limits(parsed, "Create")?;
+    let (min_mod_revision, max_mod_revision) = revision_limits(parsed, "Mod")?;
     Ok(RangeRequest {
         key: key.into(),
         range_end: range_end.into(),
@@ -128,11 +130,22 @@ pub(super) fn request(parsed: &Parsed) -> Result<RangeRequest, Failure> {
         serializable,
         keys_only,
         count_only,
-        min_mod_revision: parsed.int64("min-mod-rev"),
-        max_mod_revision: parsed.int64("max-mod-rev"),
-        min_create_revision: parsed.int64("min-create-rev"),
-        max_create_revision: parsed.int64("max-create-rev"),
+        min_mod_revision,
+        max_mod_revision,
+        min_create_revision,
+        max_create_revision,
     })
+}
+
+/// The least and the greatest revision of a `kind` (`Create` or `Mod`); 0 means no limit.
+fn revision_limits(parsed: &Parsed, kind: &str) -> Result<(i64, i64), Failure> {
+    let name = kind.to_ascii_lowercase();
+    let [min, max] = ["min", "max"].map(|end| parsed.int64(&format!("{end}-{name}-rev")).max(0));
+    if (1..min).contains(&max) {
+        let message = format!("getMin{kind}Rev(={min}) > getMax{kind}Rev(={max})");
+        return Err(Failure::new(Exit::BadFeature, message));
+    }
+    Ok((min, max))
 }
 
 fn sort(parsed: &Parsed) -> Result<(SortOrder, SortTarget), Failure> {

@@ -472,7 +472,13 @@ impl Context<'_> {
 
     /// Prints a result in the chosen format.
     pub(crate) fn show(&self, output: &Output) -> Result<(), Failure> {
-        self.show_in(output, Style { hex: self.parsed.is_on("hex"), value_only: false })
+        self.show_in(output, self.style())
+    }
+
+    /// The style that the global flags select.
+    fn style(&self) -> Style {
+        let (hex, all_columns) = (self.parsed.is_on("hex"), self.parsed.is_on("all-columns"));
+        Style { hex, all_columns, value_only: false }
     }
 
     pub(crate) fn show_in(&self, output: &Output, style: Style) -> Result<(), Failure> {

@@ -35,7 +35,7 @@ const PAGE_BYTES: u64 = 512;
 const HASH_BYTES: u64 = 32;
 
 async fn save(context: &Context<'_>) -> Result<(), Failure> {
-    let path = context.only_argument("snapshot save expects one argument")?;
+    let path = context.only_argument("snapshot save expects one argument <filename>")?;
     let connection = context.connection().await?;
     if connection.endpoints.len() > 1 {
         let list = connection.endpoints.join(" ");

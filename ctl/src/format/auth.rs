@@ -34,6 +34,10 @@ pub(super) fn simple(out: &mut Vec<u8>, output: &Output) {
             line!(out, "Role {name}");
             for (heading, kind) in [("KV Read:", Type::Read), ("KV Write:", Type::Write)] {
                 line!(out, "{heading}");
+                // etcd 3.5 lists nothing for this role, although it permits everything.
+                if name == "root" && response.perm.is_empty() {
+                    line!(out, "\t[, <open ended>");
+                }
                 let held = |each: &&Permission| [kind, Type::Readwrite].contains(&each.perm_type());
                 response.perm.iter().filter(held).for_each(|each| permission(out, each));
             }
@@ -65,7 +69,7 @@ fn permission(out: &mut Vec<u8>, permission: &Permission) {
                 out.push(b')');
             }
         }
-        if prefix_end(key) == end {
+        if !key.is_empty() && prefix_end(key) == end {
             out.extend_from_slice(b" (prefix ");
             out.extend_from_slice(key);
             out.push(b')');

@@ -9,11 +9,11 @@ use coracle_core::api::etcdserverpb::{
 use coracle_core::api::mvccpb::KeyValue;
 
 use super::simple::{alarm_type, event_type};
-use super::{Output, Unsupported};
+use super::{Output, Style, Unsupported};
 use crate::go::quote;
 
-pub(super) fn render(output: &Output) -> Result<Vec<u8>, Unsupported> {
-    let mut out = Fields(String::new());
+pub(super) fn render(output: &Output, style: Style) -> Result<Vec<u8>, Unsupported> {
+    let mut out = Fields { text: String::new(), hex: style.hex };
     match output {
         Output::Put(response) => out.put(response),
         Output::Get(response) => out.get(response),
@@ -31,18 +31,18 @@ pub(super) fn render(output: &Output) -> Result<Vec<u8>, Unsupported> {
         }
         Output::LeaseGrant(response) => {
             out.header(&response.header);
-            out.field("ID", response.id);
+            out.lease("ID", response.id);
             out.field("TTL", response.ttl);
         }
         Output::LeaseRevoke(_, response) => out.header(&response.header),
         Output::LeaseKeepAlive(response) => {
             out.header(&response.header);
-            out.field("ID", response.id);
+            out.lease("ID", response.id);
             out.field("TTL", response.ttl);
         }
         Output::LeaseTimeToLive(response, _) => {
             out.header(&response.header);
-            out.field("ID", response.id);
+            out.lease("ID", response.id);
             out.field("TTL", response.ttl);
             out.field("GrantedTTL", response.granted_ttl);
             for key in &response.keys {
@@ -52,13 +52,13 @@ pub(super) fn render(output: &Output) -> Result<Vec<u8>, Unsupported> {
         Output::LeaseList(response) => {
             out.header(&response.header);
             for lease in &response.leases {
-                out.field("ID", lease.id);
+                out.lease("ID", lease.id);
             }
         }
         Output::Alarm(response) => {
             out.header(&response.header);
             for alarm in &response.alarms {
-                out.field("MemberID", alarm.member_id);
+                out.id("MemberID", alarm.member_id);
                 out.field("AlarmType", alarm_type(alarm.alarm));
                 out.end_of_group();
             }
@@ -68,7 +68,7 @@ pub(super) fn render(output: &Output) -> Result<Vec<u8>, Unsupported> {
             out.header(&response.header);
             let names = response.roles.iter().map(|name| format!(" {}", quote(name.as_bytes())));
             // If there are no roles, no space follows the colon.
-            let _ = writeln!(out.0, "\"Roles\" :{}", names.collect::<String>());
+            let _ = writeln!(out.text, "\"Roles\" :{}", names.collect::<String>());
         }
         Output::RoleGet(_, response) => {
             out.header(&response.header);
@@ -81,26 +81,49 @@ pub(super) fn render(output: &Output) -> Result<Vec<u8>, Unsupported> {
         }
         _ => out.lists(output)?,
     }
-    Ok(out.0.into_bytes())
+    Ok(out.text.into_bytes())
 }
 
-struct Fields(String);
+struct Fields {
+    text: String,
+    /// Whether IDs are hexadecimal.
+    hex: bool,
+}
 
 impl Fields {
     fn field(&mut self, name: &str, value: impl Display) {
         // Writing to a string cannot fail.
-        let _ = writeln!(self.0, "\"{name}\" : {value}");
+        let _ = writeln!(self.text, "\"{name}\" : {value}");
+    }
+
+    /// The ID of a cluster or a member.
+    fn id(&mut self, name: &str, id: u64) {
+        match self.hex {
+            true => self.field(name, format!("{id:x}")),
+            false => self.field(name, id),
+        }
+    }
+
+    /// The ID of a lease.
+    fn lease(&mut self, name: &str, id: i64) {
+        match self.hex {
+            true if id < 0 => self.field(name, format!("-{:015x}", id.unsigned_abs())),
+            true => self.field(name, format!("{id:016x}")),
+            false => self.field(name, id),
+        }
     }
 
     fn end_of_group(&mut self) {
-        self.0.push('\n');
+        self.text.push('\n');
     }
 
     fn header(&mut self, header: &Option<ResponseHeader>) {
         let header = header.unwrap_or_default();
-        self.field("ClusterID", header.cluster_id);
-        self.field("MemberID", header.member_id);
-        self.field("Revision", header.revision);
+        self.id("ClusterID", header.cluster_id);
+        self.id("MemberID", header.member_id);
+        if header.revision > 0 {
+            self.field("Revision", header.revision);
+        }
         self.field("RaftTerm", header.raft_term);
     }
 
@@ -110,7 +133,7 @@ impl Fields {
         self.field(&format!("{prefix}ModRevision"), kv.mod_revision);
         self.field(&format!("{prefix}Version"), kv.version);
         self.field(&format!("{prefix}Value"), quote(&kv.value));
-        self.field(&format!("{prefix}Lease"), kv.lease);
+        self.lease(&format!("{prefix}Lease"), kv.lease);
     }
 
     fn put(&mut self, response: &PutResponse) {
@@ -156,7 +179,10 @@ impl Fields {
     fn status(&mut self, endpoint: &str, status: &StatusResponse) {
         self.header(&status.header);
         self.field("Version", quote(status.version.as_bytes()));
+        self.field("StorageVersion", quote(status.storage_version.as_bytes()));
         self.field("DBSize", status.db_size);
+        self.field("DBSizeInUse", status.db_size_in_use);
+        self.field("DBSizeQuota", status.db_size_quota);
         self.field("Leader", status.leader);
         self.field("IsLearner", status.is_learner);
         self.field("RaftIndex", status.raft_index);
@@ -164,6 +190,9 @@ impl Fields {
         self.field("RaftAppliedIndex", status.raft_applied_index);
         self.field("Errors", format!("[{}]", status.errors.join(" ")));
         self.field("Endpoint", quote(endpoint.as_bytes()));
+        let downgrade = status.downgrade_info.clone().unwrap_or_default();
+        self.field("DowngradeTargetVersion", quote(downgrade.target_version.as_bytes()));
+        self.field("DowngradeEnabled", downgrade.enabled);
         self.end_of_group();
     }
 
@@ -173,7 +202,7 @@ impl Fields {
             Output::MemberList(response) => {
                 self.header(&response.header);
                 for member in &response.members {
-                    self.field("ID", member.id);
+                    self.id("ID", member.id);
                     self.field("Name", quote(member.name.as_bytes()));
                     for url in &member.peer_ur_ls {
                         self.field("PeerURL", quote(url.as_bytes()));
@@ -204,6 +233,7 @@ impl Fields {
                     self.header(&response.header);
                     self.field("Endpoint", quote(endpoint.as_bytes()));
                     self.field("Hash", response.hash);
+                    self.field("HashRevision", response.hash_revision);
                     self.end_of_group();
                 }
             }

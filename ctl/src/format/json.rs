@@ -4,8 +4,7 @@
 //! except those of the client's own structs (a lease, a watch response). Numbers are not quoted,
 //! enumerations are numbers, bytes are base64, and `<`, `>`, `&` in texts are escaped.
 //!
-//! `--hex` changes only the JSON of `member list`: IDs become hexadecimal texts, and a member has
-//! its name and URLs even if they are empty. The key `clientURLS` there is etcdctl's.
+//! `--hex` changes only the JSON of the `member` commands: IDs become hexadecimal texts.
 
 use std::io::Write;
 
@@ -13,9 +12,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use coracle_core::api::authpb::Permission;
 use coracle_core::api::etcdserverpb::{
-    AlarmMember, DeleteRangeResponse, LeaseTimeToLiveResponse, Member, MemberListResponse,
-    PutResponse, RangeResponse, ResponseHeader, StatusResponse, TxnResponse, WatchResponse,
-    response_op,
+    AlarmMember, DeleteRangeResponse, LeaseTimeToLiveResponse, Member, PutResponse, RangeResponse,
+    ResponseHeader, StatusResponse, TxnResponse, WatchResponse, response_op,
 };
 use coracle_core::api::mvccpb::{Event, KeyValue};
 
@@ -75,20 +73,21 @@ fn reply(o: &mut Object, output: &Output, style: Style) {
                 object(out, |o| o.number("id", lease.id));
             });
         }
-        Output::MemberList(response) if style.hex => member_list_hex(o, response),
-        Output::MemberList(response) => members(o, &response.header, &response.members),
-        Output::MemberAdd(response) => {
-            o.header(&response.header);
-            if let Some(added) = &response.member {
-                o.nested("member", |o| member(o, added));
-            }
-            o.nonempty("members", &response.members, |out, each| {
-                object(out, |o| member(o, each));
-            });
+        Output::MemberList(response) => {
+            members(o, style, &response.header, None, &response.members)
         }
-        Output::MemberRemove(_, response) => members(o, &response.header, &response.members),
-        Output::MemberUpdate(_, response) => members(o, &response.header, &response.members),
-        Output::MemberPromote(_, response) => members(o, &response.header, &response.members),
+        Output::MemberAdd(response) => {
+            members(o, style, &response.header, response.member.as_ref(), &response.members);
+        }
+        Output::MemberRemove(_, response) => {
+            members(o, style, &response.header, None, &response.members)
+        }
+        Output::MemberUpdate(_, response) => {
+            members(o, style, &response.header, None, &response.members)
+        }
+        Output::MemberPromote(_, response) => {
+            members(o, style, &response.header, None, &response.members)
+        }
         Output::Alarm(response) => {
             o.header(&response.header);
             o.nonempty("alarms", &response.alarms, |out, each| object(out, |o| alarm(o, each)));
@@ -195,6 +194,7 @@ fn watch(o: &mut Object, response: &WatchResponse) {
     o.number("CompactRevision", response.compact_revision);
     o.boolean("Canceled", response.canceled);
     o.boolean("Created", response.created);
+    o.text("CancelReason", &response.cancel_reason);
 }
 
 fn event(o: &mut Object, event: &Event) {
@@ -220,42 +220,38 @@ fn time_to_live(o: &mut Object, response: &LeaseTimeToLiveResponse) {
     }
 }
 
-fn members(o: &mut Object, header: &Option<ResponseHeader>, members: &[Member]) {
-    o.header(header);
-    o.nonempty("members", members, |out, each| object(out, |o| member(o, each)));
+/// The reply to a `member` command.
+fn members(
+    o: &mut Object,
+    style: Style,
+    header: &Option<ResponseHeader>,
+    added: Option<&Member>,
+    members: &[Member],
+) {
+    match header {
+        Some(header) if style.hex => o.nested("header", |o| {
+            o.text("cluster_id", &format!("{:x}", header.cluster_id));
+            o.text("member_id", &format!("{:x}", header.member_id));
+            o.nonzero("revision", header.revision);
+            o.nonzero("raft_term", header.raft_term);
+        }),
+        _ => o.header(header),
+    }
+    if let Some(added) = added {
+        o.nested("member", |o| member(o, style, added));
+    }
+    o.nonempty("members", members, |out, each| object(out, |o| member(o, style, each)));
 }
 
-fn member(o: &mut Object, member: &Member) {
-    o.nonzero("ID", member.id);
+fn member(o: &mut Object, style: Style, member: &Member) {
+    match style.hex {
+        true => o.text("ID", &format!("{:x}", member.id)),
+        false => o.nonzero("ID", member.id),
+    }
     o.nonempty_text("name", &member.name);
     o.nonempty("peerURLs", &member.peer_ur_ls, |out, url| text(out, url));
     o.nonempty("clientURLs", &member.client_ur_ls, |out, url| text(out, url));
     o.flag("isLearner", member.is_learner);
-}
-
-fn member_list_hex(o: &mut Object, response: &MemberListResponse) {
-    let header = response.header.unwrap_or_default();
-    o.nested("header", |o| {
-        o.text("cluster_id", &format!("{:x}", header.cluster_id));
-        o.text("member_id", &format!("{:x}", header.member_id));
-        o.number("raft_term", header.raft_term);
-    });
-    o.nonempty("members", &response.members, |out, member| {
-        object(out, |o| {
-            o.text("ID", &format!("{:x}", member.id));
-            o.text("name", &member.name);
-            for (name, urls) in
-                [("peerURLs", &member.peer_ur_ls), ("clientURLS", &member.client_ur_ls)]
-            {
-                if urls.is_empty() {
-                    o.name(name);
-                    o.out.extend_from_slice(b"null");
-                } else {
-                    o.array(name, urls, |out, url| text(out, url));
-                }
-            }
-        });
-    });
 }
 
 fn alarm(o: &mut Object, alarm: &AlarmMember) {

@@ -11,8 +11,8 @@
 //! If a format does not support a result, the command fails with exit code 4. As in etcdctl, this
 //! happens *after* the request was sent: `put -w table` writes the key.
 //!
-//! The formats are those of etcdctl 3.5, also for the columns of `endpoint status`: 3.6 and later
-//! print more columns (storage version, quota, downgrade) and draw tables with Unicode characters.
+//! The formats are those of etcdctl 3.7. Scripts find cells by their position, so tables have the
+//! borders of 3.5, and `table` and `simple` have its columns unless `--all-columns` is set.
 
 mod auth;
 mod fields;
@@ -71,10 +71,12 @@ impl Format {
 /// Options for showing a result, apart from the format.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Style {
-    /// `--hex`: keys and values as `\x66\x6f`, and in the member list's JSON hexadecimal IDs.
+    /// `--hex`: keys and values as `\x66\x6f`, and hexadecimal IDs in `fields` and members' JSON.
     pub(crate) hex: bool,
     /// `get --print-value-only`.
     pub(crate) value_only: bool,
+    /// `--all-columns`: also the columns that etcdctl 3.5 does not have.
+    pub(crate) all_columns: bool,
 }
 
 /// The result of `endpoint health` for one endpoint.
@@ -148,10 +150,10 @@ pub(crate) fn render(
 ) -> Result<Rendered, Unsupported> {
     let stdout = match format {
         Format::Simple => return Ok(simple::render(output, style)),
-        Format::Fields => fields::render(output)?,
+        Format::Fields => fields::render(output, style)?,
         Format::Json => json::render(output, style),
         Format::Protobuf => protobuf::render(output)?,
-        Format::Table => table::render(output)?,
+        Format::Table => table::render(output, style)?,
     };
     Ok(Rendered { stdout, stderr: Vec::new() })
 }

@@ -44,7 +44,9 @@ pub(super) fn render(output: &Output, style: Style) -> Rendered {
         }
         Output::MemberAdd(response) => {
             let id = response.member.as_ref().map_or(0, |member| member.id);
-            line!(out, "Member {id:16x} added to cluster {:16x}", cluster(&response.header));
+            let is_learner = response.member.as_ref().is_some_and(|member| member.is_learner);
+            let role = if is_learner { " as learner" } else { "" };
+            line!(out, "Member {id:16x} added{role} to cluster {:16x}", cluster(&response.header));
         }
         Output::MemberRemove(id, response) => {
             line!(out, "Member {id:16x} removed from cluster {:16x}", cluster(&response.header));
@@ -76,7 +78,7 @@ pub(super) fn render(output: &Output, style: Style) -> Rendered {
         }
         Output::EndpointHealth(list) => health(&mut rendered, list),
         Output::MemberList(_) | Output::EndpointStatus(_) | Output::EndpointHashKv(_) => {
-            for row in table::rows(output).unwrap_or_default().1 {
+            for row in table::rows(output, style).unwrap_or_default().1 {
                 line!(out, "{}", row.join(", "));
             }
         }

@@ -3,17 +3,42 @@
 use coracle_core::api::etcdserverpb::{HashKvResponse, Member, StatusResponse};
 use coracle_core::humanize::humanize_bytes;
 
-use super::{EndpointHealth, Output, Unsupported};
+use super::{EndpointHealth, Output, Style, Unsupported};
 
-pub(super) fn render(output: &Output) -> Result<Vec<u8>, Unsupported> {
-    let (heading, rows) = rows(output).ok_or(Unsupported)?;
-    Ok(draw(heading, &rows).into_bytes())
+pub(super) fn render(output: &Output, style: Style) -> Result<Vec<u8>, Unsupported> {
+    let (heading, rows) = rows(output, style).ok_or(Unsupported)?;
+    Ok(draw(&heading, &rows).into_bytes())
 }
+
+/// The columns that are printed only with `--all-columns`.
+const OPTIONAL_COLUMNS: [&str; 7] = [
+    "STORAGE VERSION",
+    "IN USE",
+    "PERCENTAGE NOT IN USE",
+    "QUOTA",
+    "DOWNGRADE TARGET VERSION",
+    "DOWNGRADE ENABLED",
+    "HASH REVISION",
+];
 
 type Rows = (&'static [&'static str], Vec<Vec<String>>);
 
 /// The table of `output`; `None` if this result has no table.
-pub(super) fn rows(output: &Output) -> Option<Rows> {
+pub(super) fn rows(output: &Output, style: Style) -> Option<(Vec<&'static str>, Vec<Vec<String>>)> {
+    let (heading, mut rows) = all_columns(output)?;
+    let mut heading = heading.to_vec();
+    for index in (0..heading.len()).rev() {
+        if !style.all_columns && OPTIONAL_COLUMNS.contains(&heading[index]) {
+            heading.remove(index);
+            for row in &mut rows {
+                row.remove(index);
+            }
+        }
+    }
+    Some((heading, rows))
+}
+
+fn all_columns(output: &Output) -> Option<Rows> {
     Some(match output {
         Output::MemberList(response) => (
             &["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"],
@@ -27,17 +52,25 @@ pub(super) fn rows(output: &Output) -> Option<Rows> {
                 "ENDPOINT",
                 "ID",
                 "VERSION",
+                "STORAGE VERSION",
                 "DB SIZE",
+                "IN USE",
+                "PERCENTAGE NOT IN USE",
+                "QUOTA",
                 "IS LEADER",
                 "IS LEARNER",
                 "RAFT TERM",
                 "RAFT INDEX",
                 "RAFT APPLIED INDEX",
                 "ERRORS",
+                "DOWNGRADE TARGET VERSION",
+                "DOWNGRADE ENABLED",
             ],
             list.iter().map(status).collect(),
         ),
-        Output::EndpointHashKv(list) => (&["ENDPOINT", "HASH"], list.iter().map(hash_kv).collect()),
+        Output::EndpointHashKv(list) => {
+            (&["ENDPOINT", "HASH", "HASH REVISION"], list.iter().map(hash_kv).collect())
+        }
         _ => return None,
     })
 }
@@ -61,22 +94,31 @@ fn health(health: &EndpointHealth) -> Vec<String> {
 
 fn status((endpoint, status): &(String, StatusResponse)) -> Vec<String> {
     let member_id = status.header.as_ref().map_or(0, |header| header.member_id);
+    let percent_in_use =
+        (i128::from(status.db_size_in_use) * 100).checked_div(i128::from(status.db_size));
+    let downgrade = status.downgrade_info.clone().unwrap_or_default();
     vec![
         endpoint.clone(),
         format!("{member_id:x}"),
         status.version.clone(),
+        status.storage_version.clone(),
         humanize_bytes(status.db_size.unsigned_abs()),
+        humanize_bytes(status.db_size_in_use.unsigned_abs()),
+        format!("{}%", 100 - percent_in_use.unwrap_or(100)),
+        humanize_bytes(status.db_size_quota.unsigned_abs()),
         (status.leader == member_id).to_string(),
         status.is_learner.to_string(),
         status.raft_term.to_string(),
         status.raft_index.to_string(),
         status.raft_applied_index.to_string(),
         status.errors.join(", "),
+        downgrade.target_version,
+        downgrade.enabled.to_string(),
     ]
 }
 
 fn hash_kv((endpoint, response): &(String, HashKvResponse)) -> Vec<String> {
-    vec![endpoint.clone(), response.hash.to_string()]
+    vec![endpoint.clone(), response.hash.to_string(), response.hash_revision.to_string()]
 }
 
 /// Cells wider than this are wrapped between words.

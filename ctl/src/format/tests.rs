@@ -3,9 +3,13 @@
 //! Each file in `fixtures` has the command on its first line and the server's reply on the second
 //! (name and bytes of the message), then etcdctl's output in every format, `protobuf` in
 //! hexadecimal. `member promote` has only one format: in the others that release crashes.
+//!
+//! Lines that etcdctl 3.7.1 prints differently are written by hand according to its source.
 
 use std::path::{Path, PathBuf};
 
+use coracle_core::api::authpb::Permission;
+use coracle_core::api::etcdserverpb::Member;
 use prost::Message;
 
 use super::*;
@@ -90,7 +94,7 @@ fn ctl_03_every_format_is_etcdctl_s_to_the_byte() {
     assert!(fixtures.len() > 30);
     for (path, Fixture { command, output, texts }) in fixtures {
         assert!(!texts.is_empty(), "{}", path.display());
-        let style = Style { hex: command.contains("--hex"), value_only: false };
+        let style = Style { hex: command.contains("--hex"), ..Style::default() };
         for (name, recorded) in texts {
             let format = Format::parse(&name).unwrap();
             let shown = match render(&output, format, style) {
@@ -177,9 +181,45 @@ fn ctl_03_hex_and_value_only_affect_only_the_simple_format() {
     };
     let output = Output::Get(RangeResponse { kvs: vec![kv], ..Default::default() });
     let show = |hex, value_only| {
-        render(&output, Format::Simple, Style { hex, value_only }).unwrap().stdout
+        render(&output, Format::Simple, Style { hex, value_only, ..Style::default() })
+            .unwrap()
+            .stdout
     };
     assert_eq!(show(false, false), b"foo\n\x00\xff\n");
     assert_eq!(show(true, false), b"\\x66\\x6f\\x6f\n\\x00\\xff\n");
     assert_eq!(show(true, true), b"\\x00\\xff\n");
+}
+
+fn printed(output: &Output, format: Format, style: Style) -> String {
+    String::from_utf8(render(output, format, style).unwrap().stdout).unwrap()
+}
+
+#[test]
+fn ctl_03_hex_applies_to_the_ids_of_leases_and_added_members() {
+    let style = Style { hex: true, ..Style::default() };
+    let header = Some(ResponseHeader { cluster_id: 10, member_id: 11, ..Default::default() });
+    for (id, text) in [(31, "000000000000001f"), (-31, "-00000000000001f")] {
+        let output = Output::LeaseGrant(LeaseGrantResponse { header, id, ..Default::default() });
+        let fields = printed(&output, Format::Fields, style);
+        assert!(fields.contains(&format!("\"ID\" : {text}\n")), "{fields}");
+    }
+    let member = Member { id: 12, ..Default::default() };
+    let added = MemberAddResponse { header, member: Some(member.clone()), members: vec![member] };
+    assert_eq!(
+        printed(&Output::MemberAdd(added), Format::Json, style),
+        "{\"header\":{\"cluster_id\":\"a\",\"member_id\":\"b\"},\
+         \"member\":{\"ID\":\"c\"},\"members\":[{\"ID\":\"c\"}]}\n"
+    );
+}
+
+#[test]
+fn ctl_03_the_role_root_is_shown_with_all_keys() {
+    let everything = Permission { perm_type: 2, range_end: "\0".into(), ..Default::default() };
+    for perm in [Vec::new(), vec![everything]] {
+        let output = Output::RoleGet("root".into(), AuthRoleGetResponse { header: None, perm });
+        assert_eq!(
+            printed(&output, Format::Simple, Style::default()),
+            "Role root\nKV Read:\n\t[, <open ended>\nKV Write:\n\t[, <open ended>\n"
+        );
+    }
 }

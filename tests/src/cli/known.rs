@@ -3,6 +3,7 @@
 //! | difference | reason |
 //! |---|---|
 //! | additional fields in `-w json`, listed in [`NEWER`] | 3.5.1 does not know them |
+//! | the fields and texts in [`super::older`] | 3.7 prints them differently |
 //! | the help text before an error about a flag | 3.7 has more flags |
 //! | `lease revoke -w protobuf` | 3.5.1's error message contains a Go struct |
 //! | `took` of `-w fields` | it is a duration |

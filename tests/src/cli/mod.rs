@@ -14,6 +14,7 @@
 pub mod generate;
 mod known;
 pub mod matrix;
+pub(crate) mod older;
 mod protobuf;
 
 use std::env;
@@ -136,6 +137,11 @@ impl Shell {
         let complaints = printed(&output.stderr).into_iter();
         lines.extend(complaints.filter(|line| !line.starts_with("{\"level\":")));
         lines.push(format!("exit {}", output.status.code().unwrap_or(-1)));
+        let is_hex = line.words.iter().any(|word| word == b"--hex");
+        match program {
+            Program::Etcdctl => lines.retain(|line| line != older::ZERO_REVISION),
+            Program::Coracle => lines = older::convert(&lines, is_hex),
+        }
         Ok(self.masks.apply(&known::evened(lines)))
     }
 

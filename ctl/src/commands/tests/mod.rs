@@ -1,7 +1,9 @@
 //! Runs command lines with a scripted host, and checks requests, output and exit codes.
 //!
-//! The texts and exit codes of mistakes were recorded from etcdctl 3.5.1.
+//! The texts and exit codes of mistakes were recorded from etcdctl 3.5.1, or follow the source of
+//! 3.7.1 where it differs.
 
+mod endpoints;
 mod host;
 mod streams;
 
@@ -45,6 +47,7 @@ fn range(key: &'static str, range_end: &'static str) -> RangeRequest {
 fn ctl_05_get_s_flags_become_a_range_request() {
     sends("get foo", range("foo", ""));
     sends("get a b", range("a", "b"));
+    sends("get foo --max-mod-rev=-1", range("foo", ""));
     sends("get a b c", range("a", "b"));
     sends("g foo --prefix", range("foo", "fop"));
     sends("get '' --prefix", range("\0", "\0"));
@@ -293,6 +296,12 @@ fn ctl_02_mistakes_in_arguments_of_keys_and_connections() {
             128,
             "print-value-only is only for `--write-out=simple`",
         ),
+        ("get f --min-mod-rev 3 --max-mod-rev 2", 4, "getMinModRev(=3) > getMaxModRev(=2)"),
+        (
+            "get f --min-create-rev 3 --max-create-rev 2",
+            4,
+            "getMinCreateRev(=3) > getMaxCreateRev(=2)",
+        ),
         ("get f --order foo", 4, "bad sort order foo"),
         ("get f --sort-by foo", 4, "bad sort target foo"),
         ("get f --consistency foo", 4, "unknown consistency flag \"foo\""),
@@ -339,7 +348,7 @@ fn ctl_02_mistakes_in_arguments_of_the_other_commands() {
         ("alarm list x", 128, "alarm list command accepts no arguments"),
         ("move-leader", 128, "move-leader command needs 1 argument"),
         ("move-leader zz", 128, "strconv.ParseUint: parsing \"zz\": invalid syntax"),
-        ("snapshot save", 128, "snapshot save expects one argument"),
+        ("snapshot save", 128, "snapshot save expects one argument <filename>"),
         (
             "snapshot save x --endpoints a:1,b:2",
             5,
@@ -375,7 +384,11 @@ fn ctl_02_errors_of_the_server_are_printed_unchanged() {
 #[test]
 fn ctl_02_errors_without_a_code_are_printed_like_those_of_gos_client() {
     for (line, request, message) in [
-        ("defrag", "DefragmentRequest", "Failed to defragment etcd member[127.0.0.1:2379]"),
+        (
+            "defrag",
+            "DefragmentRequest",
+            "Failed to defragment etcd member[127.0.0.1:2379]. took 0s.",
+        ),
         ("endpoint hashkv", "HashKvRequest", "Failed to get the hash of endpoint 127.0.0.1:2379"),
     ] {
         let errors = vec![(request, error(2, "disk is on fire"))];
@@ -506,10 +519,13 @@ fn endpoints_answer_one_by_one_and_failures_count_at_the_end() {
          Error: unhealthy cluster\n"
     );
     let ran = run("defrag --endpoints b:2,a:1", script());
-    assert_eq!((ran.code, ran.stdout.as_str()), (1, "Finished defragmenting etcd member[a:1]\n"));
+    assert_eq!(
+        (ran.code, ran.stdout.as_str()),
+        (1, "Finished defragmenting etcd member[a:1]. took 0s\n")
+    );
     assert_eq!(
         ran.stderr,
-        "b:2 refuses\nFailed to defragment etcd member[b:2] (context deadline exceeded)\n"
+        "b:2 refuses\nFailed to defragment etcd member[b:2]. took 0s. (context deadline exceeded)\n"
     );
 }
 

@@ -175,7 +175,8 @@ fn ctl_06_an_error_of_the_stream_cancels_the_watch() {
     assert_eq!(ran.code, 5);
     assert_eq!(
         ran.stdout,
-        "{\"Header\":{},\"Events\":[],\"CompactRevision\":0,\"Canceled\":true,\"Created\":false}\n"
+        "{\"Header\":{},\"Events\":[],\"CompactRevision\":0,\"Canceled\":true,\"Created\":false,\
+         \"CancelReason\":\"\"}\n"
     );
     assert_eq!(
         ran.stderr,
