@@ -22,6 +22,7 @@ mod operations;
 mod pages;
 mod program;
 mod quota;
+mod recorded_snapshot;
 mod recovery;
 mod released;
 mod services;

@@ -1,0 +1,130 @@
+//! Restores a snapshot of etcd 3.7.1, and compares Coracle's responses with those that this etcd
+//! gave. Both are in `tests/snapshots`.
+
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::http::HttpClient;
+use coracle_tests::programs;
+use http::Method;
+use serde_json::{Map, Value, json};
+
+const SNAPSHOT: &str = "snapshots/etcd-3.7.1.snapshot.db";
+const RESPONSES: &str = "snapshots/etcd-3.7.1.snapshot.json";
+
+/// `/history/`, the end of that prefix, and `/fruit/1`, in base64.
+const HISTORY: &str = "L2hpc3Rvcnkv";
+const HISTORY_END: &str = "L2hpc3Rvcnkw";
+const FRUIT: &str = "L2ZydWl0LzE=";
+
+fn recorded() -> Result<Value> {
+    Ok(serde_json::from_slice(&std::fs::read(RESPONSES)?)?)
+}
+
+/// Runs `coracle utl snapshot COMMAND` on the snapshot.
+fn utl(command: &str, flags: &[&str]) -> Result<String> {
+    let mut program = Command::new(programs::coracle()?);
+    let output = program.args(["utl", "snapshot", command, SNAPSHOT]).args(flags).output()?;
+    ensure!(output.status.success(), "{output:?}");
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+fn restore(cluster: &Cluster, index: usize) -> Result<()> {
+    let flags = [
+        format!("--name={}", cluster.name(index)),
+        format!("--data-dir={}", cluster.data_dir(index).display()),
+        format!("--initial-cluster={}", cluster.initial_cluster(index)),
+        format!("--initial-advertise-peer-urls=http://{}", cluster.peer_address(index)),
+    ];
+    utl("restore", &flags.each_ref().map(String::as_str)).map(drop)
+}
+
+/// A client of the JSON gateway that has logged in.
+struct User {
+    client: HttpClient,
+    token: String,
+}
+
+impl User {
+    async fn log_in(cluster: &Cluster, name: &str) -> Result<User> {
+        let mut client = HttpClient::new(&cluster.client_address(0));
+        let request = json!({"name": name, "password": format!("{name}-example")});
+        let reply = client.post("/v3/auth/authenticate", &request.to_string()).await?.json();
+        let token = reply["token"].as_str().with_context(|| reply.to_string())?.to_owned();
+        Ok(User { client, token })
+    }
+
+    async fn post(&mut self, path: &str, request: Value) -> Result<Value> {
+        let headers = [("authorization", self.token.as_str())];
+        Ok(self.client.ask(Method::POST, path, &headers, request.to_string()).await?.json())
+    }
+
+    /// The response in the recorded form: without its header, or only the message of an error.
+    async fn call(&mut self, path: &str, request: Value) -> Result<Value> {
+        let mut reply = self.post(path, request).await?;
+        let header = reply.as_object_mut().context("an object")?.remove("header");
+        Ok(if header.is_some() { reply } else { reply["message"].take() })
+    }
+
+    /// All users or all roles (`kind`) by their names; `field` is the name's field in a request.
+    async fn all(&mut self, kind: &str, field: &str) -> Result<Value> {
+        let list = self.call(&format!("/v3/auth/{kind}/list"), json!({})).await?;
+        let mut all = Map::new();
+        for name in list[format!("{kind}s")].as_array().context("a list of names")? {
+            let entry = self.call(&format!("/v3/auth/{kind}/get"), json!({field: name})).await?;
+            all.insert(name.as_str().context("a name")?.to_owned(), entry);
+        }
+        Ok(Value::Object(all))
+    }
+
+    /// All leases by their IDs, each with its granted TTL and its sorted keys.
+    async fn leases(&mut self) -> Result<Value> {
+        let list = self.call("/v3/lease/leases", json!({})).await?;
+        let mut all = Map::new();
+        for lease in list["leases"].as_array().context("a list of leases")? {
+            let id = lease["ID"].as_str().context("an ID")?;
+            let lease = self.call("/v3/lease/timetolive", json!({"ID": id, "keys": true})).await?;
+            let mut keys = lease["keys"].as_array().cloned().unwrap_or_default();
+            keys.sort_by_key(Value::to_string);
+            all.insert(id.to_owned(), json!({"grantedTTL": lease["grantedTTL"], "keys": keys}));
+        }
+        Ok(Value::Object(all))
+    }
+}
+
+#[test]
+fn mnt_07_the_status_of_a_snapshot_is_that_of_etcdutl_3_7() -> Result<()> {
+    let status: Value = serde_json::from_str(&utl("status", &["-w", "json"])?)?;
+    assert_eq!(status, recorded()?["status"]);
+    assert_eq!(utl("status", &[])?, "702c52f1, 31, 21, 66 kB, 3.7.0\n");
+    Ok(())
+}
+
+#[tokio::test]
+async fn mnt_07_a_snapshot_of_etcd_3_7_becomes_a_cluster_of_coracle() -> Result<()> {
+    const RANGE: &str = "/v3/kv/range";
+    let recorded = recorded()?;
+    let cluster = Cluster::start_prepared(Kind::Coracle, 1, &[], restore)?;
+
+    let mut root = User::log_in(&cluster, "root").await?;
+    let all_keys = json!({"key": "AA==", "range_end": "AA=="});
+    assert_eq!(root.call(RANGE, all_keys.clone()).await?, recorded["now"]);
+    let revision = recorded["revision"].to_string();
+    assert_eq!(root.post(RANGE, all_keys).await?["header"]["revision"], revision);
+    for (revision, expected) in recorded["at"].as_object().context("revisions")? {
+        let request = json!({"key": HISTORY, "range_end": HISTORY_END, "revision": revision});
+        assert_eq!(root.call(RANGE, request).await?, *expected, "at revision {revision}");
+    }
+    assert_eq!(root.call("/v3/maintenance/hashkv", json!({})).await?, recorded["hashkv"]);
+    assert_eq!(root.call("/v3/auth/status", json!({})).await?, recorded["auth"]);
+    assert_eq!(root.all("user", "name").await?, recorded["users"]);
+    assert_eq!(root.all("role", "role").await?, recorded["roles"]);
+    assert_eq!(root.leases().await?, recorded["leases"]);
+
+    let mut reader = User::log_in(&cluster, "reader").await?;
+    let fruit = reader.call(RANGE, json!({"key": FRUIT})).await?;
+    let history = reader.call(RANGE, json!({"key": HISTORY, "range_end": HISTORY_END})).await?;
+    assert_eq!(json!({"get /fruit/1": fruit, "get /history/": history}), recorded["reader"]);
+    Ok(())
+}
