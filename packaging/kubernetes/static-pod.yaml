@@ -2,7 +2,7 @@
 # /etc/kubernetes/manifests/etcd.yaml. In an existing manifest, change only the image: the command,
 # certificates, probes and the data directory stay the same. If etcd was the only member, Coracle
 # takes over its data from that directory; for larger clusters, restore a snapshot for each member
-# (docs/operations.md).
+# (docs/operations.md). Before you change the image back, run `coracle utl to-etcd`.
 apiVersion: v1
 kind: Pod
 metadata:

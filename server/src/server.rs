@@ -44,7 +44,7 @@ use crate::secrets::Secrets;
 use crate::tls::{Acceptor, Connector, Security, system_words};
 use crate::traces::Traces;
 use crate::turns;
-use crate::utl::adopt;
+use crate::utl::{DataDir, adopt};
 
 /// Time limit for transferring leadership and for the last flush.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(7);
@@ -264,8 +264,8 @@ async fn open_disk(config: &mut Config) -> Result<(Arc<NativeDisk>, bool), Serve
         Some(wal_dir) => NativeDisk::open_with_wal(&config.data_dir, wal_dir, config.fsync),
     };
     let disk = Arc::new(disk.map_err(|cause| unusable(&config.data_dir, cause))?);
-    adopt(&config.data_dir, config.wal_dir.as_deref(), disk.clone(), &config.node)
-        .map_err(ServeError::Adoption)?;
+    let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
+    adopt(&dir, disk.clone(), &config.node).map_err(ServeError::Adoption)?;
     let is_new = !disk.is_used().map_err(|cause| unusable(&config.data_dir, cause))?;
     if is_new {
         if let Some(fault) = config.initial_cluster_fault.take() {
@@ -274,6 +274,20 @@ async fn open_disk(config: &mut Config) -> Result<(Arc<NativeDisk>, bool), Serve
         discover(&config.discovery, &mut config.node).await?;
     }
     Ok((disk, is_new))
+}
+
+/// Makes etcd refuse the member's folders. The node must have accepted them first: an empty log
+/// folder may be a disk that is not mounted.
+fn claim(data_dir: &Path, wal_dir: Option<&Path>) -> Result<(), ServeError> {
+    use io::ErrorKind::{QuotaExceeded, StorageFull};
+    match DataDir::new(data_dir, wal_dir).claim() {
+        // The member must start, so that an operator can make room.
+        Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => {
+            tracing::warn!(%error, "cannot protect the data directory from a start of etcd");
+            Ok(())
+        }
+        claimed => claimed.map_err(|cause| ServeError::DataDir { path: data_dir.into(), cause }),
+    }
 }
 
 /// Locks the process's current and future pages in memory (`--memory-mlock`).
@@ -346,6 +360,7 @@ fn run_node(
                 member = Node::start(config.node, native) => member?,
                 never = turn_away(&listeners), if peers.turn_away => match never {},
             };
+            claim(&config.data_dir, config.wal_dir.as_deref())?;
             announcements::member(&member.info(), peers.turn_away);
             serve_peers(&member, listeners, &handshakes, &stopping);
             let watched = member.clone();

@@ -322,6 +322,35 @@ impl Cluster {
         self.kind = kind;
     }
 
+    /// Converts the data directory of the stopped member `index` with `coracle utl to-etcd`.
+    pub fn convert_to_etcd(&self, index: usize) -> Result<()> {
+        let mut command = Command::new(programs::coracle()?);
+        command.args(["utl", "to-etcd", "--data-dir"]).arg(self.data_dir(index));
+        let wal_dir = self.extra_flags.iter().filter(|flag| flag.starts_with("--wal-dir="));
+        let output = command.args(wal_dir).output()?;
+        if !output.status.success() {
+            bail!("{}", String::from_utf8_lossy(&output.stderr));
+        }
+        Ok(())
+    }
+
+    /// Stops the members, converts their data if etcd is to run, and starts all of them as `kind`.
+    pub fn move_to(&mut self, kind: Kind) -> Result<()> {
+        for index in 0..self.size() {
+            if self.members[index].child.is_some() {
+                self.stop(index)?;
+            }
+        }
+        for index in 0..self.size() {
+            if matches!(kind, Kind::Etcd | Kind::Etcd34) {
+                self.convert_to_etcd(index)?;
+            }
+            self.replace_program(index, kind);
+            self.restart(index)?;
+        }
+        self.wait_healthy().with_context(|| self.log_tails())
+    }
+
     /// Starts member `index` with an empty data directory. It must have been removed and added
     /// again with the same peer URL.
     pub fn start_anew(&mut self, index: usize) -> Result<()> {

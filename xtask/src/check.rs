@@ -59,13 +59,16 @@ enum Part {
     Sim,
     /// Real members of Coracle and etcd under lasting faults; only by name or with --long
     Lasting,
+    /// Patroni and Kubernetes through a move from etcd and back; only by name or with --long
+    Applications,
     /// The packages, installed and used; only by name or with --long
     Dist,
 }
 
 /// Test binaries that have their own command below. The part `native` runs all others.
 const SEPARATE_TESTS: [&str; 6] = ["source", "processes", "long", "rolling", "edge", "page"];
-/// The module of the test binary `long` that is a part of its own.
+/// The modules of the test binary `long` that are parts of their own.
+const APPLICATIONS: &str = "applications";
 const LASTING: &str = "lasting_faults";
 /// Tests with processes wait more than they compute, so this many run on each core.
 const TESTS_PER_CORE: usize = 3;
@@ -73,7 +76,7 @@ const TESTS_PER_CORE: usize = 3;
 /// Runs the parts; prints their durations and what did not run, also after a failure.
 pub(crate) fn test(options: &Options) -> Result<()> {
     let is_wanted = |part: &Part| match options.parts.is_empty() {
-        true => options.long || ![Part::Lasting, Part::Dist].contains(part),
+        true => options.long || ![Part::Lasting, Part::Applications, Part::Dist].contains(part),
         false => options.parts.contains(part),
     };
     let (mut steps, mut outcome, mut not_run) = (Steps::default(), Ok(()), Vec::new());
@@ -146,6 +149,9 @@ impl Part {
             Part::Lasting => {
                 run(tests_with_processes("long", is_long)?.args([LASTING, "--nocapture"]))
             }
+            Part::Applications => run(tests_with_processes("long", is_long)?
+                .arg(APPLICATIONS)
+                .env("CORACLE_APPLICATIONS", setup::applications()?)),
             Part::Dist => {
                 dist::dist(&dist::Options { try_out: true, ..dist::Options::default() })?;
                 install()
@@ -167,7 +173,7 @@ fn native(is_long: bool) -> Result<()> {
     run(&mut tests_with_processes("processes", is_long)?)?;
     match is_long {
         true => run(tests_with_processes("long", is_long)?
-            .args(["--skip", LASTING])
+            .args(["--skip", LASTING, "--skip", APPLICATIONS])
             .env("CORACLE_PROTOC", setup::protoc()?)),
         // Lists them as ignored.
         false => run(cargo_test(is_long).args(["--test", "long"])),

@@ -42,6 +42,9 @@ const BIOME: &str = "@biomejs/biome@2.6.11";
 const RUFF: &str = "ruff==0.17.8";
 /// The runtime for Durable Objects, for local use.
 const WORKERD: &str = "workerd@1.20261211.1";
+/// Applications that store their state in etcd, from conda-forge and from PyPI.
+const CONDA_APPLICATIONS: [&str; 2] = ["kubernetes-server=1.34", "postgresql=17"];
+const PATRONI: &str = "patroni[etcd3,psycopg2-binary]==4.1.5";
 
 /// Programs of the distribution and their Debian packages.
 const TEST_PROGRAMS: [(&str, &str); 2] = [("etcdctl", "etcd-client"), ("strace", "strace")];
@@ -103,6 +106,22 @@ pub(crate) fn etcd() -> Result<PathBuf> {
 pub(crate) fn protoc() -> Result<PathBuf> {
     programs(&[("protoc", "protobuf-compiler")])?;
     located("protoc")
+}
+
+/// Installs Patroni, PostgreSQL and Kubernetes' API server; returns the folder with the last two.
+pub(crate) fn applications() -> Result<PathBuf> {
+    python_packages()?;
+    pip_install(&[PATRONI])?;
+    let folder = paths::cache().join("conda");
+    let bin = folder.join("bin");
+    if !["kube-apiserver", "postgres"].iter().all(|name| paths::is_program(&bin.join(name))) {
+        let installer = ["micromamba", "mamba", "conda"].into_iter().find_map(paths::program);
+        let installer = installer.context("please install micromamba, mamba or conda")?;
+        let mut create = Command::new(installer);
+        create.args(["create", "-y", "--override-channels", "-c", "conda-forge", "-p"]);
+        run::run(create.arg(folder).args(CONDA_APPLICATIONS))?;
+    }
+    Ok(bin)
 }
 
 /// Installs `h2load`, the load generator of nghttp2.

@@ -130,6 +130,7 @@ impl<P: Platform> Node<P> {
         let meters = meters(&platform);
         let shared = Arc::new(shared(&config, &platform, &stop, &meters));
         let log = open_log(&config, &platform, &shared, &start, &backend)?;
+        log.enter_first_term(&backend).await?;
         let forced = config.force_new_cluster && force_new_cluster(&log, &start, &backend).await?;
         let lost_seeds =
             if forced { seed_alone(&config, start.identity, &members) } else { Vec::new() };

@@ -54,6 +54,7 @@ use openraft::{OptionalSend, RaftLogReader};
 
 use super::only_voter::OnlyVoter;
 use super::types::{AsyncRuntime, Entry, LeaderId, LogId, NO_MEMBER, TypeConfig, Vote};
+use crate::backend::Backend;
 use crate::bugs::{Bug, is_on};
 use crate::error::Fatal;
 use crate::platform::{Disk, Worker};
@@ -219,6 +220,22 @@ impl<R: AsyncRuntime> LogStore<R> {
     /// Whether the log never had an entry.
     pub fn is_new(&self) -> bool {
         lock(&self.shared.state).index.last().is_none()
+    }
+
+    /// Enters the term in which the restored `backend` begins, unless this log has a vote.
+    pub async fn enter_first_term(&self, backend: &Backend) -> Result<(), Fatal> {
+        let term = super::snapshot::load_first_term(backend)?;
+        if term == 0 || self.hard_state().0.is_some() {
+            return Ok(());
+        }
+        let saved = self.clone().save_vote(&Vote::new(term, NO_MEMBER)).await;
+        saved.map_err(|source| Fatal::Io { action: "append to", file: "the log".into(), source })
+    }
+
+    /// The vote, and the last entry that is known to be committed.
+    pub(super) fn hard_state(&self) -> (Option<Vote>, Option<LogId>) {
+        let state = lock(&self.shared.state);
+        (state.vote, state.committed)
     }
 
     /// The index after the last purged entry.

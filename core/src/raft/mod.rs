@@ -73,6 +73,7 @@ mod refusal;
 mod slow;
 pub mod snapshot;
 pub mod state_machine;
+pub mod stopped;
 pub mod types;
 mod votes;
 

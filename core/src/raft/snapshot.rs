@@ -10,10 +10,12 @@ use super::log::DurableEnd;
 use super::types::{LogId, StoredMembership};
 use crate::api::coraclepb::AppliedState;
 use crate::backend::{Backend, BackendView, Bucket, Restorer};
-use crate::error::Fatal;
+use crate::error::{Fatal, hex};
 
 /// The key in the Meta bucket for the applied log ID and Raft's membership.
 const APPLIED_KEY: &[u8] = b"applied";
+/// The key in the Meta bucket for the term in which a restored member begins.
+const FIRST_TERM_KEY: &[u8] = b"first term";
 
 /// What openraft passes between its snapshot builder, the network and the state machine.
 pub enum RaftSnapshot {
@@ -44,6 +46,18 @@ pub fn store_applied(
 /// The key in the Meta bucket and the value for the applied state.
 pub fn applied_record(state: &AppliedState) -> (Bytes, Bytes) {
     (Bytes::from_static(APPLIED_KEY), state.encode_to_vec().into())
+}
+
+/// The key in the Meta bucket and the value for the term in which a restored member begins.
+pub fn first_term_record(term: u64) -> (Bytes, Bytes) {
+    (Bytes::from_static(FIRST_TERM_KEY), Bytes::copy_from_slice(&term.to_be_bytes()))
+}
+
+/// Reads the record of [`first_term_record`]; 0 without one.
+pub(super) fn load_first_term(backend: &Backend) -> Result<u64, Fatal> {
+    let Some(stored) = backend.get(Bucket::Meta, FIRST_TERM_KEY)? else { return Ok(0) };
+    let term = stored[..].try_into().map(u64::from_be_bytes);
+    term.map_err(|_| Fatal::Backend(format!("the first term is {}", hex(&stored))))
 }
 
 /// Reads the record of [`store_applied`]; empty in a new backend.

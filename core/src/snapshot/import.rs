@@ -4,6 +4,9 @@
 //! roles and alarms. The members and their cluster are new, and so is Raft's log. It begins after
 //! one entry for each member, which exist nowhere: a member that joins later is therefore sent a
 //! snapshot, and does not replay a log that lacks the restored state.
+//!
+//! Unlike in etcd, Raft continues with the snapshot's term, because clients such as Patroni reject
+//! a member whose term has gone back.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
+use super::TERM;
 use crate::api::coraclepb as pb;
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::api::mvccpb::KeyValue;
@@ -22,7 +26,7 @@ use crate::cluster::{
 use crate::error::{Fatal, hex};
 use crate::mvcc::{FINISHED_COMPACTION, Revision, SCHEDULED_COMPACTION};
 use crate::platform::Disk;
-use crate::raft::snapshot::applied_record;
+use crate::raft::snapshot::{applied_record, first_term_record};
 
 /// Buckets that describe the snapshot's own cluster, or that are not needed.
 const LEFT_BEHIND: [&str; 4] = ["cluster", "members", "members_removed", "meta"];
@@ -55,12 +59,22 @@ pub struct NewCluster {
     /// Whether the cluster's ID also depends on the data. Members of the former cluster, and those
     /// that were restored from other data, then cannot take part in it.
     pub id_from_data: bool,
+    /// The cluster that this one continues, if the member takes over a whole data directory.
+    pub continues: Option<Predecessor>,
+}
+
+/// What clients may remember of a cluster.
+#[derive(Clone, Copy)]
+pub struct Predecessor {
+    pub cluster_id: u64,
+    pub term: u64,
+    pub index: u64,
 }
 
 impl NewCluster {
     /// The cluster of `members` with their existing IDs; `own` is one of them.
     pub fn of(members: Vec<Member>, own: u64) -> NewCluster {
-        NewCluster { members, own, bump_revision: None, id_from_data: false }
+        NewCluster { members, own, bump_revision: None, id_from_data: false, continues: None }
     }
 
     /// The cluster of the `initial` members (name and peer URL), with the member called `name` and
@@ -86,6 +100,8 @@ pub struct Import {
     restorer: Restorer,
     /// The newest revision seen.
     latest: i64,
+    /// The term of the last applied entry; 0 in a snapshot of etcd 3.4.
+    term: u64,
     /// The sum of the checksums of all keys, leases, users and roles. Every release must compute
     /// the same one, because the members of a cluster may be restored by different releases.
     checksum: u64,
@@ -97,7 +113,7 @@ impl Import {
     /// Begins a backend on an empty `disk`.
     pub fn create(disk: Arc<dyn Disk>) -> Result<Import, Fatal> {
         let restorer = Restorer::create(disk)?;
-        Ok(Import { restorer, latest: 1, checksum: 0, unknown: BTreeMap::new() })
+        Ok(Import { restorer, latest: 1, term: 0, checksum: 0, unknown: BTreeMap::new() })
     }
 
     /// Adds an entry from the snapshot's bucket `name`.
@@ -118,6 +134,12 @@ impl Import {
             }
             Some(Bucket::Meta) if is_compaction(&key) => {
                 check_revision(&value).map_err(failed)?;
+            }
+            Some(Bucket::Meta) if key == TERM => {
+                let term = value[..].try_into().map(u64::from_be_bytes).ok();
+                let term = term.filter(|term| *term <= LAST_NUMBER as u64);
+                self.term = term.ok_or_else(|| failed(format!("the term {}", hex(&value))))?;
+                return Ok(());
             }
             _ if LEFT_BEHIND.contains(&name) => return Ok(()),
             Some(_) => {}
@@ -154,10 +176,14 @@ impl Import {
             true => restored_cluster_id(&cluster.members, self.checksum),
             false => cluster_id(&cluster.members),
         };
+        let new = Predecessor { cluster_id, term: self.term, index: 0 };
+        let Predecessor { cluster_id, term, index } = cluster.continues.unwrap_or(new);
+        let (name, record) = first_term_record(term.max(self.term));
+        self.restorer.record(Bucket::Meta, name, record)?;
         let own = MemberIdentity { member_id: cluster.own, cluster_id };
         let (name, record) = own.record();
         self.restorer.record(Bucket::Meta, name, record)?;
-        let (name, record) = applied_record(&first_state(&cluster.members));
+        let (name, record) = applied_record(&first_state(&cluster.members, index));
         self.restorer.record(Bucket::Meta, name, record)?;
         for member in &cluster.members {
             let (key, record) = member_record(member);
@@ -212,12 +238,12 @@ fn check_lease(key: &[u8], value: &Bytes) -> Result<(), String> {
     Ok(())
 }
 
-/// The applied state in a restored cluster: as many entries as it has members.
-fn first_state(members: &[Member]) -> pb::AppliedState {
+/// The applied state in a restored cluster: `entries` entries, and at least one for each member.
+fn first_state(members: &[Member], entries: u64) -> pb::AppliedState {
     let ids: Vec<u64> = members.iter().map(|member| member.id).collect();
     let log_id = |index| Some(pb::LogId { term: 0, node_id: 0, index });
     pb::AppliedState {
-        last_applied: log_id(ids.len() as u64),
+        last_applied: log_id(entries.max(ids.len() as u64)),
         membership: Some(pb::Membership {
             log_id: log_id(0),
             configs: vec![pb::VoterSet { voters: ids.clone() }],

@@ -26,7 +26,7 @@ mod import;
 mod tests;
 
 pub use export::{Export, Piece};
-pub use import::{Import, ImportError, NewCluster};
+pub use import::{Import, ImportError, NewCluster, Predecessor};
 
 /// etcd's keys in the bucket `meta`, besides those about compaction.
 const CONSISTENT_INDEX: &[u8] = b"consistent_index";

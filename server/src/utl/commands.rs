@@ -3,7 +3,7 @@
 use coracle_ctl::args::{Flag, Kind, Parsed};
 use coracle_ctl::{FlagOutline, Outline, describe_flag};
 
-use super::{Failure, GLOBAL, completion, hashkv, maintain, restore, status, version};
+use super::{Failure, GLOBAL, completion, hashkv, maintain, restore, status, to_etcd, version};
 
 /// A command's function; returns its output.
 type Run = fn(&Parsed) -> Result<String, Failure>;
@@ -98,6 +98,17 @@ pub(super) static ROOT: Command = Command {
             name: "snapshot",
             short: "Manages etcd node snapshots",
             subcommands: &[RESTORE, SAVE, STATUS],
+            ..NONE
+        },
+        Command {
+            name: "to-etcd",
+            short: "Converts the data directory of a stopped member, so that etcd starts on it",
+            flags: &[
+                DATA_DIR,
+                Flag::new("wal-dir", Kind::Text, "", "The member's --wal-dir, if it has one"),
+            ],
+            required: &["data-dir"],
+            run: Some(to_etcd::to_etcd),
             ..NONE
         },
         Command {

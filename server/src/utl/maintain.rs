@@ -13,7 +13,7 @@ use coracle_ctl::args::Parsed;
 use coracle_ctl::go::parse_i64;
 
 use super::Failure;
-use super::adopt::etcds_database;
+use super::data_dir::DataDir;
 use crate::platform::NativeDisk;
 
 /// Pause between two attempts to lock a directory that is in use.
@@ -21,24 +21,28 @@ const LOCK_PAUSE: Duration = Duration::from_millis(50);
 /// The oldest version that etcd's migration supports.
 const OLDEST_VERSION: (i64, i64) = (3, 5);
 
-/// Opens and locks the member's folder in `data_dir`, which must contain one. Waits for the lock at
-/// most for `--timeout`.
+/// Opens and locks the member's folder in `data_dir`, which must contain one.
 pub(super) fn open(data_dir: &str, parsed: &Parsed) -> Result<Arc<dyn Disk>, Failure> {
-    let path = Path::new(data_dir);
-    if let Some(database) = etcds_database(path) {
+    let dir = DataDir::new(Path::new(data_dir), None);
+    if dir.has_etcds_database() && !dir.has_own_database()? {
         return Err(Failure::error(format!(
             "{data_dir} is a data directory of etcd: convert it by starting Coracle on it, or with \
              `snapshot restore {} --skip-hash-check`",
-            database.display()
+            dir.database().display()
         )));
     }
-    if !path.join("member").is_dir() {
-        return Err(Failure::error(format!("{data_dir} is not a data directory")));
+    lock(&dir, parsed)
+}
+
+/// Locks the folders of a member of either program. Waits for the lock at most for `--timeout`.
+pub(super) fn lock(dir: &DataDir, parsed: &Parsed) -> Result<Arc<dyn Disk>, Failure> {
+    if !dir.root.join("member").is_dir() {
+        return Err(Failure::error(format!("{} is not a data directory", dir.root.display())));
     }
     let patience = parsed.duration("timeout");
     let begun = Instant::now();
     loop {
-        match NativeDisk::open(path, true) {
+        match NativeDisk::open_with_wal(&dir.root, &dir.wal, true) {
             Ok(disk) => return Ok(Arc::new(disk)),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 if !patience.is_zero() && begun.elapsed() >= patience {
@@ -96,7 +100,7 @@ pub(super) fn migrate(parsed: &Parsed) -> Result<String, Failure> {
     if target != own {
         return Err(Failure::error(format!(
             "a Coracle data directory always has the storage version {own}: to move to etcd \
-             {target}, save a snapshot, and restore it with the `etcdutl` of that version"
+             {target}, run `coracle utl to-etcd`"
         )));
     }
     tracing::info!(storage_version = own, "storage version up-to-date");
@@ -143,7 +147,7 @@ mod tests {
         let words = ["--data-dir", &path, "--target-version", "3.6"];
         let failure = migrate(&parsed("migrate", &words)).unwrap_err();
         assert!(
-            failure.message.contains("to move to etcd 3.6, save a snapshot"),
+            failure.message.contains("to move to etcd 3.6, run `coracle utl to-etcd`"),
             "{}",
             failure.message
         );

@@ -3,11 +3,15 @@
 //! Commands, flags, texts and exit codes are etcdutl's. Snapshot files have etcd's format,
 //! whichever server saved them; data directories are Coracle's. Commands for a *file* also accept
 //! the database in a real etcd's directory (`member/snap/db`). A server that is started on such a
-//! directory first takes over its state (`adopt`).
+//! directory first takes over its state (`adopt`), and `to_etcd` converts it back.
 
 mod adopt;
 mod commands;
 mod completion;
+mod data_dir;
+mod etcd_log;
+mod etcd_raft;
+mod etcd_records;
 mod former;
 mod hashkv;
 mod maintain;
@@ -15,10 +19,12 @@ mod restore;
 mod salvage;
 mod snapshot_file;
 mod status;
+mod to_etcd;
 
 use std::io::Write;
 use std::process::ExitCode;
 
+use coracle_core::error::Fatal;
 use coracle_core::node::ETCD_VERSION;
 use coracle_ctl::args::{Flag, FlagError, Kind, Parsed};
 use serde::Serialize;
@@ -28,6 +34,7 @@ use crate::logging;
 pub(crate) use adopt::adopt;
 pub(crate) use commands::outline;
 use commands::{Command, ROOT};
+pub(crate) use data_dir::DataDir;
 pub use former::asked_of_etcdctl;
 pub(crate) use salvage::way_out;
 
@@ -69,6 +76,18 @@ impl Failure {
     /// The arguments are invalid (exit code 128).
     fn arguments(message: impl ToString) -> Failure {
         Failure { exit: 128, message: message.to_string() }
+    }
+}
+
+impl From<std::io::Error> for Failure {
+    fn from(error: std::io::Error) -> Failure {
+        Failure::error(error)
+    }
+}
+
+impl From<Fatal> for Failure {
+    fn from(error: Fatal) -> Failure {
+        Failure::error(error)
     }
 }
 

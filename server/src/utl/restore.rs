@@ -8,7 +8,7 @@ use coracle_core::snapshot::{Import, NewCluster};
 use coracle_ctl::args::Parsed;
 
 use super::snapshot_file::{self, Positioned};
-use super::{Failure, only_argument, salvage};
+use super::{DataDir, Failure, only_argument, salvage};
 use crate::config::parse_initial_cluster;
 use crate::config::urls::Url;
 use crate::platform::NativeDisk;
@@ -63,7 +63,9 @@ fn restore_into(data_dir: &str, wal_dir: &Path, fill: Fill<'_>) -> Result<(), Fa
     let existed = folder.exists();
     let disk = NativeDisk::open_with_wal(folder, wal_dir, true)
         .map_err(|error| Failure::error(format!("cannot use the data-dir {data_dir}: {error}")))?;
-    let imported = fill(Arc::new(disk));
+    let disk = Arc::new(disk);
+    let claim = |()| Ok(DataDir::new(folder, Some(wal_dir)).claim()?);
+    let imported = fill(disk.clone()).and_then(claim);
     if imported.is_err() {
         // If a folder cannot be removed, the next attempt reports it.
         _ = std::fs::remove_dir_all(wal_dir);

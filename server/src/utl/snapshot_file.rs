@@ -9,6 +9,7 @@ use coracle_bolt::{Database, ReadAt, ReadError};
 use sha2::{Digest, Sha256};
 
 use super::Failure;
+use super::data_dir::is_placeholder;
 
 /// A saved snapshot has its SHA-256 after the last sector, so its length shows whether there is
 /// one.
@@ -41,6 +42,13 @@ pub(super) fn open_file(path: &str) -> Result<File, Failure> {
     let metadata = std::fs::metadata(path).map_err(|error| failed("stat", error))?;
     if metadata.is_dir() {
         return Err(Failure::error(format!("open {path}: is a directory")));
+    }
+    if metadata.is_file() && is_placeholder(path.as_ref()) {
+        return Err(Failure::error(format!(
+            "{path} is the placeholder that Coracle keeps at member/snap/db, and contains no data. \
+             Make backups with `etcdctl snapshot save`, or copy the whole data directory of a \
+             stopped member"
+        )));
     }
     File::open(path).map_err(|error| failed("open", error))
 }

@@ -1,5 +1,6 @@
 //! Tests that take minutes. Only `cargo xtask test --long` runs them.
 
+mod applications;
 mod lasting_faults;
 mod relay;
 mod rust_clients;

@@ -28,6 +28,7 @@ mod released;
 mod services;
 mod snapshots;
 mod startup;
+mod takeover;
 mod tls;
 mod traces;
 mod transcripts;

@@ -39,13 +39,13 @@ impl Restorer {
     }
 }
 
-fn coracle_utl() -> Result<Command> {
+pub(crate) fn coracle_utl() -> Result<Command> {
     let mut command = Command::new(programs::coracle()?);
     command.arg("utl");
     Ok(command)
 }
 
-fn run(command: &mut Command) -> Result<String> {
+pub(crate) fn run(command: &mut Command) -> Result<String> {
     let output = command.output().with_context(|| format!("{command:?}"))?;
     if !output.status.success() {
         bail!("{command:?}: {}", String::from_utf8_lossy(&output.stderr));
@@ -79,14 +79,14 @@ fn restored(
 }
 
 /// Runs etcdctl against the first member.
-fn etcdctl(cluster: &Cluster, line: &str) -> Result<String> {
+pub(crate) fn etcdctl(cluster: &Cluster, line: &str) -> Result<String> {
     let mut command = Command::new(programs::etcdctl(EtcdctlRelease::V35)?);
     command.args(["--endpoints", &cluster.endpoint(0)]);
     run(command.args(line.split_whitespace()))
 }
 
 /// Adds users, roles and permissions, which a snapshot must keep. Authentication remains disabled.
-fn add_users(cluster: &Cluster) -> Result<()> {
+pub(crate) fn add_users(cluster: &Cluster) -> Result<()> {
     for line in [
         "role add root",
         "role add reader",
@@ -103,7 +103,7 @@ fn add_users(cluster: &Cluster) -> Result<()> {
 }
 
 /// Checks the users' roles, passwords and permissions; leaves authentication enabled.
-fn check_users(cluster: &Cluster) -> Result<()> {
+pub(crate) fn check_users(cluster: &Cluster) -> Result<()> {
     ensure!(etcdctl(cluster, "user list")? == "eve\nroot\n");
     ensure!(etcdctl(cluster, "user get eve")? == "User: eve\nRoles: reader\n");
     let role = etcdctl(cluster, "role get reader")?;
@@ -117,12 +117,12 @@ fn check_users(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-async fn member(cluster: &Cluster, index: usize) -> Result<Member> {
+pub(crate) async fn member(cluster: &Cluster, index: usize) -> Result<Member> {
     Member::connect(cluster.endpoint(index)).await
 }
 
 /// Checks that every member has the state `expected`.
-async fn check(cluster: &Cluster, expected: &Picture) -> Result<()> {
+pub(crate) async fn check(cluster: &Cluster, expected: &Picture) -> Result<()> {
     for index in 0..cluster.size() {
         let found = member(cluster, index).await?.picture(&expected.revisions()).await?;
         ensure!(found.revision == expected.revision, "revision {}", found.revision);
@@ -370,9 +370,9 @@ async fn fs_01_data_restored_by_etcds_tools_is_imported_at_the_start() -> Result
         check(&cluster, &expected).await.with_context(|| format!("{size} by {restorer:?}"))?;
         member(&cluster, 0).await?.put("/after", b"1", 77).await?;
         check_users(&cluster)?;
-        // Coracle now uses its own files, although etcd's are still in the folder.
+        // Coracle now uses its own files, and has kept etcd's.
         cluster.stop(0)?;
-        ensure!(cluster.data_dir(0).join("member/snap/db").exists());
+        ensure!(cluster.data_dir(0).join("member/former-etcd-1/former.db.old").exists());
         run(coracle_utl()?.arg("defrag").arg("--data-dir").arg(cluster.data_dir(0)))?;
         cluster.restart(0)?;
         cluster.wait_healthy()?;

@@ -73,7 +73,7 @@ impl<R: AsyncRuntime> State<R> {
 impl<R: AsyncRuntime> LogStore<R> {
     /// The entries in `range` that the log has. Stops once they have `limit` bytes, but returns at
     /// least one if there is one.
-    pub(super) fn read(
+    pub(in crate::raft) fn read(
         &self,
         range: impl RangeBounds<u64>,
         limit: usize,

@@ -1,0 +1,141 @@
+//! Reads Raft's state from the files of a stopped member, so that etcd can continue with it.
+//!
+//! Committed entries are applied to the backend. The later ones must stay entries: other members
+//! may have committed them, or may replace them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::EntryPayload;
+
+use super::log::{LogHost, LogOptions, LogOwner, LogStore};
+use super::snapshot::{load_applied, load_first_term, store_applied};
+use super::types::{Entry, StoredMembership};
+use crate::api::coraclepb::Command;
+use crate::apply::{Applier, decode};
+use crate::backend::Backend;
+use crate::cluster::{MemberIdentity, Members};
+use crate::error::Fatal;
+use crate::platform::step::StepRuntime;
+use crate::platform::{Disk, Worker};
+use crate::quota::Quota;
+use crate::trace::Trace;
+use crate::watch::WatchOptions;
+
+/// Bytes of entries that are applied between two flushes.
+const BATCH_BYTES: usize = 16 << 20;
+
+/// What Raft requires a member to remember.
+pub struct RaftState {
+    pub term: u64,
+    /// The member that got the vote of this term; 0 for none.
+    pub vote: u64,
+    /// The last entry that the backend contains.
+    pub applied_term: u64,
+    pub applied_index: u64,
+    /// The voters at that entry.
+    pub voters: BTreeSet<u64>,
+    /// The entries after it, each with its term.
+    pub uncommitted: Vec<(u64, Uncommitted)>,
+}
+
+/// The content of an entry that is not known to be committed.
+pub enum Uncommitted {
+    /// It changes nothing.
+    Blank,
+    Command(Box<Command>),
+    Membership,
+}
+
+struct InlineWorker;
+
+impl Worker for InlineWorker {
+    fn submit(&self, job: Box<dyn FnOnce() + Send>) {
+        job();
+    }
+}
+
+/// Applies the committed entries of the log on `disk` to `backend` and `members`, as a start would.
+pub fn recover(
+    disk: Arc<dyn Disk>,
+    backend: &Arc<Backend>,
+    members: &Arc<Members>,
+    own: MemberIdentity,
+) -> Result<RaftState, Fatal> {
+    let host = LogHost {
+        disk,
+        worker: Arc::new(InlineWorker),
+        clock: Arc::new(|| Duration::ZERO),
+        // The call that fails returns the error too.
+        on_fatal: Arc::new(|_| ()),
+        trace: Trace::default(),
+    };
+    let owner = LogOwner { cluster_id: own.cluster_id, member_id: own.member_id };
+    let options = LogOptions { owner, ..LogOptions::default() };
+    let log = LogStore::<StepRuntime>::open_beside(backend, host, options, false)?;
+    let (vote, committed) = log.hard_state();
+    let applier =
+        Applier::open(backend.clone(), members.clone(), Quota::new(-1), WatchOptions::default())?;
+    let (mut applied, mut membership) = load_applied(backend)?;
+    let mut uncommitted = Vec::new();
+    loop {
+        let next = applied.map_or(0, |id| id.index + 1) + uncommitted.len() as u64;
+        let entries = log.read(next.., BATCH_BYTES);
+        let entries = entries.map_err(|source| Fatal::Io {
+            action: "read",
+            file: "the log".into(),
+            source,
+        })?;
+        if entries.is_empty() {
+            break;
+        }
+        let batch = backend.batch();
+        for entry in entries {
+            let is_committed =
+                Some(entry.log_id) <= committed || decides_alone(own, &entry, &membership);
+            if !is_committed || !uncommitted.is_empty() {
+                uncommitted.push((entry.log_id.leader_id.term, content(entry)));
+                continue;
+            }
+            applied = Some(entry.log_id);
+            match entry.payload {
+                EntryPayload::Blank => {}
+                EntryPayload::Membership(new) => membership = StoredMembership::new(applied, new),
+                EntryPayload::Normal(command) => {
+                    _ = applier.apply(entry.log_id.index, command.0)?
+                }
+            }
+        }
+        store_applied(backend, applied, &membership, &log.durable_end());
+        batch.end();
+        backend.flush()?;
+    }
+    Ok(RaftState {
+        term: load_first_term(backend)?.max(vote.map_or(0, |vote| vote.leader_id.term)),
+        vote: vote.map_or(0, |vote| vote.leader_id.voted_for),
+        applied_term: applied.map_or(0, |id| id.leader_id.term),
+        applied_index: applied.map_or(0, |id| id.index),
+        voters: membership.membership().voter_ids().collect(),
+        uncommitted,
+    })
+}
+
+/// Whether this member is the only voter at `entry`, so that no leader can replace the entry.
+fn decides_alone(own: MemberIdentity, entry: &Entry, before: &StoredMembership) -> bool {
+    let membership = match &entry.payload {
+        EntryPayload::Membership(new) => new,
+        _ => before.membership(),
+    };
+    membership.voter_ids().eq([own.member_id])
+}
+
+fn content(entry: Entry) -> Uncommitted {
+    match entry.payload {
+        EntryPayload::Blank => Uncommitted::Blank,
+        EntryPayload::Membership(_) => Uncommitted::Membership,
+        // Every member skips a command that cannot be decoded.
+        EntryPayload::Normal(command) => decode(command.0)
+            .map_or(Uncommitted::Blank, |command| Uncommitted::Command(Box::new(command))),
+    }
+}

@@ -1,0 +1,146 @@
+//! Encodes a member's Raft state as etcd stores it: a snapshot at the last applied entry, and a log
+//! with the entries after it.
+
+use bytes::Bytes;
+use coracle_core::api::coraclepb::auth_command::Request as AuthRequest;
+use coracle_core::api::coraclepb::command::Request;
+use coracle_core::api::coraclepb::{AuthCommand, Command};
+use coracle_core::api::etcdserverpb::Member;
+use coracle_core::cluster::MemberIdentity;
+use coracle_core::raft::stopped::{RaftState, Uncommitted};
+use prost::Message;
+use prost::encoding::message::encode;
+use serde_json::{Value, json};
+
+use super::Failure;
+use super::etcd_records::{
+    CHECKSUM, ConfState, ENTRY, HardState, LogEntry, LogRecord, LogSnapshot, METADATA, Metadata,
+    RequestHeader, SNAPSHOT, STATE, SnapFile, Snapshot, SnapshotMetadata,
+};
+
+/// The name of the first file of a log.
+pub(super) const LOG_NAME: &str = "0000000000000000-0000000000000000.wal";
+pub(super) const UNFINISHED_CHANGE: &str = "the member stopped during a change of members, users \
+    or roles. Run it with its cluster until it has caught up, and stop it again. If a majority is \
+    already converted, start etcd there, and replace this member";
+
+pub(super) struct EtcdRaft {
+    pub(super) own: MemberIdentity,
+    pub(super) state: RaftState,
+    pub(super) members: Vec<Member>,
+    pub(super) removed: Vec<u64>,
+}
+
+impl EtcdRaft {
+    /// The content of the log. Fails if an entry has no equivalent in etcd.
+    pub(super) fn log(&self) -> Result<Vec<u8>, Failure> {
+        let (mut file, mut crc) = (Vec::new(), 0);
+        // Each record has the checksum of its data and of all data before it.
+        let mut push = |kind, data: Vec<u8>| {
+            crc = crc32c::crc32c_append(crc, &data);
+            file.extend(LogRecord { kind, crc, data: data.into() }.framed());
+        };
+        let MemberIdentity { member_id, cluster_id } = self.own;
+        let SnapshotMetadata { conf_state, index, term } = self.metadata();
+        push(CHECKSUM, Vec::new());
+        push(METADATA, Metadata { member_id, cluster_id }.encode_to_vec());
+        push(SNAPSHOT, LogSnapshot::default().encode_to_vec());
+        push(SNAPSHOT, LogSnapshot { index, term, conf_state }.encode_to_vec());
+        for (index, (term, content)) in (index + 1..).zip(&self.state.uncommitted) {
+            let data = match content {
+                Uncommitted::Blank => Some(Bytes::new()),
+                Uncommitted::Command(command) => request(command),
+                Uncommitted::Membership => None,
+            };
+            let data = data.ok_or_else(|| Failure::error(UNFINISHED_CHANGE))?;
+            push(ENTRY, LogEntry { kind: 0, term: *term, index, data }.encode_to_vec());
+        }
+        let (term, vote) = (self.state.term.max(term), self.state.vote);
+        push(STATE, HardState { term, vote, commit: index }.encode_to_vec());
+        Ok(file)
+    }
+
+    /// The name and the content of the snapshot's file.
+    pub(super) fn snapshot(&self) -> (String, Vec<u8>) {
+        let metadata = self.metadata();
+        let name = format!("{:016x}-{:016x}.snap", metadata.term, metadata.index);
+        let snapshot = Snapshot { data: self.v2_store().to_string(), metadata: Some(metadata) };
+        let crc = crc32c::crc32c(&snapshot.encode_to_vec());
+        (name, SnapFile { crc, snapshot: Some(snapshot) }.encode_to_vec())
+    }
+
+    fn metadata(&self) -> SnapshotMetadata {
+        let ids = |learners: bool| {
+            let chosen = self.members.iter().filter(|member| member.is_learner == learners);
+            chosen.map(|member| member.id).collect()
+        };
+        SnapshotMetadata {
+            conf_state: Some(ConfState { voters: ids(false), learners: ids(true) }),
+            index: self.state.applied_index,
+            // A restored state has term 0, which etcd does not accept.
+            term: self.state.applied_term.max(1),
+        }
+    }
+
+    /// The tree of keys from which etcd reads its members, up to release 3.5.
+    fn v2_store(&self) -> Value {
+        // `/1` is the folder for the keys of clients.
+        let mut root =
+            json!({ "Path": "/", "Children": { "1": { "Path": "/1", "Children": {} } } });
+        let mut set = |key: String, value: String| {
+            let (mut node, mut path) = (&mut root, String::new());
+            for name in key.split('/') {
+                path = format!("{path}/{name}");
+                node = &mut node["Children"][name];
+                node["Path"] = path.as_str().into();
+            }
+            node["Value"] = value.into();
+        };
+        for Member { id, name, peer_ur_ls, client_ur_ls, is_learner } in &self.members {
+            let raft = json!({ "peerURLs": peer_ur_ls, "isLearner": is_learner });
+            set(format!("0/members/{id:x}/raftAttributes"), raft.to_string());
+            let attributes = json!({ "name": name, "clientURLs": client_ur_ls });
+            set(format!("0/members/{id:x}/attributes"), attributes.to_string());
+        }
+        for id in &self.removed {
+            set(format!("0/removed_members/{id:x}"), String::new());
+        }
+        json!({ "Root": root })
+    }
+}
+
+/// The command as etcd's `InternalRaftRequest`; `None` if it changes members, users or roles.
+fn request(command: &Command) -> Option<Bytes> {
+    let mut data = Vec::new();
+    match command.request.as_ref()? {
+        Request::Put(request) => encode(4, request, &mut data),
+        Request::DeleteRange(request) => encode(5, request, &mut data),
+        Request::Txn(request) => encode(6, request, &mut data),
+        Request::Compaction(request) => encode(7, request, &mut data),
+        Request::LeaseGrant(request) => encode(8, request, &mut data),
+        Request::LeaseRevoke(request) => encode(9, request, &mut data),
+        Request::Alarm(request) => encode(10, request, &mut data),
+        Request::LeaseCheckpoint(request) => encode(11, request, &mut data),
+        // etcd determines these anew at its start, and a restart ends all logins.
+        Request::MemberPublish(_)
+        | Request::ProtocolSet(_)
+        | Request::ClusterVersionSet(_)
+        | Request::DowngradeInfoSet(_)
+        | Request::Auth(AuthCommand { request: Some(AuthRequest::Authenticate(_)) }) => {
+            return Some(Bytes::new());
+        }
+        Request::MemberAdd(_)
+        | Request::MemberRemove(_)
+        | Request::MemberUpdate(_)
+        | Request::MemberPromote(_)
+        | Request::Auth(_) => return None,
+    }
+    let asker = command.asker.clone().unwrap_or_default();
+    // etcd makes its own requests as root, and rejects those with an outdated auth revision.
+    let (username, auth_revision) = match asker.internal {
+        true => ("root".to_owned(), u64::MAX),
+        false => (asker.user, asker.auth_revision),
+    };
+    encode(100, &RequestHeader { id: command.id, username, auth_revision }, &mut data);
+    Some(data.into())
+}

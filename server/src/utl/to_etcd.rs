@@ -1,0 +1,110 @@
+//! `to-etcd`: converts the data directory of a stopped member to etcd's format, in place.
+//!
+//! The member keeps its ID, its cluster's ID, its term, its vote and the positions of its entries.
+//! So each member is converted by itself, and etcd's Raft continues as after a restart.
+//!
+//! The command can be interrupted and repeated at any point:
+//! 1. It writes etcd's files. Until the database is complete, Coracle's files are the current ones.
+//! 2. It moves Coracle's files aside. Meanwhile both programs refuse the directory.
+//! 3. It replaces the placeholder by the database, after which etcd starts.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+use std::sync::Arc;
+
+use coracle_core::backend::{Backend, BackendOptions};
+use coracle_core::cluster::{MemberIdentity, Members};
+use coracle_core::platform::Disk;
+use coracle_core::raft::stopped::recover;
+use coracle_core::snapshot::{Export, Piece};
+use coracle_ctl::args::Parsed;
+
+use super::data_dir::{DataDir, rename, write_file};
+use super::etcd_raft::{EtcdRaft, LOG_NAME, UNFINISHED_CHANGE};
+use super::{Failure, adopt, maintain};
+
+const NOT_STARTED: &str = "the member has no data yet; remove the directory, and start etcd";
+
+pub(super) fn to_etcd(parsed: &Parsed) -> Result<String, Failure> {
+    let root = parsed.text("data-dir");
+    let wal_dir = Some(parsed.text("wal-dir")).filter(|path| !path.is_empty());
+    let dir = DataDir::new(Path::new(root), wal_dir.map(Path::new));
+    let disk = maintain::lock(&dir, parsed)?;
+    let outcome = match convert(&dir, &disk) {
+        Ok(true) => "is now",
+        Ok(false) => "already is",
+        Err(Failure { message, .. }) => {
+            return Err(Failure::error(format!("cannot convert {root}: {message}")));
+        }
+    };
+    Ok(format!("{root} {outcome} a data directory of etcd\n"))
+}
+
+/// Returns false if there was nothing to do.
+fn convert(dir: &DataDir, disk: &Arc<dyn Disk>) -> Result<bool, Failure> {
+    if !dir.converted_database().exists() {
+        let is_own = dir.has_own_database()?;
+        if dir.has_etcds_database() && !(is_own && adopt::keep_own_data(dir, disk.clone())?) {
+            return Ok(false);
+        }
+        if !is_own {
+            return Err(Failure::error(format!("{} has no database", dir.snap.display())));
+        }
+        if !coracle_core::wal::is_on(&**disk)? {
+            return Err(log_is_missing(dir));
+        }
+        write_etcds_files(dir, disk)?;
+    }
+    if !dir.wal.join(LOG_NAME).exists() {
+        return Err(log_is_missing(dir));
+    }
+    dir.set_aside(&dir.own_files()?, "former-coracle")?;
+    if dir.log_placeholder().exists() {
+        fs::remove_file(dir.log_placeholder())?;
+    }
+    rename(&dir.converted_database(), &dir.database())?;
+    Ok(true)
+}
+
+fn log_is_missing(dir: &DataDir) -> Failure {
+    Failure::error(format!(
+        "there is no log in {}. Give the member's --wal-dir; if the member was just restored, \
+         start it once",
+        dir.wal.display()
+    ))
+}
+
+fn write_etcds_files(dir: &DataDir, disk: &Arc<dyn Disk>) -> Result<(), Failure> {
+    let backend = Arc::new(Backend::open(disk.clone(), BackendOptions::default())?);
+    let own = MemberIdentity::load(&backend)?.ok_or_else(|| Failure::error(NOT_STARTED))?;
+    let table = Arc::new(Members::open(backend.clone())?);
+    let state = recover(disk.clone(), &backend, &table, own)?;
+    if table.is_removed(own.member_id) {
+        return Err(Failure::error("the member was removed from its cluster"));
+    }
+    let members = table.list();
+    let voters = members.iter().filter(|member| !member.is_learner).map(|member| member.id);
+    if BTreeSet::from_iter(voters) != state.voters || table.get(own.member_id).is_none() {
+        return Err(Failure::error(UNFINISHED_CHANGE));
+    }
+    let raft = EtcdRaft { own, state, members, removed: table.removed() };
+    let (log, (snapshot_name, snapshot)) = (raft.log()?, raft.snapshot());
+    dir.claim()?;
+    write_file(&dir.wal.join(LOG_NAME), |file| file.write_all(&log))?;
+    write_file(&dir.snap.join(snapshot_name), |file| file.write_all(&snapshot))?;
+    let export = Export::new(backend.view()?)?;
+    Ok(write_file(&dir.converted_database(), |file| write_database(export, file))?)
+}
+
+fn write_database(mut export: Export, file: &mut File) -> io::Result<()> {
+    loop {
+        match export.step().map_err(io::Error::other)? {
+            Piece::Measuring => {}
+            Piece::Bytes { bytes, .. } => file.write_all(&bytes)?,
+            // Only a saved snapshot ends with a checksum.
+            Piece::Checksum(_) => return Ok(()),
+        }
+    }
+}

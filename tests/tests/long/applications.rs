@@ -1,0 +1,163 @@
+//! Patroni and Kubernetes' API server keep running while their store moves to Coracle and back.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::programs;
+use coracle_tests::running::{Running, eventually, free_port};
+use rustix::process::{Pid, Signal, geteuid, kill_process};
+use serde_json::{Value, json};
+
+/// The seconds after which Patroni's leader key expires; its smallest allowed value.
+const TTL: u64 = 20;
+
+fn applications() -> Result<PathBuf> {
+    programs::from_environment("CORACLE_APPLICATIONS", "a folder with postgres and kube-apiserver")
+}
+
+fn run(command: &mut Command) -> Result<String> {
+    let output = command.output()?;
+    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+fn spawn(command: &mut Command, log: &Path) -> Result<Running> {
+    let log = File::create(log)?;
+    Ok(Running(command.stdout(log.try_clone()?).stderr(log).spawn()?))
+}
+
+fn read(log: &Path) -> String {
+    fs::read_to_string(log).unwrap_or_default()
+}
+
+/// Ends with SIGTERM, so that it stops PostgreSQL.
+struct Patroni(Running);
+
+impl Drop for Patroni {
+    fn drop(&mut self) {
+        // These fail only if the process has ended.
+        _ = kill_process(Pid::from_child(&self.0.0), Signal::TERM);
+        _ = self.0.0.wait();
+    }
+}
+
+#[test]
+#[ignore = "needs Patroni and PostgreSQL; runs with --long"]
+fn postgresql_under_patroni_stays_writable() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Etcd, 1)?;
+    // Each start raises the term, which Patroni remembers.
+    (0..3).try_for_each(|_| cluster.move_to(Kind::Etcd))?;
+    let (folder, bin) = (cluster.folder().to_owned(), applications()?);
+    let (port, api_port) = (free_port()?, free_port()?);
+    let config = json!({
+        "scope": "example",
+        "name": "first",
+        "restapi": { "listen": format!("127.0.0.1:{api_port}") },
+        "etcd3": { "host": cluster.client_address(0) },
+        "bootstrap": { "dcs": { "ttl": TTL, "loop_wait": 1, "retry_timeout": 9 } },
+        "postgresql": {
+            "listen": format!("127.0.0.1:{port}"),
+            "bin_dir": bin,
+            "data_dir": folder.join("postgres"),
+            "pgpass": folder.join("pgpass"),
+            "parameters": { "unix_socket_directories": folder },
+            "authentication": {
+                "superuser": { "username": "postgres" },
+                "replication": { "username": "replicator" },
+            },
+        },
+        "watchdog": { "mode": "off" },
+    });
+    let (file, log) = (folder.join("patroni.yaml"), folder.join("patroni.log"));
+    fs::write(&file, config.to_string())?;
+    let mut command = Command::new("env");
+    // PostgreSQL does not run as root.
+    if geteuid().is_root() {
+        command.args(["unshare", "--map-user=65534", "--map-group=65534"]);
+    }
+    command
+        .arg(programs::from_environment("CORACLE_PYTHON", "a Python with Patroni")?)
+        .args(["-m", "patroni"])
+        .arg(file);
+    let _patroni = Patroni(spawn(&mut command, &log)?);
+    let url = format!("postgresql://postgres@127.0.0.1:{port}/postgres");
+    let sql = |text: &str| run(Command::new(bin.join("psql")).args([&url, "-c", text]));
+    let leads = || read(&log).matches("the leader with the lock").count();
+    eventually("Patroni leads", || leads() > 0).with_context(|| read(&log))?;
+    sql("create table t (n int)")?;
+    for kind in [Kind::Coracle, Kind::Etcd] {
+        cluster.move_to(kind)?;
+        let before = leads();
+        for _ in 0..TTL + 10 {
+            sql("insert into t values (1)").with_context(|| read(&log))?;
+            std::thread::sleep(Duration::from_secs(1));
+        }
+        ensure!(leads() > before && !read(&log).contains("demot"), "{kind:?}: {}", read(&log));
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Kubernetes' API server; runs with --long"]
+fn kubernetes_keeps_its_objects_and_watches() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Etcd, 1)?;
+    let (folder, port) = (cluster.folder().to_owned(), free_port()?);
+    run(Command::new("openssl").args(["genrsa", "-out", "key"]).current_dir(&folder))?;
+    fs::write(folder.join("tokens"), "example,admin,1,system:masters\n")?;
+    let mut command = Command::new(applications()?.join("kube-apiserver"));
+    command.current_dir(&folder).args([
+        &format!("--etcd-servers={}", cluster.endpoint(0)),
+        &format!("--secure-port={port}"),
+        "--bind-address=127.0.0.1",
+        "--advertise-address=127.0.0.1",
+        "--endpoint-reconciler-type=none",
+        "--cert-dir=certificates",
+        "--token-auth-file=tokens",
+        "--service-account-issuer=example",
+        "--service-account-key-file=key",
+        "--service-account-signing-key-file=key",
+    ]);
+    let (log, events) = (folder.join("apiserver.log"), folder.join("events"));
+    let _server = spawn(&mut command, &log)?;
+    let curl = |path: &str| {
+        let mut curl = Command::new("curl");
+        curl.args(["-sSfkN", "--noproxy", "*", "-H", "Authorization: Bearer example"]);
+        curl.arg(format!("https://127.0.0.1:{port}/{path}"));
+        curl
+    };
+    let wait =
+        |path: &str| eventually(path, || run(&mut curl(path)).is_ok()).with_context(|| read(&log));
+    wait("api/v1/namespaces/default")?;
+    wait("readyz")?;
+    let maps = "api/v1/namespaces/default/configmaps";
+    let list: Value = serde_json::from_str(&run(&mut curl(maps))?)?;
+    let version = list["metadata"]["resourceVersion"].as_str().context("a version")?;
+    let _watch = spawn(&mut curl(&format!("{maps}?watch=1&resourceVersion={version}")), &events)?;
+    let mut created: Vec<Value> = Vec::new();
+    for kind in [None, Some(Kind::Coracle), Some(Kind::Etcd)] {
+        kind.map_or(Ok(()), |kind| cluster.move_to(kind))?;
+        wait("readyz")?;
+        for _ in 0..20 {
+            let name = format!("m{}", created.len());
+            let map = json!({ "metadata": { "name": name }, "data": { "own": name } });
+            let answer = run(curl(maps).arg("--json").arg(map.to_string()))?;
+            created.push(serde_json::from_str(&answer)?);
+        }
+        for (number, map) in created.iter().enumerate() {
+            let found = run(&mut curl(&format!("{maps}/m{number}")))?;
+            ensure!(serde_json::from_str::<Value>(&found)? == *map, "{kind:?}: {found}");
+        }
+        eventually("the first watch gets every object once", || {
+            let text = read(&events);
+            let seen = serde_json::Deserializer::from_str(&text).into_iter::<Value>();
+            let seen = seen.map_while(Result::ok).map(|event| event["object"].clone());
+            seen.eq(created.iter().cloned())
+        })
+        .with_context(|| format!("{kind:?}: {}", read(&events)))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,264 @@
+//! etcd and Coracle take turns on the same data directories.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use coracle_core::api::etcdserverpb::StatusRequest;
+use coracle_tests::cluster::{Cluster, Kind};
+
+use crate::snapshots::{add_users, check, check_users, coracle_utl, etcdctl, member, run};
+
+/// A single etcd elects itself after an election timeout.
+const QUICK: [&str; 2] = ["--heartbeat-interval=10", "--election-timeout=50"];
+
+/// Copies the content of a folder. Most of etcd's log is zeros.
+fn copy(from: &Path, to: &Path) -> Result<()> {
+    run(Command::new("cp").args(["-aT", "--sparse=always"]).arg(from).arg(to)).map(drop)
+}
+
+/// Starts the only member as `kind`; returns its log if it refuses.
+fn refusal(cluster: &mut Cluster, kind: Kind) -> Result<Option<String>> {
+    let before = cluster.log(0).len();
+    cluster.replace_program(0, kind);
+    cluster.restart(0)?;
+    match cluster.wait_healthy() {
+        Ok(()) => Ok(None),
+        Err(_) if cluster.has_exited(0)? => Ok(Some(cluster.log(0).split_off(before))),
+        Err(error) => Err(error),
+    }
+}
+
+/// The starts on one directory so far.
+#[derive(Clone, Debug, Default)]
+struct History {
+    /// Each program, and whether it was killed; `None` if it refused.
+    starts: Vec<(Kind, Option<bool>)>,
+    keys: String,
+}
+
+/// Tries each next start on the member's current directory, and continues after each.
+fn explore(cluster: &mut Cluster, history: &History) -> Result<()> {
+    let depth = history.starts.len();
+    if depth == 4 {
+        return Ok(());
+    }
+    let (data, saved) = (cluster.data_dir(0), cluster.folder().join(format!("saved-{depth}")));
+    fs::rename(&data, &saved)?;
+    let last = history.starts.iter().rev().find(|(_, end)| end.is_some());
+    for kind in [Kind::Etcd, Kind::Coracle] {
+        // No start follows the fourth one, so its end does not matter.
+        for is_killed in [true, false].into_iter().take(if depth == 3 { 1 } else { 2 }) {
+            copy(&saved, &data)?;
+            let refused = refusal(cluster, kind)?;
+            let mut next = history.clone();
+            next.starts.push((kind, refused.is_none().then_some(is_killed)));
+            if let Some(log) = &refused {
+                let may_refuse = matches!(
+                    (last, kind),
+                    (Some((Kind::Coracle, _)), Kind::Etcd)
+                        | (Some((Kind::Etcd, Some(true))), Kind::Coracle)
+                );
+                ensure!(may_refuse, "{next:?}: {log}");
+            } else {
+                let found = etcdctl(cluster, "get key --prefix --print-value-only")?;
+                ensure!(found == history.keys, "{next:?} has {found:?}");
+                etcdctl(cluster, &format!("put key{depth} {depth}"))?;
+                next.keys += &format!("{depth}\n");
+                if kind == Kind::Etcd {
+                    // A single etcd 3.5.1 acknowledges its last write before it has logged it.
+                    etcdctl(cluster, "put last write")?;
+                }
+                match is_killed {
+                    true => cluster.kill(0)?,
+                    false => _ = cluster.stop(0)?,
+                }
+            }
+            explore(cluster, &next)?;
+            fs::remove_dir_all(&data)?;
+            if refused.is_some() {
+                break;
+            }
+        }
+    }
+    Ok(fs::rename(&saved, &data)?)
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn fs_01_in_any_order_of_four_starts_each_has_all_writes_or_refuses() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Coracle, 1, &QUICK)?;
+    cluster.kill(0)?;
+    fs::remove_dir_all(cluster.data_dir(0))?;
+    fs::create_dir(cluster.data_dir(0))?;
+    explore(&mut cluster, &History::default())
+}
+
+/// What clients may remember: the IDs, which must stay, and the numbers, which must not decrease.
+async fn remembered(cluster: &Cluster) -> Result<([u64; 2], [u64; 3])> {
+    let mut client = member(cluster, 0).await?;
+    let status = client.maintenance.status(StatusRequest {}).await?.into_inner();
+    let header = status.header.context("a header")?;
+    let numbers = [header.raft_term, status.raft_index, header.revision as u64];
+    Ok(([header.cluster_id, header.member_id], numbers))
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn fs_01_one_member_moves_there_and_back_and_nothing_decreases() -> Result<()> {
+    for etcd in [Kind::Etcd, Kind::Etcd34] {
+        let folder = tempfile::tempdir()?;
+        let wal_dir = format!("--wal-dir={}/wal", folder.path().display());
+        let mut cluster = Cluster::start_with(etcd, 1, &[QUICK[0], QUICK[1], &wal_dir])?;
+        let expected = member(&cluster, 0).await?.fill().await?;
+        add_users(&cluster)?;
+        for kind in [etcd, etcd, Kind::Coracle, etcd, Kind::Coracle, etcd, etcd] {
+            let before = remembered(&cluster).await?;
+            cluster.move_to(kind)?;
+            let after = remembered(&cluster).await?;
+            let has_grown = before.1.iter().zip(after.1).all(|(old, new)| *old <= new);
+            ensure!(before.0 == after.0 && has_grown, "{kind:?}: {before:?}, then {after:?}");
+            check(&cluster, &expected).await.with_context(|| format!("{kind:?}"))?;
+        }
+        check_users(&cluster)?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn fs_01_members_that_were_killed_under_load_go_back_with_all_writes() -> Result<()> {
+    for size in [1, 3] {
+        let mut cluster = Cluster::start(Kind::Coracle, size)?;
+        let mut writers = Vec::new();
+        for writer in 0..12 {
+            let mut client = member(&cluster, writer % size).await?;
+            client.put("first", b"", 0).await?;
+            writers.push(tokio::spawn(async move {
+                let mut revisions = Vec::new();
+                loop {
+                    let key = format!("{writer}/{}", revisions.len());
+                    let Ok(revision) = client.put(&key, b"v", 0).await else { return revisions };
+                    revisions.push((key, revision));
+                }
+            }));
+        }
+        let mut reader = member(&cluster, 0).await?;
+        while reader.all(0).await?.count < 300 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        (0..size).try_for_each(|index| cluster.kill(index))?;
+        let mut acknowledged = Vec::new();
+        for writer in writers {
+            acknowledged.extend(writer.await?);
+        }
+        cluster.move_to(Kind::Etcd)?;
+        let mut client = member(&cluster, 0).await?;
+        let newest = client.put("after", b"", 0).await?;
+        let state = client.picture(&[newest]).await?;
+        for (key, revision) in acknowledged {
+            let found = state.ranges[&0].iter().find(|kv| kv.key == key);
+            ensure!(found.is_some_and(|kv| kv.mod_revision == revision), "{key}: {found:?}");
+        }
+        check(&cluster, &state).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn mnt_07_the_term_continues_after_a_move_by_snapshot() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &QUICK)?;
+    (0..3).try_for_each(|_| cluster.move_to(Kind::Etcd))?;
+    etcdctl(&cluster, "put a 1")?;
+    let term = remembered(&cluster).await?.1[0];
+    let (file, data) = (cluster.folder().join("s.db"), cluster.data_dir(0));
+    etcdctl(&cluster, &format!("snapshot save {}", file.display()))?;
+    cluster.stop(0)?;
+    fs::remove_dir_all(&data)?;
+    let mut restore = coracle_utl()?;
+    restore.args(["snapshot", "restore"]).arg(file).arg("--data-dir").arg(data);
+    restore.args(["--name=n1", "--initial-cluster", cluster.initial_cluster(0)]);
+    run(restore.arg(format!("--initial-advertise-peer-urls=http://{}", cluster.peer_address(0))))?;
+    ensure!(refusal(&mut cluster, Kind::Etcd)?.is_some(), "etcd starts on a restored directory");
+    cluster.move_to(Kind::Coracle)?;
+    ensure!(remembered(&cluster).await?.1[0] > term);
+    Ok(())
+}
+
+#[test]
+fn fs_01_start_scripts_find_files_whose_copies_cannot_be_restored() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    cluster.stop(0)?;
+    let data = cluster.data_dir(0);
+    let placeholders = [data.join("member/snap/db"), data.join("member/wal/coracle.wal")];
+    // Directories of earlier releases lack them.
+    placeholders.iter().try_for_each(fs::remove_file)?;
+    cluster.move_to(Kind::Coracle)?;
+    cluster.stop(0)?;
+    ensure!(placeholders.iter().all(|path| path.is_file()));
+    let backup = cluster.folder().join("backup");
+    fs::copy(&placeholders[0], &backup)?;
+    fs::remove_dir_all(&data)?;
+    let mut restore = coracle_utl()?;
+    restore.args(["snapshot", "restore", "--skip-hash-check", "--data-dir"]).arg(&data);
+    let error = run(restore.arg(&backup)).err().context("it is restored")?;
+    ensure!(error.to_string().contains("contains no data"), "{error}");
+    fs::create_dir_all(data.join("member/snap"))?;
+    fs::copy(&backup, &placeholders[0])?;
+    let log = refusal(&mut cluster, Kind::Coracle)?.context("it starts without data")?;
+    ensure!(log.contains("is only a placeholder"), "{log}");
+    Ok(())
+}
+
+/// Earlier releases left etcd's files in place, and etcd could continue with them.
+#[test]
+#[ignore = "needs etcd"]
+fn fs_01_a_directory_with_two_histories_is_refused_until_one_is_chosen() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &QUICK)?;
+    etcdctl(&cluster, "put a common")?;
+    cluster.stop(0)?;
+    let (data, etcds) = (cluster.data_dir(0), cluster.folder().join("etcd"));
+    copy(&data, &etcds)?;
+    cluster.move_to(Kind::Coracle)?;
+    etcdctl(&cluster, "put a coracle")?;
+    for has_etcd_written in [false, true] {
+        cluster.stop(0)?;
+        copy(&etcds, &data)?;
+        if has_etcd_written {
+            ensure!(refusal(&mut cluster, Kind::Etcd)?.is_none());
+            etcdctl(&cluster, "put a etcd")?;
+            let running = cluster.convert_to_etcd(0).err().context("etcd's lock is ignored")?;
+            ensure!(running.to_string().contains("etcd still runs"), "{running}");
+            cluster.stop(0)?;
+            let log = refusal(&mut cluster, Kind::Coracle)?.context("a history is dropped")?;
+            ensure!(log.contains("has writes that Coracle's lacks"), "{log}");
+            fs::remove_file(data.join("member/snap/db"))?;
+        }
+        cluster.move_to(Kind::Coracle)?;
+        ensure!(etcdctl(&cluster, "get a --print-value-only")? == "coracle\n");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn fs_01_an_interrupted_conversion_is_refused_by_both_and_can_be_finished() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Coracle, 1, &QUICK)?;
+    etcdctl(&cluster, "put a 1")?;
+    cluster.stop(0)?;
+    let (data, own) = (cluster.data_dir(0), cluster.folder().join("own"));
+    copy(&data, &own)?;
+    cluster.convert_to_etcd(0)?;
+    // The state after etcd's files are written, and before Coracle's are moved.
+    fs::rename(data.join("member/snap/db"), data.join("member/snap/to-etcd.db"))?;
+    copy(&own, &data)?;
+    for kind in [Kind::Etcd, Kind::Coracle] {
+        ensure!(refusal(&mut cluster, kind)?.is_some(), "{kind:?} starts");
+    }
+    cluster.move_to(Kind::Etcd)?;
+    ensure!(etcdctl(&cluster, "get a --print-value-only")? == "1\n");
+    Ok(())
+}
