@@ -11,7 +11,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, DistinguishedName, RootCertStore};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
-use super::go::{self, Purpose};
+use super::aws_lc::{self, Purpose};
 
 /// Checks a chain whose signatures webpki has verified.
 type PathCheck<'a> = dyn Fn(&VerifiedPath<'_>) -> Result<(), webpki::Error> + 'a;
@@ -61,7 +61,7 @@ impl Authorities {
             let root = roots.find(|(root, _)| std::ptr::eq(*root, path.anchor()));
             let between = path.intermediate_certificates().count();
             let authority = root.map(|(_, place)| &self.trusted[*place]);
-            match authority.is_some_and(|one| go::may_sign(one, between, purpose, now)) {
+            match authority.is_some_and(|one| aws_lc::may_sign(one, between, purpose, now)) {
                 true => Ok(()),
                 false => Err(webpki::Error::UnknownIssuer),
             }
@@ -76,6 +76,6 @@ impl Authorities {
         if is_verified {
             return Ok(());
         }
-        go::verify_chain(&self.trusted, end_entity, intermediates, purpose, now)
+        aws_lc::verify_chain(&self.trusted, end_entity, intermediates, purpose, now)
     }
 }

@@ -8,8 +8,8 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 
+use super::aws_lc;
 use super::certificate::Fields;
-use super::go;
 use super::policy::Policy;
 
 /// The first bytes of DER: a sequence whose length takes two bytes.
@@ -69,7 +69,7 @@ fn belongs_to(key: &Arc<dyn SigningKey>, certificate: &Fields<'_>) -> bool {
     ];
     let Some(signer) = key.choose_scheme(&schemes) else { return false };
     let verified = |signature: Vec<u8>| {
-        go::verify_signature(certificate.public_key, signer.scheme(), b"whose", &signature)
+        aws_lc::verify_signature(certificate.public_key, signer.scheme(), b"whose", &signature)
     };
     signer.sign(b"whose").is_ok_and(verified)
 }
@@ -88,7 +88,7 @@ fn private_key(file: &[u8], policy: &Policy) -> Result<Arc<dyn SigningKey>, Stri
     };
     let key = key.map_err(|error| format!("no private key: {error}"))?;
     let loaded = policy.provider.key_provider.load_private_key(key.clone_key());
-    loaded.or_else(|error| go::private_key(key).ok_or_else(|| error.to_string()))
+    loaded.or_else(|error| aws_lc::private_key(key).ok_or_else(|| error.to_string()))
 }
 
 /// A PEM file without the characters that editors and YAML add around its lines.

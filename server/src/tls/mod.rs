@@ -7,7 +7,7 @@
 //! - `reload`: certificates, keys and authorities are read again for every handshake, so that
 //!   replacing a file is all that a rotation takes. Only content that has changed is parsed.
 //! - `files`: certificates and keys, in the usual file formats.
-//! - `authorities`: which authority has signed a certificate, by Go's rules, which are in `go`.
+//! - `authorities`: which authority has signed a certificate, by Go's rules, which are in `aws_lc`.
 //! - `verify`: further checks of a certificate: allowed names, lists of revoked certificates,
 //!   addresses. `certificate` reads certificates of any version.
 //! - `self_signed`: `--auto-tls`.
@@ -22,10 +22,10 @@
 
 mod accept;
 mod authorities;
+mod aws_lc;
 mod certificate;
 mod connect;
 mod files;
-mod go;
 mod policy;
 mod reload;
 mod self_signed;

@@ -24,9 +24,9 @@ use rustls::{
 use webpki::{CertRevocationList, EndEntityCert, OwnedCertRevocationList};
 
 use super::authorities::Authorities;
+use super::aws_lc::{self, Purpose};
 use super::certificate::{Fields, common_name};
 use super::files::plain;
-use super::go::{self, Purpose};
 use super::reload::read_file;
 
 /// Which of the certificates that an authority has signed are accepted.
@@ -157,7 +157,7 @@ fn or_by_go(
     verified.or_else(|error| {
         let is_valid = |fields: Fields<'_>| {
             let (scheme, signature) = (signature.scheme, signature.signature());
-            go::verify_signature(fields.public_key, scheme, message, signature)
+            aws_lc::verify_signature(fields.public_key, scheme, message, signature)
         };
         let is_offered = offered.contains(&signature.scheme);
         match is_offered && Fields::of(certificate).is_some_and(is_valid) {
