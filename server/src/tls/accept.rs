@@ -8,12 +8,11 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
-use super::authorities::Authorities;
-use super::certificate;
 use super::files::{certificates, identity};
 use super::policy::Policy;
 use super::reload::{Contents, Reloaded};
 use super::verify::{self, Allowed, ClientVerifier, Revoked};
+use super::x509::{Authorities, Certificate};
 use crate::config::settings::TlsSide;
 use crate::net::Remote;
 use crate::net::{Bare, Stream};
@@ -84,7 +83,8 @@ impl Acceptor {
                 checked.map_err(io::Error::other)?;
             }
             if self.names_users {
-                common_name = certificate::common_name(certificate).map(Arc::from);
+                let parsed = Certificate::parse(certificate).map_err(io::Error::other)?;
+                common_name = parsed.common_name.map(Arc::from);
             }
         }
         let stream = Stream::Secure(Box::new(TlsStream::Server(stream)));
@@ -127,7 +127,7 @@ fn server_config(
             None => native_certificates()?,
         };
         let algorithms = policy.provider.signature_verification_algorithms;
-        let authorities = Authorities::new(trusted, algorithms);
+        let authorities = Authorities::new(trusted);
         let (names, allowed) = (authorities.names(), allowed(files));
         if names.is_empty() {
             return Err("none of the trusted certificates can be read".to_owned());

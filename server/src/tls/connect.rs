@@ -8,12 +8,12 @@ use tokio_rustls::rustls::{self, AlertDescription, ClientConfig};
 use tokio_rustls::{TlsConnector, TlsStream};
 
 use super::accept::{allowed, check_allowed, native_certificates};
-use super::authorities::Authorities;
 use super::files;
 use super::policy::Policy;
 use super::reload::{Contents, Reloaded};
 use super::told;
 use super::verify::{Allowed, Chains, ServerVerifier};
+use super::x509::Authorities;
 use crate::config::settings::TlsSide;
 use crate::net::{Bare, Stream};
 
@@ -120,7 +120,7 @@ fn client_config(
     let algorithms = policy.provider.signature_verification_algorithms;
     let chains = match trusted {
         _ if identity.skip_verify => Chains::Any,
-        Ok(trusted) => Chains::Verified(Authorities::new(trusted, algorithms)),
+        Ok(trusted) => Chains::Verified(Authorities::new(trusted)),
         Err(reason) => Chains::None(reason),
     };
     let verifier = ServerVerifier { chains, allowed: allowed.clone(), algorithms };

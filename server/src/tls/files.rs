@@ -9,8 +9,8 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 
 use super::aws_lc;
-use super::certificate::Fields;
 use super::policy::Policy;
+use super::x509::public_key;
 
 /// The first bytes of DER: a sequence whose length takes two bytes.
 const DER: &[u8] = &[0x30, 0x82];
@@ -20,7 +20,7 @@ pub(super) fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, 
     if file.starts_with(DER) {
         let certificate = CertificateDer::from(file.to_vec());
         // Other objects are also encoded in DER.
-        return match Fields::of(&certificate) {
+        return match public_key(&certificate) {
             Some(_) => Ok(vec![certificate]),
             None => Err("not a certificate (take one out of a .p12 or .pfx file with `openssl \
                          pkcs12 -in FILE -nokeys -out cert.pem`)"
@@ -49,8 +49,8 @@ pub(super) fn identity(
 ) -> Result<SingleCertAndKey, String> {
     let chain = certificates(chain)?;
     let key = private_key(key, policy)?;
-    let fields = chain.first().and_then(Fields::of).ok_or("malformed certificate")?;
-    if !belongs_to(&key, &fields) {
+    let public = chain.first().and_then(|own| public_key(own)).ok_or("malformed certificate")?;
+    if !belongs_to(&key, &public) {
         return Err("tls: private key does not match public key (of the first certificate in the \
                     file, which must be the own one)"
             .to_owned());
@@ -58,8 +58,8 @@ pub(super) fn identity(
     Ok(SingleCertAndKey::from(CertifiedKey::new(chain, key)))
 }
 
-/// Whether the certificate verifies signatures of `key`.
-fn belongs_to(key: &Arc<dyn SigningKey>, certificate: &Fields<'_>) -> bool {
+/// Whether `public_key` verifies signatures of `key`.
+fn belongs_to(key: &Arc<dyn SigningKey>, public_key: &[u8]) -> bool {
     let schemes = [
         SignatureScheme::RSA_PSS_SHA256,
         SignatureScheme::ECDSA_NISTP256_SHA256,
@@ -69,7 +69,7 @@ fn belongs_to(key: &Arc<dyn SigningKey>, certificate: &Fields<'_>) -> bool {
     ];
     let Some(signer) = key.choose_scheme(&schemes) else { return false };
     let verified = |signature: Vec<u8>| {
-        aws_lc::verify_signature(certificate.public_key, signer.scheme(), b"whose", &signature)
+        aws_lc::verify_signature(public_key, signer.scheme(), b"whose", &signature)
     };
     signer.sign(b"whose").is_ok_and(verified)
 }

@@ -7,9 +7,9 @@
 //! - `reload`: certificates, keys and authorities are read again for every handshake, so that
 //!   replacing a file is all that a rotation takes. Only content that has changed is parsed.
 //! - `files`: certificates and keys, in the usual file formats.
-//! - `authorities`: which authority has signed a certificate, by Go's rules, which are in `aws_lc`.
-//! - `verify`: further checks of a certificate: allowed names, lists of revoked certificates,
-//!   addresses. `certificate` reads certificates of any version.
+//! - `x509`: whether a certificate and its chain are valid, by Go's rules.
+//! - `aws_lc`: calls of the C library, mainly for signatures.
+//! - `verify`: etcd's further checks: allowed names, lists of revoked certificates, addresses.
 //! - `self_signed`: `--auto-tls`.
 //!
 //! The library is rustls with aws-lc-rs, because of its two providers only that one supports P-521,
@@ -21,9 +21,7 @@
 //! use, except for a list of revoked certificates, without which no connection is accepted.
 
 mod accept;
-mod authorities;
 mod aws_lc;
-mod certificate;
 mod connect;
 mod files;
 mod policy;
@@ -32,6 +30,7 @@ mod self_signed;
 #[cfg(test)]
 mod tests;
 mod verify;
+mod x509;
 
 use std::io;
 use std::path::Path;
@@ -41,11 +40,11 @@ use tokio_rustls::rustls::{self, AlertDescription};
 
 pub(crate) use self::accept::Acceptor;
 use self::accept::Side;
-pub(crate) use self::certificate::public_key;
 pub(crate) use self::connect::{Connector, Identity};
 pub(crate) use self::policy::Policy;
 #[cfg(test)]
 pub(crate) use self::tests::self_signed_pair;
+pub(crate) use self::x509::public_key;
 use crate::config::Config;
 use crate::config::settings::TlsSide;
 use crate::config::urls::Url;

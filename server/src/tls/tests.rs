@@ -81,6 +81,7 @@ async fn tls_01_peers_must_connect_from_an_address_in_their_certificate() {
         (&["198.51.100.1"], false),
         (&["nowhere.invalid"], false),
         (&["*.invalid"], false),
+        (&["*"], false),
     ] {
         for address in [loopback, mapped] {
             let checked = verify::check_address(&certificate("peer", hosts), address).await;
@@ -109,8 +110,9 @@ async fn tls_01_the_error_for_a_peer_at_another_address_lists_the_valid_ones() {
 
 #[test]
 fn the_common_name_is_the_subjects() {
-    assert_eq!(certificate::common_name(&certificate("alice", &[])).as_deref(), Some("alice"));
-    assert_eq!(certificate::common_name(&certificate("", &[])), None);
+    let read = |name| x509::Certificate::parse(&certificate(name, &[])).unwrap().common_name;
+    assert_eq!(read("alice").as_deref(), Some("alice"));
+    assert_eq!(read(""), None);
 }
 
 #[tokio::test]

@@ -12,22 +12,18 @@ use tokio::task::spawn_blocking;
 use tokio_rustls::rustls;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_name;
-use rustls::crypto::{self, WebPkiSupportedAlgorithms};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
 };
-use webpki::{CertRevocationList, EndEntityCert, OwnedCertRevocationList};
 
-use super::authorities::Authorities;
-use super::aws_lc::{self, Purpose};
-use super::certificate::{Fields, common_name};
+use super::aws_lc;
 use super::files::plain;
 use super::reload::read_file;
+use super::x509::{Authorities, Certificate, Purpose, Rejection, RevocationList, public_key};
 
 /// Which of the certificates that an authority has signed are accepted.
 #[derive(Clone, Debug, Default)]
@@ -39,11 +35,11 @@ pub(super) struct Allowed {
 }
 
 impl Allowed {
-    fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
+    fn check(&self, certificate: &Certificate<'_>) -> Result<(), Error> {
         let is_allowed = if !self.common_names.is_empty() {
-            common_name(certificate).is_some_and(|name| self.common_names.contains(&name))
+            certificate.common_name.as_ref().is_some_and(|name| self.common_names.contains(name))
         } else if !self.host_names.is_empty() {
-            self.host_names.iter().any(|name| is_for(certificate, name))
+            self.host_names.iter().any(|name| certificate.names().check_host(name).is_ok())
         } else {
             true
         };
@@ -51,19 +47,21 @@ impl Allowed {
     }
 }
 
-/// Whether `certificate` is valid for the host or address `name`.
-fn is_for(certificate: &CertificateDer<'_>, name: &str) -> bool {
-    let (Ok(parsed), Ok(name)) =
-        (ParsedCertificate::try_from(certificate), ServerName::try_from(name))
-    else {
-        return false;
-    };
-    verify_server_name(&parsed, &name).is_ok()
+impl From<Rejection> for Error {
+    /// The variant determines the alert that the other side receives.
+    fn from(rejection: Rejection) -> Error {
+        Error::InvalidCertificate(match rejection {
+            Rejection::UnknownAuthority => CertificateError::UnknownIssuer,
+            Rejection::Expired => CertificateError::Expired,
+            other => CertificateError::Other(OtherError(Arc::new(other))),
+        })
+    }
 }
 
-/// Go's error for a server certificate that has only a common name.
-const NAMELESS: &str = "x509: certificate relies on legacy Common Name field, use SANs instead \
-                        (sign it again with subjectAltName=DNS:HOST,IP:ADDRESS)";
+/// As in Go, every certificate that was sent must be well-formed, even if no chain needs it.
+fn parse_all<'a>(sent: &'a [CertificateDer<'_>]) -> Result<Vec<Certificate<'a>>, Rejection> {
+    sent.iter().map(|der| Certificate::parse(der)).collect()
+}
 
 fn refuse<T>(text: impl AsRef<str>) -> Result<T, Error> {
     let other = OtherError(Arc::new(io::Error::other(text.as_ref())));
@@ -80,7 +78,7 @@ pub(super) struct Revoked {
 }
 
 /// The file's last content, and the list in it.
-type Parsed = (Vec<u8>, CertRevocationList<'static>);
+type Parsed = (Vec<u8>, RevocationList);
 
 impl Revoked {
     pub(super) fn new(path: &str) -> Revoked {
@@ -119,15 +117,12 @@ impl Revoked {
     /// revoked certificate could be accepted.
     fn check<'a>(
         &self,
-        certificates: impl Iterator<Item = &'a CertificateDer<'a>>,
+        certificates: impl Iterator<Item = &'a Certificate<'a>>,
     ) -> Result<(), Error> {
         let parsed = self.parsed();
         let (_, list) = parsed.as_ref().or_else(refuse)?;
         for certificate in certificates {
-            let Some(Fields { serial, .. }) = Fields::of(certificate) else {
-                return Err(CertificateError::BadEncoding.into());
-            };
-            if !matches!(list.find_serial(serial), Ok(None)) {
+            if let Some(serial) = list.find(certificate) {
                 let digits: String = serial.iter().map(|byte| format!("{byte:02x}")).collect();
                 return refuse(format!("transport: certificate serial {digits} revoked"));
             }
@@ -137,56 +132,24 @@ impl Revoked {
 }
 
 /// Parses a list in PEM or DER.
-fn revocation_list(content: &[u8]) -> Result<CertRevocationList<'static>, String> {
+fn revocation_list(content: &[u8]) -> Result<RevocationList, String> {
     let der = CertificateRevocationListDer::from_pem_slice(&plain(content)).map(|der| der.to_vec());
     let der = der.as_deref().unwrap_or(content);
-    OwnedCertRevocationList::from_der(der)
-        .map(CertRevocationList::from)
+    RevocationList::parse(der)
         .map_err(|error| format!("not a certificate revocation list: {error}"))
 }
 
-/// The result for a handshake's signature. If rustls has rejected it, it is checked by Go's rules,
-/// because rustls cannot read the keys of some certificates that Go accepts.
-fn or_by_go(
-    verified: Result<HandshakeSignatureValid, Error>,
-    message: &[u8],
-    certificate: &CertificateDer<'_>,
-    signature: &DigitallySignedStruct,
+/// Verifies the signature of a handshake, which must use one of the `offered` schemes.
+fn verify_handshake(
     offered: &[SignatureScheme],
-) -> Result<HandshakeSignatureValid, Error> {
-    verified.or_else(|error| {
-        let is_valid = |fields: Fields<'_>| {
-            let (scheme, signature) = (signature.scheme, signature.signature());
-            aws_lc::verify_signature(fields.public_key, scheme, message, signature)
-        };
-        let is_offered = offered.contains(&signature.scheme);
-        match is_offered && Fields::of(certificate).is_some_and(is_valid) {
-            true => Ok(HandshakeSignatureValid::assertion()),
-            false => Err(error),
-        }
-    })
-}
-
-fn verify_tls12_signature(
-    algorithms: &WebPkiSupportedAlgorithms,
     message: &[u8],
     certificate: &CertificateDer<'_>,
-    signature: &DigitallySignedStruct,
+    signed: &DigitallySignedStruct,
 ) -> Result<HandshakeSignatureValid, Error> {
-    let verified = crypto::verify_tls12_signature(message, certificate, signature, algorithms);
-    let offered = algorithms.supported_schemes();
-    or_by_go(verified, message, certificate, signature, &offered)
-}
-
-fn verify_tls13_signature(
-    algorithms: &WebPkiSupportedAlgorithms,
-    message: &[u8],
-    certificate: &CertificateDer<'_>,
-    signature: &DigitallySignedStruct,
-) -> Result<HandshakeSignatureValid, Error> {
-    let verified = crypto::verify_tls13_signature(message, certificate, signature, algorithms);
-    let offered = without_pkcs1(algorithms.supported_schemes());
-    or_by_go(verified, message, certificate, signature, &offered)
+    let key = public_key(certificate).ok_or(CertificateError::BadEncoding)?;
+    let is_valid = offered.contains(&signed.scheme)
+        && aws_lc::verify_signature(&key, signed.scheme, message, signed.signature());
+    is_valid.then(HandshakeSignatureValid::assertion).ok_or(CertificateError::BadSignature.into())
 }
 
 /// The schemes for TLS 1.3, which supports RSA only with PSS.
@@ -220,10 +183,11 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.authorities.verify(end_entity, intermediates, Purpose::Client, now)?;
-        self.allowed.check(end_entity)?;
+        let (leaf, intermediates) = (Certificate::parse(end_entity)?, parse_all(intermediates)?);
+        self.authorities.verify(&leaf, &intermediates, Purpose::Client, now)?;
+        self.allowed.check(&leaf)?;
         if let Some(revoked) = &self.revoked {
-            revoked.check(std::iter::once(end_entity).chain(intermediates))?;
+            revoked.check(std::iter::once(&leaf).chain(&intermediates))?;
         }
         Ok(ClientCertVerified::assertion())
     }
@@ -234,7 +198,7 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(&self.algorithms, message, certificate, signature)
+        verify_handshake(&self.supported_verify_schemes(), message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -243,7 +207,8 @@ impl ClientCertVerifier for ClientVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(&self.algorithms, message, certificate, signature)
+        let offered = without_pkcs1(self.supported_verify_schemes());
+        verify_handshake(&offered, message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -278,17 +243,16 @@ impl ServerCertVerifier for ServerVerifier {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        let (leaf, intermediates) = (Certificate::parse(end_entity)?, parse_all(intermediates)?);
         match &self.chains {
             Chains::Any => {}
             Chains::Verified(authorities) => {
-                authorities.verify(end_entity, intermediates, Purpose::Server, now)?;
-                // Certificates of other versions than 3 have no names.
-                let parsed = ParsedCertificate::try_from(end_entity);
-                verify_server_name(&parsed.or_else(|_| refuse(NAMELESS))?, server_name)?;
+                authorities.verify(&leaf, &intermediates, Purpose::Server, now)?;
+                leaf.names().check_host(&server_name.to_str())?;
             }
             Chains::None(reason) => return refuse(reason),
         }
-        self.allowed.check(end_entity)?;
+        self.allowed.check(&leaf)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -298,7 +262,7 @@ impl ServerCertVerifier for ServerVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(&self.algorithms, message, certificate, signature)
+        verify_handshake(&self.supported_verify_schemes(), message, certificate, signature)
     }
 
     fn verify_tls13_signature(
@@ -307,7 +271,8 @@ impl ServerCertVerifier for ServerVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(&self.algorithms, message, certificate, signature)
+        let offered = without_pkcs1(self.supported_verify_schemes());
+        verify_handshake(&offered, message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -318,38 +283,12 @@ impl ServerCertVerifier for ServerVerifier {
 /// Why a certificate was rejected, with Go's text.
 pub(super) fn told(error: &CertificateError) -> String {
     let said = match error {
-        CertificateError::UnknownIssuer => {
-            "x509: certificate signed by unknown authority".to_owned()
-        }
-        CertificateError::Expired => "x509: certificate has expired or is not yet valid".to_owned(),
-        CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty() => {
-            NAMELESS.to_owned()
-        }
-        CertificateError::NotValidForNameContext { expected, presented } => {
-            let names: Vec<_> = presented.iter().map(|name| bare(name)).collect();
-            format!(
-                "x509: certificate is valid for {}, not {}",
-                names.join(", "),
-                expected.to_str()
-            )
-        }
+        CertificateError::UnknownIssuer => Rejection::UnknownAuthority.to_string(),
+        CertificateError::Expired => Rejection::Expired.to_string(),
         CertificateError::Other(OtherError(cause)) => cause.to_string(),
         other => other.to_string(),
     };
     format!("tls: failed to verify certificate: {said}")
-}
-
-/// A name in a certificate, without the surrounding `IpAddress(127.0.0.1)` or
-/// `DnsName("localhost")`.
-fn bare(presented: &str) -> &str {
-    let inner = presented.split_once('(').and_then(|(_, rest)| rest.strip_suffix(')'));
-    inner.unwrap_or(presented).trim_matches('"')
-}
-
-/// The addresses among a certificate's names.
-fn addresses_of(presented: &[String]) -> Vec<&str> {
-    let names = presented.iter();
-    names.filter_map(|name| name.strip_prefix("IpAddress(")?.strip_suffix(')')).collect()
 }
 
 /// Fails unless `certificate` covers `address`: it names the address itself, a host name to which
@@ -360,30 +299,12 @@ pub(super) async fn check_address(
 ) -> Result<(), String> {
     // A listener for both families sees IPv4 as ::ffff:a.b.c.d, which no certificate names.
     let address = address.to_canonical();
-    let presented = {
-        let parsed = match EndEntityCert::try_from(certificate) {
-            // Only version 3 has names.
-            Err(webpki::Error::UnsupportedCertVersion) => return Ok(()),
-            parsed => parsed.map_err(|error| error.to_string())?,
-        };
-        match parsed.verify_is_valid_for_subject_name(&address.into()) {
-            Ok(()) => return Ok(()),
-            // The names that the certificate has instead. Names that are neither hosts nor
-            // addresses do not count.
-            Err(webpki::Error::CertNotValidForName(found)) => found.presented,
-            Err(error) => return Err(error.to_string()),
-        }
-    };
-    // Addresses are often listed as host names, where webpki does not look for them.
-    let names = presented.iter().filter(|name| name.starts_with("DnsName("));
-    let names: Vec<_> = names.map(|name| bare(name).to_owned()).collect();
-    if names.is_empty() {
-        let is_host = |name: &String| name.starts_with("IpAddress") || name.starts_with("DnsName");
-        if !presented.iter().any(is_host) {
-            return Ok(());
-        }
-        let valid = addresses_of(&presented).join(", ");
-        return Err(format!("x509: certificate is valid for {valid}, not {address}"));
+    let certificate = Certificate::parse(certificate).map_err(|error| error.to_string())?;
+    let names = certificate.names().dns_names();
+    match certificate.names().check_host(&address.to_string()) {
+        Ok(()) | Err(Rejection::NoHost) => return Ok(()),
+        Err(error) if names.is_empty() => return Err(error.to_string()),
+        Err(_) => {}
     }
     // This may ask a DNS server, and block for seconds.
     let reverse = spawn_blocking(move || dns_lookup::lookup_addr(&address)).await;
@@ -391,15 +312,15 @@ pub(super) async fn check_address(
     let own_name = own_name.trim_end_matches('.');
     for name in &names {
         let is_own = match name.strip_prefix('*') {
-            Some(suffix) => own_name.ends_with(suffix),
-            None => own_name == name,
+            Some(suffix) => suffix.starts_with('.') && own_name.ends_with(suffix),
+            None => !name.is_empty() && own_name == *name,
         };
         if is_own {
             return Ok(());
         }
     }
     for name in names.iter().filter(|name| !name.starts_with('*')) {
-        if let Ok(mut found) = tokio::net::lookup_host((name.as_str(), 0)).await
+        if let Ok(mut found) = tokio::net::lookup_host((*name, 0)).await
             && found.any(|found| found.ip() == address)
         {
             return Ok(());

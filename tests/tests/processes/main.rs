@@ -5,6 +5,7 @@
 //! native` installs the programs and runs them.
 
 mod auth;
+mod chains;
 mod chaos;
 mod cli;
 mod clients;

@@ -1,21 +1,14 @@
-//! Certificates and keys that Go's library, and so etcd, accepts, but rustls does not.
+//! Calls AWS-LC, the C library that also does the cryptography for rustls.
 //!
-//! rustls verifies certificates as public authorities make them. Private authorities also make
-//! certificates of X.509 version 1 (`openssl x509 -req` without extensions), some with `CA:TRUE`
-//! for servers and clients (`openssl req -x509 -CA`), some for any purpose, and RSA keys of 1024
-//! bits. What rustls rejects is checked again here by Go's rules, with AWS-LC, the C library that
-//! already does the cryptography for rustls.
-//!
-//! Invariant: everything that Go rejects is rejected here, too. AWS-LC alone is less strict: it
-//! accepts SHA-1 and keys of any size, and does not check a certificate's purpose.
+//! The safe interfaces to it lack some things that Go supports, such as RSA keys of 1024 bits.
 
-mod chain;
 mod signature;
+mod time;
 
 use aws_lc_sys as lc;
 
-pub(super) use self::chain::{Purpose, may_sign, verify_chain};
-pub(super) use self::signature::{private_key, verify_signature};
+pub(super) use self::signature::{is_supported, private_key, verify_signature};
+pub(super) use self::time::unix_time;
 
 /// An object of the library, which is freed with this value.
 struct Owned<T> {

@@ -1,4 +1,4 @@
-//! Handshake signatures of certificates and keys that rustls cannot read.
+//! Verifies the signatures of certificates and handshakes, and signs with short RSA keys.
 
 use std::ffi::c_long;
 use std::ptr;
@@ -32,6 +32,18 @@ fn method(scheme: SignatureScheme) -> Option<(i32, Option<Digest>, bool)> {
     Some((kind, Some(digest), is_pss))
 }
 
+fn parse_public_key(der: &[u8]) -> Option<Key> {
+    let mut input = lc::CBS { data: der.as_ptr(), len: der.len() };
+    // SAFETY: the input is there, and what is made of it owns a copy.
+    unsafe { Key::new(lc::EVP_parse_public_key(&mut input), lc::EVP_PKEY_free) }
+}
+
+/// Whether `public_key`, a `SubjectPublicKeyInfo`, is valid and can verify signatures.
+pub(in crate::tls) fn is_supported(public_key: &[u8]) -> bool {
+    // SAFETY: the key is valid.
+    parse_public_key(public_key).is_some_and(|key| unsafe { is_usable(key.pointer) })
+}
+
 /// Whether `signature` is the signature of `message` by `public_key`, a `SubjectPublicKeyInfo`.
 pub(in crate::tls) fn verify_signature(
     public_key: &[u8],
@@ -39,10 +51,7 @@ pub(in crate::tls) fn verify_signature(
     message: &[u8],
     signature: &[u8],
 ) -> bool {
-    let mut input = lc::CBS { data: public_key.as_ptr(), len: public_key.len() };
-    // SAFETY: the input is there, and what is made of it owns a copy.
-    let key = unsafe { Key::new(lc::EVP_parse_public_key(&mut input), lc::EVP_PKEY_free) };
-    let Some(key) = key else { return false };
+    let Some(key) = parse_public_key(public_key) else { return false };
     let (length, message_length) = (signature.len(), message.len());
     let (signature, message) = (signature.as_ptr(), message.as_ptr());
     // SAFETY: the context is ready for the key, and the lengths are those of the slices.

@@ -1,0 +1,137 @@
+//! Searches for a valid chain from a certificate to a trusted one.
+
+use der::Encode;
+use tokio_rustls::rustls::DistinguishedName;
+use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
+
+use super::certificate::subject;
+use super::{Certificate, Rejection, Result, policies, require};
+
+/// Go's limit of signatures that one search verifies. It also limits the depth of the search.
+const SIGNATURES_MAX: usize = 100;
+
+const ANY_PURPOSE: &[i32] = &[2, 5, 29, 37, 0];
+const SERVER_AUTH: &[i32] = &[1, 3, 6, 1, 5, 5, 7, 3, 1];
+const CLIENT_AUTH: &[i32] = &[1, 3, 6, 1, 5, 5, 7, 3, 2];
+
+/// The purpose for which a certificate is presented.
+#[derive(Clone, Copy)]
+pub(in crate::tls) enum Purpose {
+    Client,
+    Server,
+}
+
+/// The trusted certificates. Each may end a chain, whether or not it is self-signed.
+#[derive(Debug)]
+pub(in crate::tls) struct Authorities(Vec<Root>);
+
+/// A trusted certificate. It is parsed when a chain needs it, so that an error in it becomes the
+/// reason for rejecting that chain.
+#[derive(Debug)]
+struct Root {
+    subject: Vec<u8>,
+    der: CertificateDer<'static>,
+}
+
+impl Authorities {
+    pub(in crate::tls) fn new(trusted: Vec<CertificateDer<'static>>) -> Authorities {
+        let root = |der: CertificateDer<'static>| Some(Root { subject: subject(&der)?, der });
+        Authorities(trusted.into_iter().filter_map(root).collect())
+    }
+
+    /// The authorities' names, by which clients choose a certificate.
+    pub(in crate::tls) fn names(&self) -> Vec<DistinguishedName> {
+        self.0.iter().map(|root| root.subject.clone().into()).collect()
+    }
+
+    /// Fails unless `leaf` is trusted, or has a valid chain to a trusted certificate, directly or
+    /// through some of the `intermediates`.
+    pub(in crate::tls) fn verify(
+        &self,
+        leaf: &Certificate<'_>,
+        intermediates: &[Certificate<'_>],
+        purpose: Purpose,
+        now: UnixTime,
+    ) -> Result<()> {
+        let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+        leaf.check_usable(now)?;
+        if self.0.iter().any(|root| *root.der == *leaf.der) {
+            return check_chain(&[leaf], purpose);
+        }
+        Search { roots: &self.0, intermediates, purpose, now, signatures: 0 }.complete(&[], leaf)
+    }
+}
+
+/// A depth-first search. Several certificates may have an issuer's name, and each is tried.
+struct Search<'a> {
+    roots: &'a [Root],
+    intermediates: &'a [Certificate<'a>],
+    purpose: Purpose,
+    now: i64,
+    signatures: usize,
+}
+
+impl Search<'_> {
+    /// Fails unless a valid chain begins with the certificates `below` and continues with `last`.
+    fn complete(&mut self, below: &[&Certificate<'_>], last: &Certificate<'_>) -> Result<()> {
+        let chain = [below, &[last]].concat();
+        let issuer = last.body.issuer.to_der()?;
+        let mut reasons = Vec::new();
+        for root in self.roots.iter().filter(|root| root.subject == issuer) {
+            let checked = Certificate::parse(&root.der).and_then(|root| {
+                self.check_issuer(&chain, &root, true)?;
+                check_chain(&[&chain[..], &[&root]].concat(), self.purpose)
+            });
+            let Err(reason) = checked else { return Ok(()) };
+            reasons.push(reason);
+        }
+        for next in self.intermediates.iter().filter(|one| one.body.subject == last.body.issuer) {
+            let checked = self.check_issuer(&chain, next, false);
+            let Err(reason) = checked.and_then(|()| self.complete(&chain, next)) else {
+                return Ok(());
+            };
+            reasons.push(reason);
+        }
+        let specific = reasons.into_iter().find(|one| !matches!(one, Rejection::UnknownAuthority));
+        Err(specific.unwrap_or(Rejection::UnknownAuthority))
+    }
+
+    /// Fails unless `issuer` has signed the last certificate of `chain`, and was allowed to.
+    fn check_issuer(
+        &mut self,
+        chain: &[&Certificate<'_>],
+        issuer: &Certificate<'_>,
+        is_root: bool,
+    ) -> Result<()> {
+        self.signatures += 1;
+        require(self.signatures <= SIGNATURES_MAX, Rejection::Limit("signature checks"))?;
+        require(!chain.iter().any(|one| one.has_same_owner(issuer)), Rejection::UnknownAuthority)?;
+        chain.last().ok_or(Rejection::UnknownAuthority)?.check_signature(issuer)?;
+        issuer.check_usable(self.now)?;
+        let extensions = &issuer.extensions;
+        let is_authority = extensions.is_authority || is_root && issuer.is_before_version_3();
+        require(is_authority && !extensions.forbids_signing, Rejection::NotAnAuthority)?;
+        // Unlike RFC 5280, Go also counts intermediates that have their issuer's name.
+        let between = chain.len() as u64 - 1;
+        require(extensions.path_length.is_none_or(|most| between <= most), Rejection::PathLength)
+    }
+}
+
+/// Applies the rules for a whole chain, which begins with the leaf and ends with the root.
+fn check_chain(chain: &[&Certificate<'_>], purpose: Purpose) -> Result<()> {
+    let (wanted, name) = match purpose {
+        Purpose::Client => (CLIENT_AUTH, "clientAuth"),
+        Purpose::Server => (SERVER_AUTH, "serverAuth"),
+    };
+    let mut names_below = Vec::new();
+    for Certificate { extensions, .. } in chain {
+        let purposes = &extensions.purposes;
+        let is_listed = purposes.iter().any(|id| [wanted, ANY_PURPOSE].contains(&id.arcs()));
+        require(purposes.is_empty() || is_listed, Rejection::Usage(name))?;
+        if let Some(constraints) = &extensions.name_constraints {
+            constraints.check(&names_below)?;
+        }
+        names_below.extend(extensions.names.all());
+    }
+    policies::check(chain)
+}

@@ -1,0 +1,170 @@
+//! Creates the certificates of a chain from their fields.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use rcgen::{KeyPair, SigningKey};
+use tempfile::TempDir;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
+use tokio_rustls::rustls::pki_types::PrivateKeyDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+
+use super::cases::Fields;
+use super::notation::{SEQUENCE, element, encode};
+
+const BIT_STRING: u8 = 3;
+
+const EXTENSIONS: [(&str, &str); 15] = [
+    ("subjectKeyIdentifier", "2.5.29.14"),
+    ("keyUsage", "2.5.29.15"),
+    ("subjectAltName", "2.5.29.17"),
+    ("issuerAltName", "2.5.29.18"),
+    ("basicConstraints", "2.5.29.19"),
+    ("nameConstraints", "2.5.29.30"),
+    ("crlDistributionPoints", "2.5.29.31"),
+    ("certificatePolicies", "2.5.29.32"),
+    ("policyMappings", "2.5.29.33"),
+    ("authorityKeyIdentifier", "2.5.29.35"),
+    ("policyConstraints", "2.5.29.36"),
+    ("extendedKeyUsage", "2.5.29.37"),
+    ("inhibitAnyPolicy", "2.5.29.54"),
+    ("authorityInfoAccess", "1.3.6.1.5.5.7.1.1"),
+    ("nsCertType", "2.16.840.1.113730.1.1"),
+];
+
+pub(super) struct Chain {
+    /// The certificates for the file of authorities, in PEM.
+    pub(super) trusted: String,
+    /// The certificates that are sent, and the leaf's key.
+    pub(super) identity: Arc<SingleCertAndKey>,
+}
+
+/// Creates chains, each with its own names.
+pub(super) struct Issuer {
+    folder: TempDir,
+    /// Chains share keys, because RSA keys take long to create.
+    keys: BTreeMap<String, Key>,
+    chains: usize,
+}
+
+#[derive(Clone)]
+struct Key {
+    pem: String,
+    public: Vec<u8>,
+}
+
+/// The subject of a certificate.
+struct Owner<'a> {
+    name: String,
+    key: Key,
+    fields: &'a Fields,
+}
+
+impl Issuer {
+    pub(super) fn new() -> Result<Issuer> {
+        let folder = TempDir::with_prefix("coracle-chains-")?;
+        Ok(Issuer { folder, keys: BTreeMap::new(), chains: 0 })
+    }
+
+    /// Creates a chain from the fields of its certificates, the root's first.
+    pub(super) fn chain(&mut self, certificates: &[Fields]) -> Result<Chain> {
+        self.chains += 1;
+        let (mut trusted, mut sent, mut above) = (String::new(), Vec::new(), Vec::new());
+        for fields in certificates {
+            let depth = above.len().to_string();
+            let field = |name| fields.get(name).unwrap_or(&depth);
+            let (chain, number, more) = (self.chains, field("name-number"), &fields["subject"]);
+            let name = format!("(31((2.5.4.10 0c('{chain}-{number}'))) {more})");
+            let owner = Owner { name, key: self.key(fields, field("key-number"))?, fields };
+            let der = self.certificate(&owner, above.last().unwrap_or(&owner))?;
+            let usual = if above.is_empty() { "trusted" } else { "sent" };
+            let uses = fields.get("is").map_or(usual, String::as_str);
+            if uses.contains("trusted") {
+                trusted += &pem("CERTIFICATE", &der);
+            }
+            if uses.contains("sent") {
+                sent.push(der.into());
+            }
+            if !fields.contains_key("sibling") {
+                above.push(owner);
+            }
+        }
+        // Only the leaf has a fixed position.
+        sent.rotate_right(1);
+        let key = &above.last().context("a chain has a leaf")?.key.pem;
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes())?;
+        let key = aws_lc_rs::default_provider().key_provider.load_private_key(key)?;
+        Ok(Chain { trusted, identity: Arc::new(CertifiedKey::new(sent, key).into()) })
+    }
+
+    fn key(&mut self, fields: &Fields, number: &str) -> Result<Key> {
+        let (folder, kind, form) = (self.folder.path(), &fields["key"], &fields["key-form"]);
+        let name = format!("{number} {kind} {form}");
+        if !self.keys.contains_key(&name) {
+            openssl(folder, &format!("genpkey -out key -algorithm {kind}"))?;
+            let public = openssl(folder, &format!("pkey -in key -pubout -outform DER {form}"))?;
+            let pem = fs::read_to_string(folder.join("key"))?;
+            self.keys.insert(name.clone(), Key { pem, public });
+        }
+        Ok(self.keys[&name].clone())
+    }
+
+    fn certificate(&self, owner: &Owner<'_>, issuer: &Owner<'_>) -> Result<Vec<u8>> {
+        let field = |name: &str| owner.fields[name].as_str();
+        let algorithm = ["algorithm", "hash", "mask", "salt"].map(|name| &*issuer.fields[name]);
+        let algorithm = match algorithm {
+            [id, "", ..] => format!("({id})"),
+            [id, hash, mask, salt] => format!("({id} (a0({hash}) a1({mask}) a2({salt})))"),
+        };
+        let start =
+            [field("version"), field("serial"), &algorithm, &issuer.name, field("validity")];
+        let start = encode(&(start.join(" ") + &owner.name))?;
+        let end = encode(&format!("{} {}", field("unique-ids"), extensions(owner.fields)))?;
+        let body = element(SEQUENCE, &[start, owner.key.public.clone(), end].concat());
+        let message = if owner.fields.contains_key("forged") { &body[1..] } else { &body };
+        let signature = element(BIT_STRING, &[vec![0], self.sign(issuer, message)?].concat());
+        let algorithm = encode(owner.fields.get("outer-algorithm").unwrap_or(&algorithm))?;
+        Ok(element(SEQUENCE, &[body, algorithm, signature].concat()))
+    }
+
+    /// Starts `openssl` only for the signatures that rcgen cannot make.
+    fn sign(&self, issuer: &Owner<'_>, message: &[u8]) -> Result<Vec<u8>> {
+        let Some(options) = issuer.fields.get("signs") else {
+            return Ok(KeyPair::from_pem(&issuer.key.pem)?.sign(message)?);
+        };
+        let folder = self.folder.path();
+        fs::write(folder.join("key"), &issuer.key.pem)?;
+        fs::write(folder.join("message"), message)?;
+        openssl(folder, &format!("dgst -sign key {options} message"))
+    }
+}
+
+fn extensions(fields: &Fields) -> String {
+    let mut list = fields["extensions"].clone();
+    for (name, id) in EXTENSIONS {
+        if let Some(value) = fields.get(name).filter(|value| !value.is_empty()) {
+            list += &match value.strip_prefix('!') {
+                Some(value) => format!("({id} 01(ff) 04({value}))"),
+                None => format!("({id} 04({value}))"),
+            };
+        }
+    }
+    if list.is_empty() { list } else { format!("a3(({list}))") }
+}
+
+pub(super) fn pem(label: &str, der: &[u8]) -> String {
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", BASE64_STANDARD.encode(der))
+}
+
+fn openssl(folder: &Path, line: &str) -> Result<Vec<u8>> {
+    let output =
+        Command::new("openssl").current_dir(folder).args(line.split_whitespace()).output()?;
+    ensure!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(output.stdout)
+}

@@ -1,0 +1,106 @@
+//! Compares which certificate chains and revocation lists Coracle and etcd accept.
+//!
+//! Coracle must accept no chain that etcd rejects. It may reject a chain that etcd accepts only if
+//! the tables in `tests/certificates` say so; `docs/tls.md` lists these kinds.
+
+mod cases;
+mod issue;
+mod notation;
+mod present;
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use coracle_tests::cluster::Kind;
+use coracle_tests::tls::pki::Pki;
+
+use self::cases::Properties;
+use self::issue::{Chain, Issuer, pem};
+use self::present::{Member, Role, accepted};
+
+fn create<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Vec<Chain>> {
+    let (properties, mut issuer) = (Properties::read()?, Issuer::new()?);
+    texts.into_iter().map(|text| issuer.chain(&properties.fields(text)?)).collect()
+}
+
+/// Compares the listed chains, and every `step`-th combination. Returns the number of chains.
+async fn compare(role: Role, step: usize) -> Result<usize> {
+    let mut cases = cases::listed()?;
+    cases.extend(Properties::read()?.combinations().into_iter().step_by(step));
+    let chains = create(cases.iter().map(|case| case.text.as_str()))?;
+    let by_etcd = accepted(Kind::Etcd, role, &chains).await?;
+    let by_coracle = accepted(Kind::Coracle, role, &chains).await?;
+    let count = |results: &[bool]| results.iter().filter(|result| **result).count();
+    let (total, etcd, coracle) = (cases.len(), count(&by_etcd), count(&by_coracle));
+    println!("{role:?}: of {total} chains, etcd accepts {etcd} and Coracle {coracle}");
+    let mut wrong = Vec::new();
+    for ((case, etcd), coracle) in cases.iter().zip(by_etcd).zip(by_coracle) {
+        if coracle && !etcd || coracle != case.expected.unwrap_or(etcd) {
+            wrong.push(format!("{}: etcd accepts: {etcd}, Coracle: {coracle}", case.text));
+        }
+    }
+    ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
+    Ok(total)
+}
+
+#[tokio::test]
+#[ignore = "needs etcd and openssl"]
+async fn tls_01_chains_of_clients_are_checked_as_by_etcd() -> Result<()> {
+    ensure!(compare(Role::Client, 1).await? >= 500);
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs etcd and openssl"]
+async fn tls_01_chains_of_peers_are_checked_as_by_etcd() -> Result<()> {
+    compare(Role::Peer, 3).await.map(drop)
+}
+
+#[tokio::test]
+#[ignore = "needs etcd's tools and openssl"]
+async fn tls_01_chains_of_servers_are_checked_as_by_etcdctl() -> Result<()> {
+    compare(Role::Server, 7).await.map(drop)
+}
+
+/// Revocation lists: the version, the fields after the first time, and whether they allow a chain
+/// without the serial number 0x8001 and one with it. `T` stands for a time.
+const LISTS: [(&str, &str, [bool; 2]); 12] = [
+    ("", "T", [true, true]),
+    ("", "T ((02(008001) T))", [true, false]),
+    ("02(01)", "T ()", [true, true]),
+    ("02(01)", "((02(008001) T))", [true, false]),
+    ("02(01)", "T ((02(00) T) (02(008001) T) (02(008001) T))", [true, false]),
+    ("02(01)", "T ((02(ff7fff) T))", [true, false]),
+    ("02(01)", "T ((02(008001) T ((2.5.29.21 04(0a(01))))))", [true, false]),
+    ("02(01)", "T ((02(008001) T ((1.2.3.4 01(ff) 04()))))", [true, false]),
+    ("02(01)", "T ((02(008001) T)) a0(((2.5.29.27 01(ff) 04(02(01)))))", [true, false]),
+    ("02(01)", "T a0(((2.5.29.20 04(02(01)))))", [true, true]),
+    ("02(01)", "T ((04(008001) T))", [false, false]),
+    ("02(01)", "T 30 7f", [false, false]),
+];
+
+#[tokio::test]
+#[ignore = "needs etcd and openssl"]
+async fn tls_01_revocation_lists_are_read_as_by_etcd() -> Result<()> {
+    let pki = Pki::new()?;
+    let chains = create(["plain > plain", "plain > serial-8001", "plain > serial-8001 > plain"])?;
+    for kind in [Kind::Etcd, Kind::Coracle] {
+        for role in [Role::Client, Role::Peer] {
+            pki.revoke(&[])?;
+            let member = Member::start(kind, role, &pki, &chains)?;
+            for (version, rest, [without, with]) in LISTS {
+                let algorithm = "(1.2.840.10045.4.3.2)";
+                let list = format!("(({version} {algorithm} () T {rest}) {algorithm} 03(0000))");
+                let der = notation::encode(&list.replace('T', "17('200101000000Z')"))?;
+                for content in [pem("X509 CRL", &der).into_bytes(), der] {
+                    fs::write(pki.folder().join("crl.der"), content)?;
+                    for (chain, expected) in chains.iter().zip([without, with, with]) {
+                        let is_served = member.serves(&pki, chain).await?;
+                        ensure!(is_served == expected, "{kind:?}, {role:?}: {list}");
+                    }
+                }
+            }
+        }
+    }
+    Ok(())
+}

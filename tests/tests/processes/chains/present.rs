@@ -1,0 +1,124 @@
+//! Presents chains to etcd or Coracle, and finds out whether they are accepted.
+
+use std::fs;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::programs::{self, EtcdctlRelease};
+use coracle_tests::tls::pki::Pki;
+use coracle_tests::tls::server::Server;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::process::Command;
+use tokio::time::timeout;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+
+use super::issue::Chain;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+/// A member sends the names of its authorities in each handshake, where at most 64 KiB fit.
+const CHAINS_PER_MEMBER: usize = 400;
+
+/// Whose certificate the leaf is.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Role {
+    Client,
+    Peer,
+    Server,
+}
+
+/// For each chain, whether `kind` accepts it.
+pub(super) async fn accepted(kind: Kind, role: Role, chains: &[Chain]) -> Result<Vec<bool>> {
+    let pki = Pki::new()?;
+    let mut results = Vec::new();
+    for chains in chains.chunks(CHAINS_PER_MEMBER) {
+        let member = match role {
+            Role::Server => None,
+            _ => Some(Member::start(kind, role, &pki, chains)?),
+        };
+        for chain in chains {
+            results.push(match &member {
+                Some(member) => member.serves(&pki, chain).await?,
+                None => client_accepts(kind, &pki, chain).await?,
+            });
+        }
+    }
+    Ok(results)
+}
+
+/// A member that requires certificates on one of its ports.
+pub(super) enum Member {
+    ForClients(Box<Server>),
+    ForPeers(Cluster),
+}
+
+impl Member {
+    /// Starts a member that trusts the roots of `chains`, and has the revocation list `crl.der`.
+    pub(super) fn start(kind: Kind, role: Role, pki: &Pki, chains: &[Chain]) -> Result<Member> {
+        let mut trusted = fs::read_to_string(pki.folder().join("ca.pem"))?;
+        trusted.extend(chains.iter().map(|chain| chain.trusted.as_str()));
+        fs::write(pki.folder().join("trusted.pem"), trusted)?;
+        let flags = "--cert-file=$D/peer.pem --key-file=$D/peer.key --client-cert-auth \
+                     --trusted-ca-file=$D/trusted.pem";
+        if let Role::Client = role {
+            let flags = pki.fill(&format!("{flags} --client-crl-file=$D/crl.der"));
+            return Ok(Member::ForClients(Box::new(Server::start(kind, "https", &flags)?)));
+        }
+        let flags = pki.fill(&format!("{flags} --crl-file=$D/crl.der").replace("--", "--peer-"));
+        let flags: Vec<_> = flags.split_whitespace().collect();
+        Ok(Member::ForPeers(Cluster::start_with_peer_scheme(kind, 1, "https", &flags)?))
+    }
+
+    /// Whether the member answers a request from the owner of `chain`.
+    pub(super) async fn serves(&self, pki: &Pki, chain: &Chain) -> Result<bool> {
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(pki.folder().join("ca.pem"))?)?;
+        let config = ClientConfig::builder()
+            .with_root_certificates(roots)
+            .with_client_cert_resolver(chain.identity.clone());
+        let stream = match self {
+            Member::ForClients(server) => TcpStream::connect(&server.address).await?,
+            Member::ForPeers(cluster) => TcpStream::connect(cluster.peer_address(0)).await?,
+        };
+        stream.set_nodelay(true)?;
+        let request = async {
+            let connector = TlsConnector::from(Arc::new(config));
+            let mut stream = connector.connect("127.0.0.1".try_into()?, stream).await?;
+            stream.write_all(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n").await?;
+            anyhow::Ok(stream.read_u8().await?)
+        };
+        Ok(timeout(PATIENCE, request).await?.is_ok())
+    }
+}
+
+/// Whether `etcdctl` or `coracle ctl` completes a handshake with a server that has `chain`.
+async fn client_accepts(kind: Kind, pki: &Pki, chain: &Chain) -> Result<bool> {
+    let other = fs::read_to_string(pki.folder().join("ca.pem"))?;
+    fs::write(pki.folder().join("trusted.pem"), other + &chain.trusted)?;
+    let mut config =
+        ServerConfig::builder().with_no_client_auth().with_cert_resolver(chain.identity.clone());
+    config.alpn_protocols.push(b"h2".to_vec());
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let (program, subcommand) = match kind {
+        Kind::Coracle => (programs::coracle()?, Some("ctl")),
+        _ => (programs::etcdctl(EtcdctlRelease::V35)?, None),
+    };
+    let mut client = Command::new(program)
+        .args(subcommand)
+        .args(["get", "key", "--dial-timeout=60s", "--command-timeout=60s"])
+        .arg(format!("--endpoints=https://{}", listener.local_addr()?))
+        .arg(pki.fill("--cacert=$D/trusted.pem"))
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()?;
+    let (stream, _) = timeout(PATIENCE, listener.accept()).await??;
+    let handshake = timeout(PATIENCE, TlsAcceptor::from(Arc::new(config)).accept(stream)).await?;
+    client.kill().await?;
+    Ok(handshake.is_ok())
+}
