@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
+use crate::cancellations::Cancellations;
 use crate::error::Reason;
 use crate::frame::{self, put};
 use crate::head::Head;
@@ -74,6 +75,9 @@ pub struct Connection {
     pub(crate) receive_window: i64,
     pub(crate) credit: i64,
     pub(crate) nuisances: Nuisances,
+    pub(crate) cancellations: Cancellations,
+    /// The sum of the open streams' `head_excess`.
+    pub(crate) head_excess: usize,
     pub(crate) pings: u32,
     pub(crate) has_pong: bool,
     pub(crate) is_client_leaving: bool,
@@ -99,6 +103,8 @@ impl Connection {
             receive_window: i64::from(config.connection_window.max(DEFAULT_WINDOW)),
             credit: 0,
             nuisances: Nuisances::new(now),
+            cancellations: Cancellations::new(now),
+            head_excess: 0,
             pings: 0,
             has_pong: false,
             is_client_leaving: false,
@@ -133,8 +139,7 @@ impl Connection {
         loop {
             let request = self.requests.pop_front()?;
             // The client may have reset it since.
-            if let Some(stream) = self.streams.get(request.stream) {
-                stream.is_accepted = true;
+            if self.streams.get(request.stream).is_some() {
                 return Some(request);
             }
         }
@@ -249,6 +254,7 @@ impl Connection {
     pub(crate) fn forget(&mut self, key: StreamKey) {
         if let Some(mut stream) = self.streams.remove(key) {
             stream.wake();
+            self.head_excess -= stream.head_excess;
             self.give_credit(stream.unread.len());
         }
     }

@@ -83,6 +83,11 @@ impl Head {
         found.map(|(_, value)| value)
     }
 
+    /// The size as RFC 9113 counts it (6.5.2).
+    pub(crate) fn size(&self) -> usize {
+        self.fields.size()
+    }
+
     /// The length of the body that the client has announced.
     pub(crate) fn content_length(&self) -> Option<u64> {
         self.content_length

@@ -18,6 +18,7 @@
 //! not accept: the host should wait for [`Connection::poll_ready`], and read the socket only while
 //! [`Connection::has_room`].
 
+mod cancellations;
 mod connection;
 mod control;
 mod error;

@@ -1,9 +1,9 @@
 //! Counts what clients do without any progress.
 //!
 //! Every frame costs the server some work, also those that no request needs: pings, settings, empty
-//! data, window updates, streams that are reset at once. Normal clients send few of them compared
-//! to their requests and the data that they receive. A client that sends too many in a second is
-//! disconnected with `ENHANCE_YOUR_CALM`.
+//! data, window updates. Normal clients send few of them compared to their requests and the data
+//! that they receive. A client that sends too many in a second is disconnected with
+//! `ENHANCE_YOUR_CALM`.
 
 use std::time::{Duration, Instant};
 
@@ -12,8 +12,8 @@ use crate::error::Reason;
 /// The largest number in one period.
 const MOST: u32 = 10_000;
 const PERIOD: Duration = Duration::from_secs(1);
-/// What a stream counts that was reset before the host has seen it ("rapid reset"), or that the
-/// server had to reset because of an error. These cost more than a frame: a decoded header block.
+/// What a stream counts that the server had to reset because of an error. It costs more than a
+/// frame: a decoded header block.
 pub(crate) const STREAM: u32 = 8;
 
 pub(crate) struct Nuisances {

@@ -19,6 +19,10 @@ use crate::{PREFACE, nuisances, outgoing};
 /// headers.
 const MAX_CONTINUATIONS: u32 = 100;
 const BLOCK_SURPLUS: usize = 16 * 1024;
+/// Heads above this size have further limits, because a short block can decode to a large head.
+const ORDINARY_HEAD: usize = 16 * 1024;
+/// By how much the heads of all open streams together may exceed [`ORDINARY_HEAD`].
+const MAX_HEAD_EXCESS: usize = 64 * 1024 * 1024;
 /// Heads that are remembered with their blocks.
 const REMEMBERED_HEADS: usize = 4;
 /// A larger buffer for partial frames is freed after use.
@@ -74,6 +78,7 @@ impl Connection {
             return Err(reason);
         }
         self.nuisances.set_time(now);
+        self.cancellations.set_time(now);
         self.read(input).inspect_err(|reason| self.fail(*reason, &[]))
     }
 
@@ -203,7 +208,7 @@ impl Connection {
             return self.request(id, ends, head);
         }
         // Decoded in any case, because later blocks may refer to its fields.
-        let fields = self.decoder.decode(block).ok_or(Reason::CompressionError)?;
+        let fields = self.decode(block)?;
         let Some(key) = self.streams.find(id) else {
             // A number that was used or skipped before (RFC 9113, 5.1.1).
             return if self.was_reset(id) { Ok(()) } else { Err(Reason::ProtocolError) };
@@ -216,6 +221,21 @@ impl Connection {
         }
     }
 
+    /// Decodes a block. Fields that are far larger than their block count as a nuisance.
+    fn decode(&mut self, block: &[u8]) -> Result<Decoded, Reason> {
+        let decoded = self.decoder.decode(block).ok_or(Reason::CompressionError)?;
+        let size = match &decoded {
+            Decoded::Fields(fields) => fields.size(),
+            Decoded::TooLarge => self.config.max_header_list as usize,
+        };
+        // Huffman codes alone never halve a text.
+        let growth = size.saturating_sub(2 * block.len());
+        if growth > ORDINARY_HEAD {
+            self.nuisances.add((growth / ORDINARY_HEAD) as u32)?;
+        }
+        Ok(decoded)
+    }
+
     /// Decodes the head of a request.
     fn head(&mut self, block: &[u8]) -> Result<Result<Arc<Head>, Unfit>, Reason> {
         let version = self.decoder.version();
@@ -224,13 +244,13 @@ impl Connection {
         {
             return Ok(Ok(head.clone()));
         }
-        let fields = match self.decoder.decode(block).ok_or(Reason::CompressionError)? {
+        let fields = match self.decode(block)? {
             Decoded::Fields(fields) => fields,
             Decoded::TooLarge => return Ok(Err(Unfit::TooLarge)),
         };
         let Some(head) = Head::new(fields).map(Arc::new) else { return Ok(Err(Unfit::Malformed)) };
         // A block that has changed the table means something else the next time.
-        if self.decoder.version() == version {
+        if self.decoder.version() == version && head.size().max(block.len()) <= ORDINARY_HEAD {
             self.recent.store(version, block, &head);
         }
         Ok(Ok(head))
@@ -248,7 +268,10 @@ impl Connection {
             self.ignore(id);
             return Ok(());
         }
-        if self.streams.len() >= self.config.max_concurrent_streams as usize {
+        let head_excess = head.as_ref().map_or(0, |head| head.size().saturating_sub(ORDINARY_HEAD));
+        if self.streams.len() >= self.config.max_concurrent_streams as usize
+            || self.head_excess + head_excess > MAX_HEAD_EXCESS
+        {
             self.put_reset(id, Reason::RefusedStream);
             return self.nuisances.add(1);
         }
@@ -263,7 +286,9 @@ impl Connection {
                 return self.stream_error(id, Reason::NoError);
             }
         };
+        self.head_excess += head_excess;
         let stream = Stream {
+            head_excess,
             has_request_ended: ends,
             content_left: head.content_length(),
             receive_window: i64::from(self.config.stream_window),
@@ -362,10 +387,12 @@ impl Connection {
             return Err(Reason::FrameSizeError);
         }
         self.check_used(head.stream)?;
-        let Some(key) = self.streams.find(head.stream) else { return self.nuisances.add(1) };
-        let is_accepted = self.streams.get(key).is_some_and(|stream| stream.is_accepted);
-        self.forget(key);
-        self.nuisances.add(if is_accepted { 1 } else { nuisances::STREAM })
+        if let Some(key) = self.streams.find(head.stream) {
+            self.forget(key);
+            // Some clients send a window update with each request, or a ping with each reset.
+            self.nuisances.progress();
+        }
+        self.cancellations.add()
     }
 }
 

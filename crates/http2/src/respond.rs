@@ -115,7 +115,8 @@ impl Connection {
 
     /// Sends the head of a response; with `ends`, it is the whole response.
     pub fn send_head(&mut self, key: StreamKey, head: &Block, ends: bool) {
-        if self.streams.get(key).is_some() {
+        if let Some(stream) = self.streams.get(key) {
+            stream.has_response_begun = true;
             self.outgoing.put_block(key.id, head.bytes(), ends);
             if ends {
                 self.finish(key);
@@ -152,6 +153,19 @@ impl Connection {
     pub fn reset(&mut self, key: StreamKey, reason: Reason) {
         if self.streams.get(key).is_some() {
             self.put_reset(key.id, reason);
+        }
+    }
+
+    /// Ends the stream at once: with `head` if the response has not begun, and otherwise with
+    /// `trailers`. If data still waits for the client, the stream is reset instead.
+    pub fn abort(&mut self, key: StreamKey, head: &Block, trailers: &Block) {
+        let Some(stream) = self.streams.get(key) else { return };
+        if !stream.waiting.is_empty() {
+            self.reset(key, Reason::Cancel);
+        } else if stream.has_response_begun {
+            self.send_trailers(key, trailers);
+        } else {
+            self.send_head(key, head, true);
         }
     }
 

@@ -28,8 +28,10 @@ pub(crate) enum End {
 /// One request and its response.
 #[derive(Debug, Default)]
 pub(crate) struct Stream {
-    /// Whether the host has taken the request.
-    pub(crate) is_accepted: bool,
+    /// By how many bytes the request's head is larger than an ordinary one.
+    pub(crate) head_excess: usize,
+    /// Whether the head of the response was sent.
+    pub(crate) has_response_begun: bool,
     /// Whether the client has sent everything.
     pub(crate) has_request_ended: bool,
     /// Whether the host reads no further data of the request.

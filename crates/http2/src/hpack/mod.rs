@@ -7,6 +7,9 @@ mod table;
 pub use self::block::Block;
 use self::table::{DynamicTable, ENTRY_OVERHEAD};
 
+/// The buffer for literal fields shrinks to this size after each block.
+const KEEP_BYTES: usize = 16 * 1024;
+
 /// A list of header fields, in one allocation for their text.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fields {
@@ -24,6 +27,10 @@ impl Fields {
 
     pub fn is_empty(&self) -> bool {
         self.ends.is_empty()
+    }
+
+    pub(crate) fn size(&self) -> usize {
+        self.size
     }
 
     /// Name and value of each field, in the client's order.
@@ -113,6 +120,8 @@ impl Decoder {
                 fields.push(name, value, self.max_list);
             }
         }
+        self.literal.clear();
+        self.literal.shrink_to(KEEP_BYTES);
         let is_too_large = fields.size > self.max_list;
         Some(if is_too_large { Decoded::TooLarge } else { Decoded::Fields(fields) })
     }

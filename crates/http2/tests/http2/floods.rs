@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle_http2::Reason;
+use coracle_http2::{Block, Config, Reason};
 
 use crate::frames::*;
 
@@ -68,6 +68,53 @@ fn w_04_a_client_may_cancel_many_calls_at_once() {
     }
     assert!(pair.server.accept().is_none(), "the host never sees them");
     pair.request(9_999, WHOLE);
+}
+
+#[test]
+fn w_04_calls_that_timed_out_during_a_stall_are_no_flood() {
+    let mut pair = Pair::new();
+    pair.wait(Duration::from_secs(2));
+    let ended = flood(&mut pair, |pair, number| {
+        pair.send(HEADERS, WHOLE, 2 * number + 1, HEAD)?;
+        pair.send(WINDOW_UPDATE, 0, 2 * number + 1, &[0, 0, 0, 5])?;
+        pair.send(RST_STREAM, 0, 2 * number + 1, &[0, 0, 0, 8])
+    });
+    assert_eq!(ended, None);
+}
+
+#[test]
+fn w_04_resets_are_limited_after_any_time_of_silence() {
+    let mut pair = Pair::new();
+    pair.request(1, WHOLE);
+    pair.wait(Duration::from_secs(86_400));
+    let resets = Frame::new(RST_STREAM, 0, 1, &[0, 0, 0, 8]).bytes().repeat(1_000_001);
+    assert_eq!(pair.server.receive(&resets, pair.now), Err(Reason::EnhanceYourCalm));
+}
+
+#[test]
+fn w_04_large_heads_are_limited_in_sum() {
+    let config = Config { max_header_list: 1 << 20, max_concurrent_streams: 1000, ..CONFIG };
+    let mut pair = Pair::with(config);
+    // Decodes to about 1 MB.
+    let large = [HEAD, b"\x40\x01a\x7f\x01", &[b'x'; 128], &[0xbe; 6400]].concat();
+    let is_accepted = |pair: &mut Pair, number: u32| {
+        pair.send(HEADERS, WHOLE, 2 * number + 1, &large).unwrap();
+        pair.server.accept().is_some()
+    };
+    assert_eq!((0..100).find(|number| !is_accepted(&mut pair, *number)), Some(66));
+    pair.request(201, WHOLE);
+    pair.send(RST_STREAM, 0, 1, &[0, 0, 0, 8]).unwrap();
+    assert!(is_accepted(&mut pair, 101));
+}
+
+#[test]
+fn w_11_aborting_does_not_wait_for_a_client_that_does_not_read() {
+    let mut pair = Pair::new();
+    let stream = pair.request(1, WHOLE);
+    pair.respond(stream, &[0; 100_000]);
+    pair.frames();
+    pair.server.abort(stream, &Block::of_status(200), &Block::new());
+    assert_eq!(pair.frames(), [Frame::new(RST_STREAM, 0, 1, &[0, 0, 0, 8])]);
 }
 
 #[test]

@@ -95,8 +95,12 @@ pub(crate) struct Pair {
 impl Pair {
     /// A connection after the first SETTINGS frames.
     pub(crate) fn new() -> Pair {
+        Pair::with(CONFIG)
+    }
+
+    pub(crate) fn with(config: Config) -> Pair {
         let now = Instant::now();
-        let mut pair = Pair { server: Connection::new(CONFIG, now), now };
+        let mut pair = Pair { server: Connection::new(config, now), now };
         pair.server.receive(PREFACE, now).unwrap();
         pair.send(SETTINGS, 0, 0, &[]).unwrap();
         pair.frames();
