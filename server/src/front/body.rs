@@ -120,28 +120,20 @@ pub(super) fn lend(body: RequestBody) -> (RequestBody, Rest) {
 }
 
 impl Rest {
-    /// Reads the rest of the body, at most `most` bytes, unless it is still being read. Some
-    /// clients, such as curl, report an error if the answer comes, and the stream or connection
-    /// ends, before they have sent everything.
-    pub(super) async fn read(mut self, most: usize) {
-        if let Ok(Some(body)) = self.0.try_recv() {
-            read_rest(body, most).await;
-        }
+    /// Discards the rest of the body, unless it is still being read. If the stream or connection
+    /// ends before they have sent everything, curl reports an error and Java's client hangs.
+    pub(super) async fn discard(mut self) {
+        let Ok(Some(mut body)) = self.0.try_recv() else { return };
+        let mut read = 0;
+        let reading = async {
+            while read < limits::REST_BYTES
+                && let Ok(Some(Ok(frame))) = timeout(limits::REST_IDLE, body.frame()).await
+            {
+                read += frame.data_ref().map_or(0, Bytes::len);
+            }
+        };
+        _ = timeout(limits::REST_DEADLINE, reading).await;
     }
-}
-
-/// Reads up to `most` bytes of `body` until the client has finished it, for at most
-/// [`limits::REST_DEADLINE`].
-pub(super) async fn read_rest(mut body: RequestBody, most: usize) {
-    let mut read = 0;
-    let reading = async {
-        while read < most
-            && let Some(Ok(frame)) = body.frame().await
-        {
-            read += frame.data_ref().map_or(0, Bytes::len);
-        }
-    };
-    _ = timeout(limits::REST_DEADLINE, reading).await;
 }
 
 /// Sends `body` on an HTTP/2 stream as fast as the client reads. If the client leaves, it returns

@@ -1,8 +1,8 @@
 //! One gRPC call on one HTTP/2 stream: message frames, status trailers, flow control.
 //!
 //! It does what a gRPC library does, as far as this server needs it: prost messages, no
-//! compression, no interceptors. A call then costs a small part of the processor time and memory
-//! that it would cost with such a library.
+//! interceptors. A call then costs a small part of the processor time and memory that it would cost
+//! with such a library.
 //!
 //! ```text
 //! request   HEADERS (path, content-type)  DATA: 0 | length BE32 | message ...  END_STREAM
@@ -10,8 +10,8 @@
 //! refusal   HEADERS (200, content-type, grpc-status, grpc-message) END_STREAM
 //! ```
 //!
-//! Clients enforce deadlines (`grpc-timeout`) and reset the stream; a reset drops the call's
-//! future, which stops the work. Protocol: grpc/grpc, doc/PROTOCOL-HTTP2.md.
+//! A call's work stops when the client resets the stream or the deadline passes.
+//! Protocol: grpc/grpc, doc/PROTOCOL-HTTP2.md.
 
 use std::future::{Future, poll_fn};
 use std::marker::PhantomData;
@@ -19,9 +19,9 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::Bytes;
 use coracle_core::error::{Code, Error};
 use coracle_gateway::metrics::Counters;
 use coracle_http2::Head;
@@ -30,11 +30,12 @@ use prost::Message;
 
 use super::counters::{CancelOnDrop, Started};
 use super::local::{LocalRequests, Mailbox};
+use super::messages::Messages;
 use super::metadata::Metadata;
 use super::slow::Watched;
-use super::stream::{RequestStream, ResponseStream};
+use super::stream::ResponseStream;
 pub(crate) use super::wire::framed;
-use super::wire::{FRAME_HEADER, Inbound, Outbound, Responder};
+use super::wire::{Inbound, Outbound, Responder};
 use crate::net::Remote;
 use crate::traces::{CallTrace, Traced};
 
@@ -60,10 +61,10 @@ impl From<Error> for Status {
 /// A call that has arrived and has no answer yet.
 pub(crate) struct Call {
     metadata: Metadata,
-    body: Inbound,
+    messages: Messages,
     respond: Responder,
     remote: Remote,
-    max_message_bytes: usize,
+    deadline: Option<Instant>,
     counters: Started,
     watched: Option<Watched>,
 }
@@ -71,17 +72,17 @@ pub(crate) struct Call {
 impl Call {
     pub(super) fn new(
         head: Arc<Head>,
-        body: RequestStream,
+        messages: Messages,
         respond: ResponseStream,
         remote: Remote,
-        max_message_bytes: usize,
+        deadline: Option<Instant>,
     ) -> Call {
         Call {
             metadata: Metadata::Http2(head),
-            body: Inbound::Http2(body),
+            messages,
             respond: Responder::Http2(respond),
             remote,
-            max_message_bytes,
+            deadline,
             counters: Started::default(),
             watched: None,
         }
@@ -97,10 +98,10 @@ impl Call {
     ) -> Call {
         Call {
             metadata: Metadata::Local(headers),
-            body: Inbound::Local(requests),
+            messages: Messages::new(Inbound::Local(requests), max_message_bytes, None),
             respond: Responder::Local(mailbox),
             remote: Remote::default(),
-            max_message_bytes,
+            deadline: None,
             counters: Started::default(),
             watched: None,
         }
@@ -124,7 +125,7 @@ impl Call {
         counters: Arc<Counters>,
         trace: impl FnOnce(&Metadata) -> Option<CallTrace>,
     ) -> Call {
-        self.counters = Started::now(counters, trace(&self.metadata));
+        self.counters = Started::now(counters, trace(&self.metadata), self.deadline);
         self
     }
 
@@ -156,7 +157,7 @@ impl Call {
         A: Message + 'static,
         F: Future<Output = Result<A, Error>>,
     {
-        let request = match self.only_message().await {
+        let request = match self.first_message().await {
             Ok(request) => request,
             Err(status) => return self.refuse(status),
         };
@@ -164,9 +165,17 @@ impl Call {
         let result = {
             // Not passed to another function, because that would store the work twice.
             let mut work = pin!(handle(request));
-            poll_fn(|cx| match work.as_mut().poll(cx) {
-                Poll::Ready(result) => Poll::Ready(Some(result)),
-                Poll::Pending => self.respond.poll_gone(cx).map(|()| None),
+            let mut has_waited = false;
+            poll_fn(|cx| {
+                // Checked before the work continues, so that an ended call cannot take a lock.
+                if has_waited && self.respond.poll_gone(cx).is_ready() {
+                    return Poll::Ready(None);
+                }
+                has_waited = true;
+                match work.as_mut().poll(cx) {
+                    Poll::Ready(result) => Poll::Ready(Some(result)),
+                    Poll::Pending => self.respond.poll_gone(cx).map(|()| None),
+                }
             })
             .await
         };
@@ -199,22 +208,10 @@ impl Call {
 
     /// Answers a streaming call: any number of messages in both directions. The response begins at
     /// once.
-    ///
-    /// Returns `None` if the client asks for a compression that is not supported.
-    pub(crate) fn stream<Q: Message + Default>(self) -> Option<(Requests<Q>, Responses)> {
-        if let Err(status) = self.check_encoding() {
-            self.refuse(status);
-            return None;
-        }
-        let send = self.respond.begin();
-        let requests = Requests {
-            body: self.body,
-            buffer: BytesMut::new(),
-            max_message_bytes: self.max_message_bytes,
-            counters: self.counters.clone(),
-            message: PhantomData,
-        };
-        Some((requests, Responses { send: Some(send), counters: self.counters }))
+    pub(crate) fn stream<Q: Message + Default>(self) -> (Requests<Q>, Responses) {
+        let Call { messages, respond, counters, .. } = self;
+        let requests = Requests { messages, counters: counters.clone(), message: PhantomData };
+        (requests, Responses { send: Some(respond.begin()), counters })
     }
 
     fn answer(self, answer: &impl Message) {
@@ -223,47 +220,9 @@ impl Call {
         self.counters.sent(size);
     }
 
-    fn check_encoding(&self) -> Result<(), Status> {
-        match self.metadata.get("grpc-encoding") {
-            Some(encoding) if encoding != b"identity" => {
-                let encoding = String::from_utf8_lossy(encoding);
-                Err(Status::new(
-                    Code::Unimplemented,
-                    format!("grpc: Decompressor is not installed for grpc-encoding {encoding:?}"),
-                ))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// The message of a unary call, once the client has finished its side.
-    async fn only_message<Q: Message + Default>(&mut self) -> Result<Q, Status> {
-        self.check_encoding()?;
-        let mut body = Bytes::new();
-        let mut rest = BytesMut::new();
-        while let Some(chunk) = poll_fn(|cx| self.body.poll_chunk(cx)).await? {
-            if body.is_empty() {
-                // Usually the chunk is the whole message, and is not copied.
-                check_length(&chunk, self.max_message_bytes)?;
-                body = chunk;
-                continue;
-            }
-            if rest.is_empty() {
-                rest.extend_from_slice(&body);
-                check_length(&rest, self.max_message_bytes)?;
-            }
-            let limit = FRAME_HEADER + self.max_message_bytes;
-            if rest.len() + chunk.len() > limit {
-                return Err(too_large(rest.len() + chunk.len(), self.max_message_bytes));
-            }
-            rest.extend_from_slice(&chunk);
-        }
-        let mut body = if rest.is_empty() { body } else { rest.freeze() };
-        let length = check_length(&body, self.max_message_bytes)?;
-        if length.is_none_or(|length| body.len() < FRAME_HEADER + length) {
-            return Err(Status::new(Code::Internal, "unexpected EOF"));
-        }
-        body.advance(FRAME_HEADER);
+    /// The message of a unary call. As in etcd, the call does not wait for the rest of the request.
+    async fn first_message<Q: Message + Default>(&mut self) -> Result<Q, Status> {
+        let body = poll_fn(|cx| self.messages.poll_next(cx)).await?.ok_or_else(no_message)?;
         self.counters.received(body.len());
         if let Some(watched) = &mut self.watched {
             watched.asks(&body);
@@ -287,24 +246,8 @@ pub(super) async fn unless<F: Future>(
     .await
 }
 
-/// The length of the first message in `buffer`; `None` if its header is incomplete.
-fn check_length(buffer: &[u8], limit: usize) -> Result<Option<usize>, Status> {
-    let Some(header) = buffer.first_chunk::<FRAME_HEADER>() else { return Ok(None) };
-    let [flag, length @ ..] = *header;
-    if flag != 0 {
-        let text = "grpc: compressed flag set with identity or empty encoding";
-        return Err(Status::new(Code::Internal, text));
-    }
-    let length = u32::from_be_bytes(length) as usize;
-    if length > limit {
-        return Err(too_large(length, limit));
-    }
-    Ok(Some(length))
-}
-
-fn too_large(length: usize, limit: usize) -> Status {
-    let text = format!("grpc: received message larger than max ({length} vs. {limit})");
-    Status::new(Code::ResourceExhausted, text)
+fn no_message() -> Status {
+    Status::new(Code::Internal, "cardinality violation: received no request message")
 }
 
 fn decode<Q: Message + Default>(bytes: Bytes) -> Result<Q, Status> {
@@ -315,9 +258,7 @@ fn decode<Q: Message + Default>(bytes: Bytes) -> Result<Q, Status> {
 
 /// The client's messages in a stream.
 pub(crate) struct Requests<Q> {
-    body: Inbound,
-    buffer: BytesMut,
-    max_message_bytes: usize,
+    messages: Messages,
     counters: Started,
     message: PhantomData<fn() -> Q>,
 }
@@ -325,24 +266,15 @@ pub(crate) struct Requests<Q> {
 impl<Q: Message + Default> Requests<Q> {
     /// The next message; `None` once the client has finished its side.
     pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Q, Status>>> {
-        loop {
-            match self.take_message() {
-                Ok(None) => {}
-                Ok(Some(message)) => return Poll::Ready(Some(Ok(message))),
-                Err(status) => return Poll::Ready(Some(Err(self.failed(status)))),
-            }
-            match ready!(self.body.poll_chunk(cx)) {
-                // Copied, because a watcher's key must not keep a whole message in memory.
-                Ok(Some(chunk)) => self.buffer.extend_from_slice(&chunk),
-                Ok(None) => return Poll::Ready(None),
-                Err(status) => return Poll::Ready(Some(Err(self.failed(status)))),
-            }
-        }
-    }
-
-    fn failed(&self, status: Status) -> Status {
-        self.counters.receive_failed();
-        status
+        let Some(message) = ready!(self.messages.poll_next(cx)).transpose() else {
+            return Poll::Ready(None);
+        };
+        let request = message.and_then(|message| {
+            self.counters.received(message.len());
+            // Copied, because a watcher's key must not keep other messages in memory.
+            decode(Bytes::copy_from_slice(&message))
+        });
+        Poll::Ready(Some(request.inspect_err(|_| self.counters.receive_failed())))
     }
 
     /// [`Requests::poll_next`] as a future.
@@ -350,18 +282,9 @@ impl<Q: Message + Default> Requests<Q> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    fn take_message(&mut self) -> Result<Option<Q>, Status> {
-        let Some(length) = check_length(&self.buffer, self.max_message_bytes)? else {
-            return Ok(None);
-        };
-        if self.buffer.len() < FRAME_HEADER + length {
-            return Ok(None);
-        }
-        self.buffer.advance(FRAME_HEADER);
-        let message = Bytes::copy_from_slice(&self.buffer[..length]);
-        self.buffer.advance(length);
-        self.counters.received(length);
-        decode(message).map(Some)
+    /// The request of a method in which only the server streams.
+    pub(crate) async fn first(&mut self) -> Result<Q, Status> {
+        self.next().await.ok_or_else(no_message)?
     }
 }
 
@@ -423,20 +346,5 @@ impl Drop for Responses {
             self.counters.canceled();
             self.counters.send_failed();
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn frame_length_is_checked_before_the_body() {
-        assert_eq!(check_length(&[0, 0, 0], 10), Ok(None));
-        assert_eq!(check_length(&[0, 0, 0, 0, 10], 10), Ok(Some(10)));
-        let status = check_length(&[0, 0, 0, 0, 11], 10).unwrap_err();
-        assert_eq!(status.code, Code::ResourceExhausted);
-        assert_eq!(status.message, "grpc: received message larger than max (11 vs. 10)");
-        assert_eq!(check_length(&[1, 0, 0, 0, 1], 10).unwrap_err().code, Code::Internal);
     }
 }

@@ -8,6 +8,7 @@ use coracle_core::error::Code;
 use coracle_gateway::metrics::Counters;
 
 use super::call::Status;
+use super::deadline::exceeded;
 use crate::traces::CallTrace;
 
 /// One call, counted from start to end, and traced if it has a trace.
@@ -15,13 +16,18 @@ use crate::traces::CallTrace;
 pub(super) struct Started {
     counters: Arc<Counters>,
     since: Option<Instant>,
+    deadline: Option<Instant>,
     pub(super) trace: Option<Arc<CallTrace>>,
 }
 
 impl Started {
-    pub(super) fn now(counters: Arc<Counters>, trace: Option<CallTrace>) -> Started {
+    pub(super) fn now(
+        counters: Arc<Counters>,
+        trace: Option<CallTrace>,
+        deadline: Option<Instant>,
+    ) -> Started {
         counters.started.fetch_add(1, Ordering::Relaxed);
-        Started { counters, since: Some(Instant::now()), trace: trace.map(Arc::new) }
+        Started { counters, since: Some(Instant::now()), deadline, trace: trace.map(Arc::new) }
     }
 
     pub(super) fn received(&self, bytes: usize) {
@@ -34,6 +40,11 @@ impl Started {
 
     /// Counts the end of the call; `failed` is its error, if any.
     pub(super) fn ended(&self, failed: Option<&Status>) {
+        // For its work, a call that was ended at its deadline looks like a cancelled one.
+        let is_late = failed.is_some_and(|status| status.code == Code::Canceled)
+            && self.deadline.is_some_and(|deadline| deadline <= Instant::now());
+        let late = is_late.then(exceeded);
+        let failed = late.as_ref().or(failed);
         let code = failed.map_or(0, |status| status.code as usize);
         self.counters.count_handled(code);
         if let Some(trace) = &self.trace {

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::body::{self, Session};
 use super::io::{Socket, flushing};
-use super::{Handler, Settings, limits};
+use super::{Handler, Settings, limits, report_disconnected};
 use crate::net::Remote;
 
 /// Serves a connection until the client closes it, or the server stops.
@@ -35,9 +35,8 @@ pub(super) async fn serve<H: Handler>(
             let upgrade = upgrade::on(&mut request);
             let (head, body) = request.into_parts();
             let (body, rest) = body::lend(body::of_http1(body));
-            let most = settings.max_message_bytes;
             let answer = handler.http(settings, http::Request::from_parts(head, body)).await;
-            rest.read(most).await;
+            rest.discard().await;
             if let Some(session) = answer.session {
                 *next.lock().unwrap_or_else(PoisonError::into_inner) = Some((upgrade, session));
             }
@@ -50,7 +49,7 @@ pub(super) async fn serve<H: Handler>(
         // Go's capitals, because scripts look for `Content-Type`.
         .title_case_headers(true)
         .header_read_timeout(limits::HEADER_DEADLINE)
-        .max_buf_size(limits::HTTP1_BUFFER);
+        .max_buf_size(limits::MAX_HEADER_LIST as usize);
     let connection = builder.serve_connection(TokioIo::new(socket.io(replay)), service);
     let mut connection = pin!(connection.with_upgrades());
     let mut stop = pin!(stopping.cancelled());
@@ -63,7 +62,11 @@ pub(super) async fn serve<H: Handler>(
         connection.as_mut().poll(cx)
     });
     // hyper answers clients' mistakes or ends the connection.
-    _ = flushing(&socket, run).await;
+    if let Ok(Err(error)) = flushing(&socket, run).await
+        && error.is_parse()
+    {
+        report_disconnected(remote.address, &error.to_string());
+    }
     let next = next.lock().unwrap_or_else(PoisonError::into_inner).take();
     let Some((upgrade, session)) = next else { return };
     let session = async {

@@ -23,13 +23,17 @@ use http::uri::{Authority, Parts, PathAndQuery, Scheme};
 use http::{HeaderName, HeaderValue, Method, Uri, Version};
 use hyper::body::Body;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::call::{Call, Status, unless};
+use super::gzip::Gzip;
 use super::keepalive::{Pinger, Strikes};
+use super::messages::Messages;
 use super::stream::{RequestStream, ResponseStream, Shared};
-use super::{Handler, Settings, body, limits};
+use super::wire::Inbound;
+use super::{Handler, Plain, Settings, body, deadline, headers, limits, report_disconnected};
 use crate::net::{Remote, Stream};
 
 type Calls = FuturesUnordered<BoxFuture<'static, ()>>;
@@ -44,13 +48,16 @@ pub(super) async fn serve<H: Handler>(
     remote: Remote,
     stopping: CancellationToken,
 ) {
+    // etcd has no minimum time between pings where gRPC shares a TLS port with HTTP.
+    let limits_pings = settings.grpc && (!remote.secure || settings.http == Plain::Nothing);
     let mut driver = Driver {
         stream,
         replay,
         connection: Shared::new(Connection::new(config(&settings), Instant::now())),
         calls: Calls::new(),
         reads: 0,
-        strikes: Strikes::new(&settings.keepalive),
+        strikes: limits_pings.then(|| Strikes::new(&settings.keepalive)),
+        decompressed: Arc::new(Semaphore::new(limits::DECOMPRESSED)),
         pinger: Pinger::new(settings.keepalive),
         handler,
         settings,
@@ -67,7 +74,6 @@ pub(super) async fn serve<H: Handler>(
     match ended {
         Some(End::Closed) => {}
         Some(End::SentAway) => {
-            tracing::debug!("a client broke the rules of HTTP/2 and was disconnected");
             _ = timeout(limits::STOP_GRACE, driver.hang_up()).await;
         }
         None => {
@@ -105,7 +111,9 @@ struct Driver<H> {
     calls: Calls,
     /// How many reads have returned data; while it grows, the client is alive.
     reads: u64,
-    strikes: Strikes,
+    strikes: Option<Strikes>,
+    /// The memory for decompressed messages; see [`Gzip`].
+    decompressed: Arc<Semaphore>,
     pinger: Pinger,
     handler: Arc<H>,
     settings: Settings,
@@ -116,6 +124,8 @@ impl<H: Handler> Driver<H> {
     /// Does everything that can be done, and then writes once; ready when the connection has ended.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         if self.pinger.poll(cx, &mut self.connection.lock(), self.reads).is_ready() {
+            let reason = "it did not answer a ping within --grpc-keepalive-timeout";
+            report_disconnected(self.remote.address, reason);
             return Poll::Ready(End::Closed);
         }
         loop {
@@ -165,12 +175,24 @@ impl<H: Handler> Driver<H> {
         self.reads += 1;
         let now = Instant::now();
         let mut connection = self.connection.lock();
-        if connection.receive(bytes, now).is_err() {
+        if let Err(reason) = connection.receive(bytes, now) {
+            let text = match reason {
+                Reason::EnhanceYourCalm => "it sent too many resets, control frames or headers",
+                _ => "it broke the rules of HTTP/2",
+            };
+            report_disconnected(self.remote.address, &format!("{text} ({reason:?})"));
             return false;
         }
         for _ in 0..connection.take_pings() {
             let is_busy = connection.open_streams() > 0;
-            if !self.strikes.ping(now, is_busy, connection.take_answered()) {
+            if let Some(strikes) = &mut self.strikes
+                && !strikes.ping(now, is_busy, connection.take_answered())
+            {
+                let reason = match is_busy {
+                    true => "too_many_pings: more often than --grpc-keepalive-min-time allows",
+                    false => "too_many_pings: it pings while it has no calls",
+                };
+                report_disconnected(self.remote.address, reason);
                 connection.fail(Reason::EnhanceYourCalm, b"too_many_pings");
                 return false;
             }
@@ -180,7 +202,7 @@ impl<H: Handler> Driver<H> {
             // Not locked while the call begins, because it may be answered at once.
             let request = self.connection.lock().accept();
             let Some(request) = request else { return true };
-            self.begin(request);
+            self.begin(request, now);
         }
     }
 
@@ -208,12 +230,12 @@ impl<H: Handler> Driver<H> {
         Ok(())
     }
 
-    fn begin(&mut self, request: Request) {
+    fn begin(&mut self, request: Request, now: Instant) {
         let Request { stream, head } = request;
         let body = RequestStream::new(&self.connection, stream);
         let respond = ResponseStream::new(&self.connection, stream);
         let remote = self.remote.clone();
-        if !self.settings.grpc || !is_grpc(&head) {
+        if !self.settings.grpc || !headers::is_grpc(&head) {
             match http_request(&head, remote) {
                 Some(request) => {
                     let (handler, settings) = (self.handler.clone(), self.settings.clone());
@@ -224,10 +246,27 @@ impl<H: Handler> Driver<H> {
             }
             return;
         }
-        let call = Call::new(head.clone(), body, respond, remote, self.settings.max_message_bytes);
+        let options = match headers::check(&head) {
+            Ok(options) => options,
+            Err(refusal) => return respond.send_only_head(&refusal),
+        };
+        let deadline = options.timeout.and_then(|timeout| now.checked_add(timeout));
+        let gzip = options.gzip.then(|| Gzip::new(self.decompressed.clone()));
+        let messages = Messages::new(Inbound::Http2(body), self.settings.max_message_bytes, gzip);
+        let call = Call::new(head.clone(), messages, respond, remote, deadline);
         let path = head.path().split(|byte| *byte == b'?').next().unwrap_or_default();
         match self.handler.grpc(&String::from_utf8_lossy(path), call) {
-            Ok(work) => self.calls.push(work),
+            Ok(mut work) => {
+                if let Some(deadline) = deadline {
+                    work = Box::pin(deadline::enforce(
+                        deadline,
+                        self.connection.clone(),
+                        stream,
+                        work,
+                    ));
+                }
+                self.calls.push(work);
+            }
             Err((call, status)) => call.refuse(status),
         }
     }
@@ -247,10 +286,6 @@ pub(crate) fn unknown_method(path: &str, services: impl Fn(&str) -> bool) -> Sta
             format!("unknown service {service}")
         },
     )
-}
-
-fn is_grpc(head: &Head) -> bool {
-    head.get("content-type").is_some_and(|value| value.starts_with(b"application/grpc"))
 }
 
 /// The request for the handler of plain HTTP, without its body; `None` if it is invalid.
@@ -283,10 +318,13 @@ async fn plain<H: Handler>(
 ) {
     let head_only = request.method() == Method::HEAD;
     let (body, rest) = body::lend(body::of_http2(body));
-    let most = settings.max_message_bytes;
+    let expect = request.headers().get(http::header::EXPECT);
+    if expect.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue")) {
+        respond.send_head(&Block::of_status(100));
+    }
     let answer = async {
         let answer = handler.http(settings, request.map(|()| body)).await;
-        rest.read(most).await;
+        rest.discard().await;
         answer
     };
     // If the client leaves, the work stops: otherwise it could, for example, take a lock that no

@@ -7,7 +7,10 @@ pub(super) const STREAM_WINDOW: u32 = 1024 * 1024;
 /// Unread data that one connection may send.
 pub(super) const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
 pub(super) const MAX_FRAME: u32 = 64 * 1024;
-pub(super) const MAX_HEADER_LIST: u32 = 16 * 1024;
+/// Largest head of a request, as in Go's HTTP server.
+pub(super) const MAX_HEADER_LIST: u32 = 1024 * 1024;
+/// Decompressed messages that the calls of one connection may hold.
+pub(super) const DECOMPRESSED: usize = 256 * 1024 * 1024;
 /// How much an HTTP/2 connection reads at once.
 pub(super) const READ_PIECE: usize = 16 * 1024;
 /// How much of a plain HTTP body is buffered for an HTTP/2 stream.
@@ -16,8 +19,11 @@ pub(super) const SEND_PIECE: usize = 64 * 1024;
 pub(super) const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(10);
 /// Time limit for the header of an HTTP/1 request, and so for an idle connection.
 pub(super) const HEADER_DEADLINE: Duration = Duration::from_secs(300);
-/// Time limit for a client to send the rest of a request that is already answered.
-pub(super) const REST_DEADLINE: Duration = Duration::from_secs(5);
+/// Limits for discarding the rest of a request whose answer is ready: its size, the whole time, and
+/// the time without data.
+pub(super) const REST_BYTES: usize = 1024 * 1024 * 1024;
+pub(super) const REST_DEADLINE: Duration = Duration::from_secs(60);
+pub(super) const REST_IDLE: Duration = Duration::from_secs(5);
 /// How long current calls may continue when the server stops.
 pub(super) const STOP_GRACE: Duration = Duration::from_secs(1);
 /// Accepted sockets waiting for their thread.
@@ -26,5 +32,3 @@ pub(super) const ACCEPTED_QUEUE: usize = 256;
 pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 pub(super) const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// Largest head of an HTTP/1 request.
-pub(super) const HTTP1_BUFFER: usize = 16 * 1024;

@@ -15,12 +15,16 @@
 pub(crate) mod body;
 pub(crate) mod call;
 pub(crate) mod counters;
+pub(crate) mod deadline;
+mod gzip;
+mod headers;
 mod http1;
 mod http2;
 pub(crate) mod io;
 mod keepalive;
 mod limits;
 pub(crate) mod local;
+mod messages;
 pub(crate) mod metadata;
 mod slow;
 mod stream;
@@ -237,14 +241,17 @@ async fn connection<H: Handler>(
     if prepare(&stream).is_err() {
         return;
     }
+    let address = stream.remote_address();
     let opening = open(stream, settings.tls.as_deref(), settings.plain);
-    let opened = in_time(limits::HANDSHAKE_DEADLINE, opening, &stopping).await;
+    let opened = in_time(limits::HANDSHAKE_DEADLINE, address, opening, &stopping).await;
     let Some(Opened { stream, remote, http2, replay }) = opened else { return };
     if http2 {
         http2::serve(stream, replay, handler, settings, remote, stopping).await;
     } else if settings.http != Plain::Nothing {
         let socket = Socket::new(stream);
         http1::serve(socket, replay, handler, settings, remote, stopping).await;
+    } else {
+        report_disconnected(address, "it does not use HTTP/2, and this port serves only gRPC");
     }
 }
 
@@ -262,13 +269,17 @@ struct Opened {
 /// them. The connection is closed in all these cases.
 async fn in_time(
     limit: Duration,
+    remote: Option<SocketAddr>,
     opening: impl Future<Output = Option<Opened>>,
     stopping: &CancellationToken,
 ) -> Option<Opened> {
     // With a pattern in the branch, a result that does not match would only disable the branch, so
     // the pattern matches everything.
     tokio::select! {
-        opened = timeout(limit, opening) => opened.ok().flatten(),
+        opened = timeout(limit, opening) => opened.unwrap_or_else(|_| {
+            report_disconnected(remote, "it sent no handshake or request in time");
+            None
+        }),
         () = stopping.cancelled() => None,
     }
 }
@@ -308,6 +319,12 @@ pub(crate) fn report_rejected(text: &str, remote: Option<SocketAddr>, error: &st
     } else {
         tracing::warn!(remote_addr = remote, error, "{text}");
     }
+}
+
+/// Logs why the server ends a client's connection.
+fn report_disconnected(remote: Option<SocketAddr>, reason: &str) {
+    let remote = remote.map(|address| address.to_string()).unwrap_or_default();
+    tracing::warn!(remote_addr = remote, reason, "disconnected a client");
 }
 
 /// Disables Nagle's delay (up to 40 ms otherwise) and lets TCP notice dead clients.

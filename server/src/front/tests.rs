@@ -1,5 +1,7 @@
 //! The front with real clients on the loopback interface: a tonic client and plain sockets.
 
+mod protocol;
+
 use std::io::{Read, Write};
 use std::net;
 
@@ -36,11 +38,12 @@ impl Handler for Echo {
                 Ok(pb::PutResponse { header: None, prev_kv: Some(prev_kv) })
             }))),
             "/etcdserverpb.Watch/Watch" => Ok(Box::pin(async move {
-                let Some((mut requests, mut responses)) = call.stream::<pb::WatchRequest>() else {
-                    return;
-                };
+                let (mut requests, mut responses) = call.stream::<pb::WatchRequest>();
                 let mut count = 0;
-                while let Some(Ok(_)) = requests.next().await {
+                while let Some(request) = requests.next().await {
+                    if let Err(status) = request {
+                        return responses.finish(Err(status));
+                    }
                     count += 1;
                     let answer = pb::WatchResponse { watch_id: count, ..Default::default() };
                     responses.send_when_ready(&answer).await;
@@ -220,13 +223,16 @@ async fn tls_01_a_handshake_that_fails_or_is_late_ends_with_its_connection() {
             client.shutdown().await.unwrap();
         }
         // `open` must return, because its task then ends and the socket is closed.
-        assert!(in_time(limit, open(server, tls, false), &stopping).await.is_none(), "{said:?}");
+        assert!(
+            in_time(limit, None, open(server, tls, false), &stopping).await.is_none(),
+            "{said:?}"
+        );
         // By close or by reset.
         _ = client.read_to_end(&mut Vec::new()).await;
     }
     let (_client, server) = pair().await;
     stopping.cancel();
-    assert!(in_time(late, open(server, None, false), &stopping).await.is_none());
+    assert!(in_time(late, None, open(server, None, false), &stopping).await.is_none());
 }
 
 /// Never answers plain HTTP; reports when work on a request begins and when it is dropped.

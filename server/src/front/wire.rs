@@ -13,7 +13,7 @@ use super::call::Status;
 use super::local::{LocalRequests, Mailbox};
 use super::stream::{RequestStream, ResponseStream};
 
-static HEAD: LazyLock<Block> =
+pub(super) static HEAD: LazyLock<Block> =
     LazyLock::new(|| Block::of_status(200).with("content-type", b"application/grpc"));
 static OK: LazyLock<Block> = LazyLock::new(|| Block::new().with("grpc-status", b"0"));
 /// The compression flag and the length before each message.
@@ -163,7 +163,7 @@ pub(crate) fn framed(message: &[u8]) -> Bytes {
 }
 
 /// Adds the fields that tell how a call has failed.
-fn with_status(block: Block, status: &Status) -> Block {
+pub(super) fn with_status(block: Block, status: &Status) -> Block {
     block
         .with("grpc-status", (status.code as u32).to_string().as_bytes())
         .with("grpc-message", percent_encoded(&status.message).as_bytes())

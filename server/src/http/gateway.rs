@@ -27,6 +27,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{JSON, content};
 use crate::front::body::{RequestBody, ResponseBody, pieces, whole};
 use crate::front::call::{Status, framed};
+use crate::front::deadline::exceeded;
 use crate::front::local::{LocalCall, LocalRequests};
 use crate::net::Remote;
 use crate::rpc::Router;
@@ -188,7 +189,7 @@ async fn in_time<F: Future>(deadline: Option<Instant>, work: F) -> Result<F::Out
     // `timeout_at` polls the work first, so work that is always ready would never time out.
     let is_late = deadline <= Instant::now();
     let timed = if is_late { None } else { timeout_at(deadline, work).await.ok() };
-    timed.ok_or_else(|| Status::new(Code::DeadlineExceeded, "context deadline exceeded"))
+    timed.ok_or_else(exceeded)
 }
 
 /// The client's deadline; `None` if it sends none.

@@ -18,11 +18,10 @@ pub(super) const METHODS: [Method; 5] = [
 async fn observe(context: Context, call: Call) {
     let required = requires_leader(&call);
     let by = context.caller(&call);
-    let Some((mut requests, mut responses)) = call.stream() else { return };
-    let request = match requests.next().await {
-        Some(Ok(request)) => request,
-        Some(Err(status)) => return responses.finish(Err(status)),
-        None => LeaderRequest::default(),
+    let (mut requests, mut responses) = call.stream();
+    let request = match requests.first().await {
+        Ok(request) => request,
+        Err(status) => return responses.finish(Err(status)),
     };
     let ended = tokio::select! {
         ended = tell_leaders(&context, by, request, &mut responses) => ended,

@@ -44,11 +44,10 @@ async fn list(context: Context, call: Call) {
 /// Sends the status now and after each change. For an unknown service it sends "unknown" and keeps
 /// the stream open, because the service could become known.
 async fn watch(context: Context, call: Call) {
-    let Some((mut requests, mut responses)) = call.stream() else { return };
-    let request = match requests.next().await {
-        Some(Ok(request)) => request,
-        Some(Err(status)) => return responses.finish(Err(status)),
-        None => HealthCheckRequest::default(),
+    let (mut requests, mut responses) = call.stream::<HealthCheckRequest>();
+    let request = match requests.first().await {
+        Ok(request) => request,
+        Err(status) => return responses.finish(Err(status)),
     };
     let mut serving = context.serving;
     loop {

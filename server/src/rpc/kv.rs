@@ -40,11 +40,10 @@ async fn txn(context: Context, call: Call) {
 /// Sends the range in pieces, as fast as the client reads them.
 async fn range_stream(context: Context, call: Call) {
     let by = context.caller(&call);
-    let Some((mut requests, mut responses)) = call.stream::<RangeRequest>() else { return };
-    let request = match requests.next().await {
-        Some(Ok(request)) => request,
-        Some(Err(status)) => return responses.finish(Err(status)),
-        None => RangeRequest::default(),
+    let (mut requests, mut responses) = call.stream::<RangeRequest>();
+    let request = match requests.first().await {
+        Ok(request) => request,
+        Err(status) => return responses.finish(Err(status)),
     };
     let opened = context.member.range_stream(&by, request);
     let mut stream = match responses.unless_gone(opened).await {

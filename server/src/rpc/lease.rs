@@ -19,7 +19,7 @@ async fn lease_keep_alive(context: Context, call: Call) {
     let required = requires_leader(&call);
     // Read even if authentication is disabled, because it may be enabled while the stream is open.
     let by = credentials(&call);
-    let Some((mut requests, mut responses)) = call.stream() else { return };
+    let (mut requests, mut responses) = call.stream();
     let ended = tokio::select! {
         ended = keep_alive(&context, &by, &mut requests, &mut responses) => ended,
         status = context.leader_lost(required) => Some(Err(status)),

@@ -19,9 +19,8 @@ pub(super) const METHODS: [Method; 8] = [
 /// Sends the maintenance snapshot in blobs, as fast as the client reads them.
 async fn snapshot(context: Context, call: Call) {
     let by = context.caller(&call);
-    let Some((mut requests, mut responses)) = call.stream::<SnapshotRequest>() else { return };
-    // The request has no fields, so it may also be missing.
-    if let Some(Err(status)) = requests.next().await {
+    let (mut requests, mut responses) = call.stream::<SnapshotRequest>();
+    if let Err(status) = requests.first().await {
         return responses.finish(Err(status));
     }
     let mut snapshot = match responses.unless_gone(context.member.snapshot(&by)).await {

@@ -43,7 +43,7 @@ static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
 
 /// Answers each request of the stream. Files that were sent before are not sent again as imports.
 async fn reflect(_: Context, call: Call) {
-    let Some((mut requests, mut responses)) = call.stream() else { return };
+    let (mut requests, mut responses) = call.stream();
     let mut told = HashSet::new();
     while let Some(request) = requests.next().await {
         let response = match request.and_then(|request| answer(request, &mut told)) {

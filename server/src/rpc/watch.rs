@@ -25,7 +25,7 @@ const BURST: usize = 64;
 async fn watch(context: Context, call: Call) {
     let required = requires_leader(&call);
     let by = credentials(&call);
-    let Some((requests, mut responses)) = call.stream() else { return };
+    let (requests, mut responses) = call.stream();
     let watch = context.member.watch(by).await;
     let mut stream =
         Stream { requests, half_closed: false, watch, sends: context.watch_sends.clone() };

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use coracle_core::api::etcdserverpb as pb;
+use coracle_core::api::v3lockpb::{LockRequest, UnlockRequest};
 use coracle_tests::cluster::{Cluster, Kind};
 use pb::watch_request::RequestUnion;
 use prost::Message;
@@ -27,6 +28,7 @@ const ENHANCE_YOUR_CALM: [u8; 4] = [0, 0, 0, 0xb];
 /// The payload with which grpc-go measures the bandwidth.
 const BANDWIDTH: [u8; 8] = [2, 4, 16, 16, 9, 14, 7, 7];
 const RANGE: &str = "/etcdserverpb.KV/Range";
+const LOCK: &str = "/v3lockpb.Lock/Lock";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
 struct Frame {
@@ -105,16 +107,22 @@ impl Http2 {
 
     /// Begins a call without sending a message; returns its stream.
     fn begin(&mut self, path: &str) -> Result<u32> {
+        self.begin_with(path, &[])
+    }
+
+    /// The same with metadata.
+    fn begin_with(&mut self, path: &str, metadata: &[(&str, &str)]) -> Result<u32> {
         let stream = self.next_stream;
         self.next_stream += 2;
         // `POST` and `http` are in the static table; the others are literals without indexing.
         let mut block = vec![0x83, 0x86];
-        for (name, value) in [
+        let fields = [
             (":path", path),
             (":authority", "localhost"),
             ("content-type", "application/grpc"),
             ("te", "trailers"),
-        ] {
+        ];
+        for (name, value) in fields.iter().chain(metadata) {
             block.push(0);
             for text in [name, value] {
                 block.push(u8::try_from(text.len())?);
@@ -133,10 +141,14 @@ impl Http2 {
         Ok(())
     }
 
-    /// Makes a complete unary call.
     fn range(&mut self) -> Result<()> {
         let request = pb::RangeRequest { key: "key".into(), ..Default::default() };
-        let stream = self.call(RANGE, &request, true)?;
+        self.unary(RANGE, &request)
+    }
+
+    /// Makes a complete unary call.
+    fn unary(&mut self, path: &str, request: &impl Message) -> Result<()> {
+        let stream = self.call(path, request, true)?;
         ensure!(self.wait_for_status(stream)?, "the call has failed");
         Ok(())
     }
@@ -357,5 +369,38 @@ fn w_04_a_stopping_member_does_not_wait_for_messages_of_watches() -> Result<()> 
         }
     }
     ensure!(reset.as_deref() == Some(&NO_ERROR), "{reset:?}");
+    Ok(())
+}
+
+#[test]
+fn w_11_a_silent_client_leaves_the_queue_of_a_lock_at_its_deadline() -> Result<()> {
+    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut client = Http2::connect(&cluster.client_address(0))?;
+    for id in 1..=3 {
+        client.unary("/etcdserverpb.Lease/LeaseGrant", &pb::LeaseGrantRequest { ttl: 600, id })?;
+    }
+    let lock = |lease| LockRequest { name: "lock".into(), lease };
+    client.unary(LOCK, &lock(1))?;
+    let late = client.begin_with(LOCK, &[("grpc-timeout", "300m")])?;
+    client.message(late, &lock(2), true)?;
+    ensure!(!client.wait_for_status(late)?, "two sessions own the lock");
+    client.unary("/v3lockpb.Lock/Unlock", &UnlockRequest { key: "lock/1".into() })?;
+    client.unary(LOCK, &lock(3))
+}
+
+#[test]
+fn w_05_the_log_says_why_a_client_was_disconnected() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut pinging = Http2::connect(&cluster.client_address(0))?;
+    pinging.pings_until_goaway(nothing)?;
+    let mut faulty = Http2::connect(&cluster.client_address(0))?;
+    faulty.send(DATA, 0, 0, &[])?;
+    while faulty.next_or_end()?.is_some() {}
+    cluster.stop(0)?;
+    let log = cluster.log(0);
+    for (client, reason) in [(pinging, "too_many_pings"), (faulty, "ProtocolError")] {
+        let address = client.stream.local_addr()?.to_string();
+        ensure!(log.lines().any(|line| line.contains(&address) && line.contains(reason)), "{log}");
+    }
     Ok(())
 }
