@@ -193,3 +193,25 @@ async fn h_03_peers_are_told_the_version_too() -> Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn h_06_the_peer_port_lists_members_and_answers_probes_without_a_quorum() -> Result<()> {
+    for kind in [Kind::Etcd, Kind::Coracle] {
+        let mut cluster = Cluster::start(kind, 2)?;
+        cluster.kill(1)?;
+        let peer = cluster.peer_address(0);
+        let members = HttpClient::new(&peer).get("/members?x").await?;
+        assert_eq!(members.header("content-type"), "application/json", "{kind:?}");
+        u64::from_str_radix(members.header("x-etcd-cluster-id"), 16)?;
+        let ids = [0, 1].map(|index| members.json()[index]["id"].as_u64().unwrap());
+        assert!(ids.is_sorted(), "{kind:?}");
+        let (name, url) = (cluster.name(0), cluster.endpoint(0));
+        let own =
+            format!(r#","peerURLs":["http://{peer}"],"name":"{name}","clientURLs":["{url}"]}}"#);
+        assert!(members.text().contains(&own), "{kind:?}: {}", members.text());
+        let probe = HttpClient::new(&peer).get("/raft/probing").await?.text();
+        assert!(probe.starts_with(r#"{"OK":true,"Now":"2"#), "{kind:?}: {probe}");
+    }
+    Ok(())
+}

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_core::api::coraclepb::{Hello, PeerRequest, PeerResponse, peer_request::Request};
+use coracle_core::api::coraclepb::{Hello, Members, PeerRequest, PeerResponse};
+use coracle_core::api::coraclepb::{peer_request::Request, peer_response::Response};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{sleep, timeout};
@@ -123,10 +124,8 @@ where
         let mut reader = FrameReader::default();
         let mut io = socket.io(Bytes::new());
         let hello = match timeout(HELLO_TIMEOUT, reader.next(&mut io, MAX_HELLO)).await? {
-            Err(_) if reader.rest().starts_with(page::GET) => {
-                let answer = page::answer(reader.rest(), &mut io, &self.version);
-                socket.push(timeout(HELLO_TIMEOUT, answer).await??.as_bytes());
-                return socket.drained().await;
+            Err(_) if page::is_http(reader.rest()) => {
+                return timeout(HELLO_TIMEOUT, self.answer_http(socket, reader.rest())).await?;
             }
             hello => hello?,
         };
@@ -136,6 +135,15 @@ where
         }
         drop(place);
         self.answer_peer(socket, reader, &theirs).await
+    }
+
+    /// Answers the HTTP request that begins with `seen`.
+    async fn answer_http(&self, socket: &Socket, seen: &[u8]) -> io::Result<()> {
+        let request = PeerRequest { request: Some(Request::Members(Members {})), asker: None };
+        let Some(Response::Members(cluster)) = (self.handle)(0, request).await.response else {
+            return Err(io::Error::other("the node did not list its members"));
+        };
+        page::serve(socket.io(Bytes::copy_from_slice(seen)), (self.version)(), cluster).await
     }
 
     /// Answers a process that does not know its cluster yet, one request at a time.

@@ -1,57 +1,90 @@
-//! The only page on the peer port: `GET /version`, as on etcd's peer URLs (H-03). Only people and
-//! probes request it, so a connection serves one request.
+//! The HTTP pages on the peer port: `/version`, `/members` and `/raft/probing` (H-03, H-06).
+//!
+//! Only scripts and probes request them, so a connection serves one request. None needs a quorum.
 
+use std::convert::Infallible;
+use std::future::ready;
 use std::io;
 
-use tokio::io::{AsyncRead, AsyncReadExt};
+use bytes::Bytes;
+use coracle_core::api::coraclepb::MembersResponse;
+use coracle_gateway::pages::{JSON, TEXT, content, not_found, only_get};
+use http::{HeaderValue, Request, Response};
+use http_body_util::Full;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use serde::Serialize;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
 use super::frame::invalid;
+use crate::front::io::CoalescingIo;
 
-/// The first bytes of an HTTP request. As a frame's length they would be too large.
-pub(super) const GET: &[u8] = b"GET ";
 /// Largest request, in bytes.
 const MAX_REQUEST: usize = 8 * 1024;
 
-/// Answers the request that begins with `seen` and continues in `stream`.
-pub(super) async fn answer(
-    seen: &[u8],
-    stream: &mut (impl AsyncRead + Unpin),
-    version: impl Fn() -> String,
-) -> io::Result<String> {
-    let mut request = seen.to_vec();
-    // Read to the end, because a client may take a connection that closes earlier for broken.
-    while !request.windows(4).any(|end| end == b"\r\n\r\n") {
-        if request.len() > MAX_REQUEST || stream.read_buf(&mut request).await? == 0 {
-            return Err(invalid("an HTTP request without an end".to_owned()));
-        }
-    }
-    let path = request[GET.len()..].split(|byte| byte.is_ascii_whitespace()).next();
-    let (status, kind, body) = match path {
-        Some(b"/version") => ("200 OK", "application/json", version()),
-        _ => ("404 Not Found", "text/plain; charset=utf-8", "404 page not found\n".to_owned()),
-    };
-    Ok(format!(
-        "HTTP/1.1 {status}\r\nContent-Type: {kind}\r\nContent-Length: {}\r\n\
-         Connection: close\r\n\r\n{body}",
-        body.len()
-    ))
+/// Whether these bytes may begin an HTTP/1 request or response. A Hello begins with a zero.
+pub(super) fn is_http(first: &[u8]) -> bool {
+    first.first_chunk::<3>().is_some_and(|first| first.iter().all(u8::is_ascii_uppercase))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    async fn asked(seen: &[u8], mut rest: &[u8]) -> Option<String> {
-        answer(seen, &mut rest, || "{}".to_owned()).await.ok()
+/// Answers the request on `io`.
+pub(super) async fn serve(
+    io: CoalescingIo,
+    version: String,
+    cluster: MembersResponse,
+) -> io::Result<()> {
+    let service = service_fn(move |request: Request<Incoming>| {
+        let page = match request.uri().path() {
+            "/version" => only_get(request.method(), || content(JSON, version.clone())),
+            "/members" => only_get(request.method(), || members(&cluster)),
+            "/raft/probing" => probing(),
+            _ => not_found(),
+        };
+        ready(Ok::<_, Infallible>(page.map(Full::new)))
+    });
+    let mut builder = http1::Builder::new();
+    builder.keep_alive(false).half_close(true).title_case_headers(true).max_buf_size(MAX_REQUEST);
+    match builder.serve_connection(TokioIo::new(io), service).await {
+        Err(error) if error.is_parse() => Err(invalid(error.to_string())),
+        served => served.map_err(io::Error::other),
     }
+}
 
-    #[tokio::test]
-    async fn h_03_only_the_version_is_served() {
-        let version = asked(b"GET /version HTTP/1.1\r\nHo", b"st: a\r\n\r\n").await.unwrap();
-        assert!(version.starts_with("HTTP/1.1 200 OK\r\n") && version.ends_with("\r\n\r\n{}"));
-        let missing = asked(b"GET /members HTTP/1.1\r\n\r\n", b"").await.unwrap();
-        assert!(missing.starts_with("HTTP/1.1 404 Not Found\r\n"), "{missing}");
-        assert_eq!(asked(b"GET /version HTTP/1.1\r\n", b"").await, None);
-        assert_eq!(asked(b"GET /", &[b'x'; 2 * MAX_REQUEST]).await, None);
-    }
+/// A member with etcd's names and order of fields, which scripts match as text.
+#[derive(Serialize)]
+struct Member<'a> {
+    id: u64,
+    #[serde(rename = "peerURLs")]
+    peer_urls: &'a [String],
+    #[serde(rename = "isLearner", skip_serializing_if = "std::ops::Not::not")]
+    is_learner: bool,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    name: &'a str,
+    #[serde(rename = "clientURLs", skip_serializing_if = "<[_]>::is_empty")]
+    client_urls: &'a [String],
+}
+
+fn members(cluster: &MembersResponse) -> Response<Bytes> {
+    let members = cluster.members.iter().map(|member| Member {
+        id: member.id,
+        peer_urls: &member.peer_ur_ls,
+        is_learner: member.is_learner,
+        name: &member.name,
+        client_urls: &member.client_ur_ls,
+    });
+    let json = serde_json::to_string(&Vec::from_iter(members)).expect("only texts and numbers");
+    let mut page = content(JSON, json + "\n");
+    let id = HeaderValue::try_from(format!("{:x}", cluster.cluster_id)).expect("only digits");
+    page.headers_mut().insert("x-etcd-cluster-id", id);
+    page
+}
+
+fn probing() -> Response<Bytes> {
+    let mut now = String::new();
+    // Writing to a string cannot fail.
+    _ = SystemTime.format_time(&mut Writer::new(&mut now));
+    content(TEXT, format!("{{\"OK\":true,\"Now\":\"{now}\"}}\n"))
 }

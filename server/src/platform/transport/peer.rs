@@ -19,7 +19,7 @@ use super::frame::{self, FrameReader, Kind, MAX_FRAME, MAX_HELLO};
 use super::status::Ends;
 use super::traffic::PeerTraffic;
 use super::{
-    DIAL_TIMEOUT, HELLO_TIMEOUT, Handshakes, MAX_IN_FLIGHT, check_hello, is_foreign, prepare,
+    DIAL_TIMEOUT, HELLO_TIMEOUT, Handshakes, MAX_IN_FLIGHT, check_hello, is_foreign, page, prepare,
     release_of,
 };
 use crate::config::urls::Url;
@@ -30,6 +30,8 @@ use crate::tls::{self, Connector};
 /// After a failed attempt, requests fail at once for this long, which doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+
+const NEEDS_TCP: &str = "members need a TCP connection to each other, without an HTTP proxy";
 
 type Answer = Result<PeerResponse, TransportError>;
 
@@ -141,9 +143,16 @@ impl Dialler {
                 }
             };
             let socket = Socket::new(stream);
-            let greeting = flushing(&socket, greet(&socket, &self.hello));
-            let said = timeout(HELLO_TIMEOUT, greeting).await;
-            match said.map_err(io::Error::from).and_then(|said| said) {
+            let greeting = flushing(&socket, greet(&socket, url, &self.hello));
+            let Ok(said) = timeout(HELLO_TIMEOUT, greeting).await else {
+                // Some proxies wait for the end of a line, which a Hello does not have.
+                error = TransportError::Unreachable(format!(
+                    "{url}: i/o timeout after connecting: the member hangs, or a proxy waits for \
+                     a request; {NEEDS_TCP}"
+                ));
+                continue;
+            };
+            match said {
                 Ok(Ok((reader, theirs))) => return Ok((socket, reader, theirs)),
                 Ok(Err(refusal)) => error = refusal,
                 Err(cause) => error = unreachable(url, &cause),
@@ -180,7 +189,11 @@ fn unreachable(url: &str, cause: &io::Error) -> TransportError {
 }
 
 /// Exchanges Hellos, and checks whether the peer accepts ours.
-async fn greet(socket: &Socket, hello: &Hello) -> Result<(FrameReader, Hello), TransportError> {
+async fn greet(
+    socket: &Socket,
+    url: &str,
+    hello: &Hello,
+) -> Result<(FrameReader, Hello), TransportError> {
     let mut reader = FrameReader::default();
     socket.push(&frame::encode(0, Kind::Hello, hello).unwrap_or_default());
     let answer = async {
@@ -191,7 +204,15 @@ async fn greet(socket: &Socket, hello: &Hello) -> Result<(FrameReader, Hello), T
         frame::decode::<Hello>(answer.payload)
     };
     // A peer that closes without a Hello may be stopping, so this may be tried again.
-    let theirs = answer.await.map_err(|error| TransportError::Unreachable(tls::told(&error)))?;
+    let theirs = answer.await.map_err(|error| {
+        TransportError::Unreachable(match reader.rest() {
+            [] => tls::told(&error),
+            seen if page::is_http(seen) => {
+                format!("{url} answers with HTTP, so it is a proxy or etcd; {NEEDS_TCP}")
+            }
+            _ => format!("{url} does not answer like a member of Coracle; {NEEDS_TCP}"),
+        })
+    })?;
     if is_foreign(&theirs, hello) {
         tracing::warn!(
             remote_peer_id = format!("{:x}", theirs.from),

@@ -333,3 +333,20 @@ fn a_newer_cluster_is_distinguished_from_a_damaged_greeting() {
     let text = check_hello(&theirs, &ours).unwrap_err();
     assert!(text.ends_with("knows 1 at most: start a newer one"), "{text}");
 }
+
+#[tokio::test]
+async fn h_06_the_error_for_an_http_proxy_asks_for_a_tcp_connection() {
+    for response in ["HTTP/1.1 400 Bad Request\r\n\r\n", "<html>", ""] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let target = target(2, format!("http://{}", listener.local_addr().unwrap()));
+        let proxy = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.write_all(response.as_bytes()).await.unwrap();
+            stream
+        };
+        let transport = transport(CLUSTER);
+        let (result, _open) = tokio::join!(transport.call(target, read_index(), 10 * LIMIT), proxy);
+        let error = result.unwrap_err().to_string();
+        assert!(error.contains("members need a TCP connection"), "{error}");
+    }
+}
