@@ -181,7 +181,8 @@ fn successor(etcd: &EtcdData, node: &NodeConfig) -> Result<NewCluster, Failure> 
     let unapplied = log.unapplied.len();
     if unapplied > 0 {
         let message = format!(
-            "{unapplied} entries of its log are not in its database; start etcd and stop it"
+            "{unapplied} entries of its log are not in its database; start etcd and stop it (with \
+             etcd 3.4, put a key before the stop)"
         );
         return Err(Failure::error(message));
     }
