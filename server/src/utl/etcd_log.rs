@@ -134,6 +134,10 @@ impl Log {
 fn changes_store(mut request: Bytes) -> bool {
     while request.has_remaining() {
         let Ok((field, wire_type)) = decode_key(&mut request) else { return true };
+        // A request of API version 2, as etcd 3.4 logs for each start and each check of its health.
+        if field == 2 {
+            return false;
+        }
         let only_reads = matches!(field, 1012 | 1013 | 1102 | 1106 | 1107 | 1202);
         if matches!(field, 4..=11 | 1000..=1299) && !only_reads {
             return true;

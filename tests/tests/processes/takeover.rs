@@ -112,14 +112,8 @@ async fn fs_01_one_member_moves_there_and_back_and_nothing_decreases() -> Result
         let folder = tempfile::tempdir()?;
         let wal_dir = format!("--wal-dir={}/wal", folder.path().display());
         let mut cluster = Cluster::start_with(etcd, 1, &[QUICK[0], QUICK[1], &wal_dir])?;
-        let mut client = member(&cluster, 0).await?;
-        let revisions = client.fill().await?.revisions();
+        let expected = member(&cluster, 0).await?.fill().await?;
         add_users(&cluster)?;
-        if etcd == Kind::Etcd34 {
-            // The manual requires this of a takeover from 3.4.
-            client.put("/before-the-stop", b"", 0).await?;
-        }
-        let expected = client.picture(&revisions).await?;
         for kind in [etcd, etcd, Kind::Coracle, etcd, Kind::Coracle, etcd, etcd] {
             let before = remembered(&cluster).await?;
             cluster.move_to(kind)?;
