@@ -61,6 +61,8 @@ pub struct NewCluster {
     pub id_from_data: bool,
     /// The cluster that this one continues, if the member takes over a whole data directory.
     pub continues: Option<Predecessor>,
+    /// The members that were removed from that cluster. `--initial-cluster` may still name them.
+    pub removed: Vec<u64>,
 }
 
 /// What clients may remember of a cluster.
@@ -74,7 +76,14 @@ pub struct Predecessor {
 impl NewCluster {
     /// The cluster of `members` with their existing IDs; `own` is one of them.
     pub fn of(members: Vec<Member>, own: u64) -> NewCluster {
-        NewCluster { members, own, bump_revision: None, id_from_data: false, continues: None }
+        NewCluster {
+            members,
+            own,
+            bump_revision: None,
+            id_from_data: false,
+            continues: None,
+            removed: Vec::new(),
+        }
     }
 
     /// The cluster of the `initial` members (name and peer URL), with the member called `name` and
@@ -188,6 +197,10 @@ impl Import {
         for member in &cluster.members {
             let (key, record) = member_record(member);
             self.restorer.record(Bucket::Members, key, record)?;
+        }
+        for id in &cluster.removed {
+            let key = Bytes::copy_from_slice(&id.to_be_bytes());
+            self.restorer.record(Bucket::MembersRemoved, key, Bytes::new())?;
         }
         Ok(self.restorer.complete()?)
     }

@@ -130,8 +130,9 @@ fn replace_etcd(dir: &DataDir, disk: Arc<dyn Disk>, node: &NodeConfig) -> Result
     let path = dir.database();
     let cluster = successor(&etcd, node).map_err(|failure| {
         Failure::error(format!(
-            "it is etcd's, and cannot be taken over as it is: {}. Its database alone can be \
-             restored into another folder: `etcdutl snapshot restore {} --skip-hash-check`",
+            "it is etcd's, and cannot be taken over as it is: {}. Its database alone, which may \
+             lack writes, can be restored into another folder: \
+             `etcdutl snapshot restore {} --skip-hash-check`",
             failure.message,
             path.display()
         ))
@@ -193,12 +194,31 @@ fn successor(etcd: &EtcdData, node: &NodeConfig) -> Result<NewCluster, Failure> 
         // For a restored member the log lists the new members, while the database of etcd 3.4 may
         // still have the former ones.
         let added = log.changes.iter().map(|(_, change)| member(&change.context));
-        let mut restored = cluster(added.collect::<Result<_, _>>()?, node, true)?;
+        let mut restored = cluster(added.collect::<Result<_, _>>()?, node)?;
         restored.id_from_data = true;
         return Ok(restored);
     }
-    let mut same = cluster(log.correct(etcd.members.clone()), node, node.force_new_cluster)?;
-    let index = log.last.max(etcd.applied);
+    let index = log.last;
+    if index < etcd.applied {
+        return Err(Failure::error("its log is older than its database; check --wal-dir"));
+    }
+    let members = log.correct(etcd.members.clone());
+    let is_member = |id: u64| members.iter().any(|member| member.id == id);
+    if !is_member(owner.member_id) {
+        return Err(Failure::error("the member was removed from its cluster"));
+    }
+    if members.len() > 1 && !node.force_new_cluster {
+        return Err(Failure::error(format!(
+            "it is of one of {} members, which may differ; save one snapshot of the running \
+             cluster, and restore it for each member",
+            members.len()
+        )));
+    }
+    let mut removed = removed_members(&etcd.database)?;
+    removed.extend(etcd.members.iter().map(|member| member.id));
+    removed.retain(|id| !is_member(*id));
+    let mut same = NewCluster::of(members, owner.member_id);
+    same.removed = removed;
     same.continues = Some(Predecessor { cluster_id: owner.cluster_id, term: log.term, index });
     Ok(same)
 }
@@ -227,16 +247,26 @@ fn known(database: &Database<Positioned>) -> Result<(u64, Vec<Member>), Failure>
     Ok((applied, members))
 }
 
-/// The cluster of `members`. If there are several, they must be known to have the same state
-/// (`alike`).
-fn cluster(members: Vec<Member>, node: &NodeConfig, alike: bool) -> Result<NewCluster, Failure> {
+/// The IDs in the bucket `members_removed`.
+fn removed_members(database: &Database<Positioned>) -> Result<Vec<u64>, Failure> {
+    let mut ids = Vec::new();
+    for bucket in database.buckets() {
+        if bucket.name() == b"members_removed" {
+            let mut entries = database.entries(bucket).map_err(Failure::error)?;
+            while let Some(entry) = entries.next().map_err(Failure::error)? {
+                let id = u64::from_str_radix(&String::from_utf8_lossy(&entry.key), 16);
+                ids.push(id.map_err(|error| Failure::error(format!("a removed member: {error}")))?);
+            }
+        }
+    }
+    Ok(ids)
+}
+
+/// The cluster of `members`, which were restored from one snapshot.
+fn cluster(members: Vec<Member>, node: &NodeConfig) -> Result<NewCluster, Failure> {
     let own = match &members[..] {
         [] => return Err(Failure::error("it does not contain any members")),
         [only] => only.id,
-        several if !alike => {
-            let message = format!("it is of one of {} members, which may differ", several.len());
-            return Err(Failure::error(message));
-        }
         several => {
             let named = several.iter().find(|member| member.name == node.name);
             let missing = || Failure::error(format!("no member of it is called {:?}", node.name));

@@ -30,7 +30,7 @@ pub(super) struct Log {
     snapshot: LogSnapshot,
     /// The index of the first entry; 0 if there is none.
     first: u64,
-    /// The index of the last entry.
+    /// The index of the last entry, or of a later snapshot.
     pub(super) last: u64,
     /// The highest term that the member has known.
     pub(super) term: u64,
@@ -70,6 +70,7 @@ impl Log {
             }
             SNAPSHOT => {
                 let Ok(snapshot) = LogSnapshot::decode(record.data) else { return false };
+                self.last = self.last.max(snapshot.index);
                 if snapshot.conf_state.is_some() && snapshot.index >= self.snapshot.index {
                     self.snapshot = snapshot;
                 }

@@ -213,6 +213,42 @@ fn fs_01_start_scripts_find_files_whose_copies_cannot_be_restored() -> Result<()
     Ok(())
 }
 
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn fs_01_a_member_that_etcd_has_removed_stays_removed() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Etcd, 2, &["--strict-reconfig-check=false"])?;
+    let header = member(&cluster, 1).await?.all(0).await?.header.context("a header")?;
+    etcdctl(&cluster, &format!("member remove {:x}", header.member_id))?;
+    cluster.wait_for_exit(1)?;
+    cluster.wait_healthy()?;
+    cluster.stop(0)?;
+    cluster.replace_program(1, Kind::Coracle);
+    cluster.restart(1)?;
+    ensure!(cluster.wait_healthy().is_err(), "the removed member serves");
+    ensure!(cluster.log(1).contains("cannot be taken over"), "{}", cluster.log(1));
+    // The flags still name both members.
+    ensure!(refusal(&mut cluster, Kind::Coracle)?.is_none(), "{}", cluster.log(0));
+    etcdctl(&cluster, "put a 1")?;
+    ensure!(etcdctl(&cluster, "member list")?.lines().count() == 1);
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn fs_01_an_outdated_log_of_etcd_is_refused() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &QUICK)?;
+    cluster.stop(0)?;
+    let (wal, old) = (cluster.data_dir(0).join("member/wal"), cluster.folder().join("old"));
+    copy(&wal, &old)?;
+    cluster.move_to(Kind::Etcd)?;
+    etcdctl(&cluster, "put a 1")?;
+    cluster.stop(0)?;
+    copy(&old, &wal)?;
+    let log = refusal(&mut cluster, Kind::Coracle)?.context("it starts")?;
+    ensure!(log.contains("its log is older than its database"), "{log}");
+    Ok(())
+}
+
 /// Earlier releases left etcd's files in place, and etcd could continue with them.
 #[test]
 #[ignore = "needs etcd"]

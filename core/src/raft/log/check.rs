@@ -131,7 +131,7 @@ impl<R: AsyncRuntime> LogStore<R> {
 fn log_is_empty(disk: &dyn Disk) -> Fatal {
     Fatal::Incomplete(format!(
         "there is no log in {}, and the database in {} was written from one. Is a disk not \
-         mounted? Put the log back. {OTHERWISE}",
+         mounted? Check --wal-dir, or put the log back. {OTHERWISE}",
         log_folder(disk),
         database_folder(disk)
     ))
