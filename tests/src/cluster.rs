@@ -551,13 +551,27 @@ fn free_ports(count: usize) -> Result<Vec<u16>> {
     (0..count).map(|_| free_port()).collect()
 }
 
+/// Waits until the member at `address` (`host:port`) accepts another change of the membership.
+///
+/// etcd answers a change before its Raft counts it as applied, and silently drops a change that
+/// arrives in between (M-2). Its Raft confirms a linearizable read only afterwards. The member must
+/// have a quorum; it may deny the read.
+pub fn await_last_change(address: &str) -> Result<()> {
+    http_request(address, "POST /v3/kv/range", r#"{"key":"AA=="}"#).map(drop)
+}
+
 /// The body of `GET path` over HTTP/1.1 without TLS, for `/health` and `/metrics`.
 pub fn http_get(address: &str, path: &str) -> Result<String> {
+    http_request(address, &format!("GET {path}"), "")
+}
+
+fn http_request(address: &str, method_and_path: &str, body: &str) -> Result<String> {
     let timeout = Some(Duration::from_secs(5));
     let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(timeout)?;
     stream.set_write_timeout(timeout)?;
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;
+    let head = format!("Host: {address}\r\nConnection: close\r\nContent-Length: {}", body.len());
+    stream.write_all(format!("{method_and_path} HTTP/1.1\r\n{head}\r\n\r\n{body}").as_bytes())?;
     let mut bytes = Vec::new();
     stream.read_to_end(&mut bytes)?;
     let text = String::from_utf8_lossy(&bytes);

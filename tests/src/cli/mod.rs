@@ -26,7 +26,7 @@ use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::cluster::{Cluster, Kind};
+use crate::cluster::{Cluster, Kind, await_last_change};
 use crate::programs::{self, EtcdctlRelease};
 use crate::transcript::masks::Masks;
 pub use protobuf::Reply;
@@ -120,7 +120,10 @@ impl Shell {
 
     /// Runs a line; returns its masked output, its errors and its exit code.
     pub fn run(&mut self, program: Program, line: &Line) -> Result<Vec<String>> {
-        let output = self.output_patiently(program, line)?;
+        if line.words.iter().any(|word| word == b"member") {
+            await_last_change(&self.endpoint)?;
+        }
+        let output = self.output(program, line)?;
         match line.captures {
             Some(Capture::Lease) if output.status.success() => {
                 self.leases.push(second_word(&output.stdout)?);
@@ -153,21 +156,6 @@ impl Shell {
     /// The last captured or added lease.
     pub fn last_lease(&self) -> Option<i64> {
         self.leases.last().and_then(|id| i64::from_str_radix(id, 16).ok())
-    }
-
-    /// Runs a line, and repeats it if it changes the membership and runs into its timeout. etcd's
-    /// Raft silently drops a membership change that follows another one too soon, and its caller
-    /// then waits in vain.
-    fn output_patiently(&self, program: Program, line: &Line) -> Result<Output> {
-        const DROPPED_CHANGES: usize = 3;
-        for _ in 0..DROPPED_CHANGES {
-            let output = self.output(program, line)?;
-            let gave_up = output.stderr.ends_with(b"context deadline exceeded\n");
-            if !gave_up || !line.words.iter().any(|word| word == b"member") {
-                return Ok(output);
-            }
-        }
-        self.output(program, line)
     }
 
     /// The id of the member that was added and has not been started.

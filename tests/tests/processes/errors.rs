@@ -16,7 +16,7 @@ use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::alarm_request::AlarmAction;
 use coracle_core::api::etcdserverpb::request_op::Request as OpRequest;
 use coracle_core::api::etcdserverpb::*;
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, Kind, await_last_change};
 use coracle_tests::grpc::{KvClient, MaintenanceClient};
 use coracle_tests::raw::{RawClient, leader_of};
 use prost::Message;
@@ -268,6 +268,7 @@ fn every_error_of_one_member_has_etcd_s_code_and_text() {
             let url = format!("http://{}", cluster.peer_address(0));
             let peer_ur_ls = vec!["http://127.0.0.1:1".to_owned()];
             let add = MemberAddRequest { peer_ur_ls, is_learner: true }.encode_to_vec();
+            await_last_change(&cluster.client_address(0))?;
             let added = client.call("/etcdserverpb.Cluster/MemberAdd", add.into()).await?;
             let learner = MemberAddResponse::decode(added)?.member.context("a member")?.id;
             check(kind, &client, with_a_learner(learner, &url)).await

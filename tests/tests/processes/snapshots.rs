@@ -8,7 +8,7 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, Kind, await_last_change};
 use coracle_tests::picture::{Member, Picture};
 use coracle_tests::programs::{self, EtcdctlRelease};
 use regex::Regex;
@@ -426,6 +426,7 @@ async fn fs_01_a_voter_that_was_once_a_learner_remains_a_voter() -> Result<()> {
     }
     let second = etcd.endpoint(learner);
     ask(&first, &format!("move-leader {promoted}"))?;
+    await_last_change(&etcd.client_address(learner))?;
     ask(&second, &format!("member remove {removed}"))?;
     ask(&second, "put a after")?;
     etcd.stop(learner)?;
