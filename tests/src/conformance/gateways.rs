@@ -59,8 +59,10 @@ pub async fn compare(addresses: [&str; 2], seed: u64, operations: usize) -> Resu
             continue;
         }
         let name = model.next_lease_name;
-        let Some(expected) = reference.answer(&operation, name).await else { continue };
-        let actual = subject.answer(&operation, name).await.context("both have the same paths")?;
+        let (expected, actual) =
+            tokio::join!(reference.answer(&operation, name), subject.answer(&operation, name));
+        let Some(expected) = expected else { continue };
+        let actual = actual.context("both have the same paths")?;
         let (mut expected, mut actual) = (expected?, actual?);
         for answer in [&mut expected, &mut actual] {
             normalise(&operation, answer);
