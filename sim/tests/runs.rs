@@ -81,3 +81,15 @@ fn a_leader_that_cannot_be_called_hands_over_although_one_link_is_slow() {
     lab.act(Action::BlockCalls(far, leader));
     assert!((0..4).any(|_| lab.exec("put k v", Some(near)).code == 0));
 }
+
+/// A single member crashes before it confirms the addition of a second one. Both are started while
+/// the operator still repeats its request.
+#[test]
+fn a_voter_stays_if_it_starts_before_its_addition_is_confirmed() {
+    let plan = Plan::draw(7_000_004, 1.0, None);
+    let fails_a_change = plan.faults.iter().any(|fault| fault.kind == Kind::FailedChange);
+    assert!(plan.settings.nodes == 1 && fails_a_change, "the seed gives another plan now");
+    let mut run = Run::new(&plan);
+    assert_eq!(run.complete().violations, []);
+    assert_eq!(run.cluster.state().nodes.len(), 2);
+}

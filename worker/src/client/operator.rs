@@ -206,6 +206,8 @@ async fn add_voter(asked: &TimedClient, node: NodeNumber) -> Result<(), Refusal>
         Err(Refusal::Final(reason)) if reason == Error::MemberNotEnoughStarted.message() => {
             Err(Refusal::NotNow(reason))
         }
+        // The member of an earlier attempt has started meanwhile, and so has a name.
+        Err(Refusal::NotNow(reason)) if reason == Error::PeerURLExist.message() => Ok(()),
         answer => answer.map(drop),
     }
 }
