@@ -2,6 +2,10 @@
 //!
 //! Committed entries are applied to the backend. The later ones must stay entries: other members
 //! may have committed them, or may replace them.
+//!
+//! An entry's outcome depends only on the entries before it, so it is known before the commit. The
+//! later entries are therefore applied in memory, to find those that fail: etcd has other rules,
+//! and must not carry out on one member what another member has refused.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,8 +17,9 @@ use super::log::{LogHost, LogOptions, LogOwner, LogStore};
 use super::snapshot::{load_applied, load_first_term, store_applied};
 use super::types::{Entry, StoredMembership};
 use crate::api::coraclepb::Command;
+use crate::api::etcdserverpb::Member;
 use crate::apply::{Applier, decode};
-use crate::backend::Backend;
+use crate::backend::{Backend, BackendView};
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
 use crate::platform::step::StepRuntime;
@@ -31,11 +36,15 @@ pub struct RaftState {
     pub term: u64,
     /// The member that got the vote of this term; 0 for none.
     pub vote: u64,
-    /// The last entry that the backend contains.
+    /// The committed state.
+    pub view: BackendView,
+    /// The last entry that this state contains.
     pub applied_term: u64,
     pub applied_index: u64,
-    /// The voters at that entry.
+    /// Raft's voters at that entry, and the listed and the removed members.
     pub voters: BTreeSet<u64>,
+    pub members: Vec<Member>,
+    pub removed: Vec<u64>,
     /// The entries after it, each with its term.
     pub uncommitted: Vec<(u64, Uncommitted)>,
 }
@@ -44,6 +53,7 @@ pub struct RaftState {
 pub enum Uncommitted {
     /// It changes nothing.
     Blank,
+    /// A command that succeeds if it is committed.
     Command(Box<Command>),
     Membership,
 }
@@ -56,13 +66,14 @@ impl Worker for InlineWorker {
     }
 }
 
-/// Applies the committed entries of the log on `disk` to `backend` and `members`, as a start would.
+/// Applies the committed entries of the log on `disk` to `backend`, as a start would.
 pub fn recover(
     disk: Arc<dyn Disk>,
-    backend: &Arc<Backend>,
-    members: &Arc<Members>,
+    backend: Backend,
     own: MemberIdentity,
 ) -> Result<RaftState, Fatal> {
+    let backend = &Arc::new(backend);
+    let members = Arc::new(Members::open(backend.clone())?);
     let host = LogHost {
         disk,
         worker: Arc::new(InlineWorker),
@@ -95,7 +106,7 @@ pub fn recover(
             let is_committed =
                 Some(entry.log_id) <= committed || decides_alone(own, &entry, &membership);
             if !is_committed || !uncommitted.is_empty() {
-                uncommitted.push((entry.log_id.leader_id.term, content(entry)));
+                uncommitted.push(entry);
                 continue;
             }
             applied = Some(entry.log_id);
@@ -111,14 +122,23 @@ pub fn recover(
         batch.end();
         backend.flush()?;
     }
-    Ok(RaftState {
+    let mut state = RaftState {
         term: load_first_term(backend)?.max(vote.map_or(0, |vote| vote.leader_id.term)),
         vote: vote.map_or(0, |vote| vote.leader_id.voted_for),
+        view: backend.view()?,
         applied_term: applied.map_or(0, |id| id.leader_id.term),
         applied_index: applied.map_or(0, |id| id.index),
         voters: membership.membership().voter_ids().collect(),
-        uncommitted,
-    })
+        members: members.list(),
+        removed: members.removed(),
+        uncommitted: Vec::new(),
+    };
+    // This batch never ends, so none of its writes becomes durable.
+    let _trial = backend.batch();
+    for entry in uncommitted {
+        state.uncommitted.push((entry.log_id.leader_id.term, try_out(&applier, entry)?));
+    }
+    Ok(state)
 }
 
 /// Whether this member is the only voter at `entry`, so that no leader can replace the entry.
@@ -130,12 +150,14 @@ fn decides_alone(own: MemberIdentity, entry: &Entry, before: &StoredMembership) 
     membership.voter_ids().eq([own.member_id])
 }
 
-fn content(entry: Entry) -> Uncommitted {
-    match entry.payload {
+fn try_out(applier: &Applier, entry: Entry) -> Result<Uncommitted, Fatal> {
+    Ok(match entry.payload {
         EntryPayload::Blank => Uncommitted::Blank,
         EntryPayload::Membership(_) => Uncommitted::Membership,
-        // Every member skips a command that cannot be decoded.
-        EntryPayload::Normal(command) => decode(command.0)
-            .map_or(Uncommitted::Blank, |command| Uncommitted::Command(Box::new(command))),
-    }
+        EntryPayload::Normal(command) => {
+            let (_, _, outcome) = applier.apply(entry.log_id.index, command.0.clone())?;
+            let command = outcome.and_then(|_| decode(command.0));
+            command.map_or(Uncommitted::Blank, |command| Uncommitted::Command(Box::new(command)))
+        }
+    })
 }

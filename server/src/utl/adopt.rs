@@ -179,13 +179,11 @@ pub(super) fn keep_own_data(dir: &DataDir, disk: Arc<dyn Disk>) -> Result<bool, 
 /// The cluster in which our member continues.
 fn successor(etcd: &EtcdData, node: &NodeConfig) -> Result<NewCluster, Failure> {
     let log = &etcd.log;
-    let unapplied = log.unapplied.len();
-    if unapplied > 0 {
-        let message = format!(
-            "{unapplied} entries of its log are not in its database; start etcd and stop it (with \
-             etcd 3.4, put a key before the stop)"
-        );
-        return Err(Failure::error(message));
+    if !log.unapplied.is_empty() {
+        return Err(Failure::error(
+            "the last entries of its log are not in its database; start etcd and stop it (with \
+             etcd 3.4, disarm any alarm and put a key before the stop)",
+        ));
     }
     let Some(owner) = &log.owner else {
         return Err(Failure::error("its log is missing; check --wal-dir"));
@@ -209,8 +207,9 @@ fn successor(etcd: &EtcdData, node: &NodeConfig) -> Result<NewCluster, Failure> 
     }
     if members.len() > 1 && !node.force_new_cluster {
         return Err(Failure::error(format!(
-            "it is of one of {} members, which may differ; save one snapshot of the running \
-             cluster, and restore it for each member",
+            "its cluster has {} members, whose data may differ. To move the cluster, save one \
+             snapshot of it, and restore that for each member. If the other members already run \
+             Coracle, remove this one from the cluster, and add it again with an empty directory",
             members.len()
         )));
     }

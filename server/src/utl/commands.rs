@@ -106,6 +106,7 @@ pub(super) static ROOT: Command = Command {
             flags: &[
                 DATA_DIR,
                 Flag::new("wal-dir", Kind::Text, "", "The member's --wal-dir, if it has one"),
+                Flag::switch("dry-run", "Only check that the member can be converted"),
             ],
             required: &["data-dir"],
             run: Some(to_etcd::to_etcd),

@@ -24,14 +24,12 @@ pub(super) const UNFINISHED_CHANGE: &str = "the member stopped during a change o
     or roles. Run it with its cluster until it has caught up, and stop it again. If a majority is \
     already converted, start etcd there, and replace this member";
 
-pub(super) struct EtcdRaft {
+pub(super) struct EtcdRaft<'a> {
     pub(super) own: MemberIdentity,
-    pub(super) state: RaftState,
-    pub(super) members: Vec<Member>,
-    pub(super) removed: Vec<u64>,
+    pub(super) state: &'a RaftState,
 }
 
-impl EtcdRaft {
+impl EtcdRaft<'_> {
     /// The content of the log. Fails if an entry has no equivalent in etcd.
     pub(super) fn log(&self) -> Result<Vec<u8>, Failure> {
         let (mut file, mut crc) = (Vec::new(), 0);
@@ -71,7 +69,7 @@ impl EtcdRaft {
 
     fn metadata(&self) -> SnapshotMetadata {
         let ids = |learners: bool| {
-            let chosen = self.members.iter().filter(|member| member.is_learner == learners);
+            let chosen = self.state.members.iter().filter(|member| member.is_learner == learners);
             chosen.map(|member| member.id).collect()
         };
         SnapshotMetadata {
@@ -96,13 +94,13 @@ impl EtcdRaft {
             }
             node["Value"] = value.into();
         };
-        for Member { id, name, peer_ur_ls, client_ur_ls, is_learner } in &self.members {
+        for Member { id, name, peer_ur_ls, client_ur_ls, is_learner } in &self.state.members {
             let raft = json!({ "peerURLs": peer_ur_ls, "isLearner": is_learner });
             set(format!("0/members/{id:x}/raftAttributes"), raft.to_string());
             let attributes = json!({ "name": name, "clientURLs": client_ur_ls });
             set(format!("0/members/{id:x}/attributes"), attributes.to_string());
         }
-        for id in &self.removed {
+        for id in &self.state.removed {
             set(format!("0/removed_members/{id:x}"), String::new());
         }
         json!({ "Root": root })
@@ -135,12 +133,9 @@ fn request(command: &Command) -> Option<Bytes> {
         | Request::MemberPromote(_)
         | Request::Auth(_) => return None,
     }
-    let asker = command.asker.clone().unwrap_or_default();
-    // etcd makes its own requests as root, and rejects those with an outdated auth revision.
-    let (username, auth_revision) = match asker.internal {
-        true => ("root".to_owned(), u64::MAX),
-        false => (asker.user, asker.auth_revision),
-    };
+    // The caller has the permission by Coracle's rules, so etcd must not check it by its own. It
+    // rejects requests with an outdated auth revision, even those of root.
+    let (username, auth_revision) = ("root".to_owned(), u64::MAX);
     encode(100, &RequestHeader { id: command.id, username, auth_revision }, &mut data);
     Some(data.into())
 }

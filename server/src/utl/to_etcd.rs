@@ -15,7 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use coracle_core::backend::{Backend, BackendOptions};
-use coracle_core::cluster::{MemberIdentity, Members};
+use coracle_core::cluster::MemberIdentity;
 use coracle_core::platform::Disk;
 use coracle_core::raft::stopped::recover;
 use coracle_core::snapshot::{Export, Piece};
@@ -32,7 +32,9 @@ pub(super) fn to_etcd(parsed: &Parsed) -> Result<String, Failure> {
     let wal_dir = Some(parsed.text("wal-dir")).filter(|path| !path.is_empty());
     let dir = DataDir::new(Path::new(root), wal_dir.map(Path::new));
     let disk = maintain::lock(&dir, parsed)?;
-    let outcome = match convert(&dir, &disk) {
+    let is_dry_run = parsed.is_on("dry-run");
+    let outcome = match convert(&dir, &disk, is_dry_run) {
+        Ok(true) if is_dry_run => "can become",
         Ok(true) => "is now",
         Ok(false) => "already is",
         Err(Failure { message, .. }) => {
@@ -43,7 +45,7 @@ pub(super) fn to_etcd(parsed: &Parsed) -> Result<String, Failure> {
 }
 
 /// Returns false if there was nothing to do.
-fn convert(dir: &DataDir, disk: &Arc<dyn Disk>) -> Result<bool, Failure> {
+fn convert(dir: &DataDir, disk: &Arc<dyn Disk>, is_dry_run: bool) -> Result<bool, Failure> {
     if !dir.converted_database().exists() {
         let is_own = dir.has_own_database()?;
         if dir.has_etcds_database() && !(is_own && adopt::keep_own_data(dir, disk.clone())?) {
@@ -55,10 +57,17 @@ fn convert(dir: &DataDir, disk: &Arc<dyn Disk>) -> Result<bool, Failure> {
         if !coracle_core::wal::is_on(&**disk)? {
             return Err(log_is_missing(dir));
         }
-        write_etcds_files(dir, disk)?;
+        let files = EtcdFiles::prepare(disk)?;
+        if is_dry_run {
+            return Ok(true);
+        }
+        files.write(dir)?;
     }
     if !dir.wal.join(LOG_NAME).exists() {
         return Err(log_is_missing(dir));
+    }
+    if is_dry_run {
+        return Ok(true);
     }
     dir.set_aside(&dir.own_files()?, "former-coracle")?;
     if dir.log_placeholder().exists() {
@@ -76,26 +85,40 @@ fn log_is_missing(dir: &DataDir) -> Failure {
     ))
 }
 
-fn write_etcds_files(dir: &DataDir, disk: &Arc<dyn Disk>) -> Result<(), Failure> {
-    let backend = Arc::new(Backend::open(disk.clone(), BackendOptions::default())?);
-    let own = MemberIdentity::load(&backend)?.ok_or_else(|| Failure::error(NOT_STARTED))?;
-    let table = Arc::new(Members::open(backend.clone())?);
-    let state = recover(disk.clone(), &backend, &table, own)?;
-    if table.is_removed(own.member_id) {
-        return Err(Failure::error("the member was removed from its cluster"));
+/// The content of etcd's files.
+struct EtcdFiles {
+    log: Vec<u8>,
+    snapshot_name: String,
+    snapshot: Vec<u8>,
+    database: Export,
+}
+
+impl EtcdFiles {
+    /// Fails if etcd cannot continue with the member on `disk`.
+    fn prepare(disk: &Arc<dyn Disk>) -> Result<EtcdFiles, Failure> {
+        let backend = Backend::open(disk.clone(), BackendOptions::default())?;
+        let own = MemberIdentity::load(&backend)?.ok_or_else(|| Failure::error(NOT_STARTED))?;
+        let state = recover(disk.clone(), backend, own)?;
+        if state.removed.contains(&own.member_id) {
+            return Err(Failure::error("the member was removed from its cluster"));
+        }
+        let members = || state.members.iter();
+        let voters = members().filter(|member| !member.is_learner).map(|member| member.id);
+        let is_listed = members().any(|member| member.id == own.member_id);
+        if BTreeSet::from_iter(voters) != state.voters || !is_listed {
+            return Err(Failure::error(UNFINISHED_CHANGE));
+        }
+        let raft = EtcdRaft { own, state: &state };
+        let (log, (snapshot_name, snapshot)) = (raft.log()?, raft.snapshot());
+        Ok(EtcdFiles { log, snapshot_name, snapshot, database: Export::new(state.view)? })
     }
-    let members = table.list();
-    let voters = members.iter().filter(|member| !member.is_learner).map(|member| member.id);
-    if BTreeSet::from_iter(voters) != state.voters || table.get(own.member_id).is_none() {
-        return Err(Failure::error(UNFINISHED_CHANGE));
+
+    fn write(self, dir: &DataDir) -> io::Result<()> {
+        dir.claim()?;
+        write_file(&dir.wal.join(LOG_NAME), |file| file.write_all(&self.log))?;
+        write_file(&dir.snap.join(self.snapshot_name), |file| file.write_all(&self.snapshot))?;
+        write_file(&dir.converted_database(), |file| write_database(self.database, file))
     }
-    let raft = EtcdRaft { own, state, members, removed: table.removed() };
-    let (log, (snapshot_name, snapshot)) = (raft.log()?, raft.snapshot());
-    dir.claim()?;
-    write_file(&dir.wal.join(LOG_NAME), |file| file.write_all(&log))?;
-    write_file(&dir.snap.join(snapshot_name), |file| file.write_all(&snapshot))?;
-    let export = Export::new(backend.view()?)?;
-    Ok(write_file(&dir.converted_database(), |file| write_database(export, file))?)
 }
 
 fn write_database(mut export: Export, file: &mut File) -> io::Result<()> {
