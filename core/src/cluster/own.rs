@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::Members;
 use crate::api::etcdserverpb::Member;
-use crate::backend::{Backend, Bucket, own};
+use crate::backend::{Backend, Bucket, Contents, own};
 use crate::bugs::{Bug, is_on};
 use crate::error::{Fatal, hex};
 
@@ -18,7 +18,11 @@ pub struct MemberIdentity {
 impl MemberIdentity {
     /// Reads the identity from `backend`; `None` in a new one.
     pub fn load(backend: &Backend) -> Result<Option<MemberIdentity>, Fatal> {
-        let Some(bytes) = backend.get(Bucket::Meta, own::IDENTITY)? else { return Ok(None) };
+        MemberIdentity::read(backend)
+    }
+
+    pub(crate) fn read(contents: &dyn Contents) -> Result<Option<MemberIdentity>, Fatal> {
+        let Some(bytes) = contents.get(Bucket::Meta, own::IDENTITY)? else { return Ok(None) };
         let damaged = || Fatal::Backend(format!("the identity record is {}", hex(&bytes)));
         let (member, cluster) = bytes.split_first_chunk().ok_or_else(damaged)?;
         let cluster = cluster.try_into().map_err(|_| damaged())?;

@@ -9,10 +9,10 @@ use coracle_bolt::{Layout, WriteError, Writer};
 use prost::Message;
 use sha2::{Digest, Sha256};
 
-use super::{CONF_STATE, CONSISTENT_INDEX, REMOVED, TERM, member_key};
+use super::{CONF_STATE, CONSISTENT_INDEX, ORIGIN, REMOVED, TERM, member_key};
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::backend::{BackendView, Bucket, Contents};
-use crate::cluster::alarm_of_key;
+use crate::cluster::{MemberIdentity, alarm_of_key};
 use crate::error::{Fatal, hex};
 use crate::mvcc::{FINISHED_COMPACTION, SCHEDULED_COMPACTION};
 use crate::raft::snapshot::view_applied;
@@ -239,6 +239,9 @@ fn meta(view: &BackendView, members: &[Member]) -> Result<Entries, Fatal> {
         if let Some(revision) = view.get(Bucket::Meta, name)? {
             meta.push((name.to_vec(), revision.to_vec()));
         }
+    }
+    if let Some(own) = MemberIdentity::read(view)? {
+        meta.push((ORIGIN.to_vec(), own.cluster_id.to_be_bytes().to_vec()));
     }
     let (applied, _) = view_applied(view)?;
     let (index, term) = applied.map_or((0, 0), |id| (id.index, id.leader_id.term));

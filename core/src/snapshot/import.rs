@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use super::TERM;
+use super::{ORIGIN, TERM};
 use crate::api::coraclepb as pb;
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::api::mvccpb::KeyValue;
@@ -111,8 +111,9 @@ pub struct Import {
     latest: i64,
     /// The term of the last applied entry; 0 in a snapshot of etcd 3.4.
     term: u64,
-    /// The sum of the checksums of all keys, leases, users and roles. Every release must compute
-    /// the same one, because the members of a cluster may be restored by different releases.
+    /// The sum of the checksums of all keys, leases, users and roles, and of [`ORIGIN`]. Every
+    /// release must compute the same one, because the members of a cluster may be restored by
+    /// different releases.
     checksum: u64,
     /// Unknown buckets with the number of their entries.
     unknown: BTreeMap<String, u64>,
@@ -150,6 +151,12 @@ impl Import {
                 self.term = term.ok_or_else(|| failed(format!("the term {}", hex(&value))))?;
                 return Ok(());
             }
+            // Data that returns unchanged to the same members must not get their former cluster ID,
+            // because the index, and with etcd 3.4 the term, begins again.
+            Some(Bucket::Meta) if key == ORIGIN => {
+                self.add_to_checksum(&key, &value);
+                return Ok(());
+            }
             _ if LEFT_BEHIND.contains(&name) => return Ok(()),
             Some(_) => {}
             None => {
@@ -165,10 +172,14 @@ impl Import {
 
     fn record(&mut self, bucket: Bucket, key: Bytes, value: Bytes) -> Result<(), Fatal> {
         if matches!(bucket, Bucket::Key | Bucket::Lease | Bucket::AuthUsers | Bucket::AuthRoles) {
-            let checksum = crc32c::crc32c_append(crc32c::crc32c(&key), &value);
-            self.checksum = self.checksum.wrapping_add(checksum.into());
+            self.add_to_checksum(&key, &value);
         }
         self.restorer.record(bucket, key, value)
+    }
+
+    fn add_to_checksum(&mut self, key: &[u8], value: &[u8]) {
+        let checksum = crc32c::crc32c_append(crc32c::crc32c(key), value);
+        self.checksum = self.checksum.wrapping_add(checksum.into());
     }
 
     /// Buckets that were not imported because they are unknown, with the number of their entries.

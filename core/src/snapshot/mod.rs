@@ -32,6 +32,9 @@ pub use import::{Import, ImportError, NewCluster, Predecessor};
 const CONSISTENT_INDEX: &[u8] = b"consistent_index";
 const TERM: &[u8] = b"term";
 const CONF_STATE: &[u8] = b"confState";
+/// Coracle's own key there: the ID of the cluster that has exported the state. etcd ignores the
+/// key, and keeps it in its own snapshots.
+const ORIGIN: &[u8] = b"coracleClusterID";
 /// The value in a removed member's entry.
 const REMOVED: &[u8] = b"removed";
 

@@ -6,8 +6,17 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use coracle_core::api::etcdserverpb::StatusRequest;
-use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::cluster::{Cluster, Kind, http_get};
+use coracle_tests::http::HttpClient;
+use coracle_tests::programs::{self, EtcdctlRelease};
+use coracle_tests::raw::{RawClient, leader_of};
+use coracle_tests::running::eventually;
+use futures_util::future::try_join_all;
+use http::Method;
+use serde_json::json;
 
 use crate::snapshots::{add_users, check, check_users, coracle_utl, etcdctl, member, run};
 
@@ -167,6 +176,101 @@ async fn fs_01_members_that_were_killed_under_load_go_back_with_all_writes() -> 
     Ok(())
 }
 
+/// The leader's log ends with uncommitted transactions. By its own rules, etcd 3.5.1 would carry
+/// out the first one, and crash at the second one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs etcd"]
+async fn fs_01_etcd_commits_the_last_entries_with_coracles_outcome() -> Result<()> {
+    // A leader without a quorum accepts requests for about one election timeout.
+    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &["--election-timeout=4000"])?;
+    add_users(&cluster)?;
+    etcdctl(&cluster, "put /own before")?;
+    let clients = (0..3).map(|index| RawClient::connect(cluster.endpoint(index)));
+    let leader = leader_of(&try_join_all(clients).await?).await?;
+    etcdctl(&cluster, "auth enable")?;
+    let address = cluster.client_address(leader);
+    let log_in = async |name: &str, password: &str| {
+        let login = json!({ "name": name, "password": password }).to_string();
+        let reply = HttpClient::new(&address).post("/v3/auth/authenticate", &login).await?;
+        reply.json()["token"].as_str().map(str::to_owned).context("a token")
+    };
+    let (eve, root) = (log_in("eve", "password").await?, log_in("root", "secret").await?);
+    // A follower that has not applied and stored the changes of users could not be converted.
+    cluster.wait_healthy()?;
+    let others = [(leader + 1) % 3, (leader + 2) % 3];
+    cluster.stop(others[0])?;
+    cluster.kill(others[1])?;
+
+    let (own, other) = (STANDARD.encode("/own"), STANDARD.encode("/other"));
+    let denied = json!([{ "requestTxn": { "success": [{ "requestPut": { "key": other } }] } }]);
+    let without_key = json!([
+        { "requestDeleteRange": { "key": own, "range_end": STANDARD.encode("\0") } },
+        { "requestPut": { "key": own, "ignore_value": true } },
+    ]);
+    let permitted = json!([{ "requestPut": { "key": own, "value": STANDARD.encode("after") } }]);
+    for (token, success) in [(&eve, denied), (&root, without_key), (&eve, permitted)] {
+        let (mut client, token) = (HttpClient::new(&address), token.to_owned());
+        tokio::spawn(async move {
+            let (headers, body) = ([("authorization", &*token)], json!({ "success": success }));
+            client.ask(Method::POST, "/v3/kv/txn", &headers, body.to_string()).await
+        });
+    }
+    let is_pending = |metrics: String| metrics.contains("etcd_server_proposals_pending 3\n");
+    eventually("three proposals", || http_get(&address, "/metrics").is_ok_and(is_pending))?;
+    cluster.stop(leader)?;
+
+    let mut check = coracle_utl()?;
+    check.args(["to-etcd", "--dry-run", "--data-dir"]).arg(cluster.data_dir(leader));
+    ensure!(run(&mut check)?.contains("can become"));
+    ensure!(
+        fs::read_to_string(cluster.data_dir(leader).join("member/snap/db"))?
+            .contains("placeholder")
+    );
+    // Of these two, only the former leader can be elected.
+    for index in [leader, others[0]] {
+        cluster.convert_to_etcd(index)?;
+        cluster.replace_program(index, Kind::Etcd);
+        cluster.restart(index)?;
+    }
+    cluster.wait_healthy().with_context(|| cluster.log_tails())?;
+    let mut get = Command::new(programs::etcdctl(EtcdctlRelease::V35)?);
+    get.args(["--endpoints", &address, "--user=root:secret", "get", "/", "--prefix"]);
+    let found = run(&mut get)?;
+    ensure!(found == "/own\nafter\n", "{found}");
+    Ok(())
+}
+
+/// Replaces the only member's data by a restored snapshot of it.
+fn restore_own_snapshot(cluster: &mut Cluster) -> Result<()> {
+    let (file, data) = (cluster.folder().join("s.db"), cluster.data_dir(0));
+    etcdctl(cluster, &format!("snapshot save {}", file.display()))?;
+    cluster.stop(0)?;
+    fs::remove_dir_all(&data)?;
+    let mut restore = coracle_utl()?;
+    restore.args(["snapshot", "restore"]).arg(file).arg("--data-dir").arg(data);
+    restore.args(["--name=n1", "--initial-cluster", cluster.initial_cluster(0)]);
+    restore.arg(format!("--initial-advertise-peer-urls=http://{}", cluster.peer_address(0)));
+    run(&mut restore).map(drop)
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn mnt_07_unchanged_data_gets_a_new_cluster_id_at_each_move_by_snapshot() -> Result<()> {
+    for etcd in [Kind::Etcd, Kind::Etcd34] {
+        let mut cluster = Cluster::start_with(etcd, 1, &QUICK)?;
+        let mut ids = vec![remembered(&cluster).await?.0[0]];
+        for _ in 0..2 {
+            restore_own_snapshot(&mut cluster)?;
+            cluster.move_to(Kind::Coracle)?;
+            let id = remembered(&cluster).await?.0[0];
+            ensure!(!ids.contains(&id), "{etcd:?}: {id:x} is used again");
+            ids.push(id);
+            cluster.move_to(etcd)?;
+        }
+    }
+    Ok(())
+}
+
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn mnt_07_the_term_continues_after_a_move_by_snapshot() -> Result<()> {
@@ -174,14 +278,7 @@ async fn mnt_07_the_term_continues_after_a_move_by_snapshot() -> Result<()> {
     (0..3).try_for_each(|_| cluster.move_to(Kind::Etcd))?;
     etcdctl(&cluster, "put a 1")?;
     let term = remembered(&cluster).await?.1[0];
-    let (file, data) = (cluster.folder().join("s.db"), cluster.data_dir(0));
-    etcdctl(&cluster, &format!("snapshot save {}", file.display()))?;
-    cluster.stop(0)?;
-    fs::remove_dir_all(&data)?;
-    let mut restore = coracle_utl()?;
-    restore.args(["snapshot", "restore"]).arg(file).arg("--data-dir").arg(data);
-    restore.args(["--name=n1", "--initial-cluster", cluster.initial_cluster(0)]);
-    run(restore.arg(format!("--initial-advertise-peer-urls=http://{}", cluster.peer_address(0))))?;
+    restore_own_snapshot(&mut cluster)?;
     ensure!(refusal(&mut cluster, Kind::Etcd)?.is_some(), "etcd starts on a restored directory");
     cluster.move_to(Kind::Coracle)?;
     ensure!(remembered(&cluster).await?.1[0] > term);
