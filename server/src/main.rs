@@ -141,10 +141,15 @@ fn grpc_proxy() -> ExitCode {
     ExitCode::FAILURE
 }
 
+const REMOVED_AND_FORCED: &str = "--force-new-cluster cannot continue with a removed member. To \
+    make a new cluster of its data, run `coracle utl snapshot restore FILE --skip-hash-check \
+    --data-dir=NEW-DIRECTORY` with the file member/snap/db-* that does not end in .complete";
+
 /// Runs the server until a signal comes or the node stops.
 fn run(config: Config) -> Result<ExitCode> {
     descriptors::raise()?;
     ignore_strangers();
+    let may_be_last_copy = config.node.force_new_cluster;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (server, ended) = runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate()).context("cannot watch signals")?;
@@ -183,6 +188,10 @@ fn run(config: Config) -> Result<ExitCode> {
             if matches!(reason, StopReason::Removed) {
                 let error = "the member has been permanently removed from the cluster";
                 tracing::warn!(error, "server error");
+                if may_be_last_copy {
+                    tracing::error!(target: FATAL, "{REMOVED_AND_FORCED}");
+                    return Ok(ExitCode::FAILURE);
+                }
                 tracing::warn!("data-dir used by this member must be removed");
             }
             tracing::info!(?reason, "the member has stopped");

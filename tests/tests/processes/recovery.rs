@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind, copy_folder};
 use coracle_tests::programs;
 use coracle_tests::running::eventually;
@@ -126,4 +126,40 @@ fn the_last_copy_continues_alone_under_another_name_and_address() -> Result<()> 
         check_all_have_the_saved_value(&mut rescued)?;
     }
     Ok(())
+}
+
+#[test]
+fn a_removed_member_cannot_be_forced_but_its_database_can_be_restored() -> Result<()> {
+    let mut lost = Cluster::start_with(Kind::Coracle, 3, &["--strict-reconfig-check=false"])?;
+    // Without the third member, the removal is committed only if the removed member has it.
+    lost.stop(2)?;
+    lost.wait_healthy()?;
+    ctl(&lost, 1, &["put", "a", "saved"])?;
+    // A stop writes the key to the database.
+    lost.stop(1)?;
+    lost.restart(1)?;
+    lost.wait_healthy()?;
+    let list = ctl(&lost, 0, &["member", "list"])?;
+    let id = list.lines().find(|line| line.contains(", n2, ")).and_then(|it| it.split(',').next());
+    // The removal costs the quorum, so its confirmation may not arrive.
+    _ = ctl(&lost, 0, &["member", "remove", id.context("n2 is listed")?]);
+    lost.wait_for_exit(1)?;
+
+    let copy = |new: &Cluster, member| copy_folder(&lost.data_dir(1), &new.data_dir(member));
+    let refused = Cluster::start_prepared(Kind::Coracle, 1, &["--force-new-cluster"], copy).err();
+    let refused = format!("{refused:?}");
+    ensure!(
+        refused.contains("exit status: 1") && refused.contains("snapshot restore"),
+        "{refused}"
+    );
+
+    let database = lost.data_dir(1).join("member/snap/db-0000000000000001");
+    let mut rescued = Cluster::start_prepared(Kind::Coracle, 1, &[], |new, member| {
+        let mut restore = Command::new(programs::coracle()?);
+        restore.args(["utl", "snapshot", "restore", "--skip-hash-check"]).arg(&database);
+        restore.arg("--data-dir").arg(new.data_dir(member));
+        ensure!(restore.output()?.status.success());
+        Ok(())
+    })?;
+    check_all_have_the_saved_value(&mut rescued)
 }
