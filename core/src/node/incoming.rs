@@ -106,7 +106,15 @@ impl<P: Platform> Node<P> {
             Ok(_) if !done => {}
             Ok(_) => peer.snapshots_received.add(1),
             Err(text) if text == AT_WORK_TEXT => {}
-            Err(_) => peer.snapshots_receive_failed.add(1),
+            Err(error) => {
+                peer.snapshots_receive_failed.add(1);
+                let remote_snapshot_sender_id = format!("{from:x}");
+                tracing::warn!(
+                    remote_snapshot_sender_id,
+                    error,
+                    "failed to save incoming database snapshot"
+                );
+            }
         }
         taken
     }

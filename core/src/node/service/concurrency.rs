@@ -64,7 +64,8 @@ impl<P: Platform> Drop for Place<P> {
         }
         let (node, leave) = (self.node.clone(), leave(&self.key, self.revision));
         drop(P::Runtime::spawn(async move {
-            // If this fails, the key is deleted when its lease ends.
+            // If this fails, the key is deleted when its lease ends. It is not tried again: the
+            // session may have queued up again meanwhile, and hold the lock with the same key.
             let _ = node.txn(&Caller::Internal, leave).await;
         }));
     }
