@@ -404,7 +404,6 @@ fn serve_peers(
 ) {
     let info = member.info();
     let identity = Identity { cluster_id: info.cluster_id, member_id: info.member_id };
-    member.platform().set_identity(identity);
     // Peers are no longer served once the node has stopped, while clients still get an error from
     // it.
     let deaf = stopping.child_token();
@@ -413,6 +412,14 @@ fn serve_peers(
         stopped.0.stopped().await;
         stopped.1.cancel();
     });
+    // The member owns the transport, so the transport must not own the member.
+    let (weak, stopped) = (Arc::downgrade(member), deaf.clone());
+    let reverse = member.platform().reverse().clone();
+    reverse.answer_with(move |from, request| {
+        let member = weak.upgrade().filter(|_| !stopped.is_cancelled())?;
+        Some(Box::pin(async move { member.handle_peer(from, request).await }))
+    });
+    member.platform().set_identity(identity);
     for (listener, tls) in listeners {
         let (member, told, ruled) = (member.clone(), member.clone(), member.clone());
         let traffic = member.platform().traffic().clone();
@@ -434,6 +441,7 @@ fn serve_peers(
             tls,
             handshakes,
             traffic,
+            reverse: reverse.clone(),
             stopping,
         };
         tokio::spawn(peers.serve(listener));

@@ -12,7 +12,9 @@ use coracle_core::platform::{Disk, Passwords, Platform, TokenSigner, Transport, 
 
 pub(crate) use self::disk::NativeDisk;
 use self::runtime::TurnRuntime;
-pub(crate) use self::transport::{Handshakes, Identity, PeerListener, TcpTransport, Traffic};
+pub(crate) use self::transport::{
+    Handshakes, Identity, PeerListener, Reverse, TcpTransport, Traffic,
+};
 use self::worker::ThreadWorker;
 use crate::secrets::Secrets;
 
@@ -36,6 +38,11 @@ impl Native {
     /// The traffic with other members.
     pub(crate) fn traffic(&self) -> &Traffic {
         self.transport.traffic()
+    }
+
+    /// The requests against the direction of a connection.
+    pub(crate) fn reverse(&self) -> &Reverse {
+        self.transport.reverse()
     }
 
     /// Tells the transport this member's identity, once the node knows it.

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind, copy_folder};
 use coracle_tests::programs;
-use coracle_tests::running::eventually;
+use coracle_tests::running::{eventually, free_port};
 
 /// The output of `coracle` with the arguments `words`.
 fn coracle(words: &[&str]) -> Result<String> {
@@ -162,4 +162,20 @@ fn a_removed_member_cannot_be_forced_but_its_database_can_be_restored() -> Resul
         Ok(())
     })?;
     check_all_have_the_saved_value(&mut rescued)
+}
+
+#[test]
+fn two_members_serve_after_a_mistyped_peer_url_until_it_is_corrected() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Coracle, 2)?;
+    let list = ctl(&cluster, 0, &["member", "list"])?;
+    let id = list.lines().find(|line| line.contains(", n2, ")).and_then(|it| it.split(',').next());
+    let id = id.context("n2 is listed")?;
+    for address in [format!("127.0.0.1:{}", free_port()?), cluster.peer_address(1)] {
+        ctl(&cluster, 0, &["member", "update", id, &format!("--peer-urls=http://{address}")])?;
+        // The restart ends the connections to the former URL.
+        cluster.move_to(Kind::Coracle)?;
+        ctl(&cluster, 0, &["put", "a", &address])?;
+        ensure!(ctl(&cluster, 1, &["get", "a", "--print-value-only"])?.trim() == address);
+    }
+    Ok(())
 }

@@ -233,6 +233,9 @@ pub struct Hello {
     /// The newest protocol that the sender knows. 0 from commit 0040950, which knows 1.
     #[prost(uint32, tag = "6")]
     pub newest_protocol: u32,
+    /// Set by the side that connects if it also answers requests on this connection.
+    #[prost(bool, tag = "7")]
+    pub answers_requests: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerRequest {

@@ -10,16 +10,18 @@ use coracle_core::api::coraclepb::{Hello, Members, PeerRequest, PeerResponse};
 use coracle_core::api::coraclepb::{peer_request::Request, peer_response::Response};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::calls::{Calls, Outgoing, reply};
 use super::frame::{self, FrameReader, Kind, MAX_FRAME, MAX_HELLO};
 use super::nameless::Place;
 use super::page;
 use super::status::Ends;
 use super::traffic::{PeerTraffic, Traffic};
 use super::{
-    HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, Handshakes, Identity, MAX_IN_FLIGHT, STRANGER_IDLE,
+    HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, Handshakes, Identity, MAX_IN_FLIGHT, Reverse, STRANGER_IDLE,
     check_hello, hello, is_foreign, prepare, release_of,
 };
 use crate::front::io::{Socket, flushing};
@@ -45,6 +47,7 @@ pub(crate) struct PeerListener<H, K, V, P> {
     pub(crate) tls: Option<Arc<Acceptor>>,
     pub(crate) handshakes: Handshakes,
     pub(crate) traffic: Traffic,
+    pub(crate) reverse: Reverse,
     pub(crate) stopping: CancellationToken,
 }
 
@@ -158,7 +161,8 @@ where
                 return Err(frame::invalid("a request from outside the cluster".to_owned()));
             }
             let answer = (self.handle)(0, message).await;
-            reply(socket, &traffic, request.id, &answer).await?;
+            socket.room().await?;
+            reply(socket, &traffic, request.id, &answer)?;
         }
     }
 
@@ -178,8 +182,8 @@ where
         ended
     }
 
-    /// Answers requests until the connection breaks. `known` turns true once the peer is in the
-    /// member table.
+    /// Answers requests until the connection breaks, and sends those for which the peer could not
+    /// be dialled. `known` is set once the peer is in the member table.
     async fn converse(
         &self,
         socket: &Socket,
@@ -191,7 +195,8 @@ where
         let from = ends.peer;
         let mut traffic = self.traffic.peer(0);
         let mut io = socket.io(Bytes::new());
-        let mut answers = FuturesUnordered::new();
+        let (mut calls, mut answers) = (Calls::default(), FuturesUnordered::new());
+        let mut diverted = None;
         loop {
             tokio::select! {
                 request = reader.next(&mut io, MAX_FRAME), if answers.len() < MAX_IN_FLIGHT => {
@@ -200,14 +205,25 @@ where
                         traffic = self.traffic.peer(from);
                         traffic.status.established(ends, release_of(theirs));
                         *known = Some(traffic.clone());
+                        diverted = theirs.answers_requests.then(|| self.reverse.register(from));
                     }
                     traffic.received(request.payload.len());
+                    if request.kind == Kind::Response {
+                        calls.answer(request)?;
+                        continue;
+                    }
                     let message = frame::decode::<PeerRequest>(request.payload)?;
                     let answer = (self.handle)(from, message);
                     answers.push(async move { (request.id, answer.await) });
                 }
                 Some((id, answer)) = answers.next(), if !answers.is_empty() => {
-                    reply(socket, &traffic, id, &answer).await?;
+                    // These waits end, because the dialling side always reads.
+                    socket.room().await?;
+                    reply(socket, &traffic, id, &answer)?;
+                }
+                Some(request) = next_of(&mut diverted) => {
+                    socket.room().await?;
+                    calls.send(socket, &traffic, request);
                 }
             }
         }
@@ -246,18 +262,6 @@ where
     }
 }
 
-async fn reply(
-    socket: &Socket,
-    traffic: &PeerTraffic,
-    id: u64,
-    answer: &PeerResponse,
-) -> io::Result<()> {
-    let Some(frame) = frame::encode(id, Kind::Response, answer) else {
-        return Err(frame::invalid("an answer is too large".to_owned()));
-    };
-    // This wait ends, because the dialling side always reads.
-    socket.room().await?;
-    traffic.sent(frame.len());
-    socket.push(&frame);
-    Ok(())
+async fn next_of(queue: &mut Option<mpsc::Receiver<Outgoing>>) -> Option<Outgoing> {
+    queue.as_mut()?.recv().await
 }

@@ -9,6 +9,9 @@
 //! acceptor   Hello(cluster, from, to)      Response 2, Response 1, …
 //! ```
 //!
+//! While a member cannot dial a peer, it sends its requests on the connection that this peer has
+//! opened ([`reverse`]), if the peer's Hello allows that.
+//!
 //! Both sides check the other's [`Hello`]: another cluster, another member than the intended one,
 //! or a release that does not know the cluster's [`protocol`] ends the connection before any
 //! request. A process that does not know its cluster yet sends cluster 0. It may only send
@@ -19,12 +22,14 @@
 //! [`UNACKNOWLEDGED`]. So after a network partition members connect again at once, instead of
 //! waiting for TCP's growing retransmission timer.
 
+mod calls;
 mod frame;
 mod handshakes;
 mod listener;
 mod nameless;
 mod page;
 mod peer;
+mod reverse;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -50,6 +55,7 @@ use tokio::time::timeout;
 pub(crate) use self::handshakes::Handshakes;
 pub(crate) use self::listener::PeerListener;
 use self::peer::{Dialler, Peer};
+pub(crate) use self::reverse::Reverse;
 pub(crate) use self::traffic::Traffic;
 use crate::net::Bare;
 use crate::tls::Connector;
@@ -89,6 +95,7 @@ struct Peers {
     /// The local address to dial from, if it matters.
     local: Option<IpAddr>,
     traffic: Traffic,
+    reverse: Reverse,
     by_key: Mutex<BTreeMap<PeerKey, Peer>>,
 }
 
@@ -117,14 +124,19 @@ impl TcpTransport {
         local: Option<IpAddr>,
     ) -> TcpTransport {
         let (identity, _) = watch::channel(None);
-        let (traffic, by_key) = Default::default();
-        let peers = Peers { runtime, handshakes, tls: Arc::new(tls), local, traffic, by_key };
+        let (tls, (traffic, reverse, by_key)) = (Arc::new(tls), Default::default());
+        let peers = Peers { runtime, handshakes, tls, local, traffic, reverse, by_key };
         TcpTransport { identity, peers: Arc::new(peers) }
     }
 
     /// Counters of the traffic in both directions, which listeners also use.
     pub(crate) fn traffic(&self) -> &Traffic {
         &self.peers.traffic
+    }
+
+    /// The state of requests against the direction of a connection, which listeners also use.
+    pub(crate) fn reverse(&self) -> &Reverse {
+        &self.peers.reverse
     }
 
     /// Sets this member's identity. Requests other than `Members` wait for it, because Raft may
@@ -173,13 +185,15 @@ impl Peers {
         by_key.retain(|other, _| {
             (other.id, &other.urls, other.is_bulk) != (key.id, &key.urls, is_bulk)
         });
-        let hello = hello(own, key.id, protocol);
+        let answers_requests = own.is_some() && id != 0 && !is_bulk && self.reverse.answers();
+        let hello = Hello { answers_requests, ..hello(own, key.id, protocol) };
         let dialler = Dialler {
             urls: Arc::new(Mutex::new(urls)),
             hello,
             handshakes: self.handshakes.clone(),
             tls: self.tls.clone(),
             local: self.local,
+            reverse: self.reverse.clone(),
         };
         let peer = Peer::start(&self.runtime, dialler, self.traffic.peer(key.id));
         by_key.insert(key, peer.clone());
@@ -197,6 +211,7 @@ fn hello(own: Option<Identity>, to: u64, protocol: u32) -> Hello {
         to,
         release: protocol::RELEASE.to_owned(),
         newest_protocol: protocol::NEWEST,
+        answers_requests: false,
     }
 }
 

@@ -1,26 +1,29 @@
 //! The dialling side: sends requests to one peer.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_core::api::coraclepb::{Hello, PeerRequest, PeerResponse};
+use coracle_core::api::coraclepb::{Hello, PeerRequest};
 use coracle_core::node::OTHER_CLUSTER_REMEDY;
 use coracle_core::platform::TransportError;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
+use super::calls::{Answer, Calls, Outgoing, reply};
 use super::frame::{self, FrameReader, Kind, MAX_FRAME, MAX_HELLO};
 use super::status::Ends;
 use super::traffic::PeerTraffic;
 use super::{
-    DIAL_TIMEOUT, HELLO_TIMEOUT, Handshakes, MAX_IN_FLIGHT, check_hello, is_foreign, page, prepare,
-    release_of,
+    DIAL_TIMEOUT, HELLO_TIMEOUT, Handshakes, MAX_IN_FLIGHT, Reverse, check_hello, is_foreign, page,
+    prepare, release_of,
 };
 use crate::config::urls::Url;
 use crate::front::io::{Socket, flushing};
@@ -33,24 +36,19 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 const NEEDS_TCP: &str = "members need a TCP connection to each other, without an HTTP proxy";
 
-type Answer = Result<PeerResponse, TransportError>;
+/// The ID of the next request. IDs are unique in the process, because the requests of several
+/// [`Peer`]s can share the connection that the peer has opened.
+static NEXT_ID: AtomicU64 = AtomicU64::new(0);
 
 /// A handle to the task that owns the connection. The task ends with the last handle.
 #[derive(Clone)]
 pub(super) struct Peer {
     queue: mpsc::Sender<Outgoing>,
-    next_id: Arc<AtomicU64>,
     urls: Urls,
 }
 
 /// The URLs for the next connection.
 type Urls = Arc<Mutex<Vec<String>>>;
-
-struct Outgoing {
-    id: u64,
-    frame: Bytes,
-    answer: oneshot::Sender<Answer>,
-}
 
 impl Peer {
     /// Starts the task, which dials at the first request.
@@ -58,7 +56,7 @@ impl Peer {
         let (queue, requests) = mpsc::channel(MAX_IN_FLIGHT);
         let urls = dialler.urls.clone();
         runtime.spawn(run(requests, dialler, traffic));
-        Peer { queue, next_id: Arc::default(), urls }
+        Peer { queue, urls }
     }
 
     /// Sets the peer's URLs for later connections. The current one stays.
@@ -70,7 +68,7 @@ impl Peer {
     }
 
     pub(super) async fn call(&self, request: &PeerRequest) -> Answer {
-        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
         let Some(frame) = frame::encode(id, Kind::Request, request) else {
             return Err(TransportError::Unreachable("the request is too large".to_owned()));
         };
@@ -90,14 +88,30 @@ async fn run(mut requests: mpsc::Receiver<Outgoing>, dialler: Dialler, traffic: 
     let ends = Ends { local: dialler.hello.from, peer: dialler.hello.to, accepted: false };
     // While this process joins, it asks members that are not its peers yet.
     let is_peer = ends.local != 0 && ends.peer != 0;
+    let mut has_failed = false;
     while let Some(first) = requests.recv().await {
-        let error = match dialler.dial().await {
+        let (mut first, mut attempt) = (Some(first), pin!(dialler.dial()));
+        let dialled = loop {
+            // An attempt can take seconds, and will probably fail like the last one.
+            if has_failed {
+                first = first.and_then(|request| dialler.reverse.send(ends.peer, request));
+            }
+            tokio::select! {
+                dialled = &mut attempt => break dialled,
+                request = requests.recv(), if first.is_none() => match request {
+                    Some(request) => first = Some(request),
+                    None => return,
+                },
+            }
+        };
+        has_failed = dialled.is_err();
+        let error = match dialled {
             Ok((socket, reader, theirs)) => {
                 pause = FIRST_PAUSE;
                 if is_peer {
                     traffic.status.established(ends, release_of(&theirs));
                 }
-                let ended = converse(socket, reader, first, &mut requests, &traffic).await;
+                let ended = dialler.converse(socket, reader, first, &mut requests, &traffic).await;
                 if let Err(error) = ended {
                     traffic.ended(&error);
                     if is_peer {
@@ -110,10 +124,15 @@ async fn run(mut requests: mpsc::Receiver<Outgoing>, dialler: Dialler, traffic: 
         };
         traffic.status.unreachable(ends.peer, &error);
         // Fails at once instead of queueing: the callers repeat votes and entries anyway.
-        _ = first.answer.send(Err(error.clone()));
+        let divert_or_fail = |request| {
+            if let Some(request) = dialler.reverse.send(ends.peer, request) {
+                _ = request.answer.send(Err(error.clone()));
+            }
+        };
+        first.into_iter().for_each(divert_or_fail);
         let until = Instant::now() + pause;
         while let Ok(Some(request)) = timeout_at(until, requests.recv()).await {
-            _ = request.answer.send(Err(error.clone()));
+            divert_or_fail(request);
         }
         pause = (pause * 2).min(LONGEST_PAUSE);
     }
@@ -127,6 +146,7 @@ pub(super) struct Dialler {
     pub(super) tls: Arc<Connector>,
     /// The local address to dial from, if it matters.
     pub(super) local: Option<IpAddr>,
+    pub(super) reverse: Reverse,
 }
 
 impl Dialler {
@@ -171,6 +191,53 @@ impl Dialler {
         let tls = self.tls.clone();
         let handshake = async move { tls.connect(stream, url.host()).await };
         self.handshakes.run(HELLO_TIMEOUT, handshake).await
+    }
+
+    /// Sends requests and passes answers on, until the connection breaks or all handles are
+    /// dropped. Also answers the requests of a peer that cannot dial this member.
+    async fn converse(
+        &self,
+        socket: Socket,
+        mut reader: FrameReader,
+        first: Option<Outgoing>,
+        requests: &mut mpsc::Receiver<Outgoing>,
+        traffic: &PeerTraffic,
+    ) -> io::Result<()> {
+        let (mut calls, mut answers) = (Calls::default(), FuturesUnordered::new());
+        let mut io = socket.io(Bytes::new());
+        let conversation = async {
+            first.into_iter().for_each(|request| calls.send(&socket, traffic, request));
+            loop {
+                // Always reads, even while the peer does not: otherwise two members could wait for
+                // each other. So the peer's requests beyond the limit are dropped, and time out.
+                tokio::select! {
+                    frame = reader.next(&mut io, MAX_FRAME) => {
+                        let frame = frame?;
+                        traffic.received(frame.payload.len());
+                        if frame.kind != Kind::Request {
+                            calls.answer(frame)?;
+                        } else if !self.hello.answers_requests {
+                            return Err(frame::invalid("an unexpected request".to_owned()));
+                        } else if answers.len() < MAX_IN_FLIGHT {
+                            let request = frame::decode(frame.payload)?;
+                            let answer = self.reverse.answer(self.hello.to, request);
+                            let answer = answer.ok_or(io::ErrorKind::ConnectionAborted)?;
+                            answers.push(async move { (frame.id, answer.await) });
+                        }
+                    }
+                    Some((id, answer)) = answers.next(), if socket.has_room() => {
+                        reply(&socket, traffic, id, &answer)?;
+                    }
+                    request = requests.recv(), if socket.has_room() => match request {
+                        Some(request) => calls.send(&socket, traffic, request),
+                        None => return Ok(()),
+                    },
+                    room = socket.room(), if !socket.has_room() => room?,
+                }
+            }
+        };
+        let ended = flushing(&socket, conversation).await.and_then(|ended| ended);
+        ended.inspect_err(|error| calls.fail(error))
     }
 }
 
@@ -232,64 +299,4 @@ async fn greet(
         )));
     }
     Ok((reader, theirs))
-}
-
-/// Sends requests and passes answers on, until the connection breaks or all handles are dropped.
-async fn converse(
-    socket: Socket,
-    mut reader: FrameReader,
-    first: Outgoing,
-    requests: &mut mpsc::Receiver<Outgoing>,
-    traffic: &PeerTraffic,
-) -> io::Result<()> {
-    let mut waiting = BTreeMap::new();
-    let mut io = socket.io(Bytes::new());
-    let conversation = async {
-        traffic.sent(first.frame.len());
-        send(&socket, first, &mut waiting);
-        loop {
-            // Always reads answers, even while the peer reads no requests: otherwise two members
-            // could wait for each other.
-            tokio::select! {
-                frame = reader.next(&mut io, MAX_FRAME) => {
-                    let frame = frame?;
-                    traffic.received(frame.payload.len());
-                    let Some(answer) = waiting.remove(&frame.id) else { continue };
-                    let response = frame::decode::<PeerResponse>(frame.payload)?;
-                    // Fails if the caller has timed out.
-                    _ = oneshot::Sender::<Answer>::send(answer, Ok(response));
-                }
-                request = requests.recv(), if socket.has_room() => match request {
-                    Some(request) => {
-                        traffic.sent(request.frame.len());
-                        send(&socket, request, &mut waiting);
-                    }
-                    None => return Ok::<(), io::Error>(()),
-                },
-                room = socket.room(), if !socket.has_room() => room?,
-            }
-        }
-    };
-    let ended = flushing(&socket, conversation).await;
-    let Err(error) = ended.and_then(|ended| ended) else { return Ok(()) };
-    while let Some((_, answer)) = waiting.pop_first() {
-        _ = answer.send(Err(TransportError::Broken(error.to_string())));
-    }
-    Err(error)
-}
-
-fn send(socket: &Socket, request: Outgoing, waiting: &mut BTreeMap<u64, oneshot::Sender<Answer>>) {
-    if request.answer.is_closed() {
-        return;
-    }
-    if waiting.len() >= MAX_IN_FLIGHT {
-        waiting.retain(|_, answer| !answer.is_closed());
-    }
-    if waiting.len() >= MAX_IN_FLIGHT {
-        let text = "too many requests are under way".to_owned();
-        _ = request.answer.send(Err(TransportError::Unreachable(text)));
-        return;
-    }
-    socket.push(&request.frame);
-    waiting.insert(request.id, request.answer);
 }

@@ -57,6 +57,16 @@ fn serve_with(
     traffic: Traffic,
     stopping: CancellationToken,
 ) {
+    serve_reversed(protocol, listener, traffic, Reverse::default(), stopping);
+}
+
+fn serve_reversed(
+    protocol: u32,
+    listener: AsyncListener,
+    traffic: Traffic,
+    reverse: Reverse,
+    stopping: CancellationToken,
+) {
     let peers = PeerListener {
         identity: Identity { cluster_id: CLUSTER, member_id: 2 },
         handle: answer,
@@ -66,6 +76,7 @@ fn serve_with(
         tls: None,
         handshakes: Handshakes::start().unwrap(),
         traffic,
+        reverse,
         stopping,
     };
     tokio::spawn(peers.serve(listener));
@@ -199,6 +210,37 @@ async fn calls_to_an_unreachable_peer_fail_fast_and_are_repeated() {
     // Requests fail at once until the pause is over.
     while transport.call(target.clone(), read_index(), LIMIT).await.is_err() {
         tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn a_peer_that_cannot_be_dialled_answers_on_its_own_connection_if_its_release_can() {
+    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    for can_answer in [true, false] {
+        let (first, second) = (transport(CLUSTER), nameless());
+        second.set_identity(Identity { cluster_id: CLUSTER, member_id: 2 });
+        if can_answer {
+            first.reverse().answer_with(|from, request| Some(Box::pin(answer(from, request))));
+        }
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let (listener, reverse) = (AsyncListener::Tcp(listener), second.reverse().clone());
+        serve_reversed(protocol::OLDEST, listener, <_>::default(), reverse, <_>::default());
+        let back = |request| second.call(target(1, format!("http://{closed}")), request, LIMIT);
+        assert!(matches!(back(read_index()).await, Err(TransportError::Unreachable(_))));
+
+        let forth = |request| first.call(target(2, url.clone()), request, LIMIT);
+        forth(read_index()).await.unwrap();
+        let (small, large, other) =
+            tokio::join!(back(read_index()), back(propose(4 << 20)), forth(read_index()));
+        other.unwrap();
+        if can_answer {
+            let expected = Response::ReadIndex(pb::ReadIndexResponse { index: 2 });
+            assert_eq!(small.unwrap().response, Some(expected));
+            assert!(matches!(large.unwrap().response, Some(Response::Propose(_))));
+        } else {
+            assert!(matches!(small, Err(TransportError::Unreachable(_))), "{small:?}");
+        }
     }
 }
 
