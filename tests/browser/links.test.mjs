@@ -1,6 +1,6 @@
-// Random experiments have the same trace where their links are opened.
+// Experiments have the same trace where their links are opened.
 import { test } from "node:test";
-import { assert, browser, eventually, lab, open } from "./harness.mjs";
+import { ELECTION_MS, assert, browser, eventually, lab, open, visit } from "./harness.mjs";
 
 const COUNT = process.env.CORACLE_LONG ? 100 : 2;
 
@@ -45,5 +45,26 @@ test("links to random experiments give the same runs in another browser", async 
     await page.goto(await coracle.link());
     await eventually(page, `the end of ${seed}`, (state) => state.paused && state.time_ms === time);
     assert.equal(await lab(page).trace_hash(), hash, `seed ${seed}`);
+  }
+});
+
+test("links of a returning visitor give the same run and keys in another browser", async (t) => {
+  const own = await open(await browser(t), "#laboratory");
+  const other = await open(await browser(t), "#laboratory");
+  const coracle = lab(own);
+  const changes = { 3: { add_node: true }, 5: { remove_node: 2 }, 7: { lose_disk: 3 } };
+  for (let count = 1; count <= 10; count += 1) {
+    await coracle.run(ELECTION_MS);
+    assert.equal((await coracle.exec(`put /visit/${count} hello`)).code, 0);
+    if (changes[count]) await coracle.act(changes[count]);
+    await coracle.run(ELECTION_MS);
+    const [{ time_ms: time }, hash] = [await coracle.state(), await coracle.trace_hash()];
+    await other.goto(await coracle.link());
+    await eventually(other, `visit ${count}`, (state) => state.paused && state.time_ms === time);
+    assert.equal(await lab(other).trace_hash(), hash, `visit ${count}`);
+    const { stdout } = await lab(other).exec("get /visit/ --prefix --print-value-only");
+    assert.equal(stdout, "hello\n".repeat(count));
+    await own.goto("about:blank");
+    await visit(own, "#laboratory");
   }
 });

@@ -2,7 +2,9 @@
 
 use std::io::Write;
 
+use coracle_core::platform::SplitMix64;
 use coracle_tests::laboratory::{Laboratory, settings};
+use coracle_worker::conductor::Boot;
 use coracle_worker::protocol::{Action, Answer, NetworkChange, Report, Request};
 use flate2::Compression;
 use flate2::write::DeflateEncoder;
@@ -61,16 +63,76 @@ fn a_link_to_an_earlier_moment_ends_there() {
     assert_eq!(other.state(), state);
 }
 
+/// The laboratory of the next visit, which continues with the disks of this one.
+fn next_visit(lab: &Laboratory) -> Laboratory {
+    let (memory, disks) = (lab.memory.clone(), lab.images());
+    Laboratory::boot(Boot { settings: settings(3, 1), memory, disks })
+}
+
+/// Opens a link to the present moment in another laboratory, and returns both.
+#[track_caller]
+fn share(lab: &mut Laboratory) -> (String, Laboratory) {
+    let link = lab.text(|id| Request::Link { id, until: None });
+    let mut other = Laboratory::new(settings(1, 1));
+    let loaded = other.ask(|id| Request::Load { id, experiment: link.clone() });
+    assert_eq!(loaded, Ok(Answer::Text(lab.trace_hash())));
+    assert_eq!(other.state(), lab.state());
+    (link, other)
+}
+
 #[test]
-fn a_cluster_that_began_with_data_has_no_link() {
+fn links_of_a_returning_visitor_give_the_same_run_and_keys() {
+    let mut lab = Laboratory::new(settings(3, 1));
+    for visit in 1..=10 {
+        lab.leader();
+        assert_eq!(lab.exec(&format!("put /visit/{visit} hello"), None).code, 0);
+        match visit {
+            3 => lab.act(Action::AddNode(true)),
+            5 => lab.act(Action::RemoveNode(2)),
+            7 => lab.act(Action::LoseDisk(3)),
+            _ => {}
+        }
+        lab.run(5_000);
+        let (link, mut other) = share(&mut lab);
+        let keys = other.exec("get /visit/ --prefix --print-value-only", None).stdout;
+        assert_eq!(keys, "hello\n".repeat(visit));
+        assert!(linked(&link) < 2_500 + 1_500 * visit, "visit {visit}: {}", linked(&link));
+        // Releases that read only version 1 open the links without disks, and reject the others.
+        assert!(link.contains(if visit == 1 { r#""version":1"# } else { r#""version":2"# }));
+        // The receiver of a link can share the run again.
+        share(&mut other);
+        lab = next_visit(&lab);
+    }
+}
+
+#[test]
+fn a_link_shows_disks_that_were_lost_in_an_earlier_visit() {
     let mut lab = Laboratory::new(settings(3, 1));
     lab.leader();
-    let disks = lab.images();
-    let memory = lab.memory.clone();
-    let boot = coracle_worker::conductor::Boot { settings: settings(3, 1), memory, disks };
-    let mut lab = Laboratory::boot(boot);
+    lab.exec("put /a 1", None);
+    lab.run(500);
+    lab.act(Action::LoseDisk(1));
+    lab.act(Action::LoseDisk(2));
+    let mut lab = next_visit(&lab);
+    lab.run(2_000);
+    let nodes = share(&mut lab).1.state().nodes;
+    assert_eq!(nodes.iter().map(|node| node.disk_lost).collect::<Vec<_>>(), [true, true, false]);
+}
+
+#[test]
+fn a_cluster_that_began_with_too_much_data_is_shared_as_a_file() {
+    let mut lab = Laboratory::new(settings(3, 1));
+    lab.leader();
+    let mut random = SplitMix64(1);
+    let value: String = (0..7_000).map(|_| format!("{:x}", random.next_u64())).collect();
+    assert_eq!(lab.exec(&format!("put /large {value}"), None).code, 0);
+    let mut lab = next_visit(&lab);
+    lab.leader();
     let refused = lab.ask(|id| Request::Link { id, until: None }).unwrap_err();
     assert!(refused.contains("save the experiment as a file"), "{refused}");
+    let experiment = lab.text(|id| Request::Save { id });
+    let loaded = Laboratory::new(settings(1, 1)).ask(|id| Request::Load { id, experiment });
+    assert_eq!(loaded, Ok(Answer::Text(lab.trace_hash())));
 }
 
 #[test]

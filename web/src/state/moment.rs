@@ -21,9 +21,11 @@ pub(crate) fn to_fragment(run: &str) -> String {
     format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(encoder.finish().unwrap_or_default()))
 }
 
-/// The run in an address, or `None` if there is none or it is damaged.
+/// The run in an address, or `None` if there is none or it is damaged. Further parts of the
+/// address, from the first `&` on, are ignored.
 pub(crate) fn from_fragment(fragment: &str) -> Option<String> {
-    let bytes = URL_SAFE_NO_PAD.decode(fragment.strip_prefix(PREFIX)?).ok()?;
+    let encoded = fragment.strip_prefix(PREFIX)?.split('&').next()?;
+    let bytes = URL_SAFE_NO_PAD.decode(encoded).ok()?;
     let mut run = String::new();
     let mut decoder = DeflateDecoder::new(bytes.as_slice()).take(TEXT_BYTES_MAX);
     decoder.read_to_string(&mut run).ok()?;
@@ -47,7 +49,10 @@ mod tests {
         assert!(
             fragment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"#=-_".contains(&byte))
         );
+        let in_lesson = format!("{fragment}&lesson=keys&step=first-key");
+        assert_eq!(from_fragment(&in_lesson).as_deref(), Some(run));
         assert_eq!(from_fragment("#run="), None);
+        assert_eq!(from_fragment("#run=&lesson=keys"), None);
         assert_eq!(from_fragment("#run=%%"), None);
         assert_eq!(from_fragment("#terminal-input"), None);
         assert!(is_run("#run=x") && !is_run("#terminal-input"));

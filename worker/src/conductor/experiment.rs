@@ -8,10 +8,15 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Boot, DiskImage};
+use super::{Boot, DiskImage, packed};
 use crate::protocol::{Action, Nanos, NodeNumber, Settings};
 
 const VERSION: u32 = 1;
+/// The version of links that contain `packed_disks`. A release that reads only version 1 would
+/// ignore the disks.
+const PACKED_VERSION: u32 = 2;
+const TOO_MUCH_DATA: &str = "this cluster began with more data than fits into a link: save the \
+                             experiment as a file instead, or start over with empty disks";
 /// How many digits of the trace's hash a link contains; enough to notice a different course.
 const LINKED_HASH: usize = 16;
 
@@ -28,6 +33,9 @@ pub(super) struct Experiment {
     /// The files, in base64.
     #[serde(default)]
     disks: BTreeMap<NodeNumber, BTreeMap<String, String>>,
+    /// The files as [`packed::pack`] writes them, in place of `disks`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    packed_disks: Option<String>,
     pub(super) actions: Vec<(Nanos, Action)>,
     /// The virtual time at which it was saved.
     pub(super) until: Nanos,
@@ -51,6 +59,7 @@ impl Experiment {
             settings: boot.settings.clone(),
             memory: boot.memory.clone(),
             disks: boot.disks.iter().map(|(node, image)| (*node, encode(image))).collect(),
+            packed_disks: None,
             actions: actions.to_vec(),
             until,
             trace_hash,
@@ -63,10 +72,11 @@ impl Experiment {
         let experiment: Experiment = serde_json::from_str(text)
             .map_err(|error| format!("this is not a saved experiment: {error}"))?;
         match experiment.version {
-            VERSION => Ok(experiment),
-            other => {
-                Err(format!("a saved experiment of version {other}; this page reads {VERSION}"))
-            }
+            VERSION | PACKED_VERSION => Ok(experiment),
+            other => Err(format!(
+                "a saved experiment of version {other}; this page reads {VERSION} and \
+                 {PACKED_VERSION}"
+            )),
         }
     }
 
@@ -74,22 +84,34 @@ impl Experiment {
         serde_json::to_string(self).map_err(|error| error.to_string())
     }
 
-    /// The same as a short text for links, without default values. [`Experiment::parse`] reads it.
+    /// An experiment as a short text for links, without default values and with packed disks.
+    /// [`Experiment::parse`] reads it.
     ///
     /// # Errors
-    /// Returns a sentence if the cluster began with data on its disks.
-    pub(super) fn to_link(&self) -> Result<String, String> {
-        if self.memory.is_some() || self.disks.values().any(|files| !files.is_empty()) {
-            return Err("this cluster began with data on its disks, which does not fit into a \
-                        link: save the experiment as a file instead"
-                .to_owned());
-        }
+    /// Returns a sentence if the cluster began with too much data on its disks.
+    pub(super) fn link(
+        boot: &Boot,
+        actions: &[(Nanos, Action)],
+        until: Nanos,
+        trace_hash: &str,
+    ) -> Result<String, String> {
         let json = |value: serde_json::Result<Value>| value.map_err(|error| error.to_string());
-        let usual = Experiment { settings: Settings::default(), ..self.clone() };
-        let usual = json(serde_json::to_value(usual.settings))?;
-        let mut link = json(serde_json::to_value(self))?;
+        let usual = json(serde_json::to_value(Settings::default()))?;
+        // The conductor also ignores a memory that it cannot read.
+        let memory = boot.memory.as_deref().and_then(|text| serde_json::from_str(text).ok());
+        let memory = memory.map(|mut memory: Value| {
+            memory.get_mut("settings").into_iter().for_each(|settings| shorten(settings, &usual));
+            memory.to_string()
+        });
+        let bare = Boot { settings: boot.settings.clone(), memory, disks: BTreeMap::new() };
+        let hash = trace_hash[..LINKED_HASH.min(trace_hash.len())].to_owned();
+        let mut experiment = Experiment::new(&bare, actions, until, hash);
+        if boot.disks.values().any(|files| !files.is_empty()) {
+            experiment.version = PACKED_VERSION;
+            experiment.packed_disks = Some(packed::pack(&boot.disks).ok_or(TOO_MUCH_DATA)?);
+        }
+        let mut link = json(serde_json::to_value(experiment))?;
         shorten(&mut link["settings"], &usual);
-        link["trace_hash"] = self.trace_hash[..LINKED_HASH.min(self.trace_hash.len())].into();
         shorten(&mut link, &serde_json::json!({ "disks": {} }));
         Ok(link.to_string())
     }
@@ -104,11 +126,11 @@ impl Experiment {
             decoded.collect()
         };
         let disks = self.disks.iter().map(|(node, files)| Ok((*node, decode(files)?)));
-        Ok(Boot {
-            settings: self.settings.clone(),
-            memory: self.memory.clone(),
-            disks: disks.collect::<Result<_, String>>()?,
-        })
+        let disks = match &self.packed_disks {
+            Some(text) => packed::unpack(text).ok_or("the disks in this link are damaged")?,
+            None => disks.collect::<Result<_, String>>()?,
+        };
+        Ok(Boot { settings: self.settings.clone(), memory: self.memory.clone(), disks })
     }
 }
 

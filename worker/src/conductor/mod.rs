@@ -24,6 +24,7 @@ mod looks;
 mod network;
 mod nodes;
 mod pace;
+mod packed;
 mod replay;
 mod requests;
 mod round;
@@ -336,8 +337,8 @@ impl Conductor {
         // The trace has one hash, that of now.
         let hash = past.map_or_else(|| self.trace.hash(), |_| String::new());
         let actions: Vec<_> = self.actions.iter().filter(|(at, _)| *at <= until).cloned().collect();
-        let saved = Experiment::new(&self.boot, &actions, until, hash);
-        self.answer(id, saved.to_link().map(Answer::Text));
+        let link = Experiment::link(&self.boot, &actions, until, &hash);
+        self.answer(id, link.map(Answer::Text));
     }
 
     fn answer(&mut self, id: u64, result: Result<Answer, String>) {

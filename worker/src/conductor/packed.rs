@@ -1,0 +1,121 @@
+//! The disks of a cluster as a short text, for links.
+//!
+//! The files are sorted by name, so that the similar files of different nodes follow each other,
+//! and encoded with postcard. Most of their bytes are zeros, which are counted instead, so that the
+//! previous node's file stays within deflate's window of 32 kB. The result is compressed with
+//! deflate and encoded in base64.
+
+use std::collections::BTreeMap;
+use std::io::{Read, Write};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+use flate2::Compression;
+use flate2::read::DeflateDecoder;
+use flate2::write::DeflateEncoder;
+
+use super::DiskImage;
+use crate::protocol::NodeNumber;
+
+/// The maximum length of the text. Some browsers and programs cut longer addresses.
+const TEXT_BYTES_MAX: usize = 64_000;
+/// The maximum size of all files. A short text could otherwise expand to gigabytes.
+const FILES_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// These bytes are followed by the number of further zeros.
+const ZEROS: [u8; 8] = [0; 8];
+
+type Disks = BTreeMap<NodeNumber, DiskImage>;
+
+/// The disks as text, or `None` if they contain too much data.
+pub(super) fn pack(disks: &Disks) -> Option<String> {
+    let mut files = Vec::new();
+    for (node, image) in disks {
+        files.extend(image.iter().map(|(name, bytes)| (name, node, bytes)));
+    }
+    files.sort();
+    let bytes = postcard::to_stdvec(&files).ok().filter(|bytes| bytes.len() <= FILES_BYTES_MAX)?;
+    let mut encoder = DeflateEncoder::new(Vec::new(), Compression::best());
+    encoder.write_all(&count_zeros(&bytes)?).ok()?;
+    Some(STANDARD_NO_PAD.encode(encoder.finish().ok()?)).filter(|text| text.len() <= TEXT_BYTES_MAX)
+}
+
+/// The disks in a text of [`pack`], or `None` if it is damaged.
+pub(super) fn unpack(text: &str) -> Option<Disks> {
+    let compressed = STANDARD_NO_PAD.decode(text).ok()?;
+    let mut counted = Vec::new();
+    let decoder = DeflateDecoder::new(compressed.as_slice());
+    decoder.take(FILES_BYTES_MAX as u64).read_to_end(&mut counted).ok()?;
+    let files: Vec<(String, NodeNumber, Vec<u8>)> =
+        postcard::from_bytes(&restore_zeros(&counted)?).ok()?;
+    let mut disks = Disks::new();
+    for (name, node, bytes) in files {
+        disks.entry(node).or_default().insert(name, bytes);
+    }
+    Some(disks)
+}
+
+/// Splits the bytes after the first [`ZEROS`].
+fn split_after_zeros(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let start = bytes.windows(ZEROS.len()).position(|window| window == ZEROS)?;
+    Some(bytes.split_at(start + ZEROS.len()))
+}
+
+fn count_zeros(mut bytes: &[u8]) -> Option<Vec<u8>> {
+    let mut counted = Vec::new();
+    while let Some((head, rest)) = split_after_zeros(bytes) {
+        let further = rest.iter().take_while(|byte| **byte == 0).count();
+        counted.extend_from_slice(head);
+        counted.extend(postcard::to_stdvec(&further).ok()?);
+        bytes = &rest[further..];
+    }
+    counted.extend_from_slice(bytes);
+    Some(counted)
+}
+
+fn restore_zeros(mut counted: &[u8]) -> Option<Vec<u8>> {
+    let mut bytes = Vec::new();
+    while let Some((head, rest)) = split_after_zeros(counted) {
+        let (further, rest) = postcard::take_from_bytes::<usize>(rest).ok()?;
+        bytes.extend_from_slice(head);
+        let length = bytes.len().checked_add(further).filter(|it| *it <= FILES_BYTES_MAX)?;
+        bytes.resize(length, 0);
+        counted = rest;
+    }
+    bytes.extend_from_slice(counted);
+    Some(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn disks(bytes: Vec<u8>) -> Disks {
+        let image = DiskImage::from([("db".to_owned(), bytes), ("empty".to_owned(), Vec::new())]);
+        Disks::from([(1, image.clone()), (3, image)])
+    }
+
+    #[test]
+    fn zeros_of_any_length_and_place_are_restored() {
+        for length in (0..20).chain([135, 136, 70_000]) {
+            let zeros = vec![0; length];
+            let disks = disks([&zeros[..], &[7], &zeros, &[1, 0, 2], &zeros].concat());
+            assert_eq!(unpack(&pack(&disks).unwrap()), Some(disks), "{length} zeros");
+        }
+    }
+
+    /// Links that were shared contain such texts.
+    #[test]
+    fn the_format_does_not_change() {
+        let expected = disks([&[5][..], &[0; 300], &[6]].concat());
+        assert_eq!(unpack("Y2FKSWJcx8TKAAVLmNiAIsyoIqypuQUllYwMEJqZAQA"), Some(expected));
+    }
+
+    #[test]
+    fn damaged_and_oversized_texts_are_rejected() {
+        let text = pack(&disks((0..=255).collect())).unwrap();
+        assert_eq!(unpack(&text[..text.len() / 8 * 4]), None);
+        assert_eq!(unpack("%"), None);
+        let endless = [&ZEROS[..], &postcard::to_stdvec(&u32::MAX).unwrap()].concat();
+        assert_eq!(restore_zeros(&endless), None);
+    }
+}
