@@ -9,9 +9,15 @@ const problem = async (name, reason = "") => {
   place.hidden = false;
 };
 
+/** @type {(file: string) => Promise<Response>} */
+const download = async (file) => {
+  const response = await fetch(new URL(file, import.meta.url));
+  if (!response.ok) throw new Error(`there is no ${file}`);
+  return response;
+};
+
 const program = async () => {
-  const response = await fetch(new URL("coracle.wasm", import.meta.url));
-  if (!response.ok) throw new Error("there is no coracle.wasm");
+  const response = await download("coracle.wasm");
   // Some servers send another media type. Browsers then do not compile during the download.
   const isKnown = response.headers.get("content-type") === "application/wasm";
   return isKnown
@@ -32,10 +38,36 @@ const isEmbedded = "embed" in document.documentElement.dataset;
 // (worker/src/browser/connection.rs).
 const createsNodes = navigator.userAgent.includes("Gecko/");
 
-// Creates a worker for each message, which has its first message and a port for its control.
-const makeWorkers = ({ data: [start, control] }) => {
+/** @type {(script: string) => string} */
+const inMemory = (script) => URL.createObjectURL(new Blob([script], { type: "text/javascript" }));
+
+/**
+ * Whether workers can start from a script in memory. A content security policy can forbid it.
+ * @type {() => Promise<boolean>}
+ */
+const startsFromMemory = () =>
+  new Promise((resolve) => {
+    const worker = new Worker(inMemory("postMessage(0); close();"), { type: "module" });
+    worker.onmessage = () => resolve(true);
+    worker.onerror = () => resolve(false);
+  }).catch(() => false);
+
+/**
+ * The address of the workers' script. The script fits only this release's program, and the server
+ * may have another release when a node restarts. The tab therefore keeps a copy in memory.
+ * @type {() => Promise<string>}
+ */
+const workerScript = async () => {
+  const texts = ["worker.js", "coracle.js"].map(async (file) => (await download(file)).text());
+  const [isPermitted, worker, glue] = await Promise.all([startsFromMemory(), ...texts]);
+  if (!isPermitted) return new URL("worker.js", import.meta.url).href;
+  return inMemory(worker.replace(/^import .* from "\.\/coracle\.js";$/m, () => glue));
+};
+
+// Creates a worker for a message, which has its first message and a port for its control.
+const makeWorker = (script, [start, control]) => {
   try {
-    const node = new Worker("worker.js", { type: "module", name: "node" });
+    const node = new Worker(script, { type: "module", name: "node" });
     node.onerror = (event) => {
       event.preventDefault();
       control.postMessage(event.message ?? "its script does not run");
@@ -47,22 +79,22 @@ const makeWorkers = ({ data: [start, control] }) => {
   }
 };
 
-const startConductor = (worker, module) => {
+const startConductor = (worker, script, module) => {
   if (!createsNodes) return worker.postMessage({ module });
   const { port1, port2 } = new MessageChannel();
-  port1.onmessage = makeWorkers;
+  port1.onmessage = ({ data }) => makeWorker(script, data);
   worker.postMessage({ module, workerMaker: port2 }, [port2]);
 };
 
 // Starts the conductor's worker before the page. The page takes over the worker and its messages
 // until then (web/src/client.rs). If the worker cannot start, the page shows why.
-const engine = () => {
+const engine = (script) => {
   const early = [];
   try {
     // Frames, lessons and scenarios do not use the disks of the visitor's own cluster.
     const hasOwnCluster = isEmbedded || /lesson=|scenario=/.test(location.hash);
     const name = hasOwnCluster ? "conductor-in-memory" : "conductor";
-    const worker = new Worker("worker.js", { type: "module", name });
+    const worker = new Worker(script, { type: "module", name });
     worker.onmessage = ({ data }) => early.push(data);
     // The event has no message if the script cannot be loaded, for example in browsers without
     // module workers.
@@ -74,21 +106,32 @@ const engine = () => {
   }
 };
 
+// The service worker stores the page's files for visits without a network, and gives this tab only
+// files of its own release. Browsers permit this only with HTTPS or on localhost.
+const keepOffline = async () => {
+  await navigator.serviceWorker.register(new URL("offline.js", import.meta.url));
+  const { content: release } = document.querySelector("meta[name=coracle-release]");
+  const tell = () => navigator.serviceWorker.controller?.postMessage({ release });
+  navigator.serviceWorker.oncontrollerchange = tell;
+  tell();
+};
+
 const start = async () => {
   if (isEmbedded) {
     await parsed;
     await (await import("./frame.js")).wanted;
   }
-  window.engine = engine();
   const glue = import("./coracle.js");
-  const module = await program();
-  if (window.engine.worker) startConductor(window.engine.worker, module);
+  const prepared = workerScript().then((script) => {
+    window.engine = engine(script);
+    return script;
+  });
+  const [script, module] = await Promise.all([prepared, program()]);
+  if (window.engine.worker) startConductor(window.engine.worker, script, module);
   const { default: init } = await glue;
   await parsed;
   await init({ module_or_path: module });
-  // After the page has started, the service worker stores its files for visits without a network.
-  // Browsers permit this only with HTTPS or on localhost.
-  navigator.serviceWorker?.register(new URL("offline.js", import.meta.url)).catch(() => {});
+  keepOffline().catch(() => {});
 };
 
 // Converts a lesson in Markdown from another site (web/src/classroom/load.rs). The program for this

@@ -1,5 +1,7 @@
 // The start of every Web Worker of the laboratory. The first message contains the compiled program,
 // which handles all further messages. The name of the worker selects its task.
+//
+// boot.js replaces the import with the imported script, and starts the workers from the result.
 import { initSync } from "./coracle.js";
 
 /**
@@ -24,6 +26,7 @@ onunhandledrejection = (event) => {
 };
 
 self.host = self;
+self.script = location.href;
 onmessage = ({ data }) => {
   if ("spares" in data) {
     const { spares: length } = /** @type {Prepare} */ (data);
@@ -31,7 +34,7 @@ onmessage = ({ data }) => {
     // The program takes them from here (worker/src/browser/connection.rs). If this fails, it tries
     // again, and reports the error.
     try {
-      self.spares = Array.from({ length }, () => new Worker("worker.js", options));
+      self.spares = Array.from({ length }, () => new Worker(self.script, options));
     } catch {}
     return;
   }

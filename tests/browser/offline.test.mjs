@@ -1,38 +1,232 @@
-// Tests a second visit without a network.
+// Tests the page while its host fails or gets a new release.
+import { createHash } from "node:crypto";
 import { createServer } from "node:http";
 import { test } from "node:test";
-import { browser, ready } from "./harness.mjs";
+import { ELECTION_MS, assert, browser, lab, ready } from "./harness.mjs";
 import { PATIENCE, id } from "./visitor.mjs";
 
 const { CORACLE_URL } = process.env;
+/** With this name of a browser, the page creates the nodes' workers (www/boot.js). */
+const FIREFOX = "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0";
+const NEXT = "0123456789abcdef";
+const FAILURES = /ERR_|status of 503/;
 
-/// Serves the site at an address that the test can close.
+/**
+ * @typedef {Map<string, { type: string, body: Buffer }>} Release the files by name
+ *
+ * @typedef {object} Host a static host in a folder, which ignores queries
+ * @property {string} address
+ * @property {Release} files
+ * @property {Record<string, string>} headers further headers of each answer
+ * @property {(name: string) => "503" | "hang" | "stall" | undefined} [fault]
+ * @property {() => void} close
+ */
+
+/** @type {() => Promise<Release>} */
+async function built() {
+  const names = Object.keys(await (await fetch(`${CORACLE_URL}files.json`)).json());
+  const files = new Map();
+  for (const name of [...names, "files.json"]) {
+    const answer = await fetch(CORACLE_URL + name);
+    const body = Buffer.from(await answer.arrayBuffer());
+    files.set(name, { type: answer.headers.get("content-type"), body });
+  }
+  return files;
+}
+
+/**
+ * A later release, whose programs and scripts fit only each other, and whose lessons have other
+ * titles.
+ * @type {(files: Release) => Release}
+ */
+function successor(files) {
+  const list = JSON.parse(files.get("files.json").body);
+  const present = list["index.html"];
+  const next = new Map();
+  for (const name of Object.keys(list)) {
+    const { type, body: before } = files.get(name);
+    let text = before.toString("latin1").replaceAll(present, NEXT);
+    if (/\.(js|wasm)$/.test(name)) text = text.replaceAll("__wbg_", "__WBG_");
+    if (name.endsWith(".json")) text = text.replace(/"title": ?"/g, "$&Next: ");
+    const body = Buffer.from(text, "latin1");
+    const hash = createHash("sha256").update(body).digest("hex").slice(0, NEXT.length);
+    list[name] = name.endsWith(".html") ? NEXT : hash;
+    next.set(name, { type, body });
+  }
+  const body = Buffer.from(JSON.stringify(list));
+  return next.set("files.json", { type: "application/json", body });
+}
+
+/** @type {(t: import("node:test").TestContext) => Promise<Host>} */
 async function serve(t) {
-  const server = createServer(async ({ url }, response) => {
-    const answer = await fetch(new URL(url, CORACLE_URL));
-    response.writeHead(answer.status, { "content-type": answer.headers.get("content-type") });
-    response.end(Buffer.from(await answer.arrayBuffer()));
+  const host = { files: await built(), headers: {} };
+  const server = createServer(({ url }, response) => {
+    const name = url.split("?")[0].replace("/site/", "") || "index.html";
+    const [file, fault] = [host.files.get(name), host.fault?.(name)];
+    if (fault === "hang") return;
+    if (fault === "503" || !file) return response.writeHead(fault ? 503 : 404).end("failed");
+    const headers = { "content-type": file.type, "cache-control": "no-cache", ...host.headers };
+    response.writeHead(200, headers);
+    if (fault === "stall") response.write(file.body.subarray(0, 100));
+    else response.end(file.body);
   });
   await new Promise((listening) => server.listen(0, "127.0.0.1", listening));
-  const close = () => {
+  host.address = `http://127.0.0.1:${server.address().port}/site/`;
+  host.close = () => {
     server.close();
     server.closeAllConnections();
   };
-  t.after(close);
-  return { address: `http://127.0.0.1:${server.address().port}/`, close };
+  t.after(host.close);
+  return host;
 }
 
-test("after the first visit the page and its lessons work without a network", async (t) => {
-  const { address, close } = await serve(t);
-  const refused = /ERR_CONNECTION_REFUSED/;
-  const page = await (await browser(t, { serviceWorkers: "allow" }, refused)).newPage();
-  await page.goto(address);
+/** Opens the laboratory in a new tab. */
+async function tab(context, host) {
+  const page = await context.newPage();
+  await page.goto(`${host.address}#laboratory`);
   await ready(page);
-  // The service worker becomes active when it has stored all files.
-  await page.evaluate(() => navigator.serviceWorker.ready.then(() => undefined));
-  close();
+  return page;
+}
+
+/** The release of the page. */
+const release = (page) => page.locator("meta[name=coracle-release]").getAttribute("content");
+
+/** Waits until the service worker controls the page, and the newest copy is of its release. */
+async function stored(page) {
+  const wanted = await release(page);
+  const newest = async () => navigator.serviceWorker.controller &&
+    (await caches.match("newest"))?.text();
+  const end = Date.now() + PATIENCE.timeout;
+  while ((await page.evaluate(newest)) !== wanted) {
+    assert.ok(Date.now() < end, `release ${wanted} is not stored`);
+    await new Promise((resolve) => setTimeout(resolve, 50));
+  }
+}
+
+/** Restarts a node and adds one, each of which needs a new worker. */
+async function startsNodes(page) {
+  const coracle = lab(page);
+  await coracle.run(ELECTION_MS);
+  for (const action of [{ crash: 1 }, { restart: 1 }, { add_node: true }]) {
+    await coracle.act(action);
+    await coracle.run(ELECTION_MS);
+  }
+  const { nodes } = await coracle.state();
+  assert.deepEqual(nodes.map(({ condition }) => condition), ["up", "up", "up", "up"]);
+  assert.equal((await coracle.exec("put a 1")).stdout, "OK\n");
+}
+
+/** Opens a lesson and the program that reads Markdown. Returns whether the lesson is of `NEXT`. */
+async function loadsLesson(page) {
+  await page.evaluate(() => (location.hash = "#lesson=keys"));
+  await page.locator("[data-testid=lesson][data-state=ready]").waitFor(PATIENCE);
+  const read = async () => readLesson(await (await fetch("lessons/en/01-keys.md")).text());
+  assert.ok(JSON.parse(await page.evaluate(read)).lesson);
+  return (await id(page, "lesson").textContent()).includes("Next: ");
+}
+
+for (const [maker, options] of [["the conductor", {}], ["the page", { userAgent: FIREFOX }]]) {
+  test(`an open tab outlives a release if ${maker} creates the workers`, async (t) => {
+    const host = await serve(t);
+    const page = await tab(await browser(t, options), host);
+    const next = successor(host.files);
+    host.files = new Map();
+    await startsNodes(page);
+    host.files = next;
+    assert.equal(await loadsLesson(page), true);
+  });
+
+  test(`a tab keeps its stored release if ${maker} creates the workers`, async (t) => {
+    const host = await serve(t);
+    const context = await browser(t, { ...options, serviceWorkers: "allow" }, FAILURES);
+    const page = await tab(context, host);
+    await stored(page);
+    host.files = successor(host.files);
+    const later = await tab(context, host);
+    assert.equal(await release(later), NEXT);
+    await stored(later);
+    await page.bringToFront();
+    await startsNodes(page);
+    assert.equal(await loadsLesson(page), false);
+
+    // The old copy is deleted when no tab needs it.
+    await page.close();
+    host.fault = () => "503";
+    await later.reload();
+    await ready(later);
+    assert.equal(await release(later), NEXT);
+    host.fault = undefined;
+    const end = Date.now() + PATIENCE.timeout;
+    while ((await later.evaluate(() => caches.keys())).length > 2) {
+      assert.ok(Date.now() < end, "the old copy remains");
+      await later.reload();
+      await ready(later);
+    }
+  });
+}
+
+test("a frame that waits for its click outlives a release", async (t) => {
+  const host = await serve(t);
+  const page = await (await browser(t)).newPage();
+  await page.goto(`${host.address}?embed`, { waitUntil: "networkidle" });
+  host.files = successor(host.files);
+  await page.locator("#begin").click();
+  await ready(page);
+  await startsNodes(page);
+});
+
+test("nodes start on a host whose policy forbids workers from memory", async (t) => {
+  const host = await serve(t);
+  host.headers = { "content-security-policy": "worker-src 'self'" };
+  await startsNodes(await tab(await browser(t, {}, /Content Security Policy/), host));
+});
+
+for (const fault of ["close", "503", "hang", "stall"]) {
+  test(`the stored page and its lessons work if the host fails: ${fault}`, async (t) => {
+    const host = await serve(t);
+    const page = await tab(await browser(t, { serviceWorkers: "allow" }, FAILURES), host);
+    await stored(page);
+    if (fault === "close") host.close();
+    else host.fault = () => fault;
+    await page.reload();
+    await ready(page);
+    await loadsLesson(page);
+    await page.goto(`${host.address}scorm.html?lesson=keys`, { waitUntil: "domcontentloaded" });
+    assert.equal(await page.title(), "Coracle: a lesson");
+  });
+}
+
+for (const [file, fault] of [["boot.js", "503"], ["coracle.wasm", "hang"]]) {
+  test(`the stored page opens if a new release's ${file} fails: ${fault}`, async (t) => {
+    const host = await serve(t);
+    const page = await tab(await browser(t, { serviceWorkers: "allow" }, FAILURES), host);
+    await stored(page);
+    const first = await release(page);
+    host.files = successor(host.files);
+    host.fault = (name) => (name === file ? fault : undefined);
+    await page.reload({ waitUntil: "commit" });
+    await page.waitForFunction(() => window.coracle, undefined, PATIENCE);
+    await ready(page);
+    assert.equal(await release(page), first);
+    assert.equal(await loadsLesson(page), false);
+  });
+}
+
+test("a release that the host has only in part is not stored", async (t) => {
+  const host = await serve(t);
+  const page = await tab(await browser(t, { serviceWorkers: "allow" }, FAILURES), host);
+  await stored(page);
+  const first = await release(page);
+  const old = "lessons/en/keys.json";
+  host.files = successor(host.files).set(old, host.files.get(old));
+  const isAsked = new Promise((asked) => (host.fault = (name) => void (name === old && asked())));
+  await page.reload();
+  await isAsked;
+  // The service worker holds this lock while it stores a release.
+  const lock = `coracle ${host.address} `;
+  await page.evaluate((name) => navigator.locks.request(name, () => {}), lock);
+  host.close();
   await page.reload();
   await ready(page);
-  await id(page, "lesson-link").nth(4).click();
-  await page.locator("[data-testid=lesson][data-state=ready]").waitFor(PATIENCE);
+  assert.equal(await release(page), first);
 });

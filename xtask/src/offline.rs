@@ -1,28 +1,50 @@
-//! Writes the list of the site's files. `www/offline.js` uses it to store them for visits without a
-//! network.
+//! Names the release, and lists its files with their hashes. `www/offline.js` uses both to store
+//! the site for visits without a network, and to keep the files of different releases apart.
 
-use std::collections::hash_map::DefaultHasher;
+use std::collections::BTreeMap;
 use std::fs;
-use std::hash::Hasher;
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use sha2::{Digest, Sha256};
 
 /// The path of the list in the site.
 const LIST: &str = "files.json";
+/// The attributes of the element in each page that receives the name of the release.
+const UNNAMED: &str = r#"name="coracle-release" content="""#;
+/// How many bytes of a hash are listed.
+const HASH_BYTES: usize = 8;
 
-/// Writes the list of these files, which have their paths in the site. Returns the list with its
-/// own path.
-pub(crate) fn list(files: &[(PathBuf, PathBuf)], work: &Path) -> Result<(PathBuf, PathBuf)> {
-    let mut lines = Vec::new();
-    for (from, place) in files {
-        let mut hasher = DefaultHasher::new();
-        hasher.write(&fs::read(from)?);
-        // The names need no escapes in JSON.
-        lines.push(format!("\"{}\":\"{:x}\"", place.display(), hasher.finish()));
+/// Takes the files of the site, each with its path in the site. Returns them with the name of the
+/// release in all pages, and with the list. The name is a hash of all files, and is listed in place
+/// of a page's hash.
+pub(crate) fn release(
+    mut files: Vec<(PathBuf, PathBuf)>,
+    work: &Path,
+) -> Result<Vec<(PathBuf, PathBuf)>> {
+    let mut hashes = BTreeMap::new();
+    for (from, place) in &files {
+        hashes.insert(place.display().to_string(), hash(&fs::read(from)?));
     }
-    lines.sort();
+    let release = hash(&serde_json::to_vec(&hashes)?);
+    let named = format!(r#"name="coracle-release" content="{release}""#);
+    for (from, place) in &mut files {
+        if place.extension().is_some_and(|extension| extension == "html") {
+            let page = fs::read_to_string(&from)?;
+            ensure!(page.contains(UNNAMED), "{} needs <meta {UNNAMED}>", from.display());
+            *from = work.join("pages").join(&place);
+            fs::create_dir_all(from.parent().unwrap_or(work))?;
+            fs::write(from, page.replace(UNNAMED, &named))?;
+            hashes.insert(place.display().to_string(), release.clone());
+        }
+    }
     let list = work.join(LIST);
-    fs::write(&list, format!("{{{}}}\n", lines.join(",\n")))?;
-    Ok((list, PathBuf::from(LIST)))
+    fs::write(&list, serde_json::to_string_pretty(&hashes)? + "\n")?;
+    files.push((list, PathBuf::from(LIST)));
+    Ok(files)
+}
+
+/// The beginning of the SHA-256, in hex.
+fn hash(bytes: &[u8]) -> String {
+    Sha256::digest(bytes)[..HASH_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
 }

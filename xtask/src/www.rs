@@ -97,8 +97,7 @@ pub(crate) fn build(build: Build) -> Result<PathBuf> {
     files.push((glue, PathBuf::from(format!("{NAME}.js"))));
     files.push((module, PathBuf::from(MODULE)));
     files.extend(lessons::files(&compiled, &work)?);
-    files.push(offline::list(&files, &work)?);
-    publish(&files, &dist)?;
+    publish(&offline::release(files, &work)?, &dist)?;
     Ok(dist)
 }
 

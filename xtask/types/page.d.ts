@@ -5,6 +5,8 @@ interface Window {
   engine: { worker?: Worker; early: unknown[] };
   /** In workers: the other end of the messages, and the way to create workers (www/worker.js). */
   host: { postMessage(message: unknown): void };
+  /** In workers: the address of their script. */
+  script: string;
   workerMaker?: MessagePort;
   spares?: Worker[];
   /** The laboratory's API (docs/laboratory-api.md). */
@@ -18,6 +20,8 @@ interface Window {
 /** The events of a service worker (www/offline.js). */
 interface WorkerEvent extends Event {
   request: Request;
+  clientId: string;
+  resultingClientId: string;
   respondWith(response: Response | Promise<Response>): void;
   waitUntil(work: Promise<unknown>): void;
 }
@@ -33,10 +37,17 @@ interface HTMLElementEventMap {
   stepdone: CustomEvent<{ lesson: string; step: string }>;
 }
 
-declare const clients: { claim(): Promise<void> };
+/** A tab or a worker, for the service worker. */
+interface Client {
+  id: string;
+  postMessage(message: unknown): void;
+}
+
+declare const clients: { claim(): Promise<void>; get(id: string): Promise<Client | undefined> };
+declare function skipWaiting(): Promise<void>;
 
 interface ParentNode {
-  querySelector(selectors: "meta[name=coracle-embedding]"): HTMLMetaElement | null;
+  querySelector(selectors: `meta[name=${string}]`): HTMLMetaElement | null;
 }
 
 /** The script that wasm-bindgen generates. */

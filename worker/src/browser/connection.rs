@@ -58,7 +58,7 @@ fn create() -> Result<Worker, JsValue> {
     let options = WorkerOptions::new();
     options.set_type(WorkerType::Module);
     options.set_name("node");
-    Worker::new_with_options("worker.js", &options)
+    Worker::new_with_options(&scope::script(), &options)
 }
 
 impl Drop for Connection {

@@ -23,6 +23,12 @@ fn host() -> DedicatedWorkerGlobalScope {
     host.unwrap_or_else(|_| js_sys::global().into()).unchecked_into()
 }
 
+/// The address of this worker's script, which belongs to the same release as this program.
+pub(super) fn script() -> String {
+    let script = js_sys::Reflect::get(&js_sys::global(), &"script".into());
+    script.ok().and_then(|script| script.as_string()).unwrap_or_default()
+}
+
 /// The port to the page if the page creates the nodes' workers.
 pub(super) fn worker_maker() -> Option<MessagePort> {
     js_sys::Reflect::get(&js_sys::global(), &"workerMaker".into()).ok()?.dyn_into().ok()
