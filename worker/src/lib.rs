@@ -8,6 +8,7 @@
 //! | `client` | the terminal's commands and changes of the membership |
 //! | [`node`] | a process that runs the store's node, as a function of its inputs |
 //! | [`outlook`] | whether the cluster can commit a write |
+//! | `trouble` | what can make a write fail although its nodes reach each other |
 //! | `browser` | the browser's part: Web Workers, the file system, messages |
 
 #![forbid(unsafe_code)]
@@ -20,6 +21,7 @@ pub mod looks;
 pub mod node;
 pub mod outlook;
 pub mod protocol;
+mod trouble;
 
 pub use client::split_words;
 

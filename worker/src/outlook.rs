@@ -3,7 +3,9 @@
 
 use coracle_core::trace::Role;
 
-use crate::protocol::{Condition, Lab, NodeNumber, NodeView};
+use crate::protocol::{Condition, Lab, NodeNumber, NodeView, Refusal};
+pub use crate::trouble::Trouble;
+use crate::trouble::{network, trouble};
 
 /// A link that loses this share of the messages, in millionths, delivers nothing.
 const ALL_PPM: u32 = 1_000_000;
@@ -12,8 +14,13 @@ const ALL_PPM: u32 = 1_000_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outlook {
     /// The leader reaches this number of voters, including itself. It is a majority and commits the
-    /// write.
-    Commits { leader: NodeNumber, reached: usize },
+    /// write. If a write may fail at the node that the terminal uses by default, `only_through`
+    /// lists the voters at which it succeeds.
+    Commits { leader: NodeNumber, reached: usize, only_through: Option<Vec<NodeNumber>> },
+    /// The leader reaches a majority, but not reliably or not in time. The write may fail.
+    Uncertain { leader: NodeNumber, trouble: Trouble },
+    /// The leader reaches a majority, but the cluster rejects puts.
+    Refused { leader: NodeNumber, refusal: Refusal },
     /// A node reaches a majority of the voters, but no such node leads. The write waits for an
     /// election.
     Waits,
@@ -56,28 +63,19 @@ pub fn voters(lab: &Lab) -> Voters<'_> {
 
 /// Determines the result of a write that a client makes now.
 pub fn outlook(lab: &Lab) -> Outlook {
-    let reached = |node: &NodeView, up_to_term: u64| {
-        let others = lab.nodes.iter().filter(|other| {
-            node.voters.contains(&other.member)
-                && other.term <= up_to_term
-                && works(other)
-                && (other.id == node.id || talk(lab, node.id, other.id))
-        });
-        others.count()
-    };
-    let is_majority = |node: &NodeView, count: usize| count > node.voters.len() / 2;
     let able = || lab.nodes.iter().filter(|node| works(node) && node.voters.contains(&node.member));
 
     // A voter with a later term rejects this leader's messages.
     let leaders = able().filter(|node| node.role == Role::Leader);
     let leader = leaders
-        .map(|node| (node, reached(node, node.term)))
-        .filter(|(node, count)| is_majority(node, *count))
+        .map(|node| (node, reached(lab, node, node.term)))
+        .filter(|(node, reached)| is_majority(node, reached.len()))
         .max_by_key(|(node, _)| node.term);
     if let Some((leader, reached)) = leader {
-        return Outlook::Commits { leader: leader.id, reached };
+        return under_leader(lab, leader, &reached);
     }
-    let best = able().map(|node| (node, reached(node, u64::MAX))).max_by_key(|(node, count)| {
+    let counts = able().map(|node| (node, reached(lab, node, u64::MAX).len()));
+    let best = counts.max_by_key(|(node, count)| {
         // Nodes may have different memberships.
         (is_majority(node, *count), *count)
     });
@@ -85,6 +83,49 @@ pub fn outlook(lab: &Lab) -> Outlook {
         Some((node, count)) if is_majority(node, count) => Outlook::Waits,
         best => Outlook::Blocked { reached: best.map_or(0, |(_, count)| count) },
     }
+}
+
+/// The outlook if `leader` reaches these voters, which are a majority.
+fn under_leader(lab: &Lab, leader: &NodeView, reached: &[&NodeView]) -> Outlook {
+    // The terminal sends a write to the first running node that is not a learner.
+    let accepts = |node: &&NodeView| node.condition == Condition::Up && node.role != Role::Learner;
+    let first = lab.nodes.iter().find(accepts).unwrap_or(leader);
+    let first_refusal = first.refusal.filter(|_| reached.contains(&first));
+    if let Some(refusal) = leader.refusal.or(first_refusal) {
+        return Outlook::Refused { leader: leader.id, refusal };
+    }
+    let (mut sound, mut troubles) = (Vec::new(), Vec::new());
+    for node in reached {
+        match trouble(lab, leader, node) {
+            Some(trouble) => troubles.push(trouble),
+            None => sound.push(node.id),
+        }
+    }
+    match troubles.into_iter().min() {
+        Some(trouble) if !is_majority(leader, sound.len()) => {
+            Outlook::Uncertain { leader: leader.id, trouble }
+        }
+        _ => Outlook::Commits {
+            leader: leader.id,
+            reached: reached.len(),
+            only_through: (!sound.contains(&first.id)).then_some(sound),
+        },
+    }
+}
+
+/// The working voters up to this term that `node` reaches, including itself.
+fn reached<'a>(lab: &'a Lab, node: &NodeView, up_to_term: u64) -> Vec<&'a NodeView> {
+    let others = lab.nodes.iter().filter(|other| {
+        node.voters.contains(&other.member)
+            && other.term <= up_to_term
+            && works(other)
+            && (other.id == node.id || talk(lab, node.id, other.id))
+    });
+    others.collect()
+}
+
+fn is_majority(node: &NodeView, count: usize) -> bool {
+    count > node.voters.len() / 2
 }
 
 /// Whether a node can store a write: it runs, and its disk has space.
@@ -97,8 +138,7 @@ fn works(node: &NodeView) -> bool {
 fn talk(lab: &Lab, one: NodeNumber, other: NodeNumber) -> bool {
     let passes = |from: NodeNumber, to: NodeNumber| {
         let way = lab.links.iter().find(|way| way.from == from && way.to == to);
-        let network = way.and_then(|way| way.own).unwrap_or(lab.network);
-        !way.is_some_and(|way| way.cut) && network.loss_ppm < ALL_PPM
+        !way.is_some_and(|way| way.cut) && network(lab, from, to).loss_ppm < ALL_PPM
     };
     passes(one, other) && passes(other, one)
 }

@@ -26,7 +26,8 @@ fn random_lab(random: &mut SplitMix64) -> Lab {
         };
         let (member, term) = (u64::from(id) * 11, 1 + below(2));
         let disk_full = below(12) == 0;
-        nodes.push(NodeView { id, member, condition, role, term, disk_full, ..Default::default() });
+        let usual = NodeView { clock_permille: 1000, ..Default::default() };
+        nodes.push(NodeView { id, member, condition, role, term, disk_full, ..usual });
     }
     // Sometimes the last node is a learner, and sometimes a voter has no node.
     let mut voters: Vec<u64> = nodes.iter().map(|node| node.member).collect();
@@ -47,7 +48,7 @@ fn random_lab(random: &mut SplitMix64) -> Lab {
             }
         }
     }
-    Lab { nodes, links, ..Lab::default() }
+    Lab { nodes, links, heartbeat_ms: 100, election_ms: 600, ..Lab::default() }
 }
 
 /// Whether a message of `from` reaches `to`, and the answer arrives.
@@ -91,6 +92,7 @@ fn the_outlook_promises_writes_exactly_if_a_majority_can_commit_them() {
         let found = outlook(&lab);
         let (is_right, kind) = match found {
             Outlook::Commits { .. } => (commits, 0),
+            Outlook::Uncertain { .. } | Outlook::Refused { .. } => (false, 0),
             Outlook::Waits => (!commits && possible, 1),
             Outlook::Blocked { .. } => (!possible, 2),
         };

@@ -594,6 +594,10 @@ pub struct Lab {
     pub clients: Vec<ClientView>,
     pub links: Vec<LinkView>,
     pub network: Network,
+    /// The directions of links that block calls or have a limited bandwidth.
+    pub hindered: Vec<(NodeNumber, NodeNumber)>,
+    pub heartbeat_ms: u32,
+    pub election_ms: u32,
     /// Guarantees of Raft and etcd that were violated, in words. Each is a bug of Coracle.
     pub violations: Vec<String>,
 }
@@ -658,11 +662,26 @@ pub struct NodeView {
     pub disk_lost: bool,
     pub disk_full: bool,
     pub disk_latency_us: u32,
+    /// When its disk ends the latest sync that it has begun; `Nanos::MAX` while the disk hangs.
+    pub disk_busy_until: Nanos,
+    /// For a leader: since when it has had entries to commit, without committing any.
+    pub uncommitted_since: Option<Nanos>,
+    /// Why it rejects all puts, if it does.
+    pub refusal: Option<Refusal>,
     /// The speed of its clock in thousandths; 1000 is correct.
     pub clock_permille: u32,
     /// HashKV at its revision. Only the answer to [`Request::State`] contains it.
     pub store_hash: Option<u32>,
     pub log: LogView,
+}
+
+/// Why a node rejects all puts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Refusal {
+    /// Its database has reached the quota, or the alarm NOSPACE is raised.
+    NoSpace,
+    /// The alarm CORRUPT is raised.
+    Corrupt,
 }
 
 /// Which entries a node's log has.
@@ -890,6 +909,9 @@ pub struct NodeStatus {
     pub applied: u64,
     pub revision: i64,
     pub election: Option<(Nanos, Nanos)>,
+    pub disk_busy_until: Nanos,
+    pub uncommitted_since: Option<Nanos>,
+    pub refusal: Option<Refusal>,
     pub stopped: Option<Stopped>,
     pub store_hash: Option<u32>,
 }

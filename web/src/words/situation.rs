@@ -2,8 +2,8 @@
 //! have a wrong view of the cluster.
 
 use coracle_core::trace::Role;
-use coracle_worker::outlook::{Outlook, Voters, outlook, voters};
-use coracle_worker::protocol::{Condition, Lab, NodeView};
+use coracle_worker::outlook::{Outlook, Trouble, Voters, outlook, voters};
+use coracle_worker::protocol::{Condition, Lab, NodeView, Refusal};
 
 use super::nodes;
 
@@ -14,11 +14,17 @@ pub(crate) fn situation(lab: &Lab) -> String {
     }
     let voters = voters(lab);
     let (leader, truth) = match outlook(lab) {
-        Outlook::Commits { leader, reached } => {
-            (Some(leader), commits(lab, leader, reached, &voters))
+        Outlook::Commits { leader, reached, only_through } => {
+            (Some(leader), commits(reached, only_through.as_deref(), &voters))
         }
+        Outlook::Uncertain { leader, trouble } => (Some(leader), uncertain(trouble)),
+        Outlook::Refused { leader, refusal } => (Some(leader), refused(refusal).into()),
         Outlook::Waits => (None, waits(lab)),
         Outlook::Blocked { reached } => (None, blocked(&voters, reached)),
+    };
+    let truth = match lab.nodes.iter().find(|node| Some(node.id) == leader) {
+        Some(node) => format!("Node {} is the leader of term {}. {truth}", node.id, node.term),
+        None => truth,
     };
     let believes = |node: &&NodeView| {
         let leads = node.role == Role::Leader && node.condition == Condition::Up;
@@ -49,15 +55,37 @@ fn is_starting(lab: &Lab) -> bool {
     is_awaited && is_blocked(lab) && (is_unknown || !is_blocked(&soon))
 }
 
-fn commits(lab: &Lab, leader: u8, reached: usize, voters: &Voters) -> String {
-    let term = lab.nodes.iter().find(|node| node.id == leader).map_or(0, |node| node.term);
+fn commits(reached: usize, only_through: Option<&[u8]>, voters: &Voters) -> String {
     let count = voters.count;
-    let writes = match count {
-        1 => "It is alone, so it decides alone: writes work.".into(),
-        _ if reached == count => format!("It reaches all {count} voting nodes: writes work."),
-        _ => format!("It reaches {reached} of {count} voting nodes, a majority: writes work."),
+    let reason = match count {
+        1 => "It is alone, so it decides alone".into(),
+        _ if reached == count => format!("It reaches all {count} voting nodes"),
+        _ => format!("It reaches {reached} of {count} voting nodes, a majority"),
     };
-    format!("Node {leader} is the leader of term {term}. {writes}")
+    match only_through {
+        Some(sound) => format!("{reason}: writes work through {}.", nodes(sound)),
+        None => format!("{reason}: writes work."),
+    }
+}
+
+fn uncertain(trouble: Trouble) -> String {
+    let reason = match trouble {
+        Trouble::Loss => "Messages get lost",
+        Trouble::SlowLink => "Messages are too slow for the timeouts",
+        Trouble::SlowDisk => "A disk is too slow for the timeouts",
+        Trouble::Clock => "A wrong clock upsets the timeouts",
+        Trouble::Heartbeat => "Heartbeats are too rare for the election timeout",
+        Trouble::Backlog => "An earlier write is still waiting",
+        Trouble::Hindered => "A link holds messages back",
+    };
+    format!("{reason}: writes may fail.")
+}
+
+fn refused(refusal: Refusal) -> &'static str {
+    match refusal {
+        Refusal::NoSpace => "The database is out of space (NOSPACE): puts are refused.",
+        Refusal::Corrupt => "The alarm CORRUPT is raised: writes are refused.",
+    }
 }
 
 fn waits(lab: &Lab) -> String {
@@ -126,3 +154,7 @@ fn majority_lost(voters: &Voters) -> Option<String> {
         )
     })
 }
+
+#[cfg(test)]
+#[path = "situation_tests.rs"]
+mod tests;

@@ -2,7 +2,7 @@
 
 use coracle_core::trace::{Change, Event, Role};
 use coracle_worker::protocol::{
-    Action, LinkView, Loss, Message, NetworkChange, NodeView, Record, What,
+    Action, LinkView, Loss, Message, NetworkChange, NodeView, Record, Refusal, What,
 };
 
 use super::situation::situation;
@@ -88,9 +88,15 @@ fn elected() -> Lab {
         term: 2,
         condition: Condition::Up,
         voters: vec![1, 2, 3],
+        clock_permille: 1000,
         ..NodeView::default()
     };
-    Lab { nodes: (1..=3).map(node).collect(), ..Lab::default() }
+    Lab {
+        nodes: (1..=3).map(node).collect(),
+        heartbeat_ms: 100,
+        election_ms: 600,
+        ..Lab::default()
+    }
 }
 
 fn cut(lab: &mut Lab, a: NodeNumber, b: NodeNumber) {
@@ -122,6 +128,40 @@ fn the_caption_says_whether_writes_work() {
 }
 
 #[test]
+fn the_caption_says_why_writes_may_fail() {
+    let after = |change: fn(&mut Lab)| {
+        let mut lab = elected();
+        change(&mut lab);
+        situation(&lab).replace("Node 1 is the leader of term 2. ", "")
+    };
+    assert_eq!(after(|lab| lab.network.loss_ppm = 900_000), "Messages get lost: writes may fail.");
+    assert_eq!(
+        after(|lab| lab.network.delay_us = 700_000),
+        "Messages are too slow for the timeouts: writes may fail."
+    );
+    assert_eq!(
+        after(|lab| lab.nodes[0].disk_latency_us = 5_000_000),
+        "A disk is too slow for the timeouts: writes may fail."
+    );
+    assert_eq!(
+        after(|lab| lab.nodes[0].clock_permille = 100),
+        "A wrong clock upsets the timeouts: writes may fail."
+    );
+    assert_eq!(
+        after(|lab| lab.nodes[0].refusal = Some(Refusal::NoSpace)),
+        "The database is out of space (NOSPACE): puts are refused."
+    );
+    assert_eq!(
+        after(|lab| lab.nodes[0].refusal = Some(Refusal::Corrupt)),
+        "The alarm CORRUPT is raised: writes are refused."
+    );
+    assert_eq!(
+        after(|lab| lab.nodes[2].disk_latency_us = 5_000_000),
+        "It reaches all 3 voting nodes: writes work."
+    );
+}
+
+#[test]
 fn the_caption_says_which_nodes_have_a_wrong_view() {
     let mut lab = elected();
     cut(&mut lab, 1, 2);
@@ -133,8 +173,8 @@ fn the_caption_says_which_nodes_have_a_wrong_view() {
     lab.nodes[1].term = 3;
     assert_eq!(
         situation(&lab),
-        "Node 3 is the leader of term 3. It reaches 2 of 3 voting nodes, a majority: writes work. \
-         Node 1 still thinks it leads, but it cannot commit anything."
+        "Node 3 is the leader of term 3. It reaches 2 of 3 voting nodes, a majority: writes work \
+         through nodes 2 and 3. Node 1 still thinks it leads, but it cannot commit anything."
     );
 }
 

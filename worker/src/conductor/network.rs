@@ -189,6 +189,11 @@ impl Links {
         Ok(())
     }
 
+    /// The directions that block calls or have a limited bandwidth.
+    pub(super) fn hindered(&self) -> Vec<Way> {
+        self.blocked.iter().chain(self.narrow.keys()).copied().collect()
+    }
+
     /// The links that are cut or have own settings.
     pub(super) fn views(&self) -> Vec<LinkView> {
         let ways: BTreeSet<Way> = self.cut.iter().chain(self.own.keys()).copied().collect();

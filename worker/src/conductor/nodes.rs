@@ -149,6 +149,12 @@ impl NodeState {
             disk_lost: self.disk_lost,
             disk_full: self.disk.full,
             disk_latency_us: self.disk.latency_us,
+            disk_busy_until: match self.disk.hung.log || self.disk.hung.state {
+                true => Nanos::MAX,
+                false => status.disk_busy_until,
+            },
+            uncommitted_since: status.uncommitted_since,
+            refusal: status.refusal,
             clock_permille: self.clock_permille,
             store_hash: status.store_hash,
             log: LogView::default(),

@@ -44,6 +44,9 @@ impl Conductor {
             clients: self.clients.views(),
             links: self.links.views(),
             network: self.links.network,
+            hindered: self.links.hindered(),
+            heartbeat_ms: self.boot.settings.heartbeat_ms,
+            election_ms: self.boot.settings.election_ms,
             violations: self.checker.violations.clone(),
         }
     }

@@ -24,11 +24,12 @@ use bytes::Bytes;
 use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
 use coracle_core::api::etcdserverpb::{HashKvRequest, MoveLeaderRequest};
 use coracle_core::auth::Caller;
+use coracle_core::error::Error;
 use coracle_core::limits::COMPACTION_BATCH;
 use coracle_core::node::{InitialClusterState, Limits, Node, NodeConfig, StopReason};
 use coracle_core::platform::Disk;
 use coracle_core::platform::step::{Executor, Tag};
-use coracle_core::trace::{Event, Role};
+use coracle_core::trace::{Event, Note, Role};
 use coracle_core::wal::WalOptions;
 use futures_channel::oneshot;
 use prost::Message;
@@ -47,7 +48,7 @@ use crate::conductor::is_client;
 use crate::looks::Watch;
 use crate::protocol::{
     Body, ClientCall, DiskFaults, Fault, Input, Nanos, NodeNumber, NodeSetup, NodeStatus, Packet,
-    StepInput, StepOutput, Stopped,
+    Refusal, StepInput, StepOutput, Stopped,
 };
 
 /// The node that runs in a process.
@@ -95,6 +96,8 @@ pub(crate) struct State {
     /// There is no power: nothing reaches the disk or the network.
     pub(crate) power_is_off: bool,
     pub(crate) unsynced: Unsynced,
+    /// When the latest sync of the log ends, on the node's clock.
+    pub(crate) sync_ends: Duration,
     /// Calls to other members that wait for an answer.
     pub(crate) waiting: BTreeMap<u64, oneshot::Sender<PeerResponse>>,
     pub(crate) next_call: u64,
@@ -106,6 +109,8 @@ pub(crate) struct State {
     /// When the election timer was last restarted: the node heard its leader, or granted a vote.
     heard: Option<Nanos>,
     election_timeout_ms: u64,
+    /// Since when entries have waited without any commit, and the index of the last one.
+    uncommitted: Option<(Nanos, u64)>,
 }
 
 impl Shared {
@@ -131,6 +136,14 @@ impl coracle_core::trace::Listener for Shared {
             state.heard = Some(now);
             state.election_timeout_ms = millis;
         }
+        state.uncommitted = match (&event, state.uncommitted) {
+            (Event::Note(Note::Entry { index, .. }), before) => {
+                Some((before.map_or(now, |(since, _)| since), *index))
+            }
+            (Event::Committed { index }, Some((_, last))) => (*index < last).then_some((now, last)),
+            (Event::Role { .. }, _) => None,
+            (_, before) => before,
+        };
         if let Some(caller) = state.caller {
             let place = state.events.len() as u32;
             state.callers.push((place, caller));
@@ -398,6 +411,12 @@ impl NodeProcess {
             applied: progress.applied,
             revision: progress.revision,
             election: self.election(&state, progress.role),
+            disk_busy_until: self.clock.global(state.sync_ends),
+            uncommitted_since: state.uncommitted.map(|(since, _)| since),
+            refusal: node.put_refusal().map(|error| match error {
+                Error::Corrupt => Refusal::Corrupt,
+                _ => Refusal::NoSpace,
+            }),
             stopped,
             store_hash,
         }

@@ -77,8 +77,14 @@ impl Platform for Lab {
 
     fn worker(&self, name: &str) -> Arc<dyn Worker> {
         let (shared, writes_log) = (self.shared.clone(), name == LOG_WORKER);
+        let executor = self.executor.clone();
         let latency = move || match writes_log {
-            true => Duration::from_micros(shared.lock().disk.latency_us.into()),
+            true => {
+                let (now, mut state) = (executor.now(), shared.lock());
+                let latency = Duration::from_micros(state.disk.latency_us.into());
+                state.sync_ends = now + latency;
+                latency
+            }
             false => Duration::ZERO,
         };
         let below = Arc::new(StepWorker::new(&self.executor, TAG, Arc::new(latency)));

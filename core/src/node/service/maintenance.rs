@@ -22,6 +22,7 @@ use crate::mvcc::{HashKv, HashSteps};
 use crate::node::Node;
 use crate::node::propose::mismatch;
 use crate::platform::{Platform, Worker, in_steps, on_worker};
+use crate::quota::put_cost;
 use crate::raft::types::AsyncRuntime;
 use crate::snapshot::{Export, Piece};
 
@@ -43,6 +44,16 @@ impl<P: Platform> Node<P> {
             other => return Err(mismatch(other)),
         };
         Ok(pb::AlarmResponse { header: Some(self.header(self.store.current_revision())), alarms })
+    }
+
+    /// The error with which this member would reject even the smallest put, because of an alarm or
+    /// its quota. Raises no alarm.
+    pub fn put_refusal(&self) -> Option<Error> {
+        if self.alarms.is_raised(AlarmType::Corrupt) {
+            return Some(Error::Corrupt);
+        }
+        let fits = self.quota.admits(self.backend.size(), put_cost(&pb::PutRequest::default()));
+        (!fits || self.alarms.is_raised(AlarmType::Nospace)).then_some(Error::NoSpace)
     }
 
     /// Rejects a write that would exceed the backend's quota, and raises the alarm. MNT-02.

@@ -1,0 +1,178 @@
+//! Compares the caption's promise that writes work with real puts in clusters with faults.
+
+use coracle_core::platform::SplitMix64;
+use coracle_sim::laboratory::{Laboratory, settings};
+use coracle_worker::protocol::{Action, HungFiles, NetworkChange, NodeNumber, Settings};
+
+use super::*;
+
+const PROMISE: &str = "writes work";
+
+/// The faults of one kind and strength, for a cluster with this leader and these followers.
+type Faults = Box<dyn Fn(NodeNumber, &[NodeNumber]) -> Vec<Action>>;
+
+/// Each fault with a name, on the whole cluster and on parts of it.
+fn grid() -> Vec<(String, Faults)> {
+    let mut grid: Vec<(String, Faults)> = Vec::new();
+    let none = NetworkChange::default();
+    let losses = [0.01, 0.2, 0.9, 1.0].map(|loss| NetworkChange { loss: Some(loss), ..none });
+    let times = [100.0, 400.0, 490.0, 700.0, 2_000.0];
+    let delays = times.map(|millis| NetworkChange { delay_ms: Some(millis), ..none });
+    let jitters = times.map(|millis| NetworkChange { jitter_ms: Some(millis), ..none });
+    let duplicates = NetworkChange { duplicate: Some(0.9), ..none };
+    let mut on_nodes: Vec<Box<dyn Fn(NodeNumber, NodeNumber) -> Action>> = Vec::new();
+    for change in losses.into_iter().chain(delays).chain(jitters).chain([duplicates]) {
+        grid.push((format!("{change:?}"), Box::new(move |_, _| vec![Action::Network(change)])));
+        on_nodes.push(Box::new(move |leader, node| Action::Link(leader, node, change)));
+    }
+    for millis in [200.0, 1_000.0, 3_000.0, 60_000.0] {
+        on_nodes.push(Box::new(move |_, node| Action::SlowDisk(node, millis)));
+    }
+    for rate in [0.1, 0.2, 0.5, 2.0, 5.0, 10.0] {
+        on_nodes.push(Box::new(move |_, node| Action::SkewClock(node, rate)));
+    }
+    for log in [true, false] {
+        let hung = HungFiles { log, state: !log };
+        on_nodes.push(Box::new(move |_, node| Action::HangDisk(node, hung)));
+    }
+    on_nodes.push(Box::new(|_, node| Action::FillDisk(node, true)));
+    on_nodes.push(Box::new(|_, node| Action::Isolate(node)));
+    on_nodes.push(Box::new(|_, node| Action::Pause(node)));
+    on_nodes.push(Box::new(|_, node| Action::Crash(node)));
+    on_nodes.push(Box::new(Action::CutOneWay));
+    on_nodes.push(Box::new(|leader, node| Action::BlockCalls(node, leader)));
+    on_nodes.push(Box::new(|leader, node| Action::Bandwidth(leader, node, 20)));
+    for make in on_nodes.into_iter().map(std::rc::Rc::new) {
+        // Of the leader and its followers, in this order.
+        for places in [0..1, 1..2, 1..9, 0..9] {
+            let (name, make) = (format!("{:?} on {places:?}", make(0, 0)), make.clone());
+            let faults = move |leader, followers: &[NodeNumber]| {
+                let all = [leader].into_iter().chain(followers.iter().copied());
+                all.take(places.end).skip(places.start).map(|node| make(leader, node)).collect()
+            };
+            grid.push((name, Box::new(faults)));
+        }
+    }
+    grid
+}
+
+/// Causes faults in a cluster that has a leader.
+fn cause(lab: &mut Laboratory, faults: &Faults, leader: NodeNumber) {
+    let all = lab.conductor.lab().nodes.into_iter().map(|node| node.id);
+    let followers: Vec<_> = all.filter(|node| *node != leader).collect();
+    for action in faults(leader, &followers) {
+        // Some are impossible after other faults, such as a pause of a crashed node.
+        let _ = lab.try_act(action);
+    }
+}
+
+/// Makes a put, at the node that the terminal uses by default or at one that the caption names.
+/// Returns the caption before it, and whether it succeeded.
+fn put(lab: &mut Laboratory, turn: usize) -> (String, bool) {
+    let state = lab.conductor.lab();
+    let node = match outlook(&state) {
+        Outlook::Commits { only_through: Some(sound), .. } => Some(sound[turn % sound.len()]),
+        _ => None,
+    };
+    (situation(&state), lab.exec("put key value", node).code == 0)
+}
+
+/// The puts that failed although the caption promised them.
+fn broken_promises(lab: &mut Laboratory, name: &str, counts: &mut [[u32; 2]; 2]) -> Vec<String> {
+    let mut broken = Vec::new();
+    for (turn, pause) in [0, 0, 700, 3_000].into_iter().enumerate() {
+        lab.run(pause);
+        let (caption, succeeded) = put(lab, turn);
+        let is_promised = caption.contains(PROMISE);
+        counts[usize::from(is_promised)][usize::from(succeeded)] += 1;
+        if is_promised && !succeeded {
+            broken.push(format!("{name}, put {turn}: {caption}"));
+        }
+    }
+    broken
+}
+
+#[test]
+fn puts_succeed_if_the_caption_says_so() {
+    let (mut broken, mut counts) = (Vec::new(), [[0; 2]; 2]);
+    for (seed, (name, faults)) in (1..).zip(grid()) {
+        for (nodes, heartbeat_ms, election_ms) in [(1, 100, 600), (3, 100, 600), (2, 500, 3_000)] {
+            let usual = settings(nodes, seed);
+            let mut lab = Laboratory::new(Settings { heartbeat_ms, election_ms, ..usual });
+            let leader = lab.leader();
+            cause(&mut lab, &faults, leader);
+            broken.extend(broken_promises(&mut lab, &format!("{nodes}: {name}"), &mut counts));
+            lab.act(Action::Heal(true));
+            let (delay_ms, jitter_ms, loss) = (Some(10.0), Some(4.0), Some(0.0));
+            lab.act(Action::Network(NetworkChange { delay_ms, jitter_ms, loss, duplicate: None }));
+            let name = format!("{nodes}: healed {name}");
+            broken.extend(broken_promises(&mut lab, &name, &mut counts));
+        }
+    }
+    assert!(broken.is_empty(), "{broken:#?}");
+    assert!(counts[0][0] > 100 && counts[1][1] > 1_000, "too few of a kind: {counts:?}");
+}
+
+#[test]
+fn puts_succeed_if_the_caption_says_so_with_several_faults_and_other_timeouts() {
+    let (grid, mut random) = (grid(), SplitMix64(1));
+    let mut below = |limit: usize| (random.next_u64() % limit as u64) as usize;
+    let (mut broken, mut counts) = (Vec::new(), [[0; 2]; 2]);
+    for seed in 0..100 {
+        let (heartbeat_ms, election_ms) = [(100, 600), (20, 150), (500, 3_000)][below(3)];
+        let usual = settings([2, 3, 3, 5][below(4)], seed);
+        let mut lab = Laboratory::new(Settings { heartbeat_ms, election_ms, ..usual });
+        let leader = lab.leader();
+        let mut names = format!("seed {seed}, {} nodes, {election_ms} ms", usual.nodes);
+        for _ in 0..2 {
+            let (name, faults) = &grid[below(grid.len())];
+            cause(&mut lab, faults, leader);
+            names = format!("{names}, {name}");
+        }
+        broken.extend(broken_promises(&mut lab, &names, &mut counts));
+    }
+    assert!(broken.is_empty(), "{broken:#?}");
+    assert!(counts[0][0] > 40 && counts[1][1] > 40, "too few of a kind: {counts:?}");
+}
+
+#[test]
+fn the_caption_promises_writes_despite_mild_faults() {
+    let delay = NetworkChange { delay_ms: Some(400.0), ..NetworkChange::default() };
+    let duplicates = NetworkChange { duplicate: Some(0.5), ..NetworkChange::default() };
+    let faults: [fn(NodeNumber) -> Action; 3] = [
+        |node| Action::SlowDisk(node, 200.0),
+        |node| Action::SkewClock(node, 2.0),
+        |node| Action::SkewClock(node, 0.5),
+    ];
+    let on_nodes = faults.into_iter().flat_map(|fault| (1..=3).map(fault));
+    for action in on_nodes.chain([delay, duplicates].map(Action::Network)) {
+        let mut lab = Laboratory::new(settings(3, 1));
+        lab.leader();
+        lab.act(action.clone());
+        let (caption, succeeded) = put(&mut lab, 0);
+        let is_promised = caption.ends_with("It reaches all 3 voting nodes: writes work.");
+        assert!(is_promised && succeeded, "{action:?}: {caption}");
+    }
+}
+
+#[test]
+fn the_caption_says_when_the_quota_refuses_puts() {
+    let mut settings = settings(3, 1);
+    settings.tuning.quota_bytes = 200_000;
+    let mut lab = Laboratory::new(settings);
+    lab.leader();
+    let large = format!("put large {}", "x".repeat(10_000));
+    assert!((0..100).any(|_| lab.exec(&large, None).code != 0), "the quota is not reached");
+    lab.run(500);
+    let (caption, succeeded) = put(&mut lab, 0);
+    assert!(caption.ends_with("(NOSPACE): puts are refused.") && !succeeded, "{caption}");
+
+    lab.exec("del large", None);
+    let revision = lab.node(1).revision;
+    for line in [&format!("compaction {revision} --physical"), "defrag --cluster", "alarm disarm"] {
+        assert_eq!(lab.exec(line, None).code, 0, "{line}");
+        lab.run(500);
+    }
+    let (caption, succeeded) = put(&mut lab, 0);
+    assert!(caption.contains(PROMISE) && succeeded, "{caption}");
+}
