@@ -71,6 +71,10 @@ pub enum Request {
         millis: f64,
     },
     Speed(Speed),
+    SlowMotion(SlowMotion),
+    /// Lets the messages that are shown in slow motion arrive at once. Later requests wait for
+    /// that, so that a command does not overtake the one before it.
+    CatchUp,
     /// Handles the next event, or all events until a message arrives, and then pauses time.
     Step(Step),
     /// The tab was shown or hidden. The time of a hidden tab is paused.
@@ -137,6 +141,17 @@ pub enum Speed {
     Rate(f64),
     /// At full speed.
     Full,
+}
+
+/// For which commands of the terminal time slows down, besides elections.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SlowMotion {
+    /// Time does not slow down at all.
+    #[default]
+    Off,
+    Writes,
+    /// Reads and writes.
+    All,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -569,6 +584,8 @@ pub enum Answer {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Frame {
     pub lab: Lab,
+    /// Virtual seconds per real second, while [`SlowMotion`] has replaced the chosen speed.
+    pub slow_rate: Option<f64>,
     /// Messages sent since the last frame.
     pub sent: Vec<Flight>,
     /// Messages that were lost since the last frame, and when.
@@ -673,6 +690,8 @@ pub struct NodeView {
     /// HashKV at its revision. Only the answer to [`Request::State`] contains it.
     pub store_hash: Option<u32>,
     pub log: LogView,
+    /// The labels of the last [`TAIL`] entries of its log. Only a [`Frame`] contains them.
+    pub tail: Vec<String>,
 }
 
 /// Why a node rejects all puts.
@@ -683,6 +702,9 @@ pub enum Refusal {
     /// The alarm CORRUPT is raised.
     Corrupt,
 }
+
+/// The number of entries at the end of a log that have labels.
+pub const TAIL: u64 = 5;
 
 /// Which entries a node's log has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -742,6 +764,8 @@ pub struct Flight {
     /// When it arrives or is lost.
     pub arrives: Nanos,
     pub message: Message,
+    /// The entry or the terminal's call that it carries, in a few words. It may be empty.
+    pub label: String,
     /// Whether the network loses it.
     pub lost: bool,
 }

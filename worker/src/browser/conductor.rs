@@ -144,7 +144,7 @@ impl Host {
         tell(vec![storage.report(StorageKind::Browser)]);
         Host {
             inbox,
-            conductor: Conductor::new(boot),
+            conductor: Conductor::new(boot).with_pictures(),
             processes,
             storage,
             settings,

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use coracle_core::trace::Role;
 use serde_json::Value;
 
+use super::activity::Recorder;
 use super::describe::describe;
 use super::{Conductor, Task};
 use crate::looks::condition::fits;
@@ -245,7 +246,10 @@ impl Conductor {
                 }
                 Seen::Log(log)
             }
-            Look::Keys(_) | Look::Leases(_) | Look::Watches(_) => {
+            Look::Activity => {
+                Seen::Activity(self.recorder.as_ref().map(Recorder::activity).unwrap_or_default())
+            }
+            Look::Keys(_) | Look::Leases(_) | Look::Watches(_) | Look::History(_) => {
                 let node = look.node().unwrap_or_else(|| self.best_informed());
                 let state = self.nodes.get(&node).filter(|state| state.has_process());
                 state
@@ -281,6 +285,7 @@ impl Conductor {
             sent: parcel.sent,
             arrives: *arrives,
             message: describe(&parcel.body, Some(parcel.kind)),
+            label: String::new(),
             lost: parcel.lost || self.links.is_cut(parcel.from, parcel.to),
         })
     }

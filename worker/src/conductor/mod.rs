@@ -12,13 +12,16 @@
 //! Actions take place between rounds, after all events that are due at the same time.
 
 mod actions;
+mod activity;
 mod answers;
 mod bandwidth;
 mod check;
 mod clients;
 mod describe;
+mod entry_labels;
 mod experiment;
 mod history;
+mod labels;
 mod logs;
 mod looks;
 mod network;
@@ -28,6 +31,7 @@ mod packed;
 mod replay;
 mod requests;
 mod round;
+mod slow_motion;
 mod trace;
 mod view;
 
@@ -36,6 +40,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use coracle_core::platform::SplitMix64;
 use serde::{Deserialize, Serialize};
 
+use self::activity::Recorder;
 use self::check::Checker;
 use self::clients::Clients;
 pub(crate) use self::clients::is_client;
@@ -49,6 +54,7 @@ use self::pace::Pace;
 use self::replay::Replay;
 use self::requests::Requests;
 use self::round::Parcel;
+use self::slow_motion::Slowdown;
 use self::trace::Trace;
 use crate::client::{ClientProcess, Operation};
 use crate::looks::Look;
@@ -129,6 +135,8 @@ pub struct Conductor {
     logs: Logs,
     /// The steps of clients' requests.
     followed: Requests,
+    /// What the pictures need, if a page shows the experiment.
+    recorder: Option<Recorder>,
     looks: Looks,
     checker: Checker,
     reports: Vec<Report>,
@@ -147,6 +155,13 @@ impl Conductor {
     /// A new experiment at virtual time zero, at the speed of real time.
     pub fn new(boot: Boot) -> Conductor {
         Conductor::begin(boot, Speed::Rate(1.0))
+    }
+
+    /// Also records what the page's pictures need: labels, and [`Look::Activity`].
+    #[must_use]
+    pub fn with_pictures(mut self) -> Conductor {
+        self.recorder = Some(Recorder::default());
+        self
     }
 
     fn begin(boot: Boot, speed: Speed) -> Conductor {
@@ -191,6 +206,7 @@ impl Conductor {
             history: History::default(),
             logs: Logs::default(),
             followed: Requests::default(),
+            recorder: None,
             looks: Looks::default(),
             checker: Checker::default(),
             reports: Vec::new(),
@@ -289,6 +305,7 @@ impl Conductor {
                         | Action::Interrupt { .. }
                         | Action::Failed { .. }
                 );
+                self.slow_down_for(&action);
                 let result = match allowed {
                     true => self.act(action).map(|()| Answer::Nothing),
                     false => Err("`act` does not accept this action".to_owned()),
@@ -296,10 +313,16 @@ impl Conductor {
                 self.answer(id, result);
             }
             first @ Request::Exec { .. } => self.exec_burst(first),
-            Request::Input { id, line } => self.act_on_command(id, |id| Action::Input { id, line }),
+            Request::Input { id, line } => {
+                self.pace.expect_request(self.now);
+                self.act_on_command(id, |id| Action::Input { id, line });
+            }
             Request::Interrupt { id } => self.act_on_command(id, |id| Action::Interrupt { id }),
             Request::Run { id, millis } => self.run(id, millis),
             Request::Speed(speed) => self.pace.set_speed(speed, self.now),
+            Request::SlowMotion(mode) => self.pace.slow = Slowdown::new(mode),
+            // `next_request` has held it back until the messages arrived.
+            Request::CatchUp => {}
             Request::Step(step) => {
                 self.pace.set_speed(Speed::Paused, self.now);
                 self.pace.step = Some(step);
@@ -329,6 +352,17 @@ impl Conductor {
             Request::TakeOver => {}
         }
         true
+    }
+
+    /// Prepares slow motion for what follows from an action.
+    fn slow_down_for(&mut self, action: &Action) {
+        self.pace.slow.acted();
+        if let Action::Crash(node) | Action::Pause(node) | Action::Isolate(node) = action
+            && self.leader() == Some(*node)
+        {
+            let timeout = u64::from(self.boot.settings.election_ms) * crate::protocol::MILLISECOND;
+            self.pace.slow.expect_election(self.now, timeout);
+        }
     }
 
     fn link(&mut self, id: u64, until: Option<Nanos>) {
@@ -363,6 +397,9 @@ impl Conductor {
             self.commands.insert(id, page_id);
             if advance && self.pace.paused() {
                 self.pace.advancing.insert(id);
+            }
+            if !advance {
+                self.pace.expect_request(self.now);
             }
             burst.push(action);
         }
@@ -414,6 +451,8 @@ impl Conductor {
             self.nodes.values().filter(|n| n.has_process()).map(|n| n.number).collect();
         let gone: Vec<NodeNumber> = self.nodes.keys().copied().collect();
         let mut next = Conductor::begin(boot, speed);
+        next.recorder = self.recorder.as_ref().map(|_| Recorder::default());
+        next.pace.slow = Slowdown::new(self.pace.slow.mode);
         let begin = std::mem::take(&mut next.tasks);
         let unwanted = gone.into_iter().filter(|node| !next.nodes.contains_key(node));
         let kill = ended.into_iter().map(|node| Task::Kill { node });

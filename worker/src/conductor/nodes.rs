@@ -158,6 +158,7 @@ impl NodeState {
             clock_permille: self.clock_permille,
             store_hash: status.store_hash,
             log: LogView::default(),
+            tail: Vec::new(),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::slow_motion::{Slowdown, Transit};
 use crate::protocol::{MILLISECOND, Nanos, Speed, Step};
 
 /// How far time may advance at full speed before the conductor asks again.
@@ -25,6 +26,7 @@ pub(super) struct Pace {
     /// The commands that advance time while it is paused.
     pub(super) advancing: BTreeSet<u64>,
     pub(super) step: Option<Step>,
+    pub(super) slow: Slowdown,
 }
 
 impl Pace {
@@ -38,6 +40,7 @@ impl Pace {
             is_shown: false,
             advancing: BTreeSet::new(),
             step: None,
+            slow: Slowdown::default(),
         }
     }
 
@@ -76,8 +79,43 @@ impl Pace {
         let passed = self.last_tick_ms.map_or(0.0, |last| (real_ms - last).max(0.0));
         self.last_tick_ms = Some(real_ms);
         let Speed::Rate(rate) = self.speed else { return };
+        let rate = self.slow_rate(now).unwrap_or(rate);
         let stride = |millis: f64| (millis * rate * MILLISECOND as f64) as Nanos;
         self.real = (self.real.max(now) + stride(passed)).min(now + stride(MOST_LAG_MS));
+    }
+
+    /// The rate of slow motion, if it applies now. A speed above real time overrides it.
+    pub(super) fn slow_rate(&self, now: Nanos) -> Option<f64> {
+        let Speed::Rate(rate) = self.speed else { return None };
+        self.slow.rate(now).filter(|slow| rate <= 1.0 && *slow < rate && !self.hidden)
+    }
+
+    /// Prepares slow motion for a request that a command may send now.
+    pub(super) fn expect_request(&mut self, now: Nanos) {
+        self.change_slow_motion(now, |slow| slow.expect_request(now));
+    }
+
+    /// Slows time down for a message, if it is of interest.
+    pub(super) fn follow(&mut self, message: &Transit, now: Nanos) {
+        self.change_slow_motion(now, |slow| slow.follow(message));
+    }
+
+    fn change_slow_motion(&mut self, now: Nanos, change: impl FnOnce(&mut Slowdown)) {
+        let before = self.slow_rate(now).unwrap_or(f64::MAX);
+        change(&mut self.slow);
+        // The last tick has granted time at the former rate, in which a message would arrive.
+        if self.slow_rate(now).is_some_and(|rate| rate < before / 2.0) {
+            self.real = now;
+        }
+    }
+
+    /// If `is_wanted`, advances the limit to the arrival of the messages in slow motion. Returns
+    /// whether they are still on their way.
+    pub(super) fn catch_up(&mut self, is_wanted: bool, now: Nanos) -> bool {
+        let is_slow = is_wanted && self.run.is_none() && self.slow_rate(now).is_some();
+        let arrival = self.slow.arrival(now).filter(|_| is_slow);
+        self.real = self.real.max(arrival.unwrap_or(0));
+        arrival.is_some()
     }
 
     pub(super) fn paused(&self) -> bool {

@@ -59,7 +59,11 @@ impl Conductor {
     /// Removes and returns the next request that can be carried out now.
     pub(super) fn next_request(&mut self) -> Option<Request> {
         match self.replay {
-            None => self.requests.pop_front(),
+            None => {
+                let is_catch_up = matches!(self.requests.front(), Some(Request::CatchUp));
+                let must_wait = self.pace.catch_up(is_catch_up, self.now);
+                self.requests.pop_front_if(|_| !must_wait)
+            }
             Some(_) => {
                 let place = self.requests.iter().position(goes_before_the_end)?;
                 self.requests.remove(place)

@@ -10,8 +10,10 @@ use super::describe::{describe, grants_vote};
 use super::logs::is_line;
 use super::nodes::NodeState;
 use super::replay::Replay;
+use super::slow_motion::Transit;
 use super::{Conductor, Task};
 use crate::client::{ClientProcess, Ended, Operation, REFUSED};
+use crate::looks::activity::Origin;
 use crate::protocol::{
     Action, Answer, Body, CLIENT, ClientCall, Condition, Flight, Input, Loss, Message, MessageKind,
     Nanos, NodeNumber, PacketId, Record, Report, Speed, Step, StepInput, StepOutput, Stopped, What,
@@ -443,14 +445,38 @@ impl Conductor {
         self.follow_packet(sent, from, to, &body, None);
         let is_stopped = self.links.stops(from, to, &body);
         let parcel = Parcel { from, to, sent, body, kind: message.kind, lost, incarnation };
+        let label = self.present(&parcel, arrives, lost || is_stopped);
         self.parcels.insert((arrives, id), parcel);
         self.flights.insert(id, arrives);
         if self.sent.len() == FLIGHTS_PER_FRAME {
             self.sent.pop_front();
         }
         let lost = lost || is_stopped;
-        self.sent.push_back(Flight { id, from, to, sent, arrives, message: message.clone(), lost });
+        let message = message.clone();
+        self.sent.push_back(Flight { id, from, to, sent, arrives, message, label, lost });
         id
+    }
+
+    /// Slows time down for a packet that the visitor should follow. Returns its label.
+    fn present(&mut self, parcel: &Parcel, arrives: Nanos, is_lost: bool) -> String {
+        if self.recorder.is_none() || self.pace.is_racing() {
+            return String::new();
+        }
+        let Parcel { from, to, sent, kind, ref body, .. } = *parcel;
+        let method = match body {
+            Body::Rpc { method, .. } | Body::RpcBy { method, .. } if from == CLIENT => {
+                Some(*method)
+            }
+            _ => None,
+        };
+        let is_reply = to == CLIENT && matches!(body, Body::RpcReply { .. });
+        // A restarted leader compares logs with pre-votes, which are no election.
+        let asker = if matches!(body, Body::PeerAnswer { .. }) { to } else { from };
+        let is_probe = kind == MessageKind::PreVote && self.leader() == Some(asker);
+        if !is_lost && !is_probe && self.incarnation(to).is_some() {
+            self.pace.follow(&Transit { sent, arrives, kind, method, is_reply }, self.now);
+        }
+        self.recorder.as_mut().map(|it| it.label((from, to), kind, body)).unwrap_or_default()
     }
 
     /// Records a packet as a step of its request. `sent` is the time of sending for a packet that
@@ -467,6 +493,11 @@ impl Conductor {
         if !is_client(client) {
             return;
         }
+        match (&mut self.recorder, sent) {
+            (Some(recorder), None) if from == client => recorder.sent(at, client, body),
+            (Some(recorder), Some(_)) if to == client => recorder.received(at, client, body),
+            _ => {}
+        }
         match (body, sent) {
             (Body::Rpc { call, method, data } | Body::RpcBy { call, method, data, .. }, None) => {
                 // The checker has already received all answers that arrive in this round. That is
@@ -476,6 +507,9 @@ impl Conductor {
                 let own = if client == CLIENT { self.client.command_of(*call) } else { None };
                 let command = own.and_then(|own| self.commands.get(&own).copied());
                 self.followed.sent(at, (client, *call), node, *method, command);
+                if let Some(recorder) = &mut self.recorder {
+                    recorder.asked(*call, Origin { client, command, node, at }, *method, data);
+                }
             }
             (Body::RpcReply { call, .. }, Some(sent)) => {
                 self.followed.heard(at, (client, *call), sent);
@@ -497,6 +531,9 @@ impl Conductor {
             nodes.values().find(|node| node.status.member == member).map(|node| node.number)
         };
         self.followed.look(at, node, event, caller, number_of);
+        if let Some(recorder) = &mut self.recorder {
+            recorder.entries.look(node, event, caller);
+        }
     }
 
     /// Reports a lost message to the page, unless the frame contains too many.

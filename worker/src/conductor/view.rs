@@ -13,8 +13,15 @@ impl Conductor {
         let mut reports = std::mem::take(&mut self.reports);
         if frame {
             let (records, omitted) = self.trace.take();
+            let mut lab = self.lab();
+            if let Some(recorder) = &self.recorder {
+                for node in &mut lab.nodes {
+                    node.tail = recorder.entries.tail(node.id, &node.log);
+                }
+            }
             let frame = Frame {
-                lab: self.lab(),
+                lab,
+                slow_rate: self.pace.slow_rate(self.now),
                 sent: std::mem::take(&mut self.sent).into(),
                 lost: std::mem::take(&mut self.lost),
                 delayed: std::mem::take(&mut self.delayed),

@@ -10,11 +10,14 @@
 //! | [`state`] | the cluster at one moment |
 //! | [`events`] | the history |
 //! | [`requests`] | the steps of clients' requests |
+//! | [`activity`], [`history`] | what only the page's pictures use |
 //! | [`condition`] | patterns for answers |
 //! | [`json`] | formats of numbers, bytes and leases |
 
+pub mod activity;
 pub mod condition;
 pub mod events;
+pub mod history;
 pub mod json;
 pub mod requests;
 pub mod state;
@@ -51,6 +54,9 @@ pub enum Look {
     Events(EventsOf),
     Clients,
     Requests(RequestsOf),
+    Activity,
+    /// Of a store with many keys, the section that begins with this key.
+    History(Vec<u8>),
 }
 
 /// Selects the latest `limit` requests, of all clients, of one client, or of one command in the
@@ -184,9 +190,7 @@ impl Look {
             Look::Keys(of) => of.node,
             Look::Leases(of) | Look::Watches(of) => of.node,
             Look::Log(of) => of.node,
-            Look::State | Look::Messages | Look::Events(_) | Look::Clients | Look::Requests(_) => {
-                None
-            }
+            _ => None,
         }
     }
 }
@@ -203,6 +207,8 @@ pub enum Seen {
     Events(Events),
     Clients(Vec<Client>),
     Requests(Vec<requests::Request>),
+    Activity(activity::Activity),
+    History(history::History),
 }
 
 impl Seen {
@@ -217,6 +223,7 @@ impl Seen {
             Seen::Messages(messages) => serde_json::to_value(messages),
             Seen::Clients(clients) => serde_json::to_value(clients),
             Seen::Requests(requests) => serde_json::to_value(requests),
+            Seen::Activity(_) | Seen::History(_) => Ok(Value::Null),
             Seen::Events(events) => Ok(events.to_json(|_| None)),
         };
         // Serialization cannot fail, because these types contain only data.
@@ -335,7 +342,7 @@ pub struct UnderWay {
 
 impl From<Flight> for UnderWay {
     fn from(flight: Flight) -> UnderWay {
-        let Flight { id, from, to, sent, arrives, message, lost } = flight;
+        let Flight { id, from, to, sent, arrives, message, lost, .. } = flight;
         let [sent_ms, arrives_ms] = [sent, arrives].map(|at| at as f64 / MILLISECOND as f64);
         let (kind, answer, fields) = (message.kind, message.answer, message.fields);
         UnderWay { id, from, to, kind, answer, sent_ms, arrives_ms, lost, fields }

@@ -1,13 +1,19 @@
 //! Answers looks from the state of the process, without running its tasks.
 
-use coracle_core::api::etcdserverpb::{Member, MemberListRequest, RangeRequest};
+use coracle_core::api::etcdserverpb::{AlarmType, Member, MemberListRequest, RangeRequest};
 use coracle_core::api::mvccpb::KeyValue;
 use coracle_core::auth::Caller;
+use coracle_core::error::Error;
 use coracle_core::lease::LeaseView;
 use futures_util::FutureExt;
 
-use super::{NodeProcess, TAG};
+use super::{LabNode, NodeProcess, TAG};
+use crate::looks::history::{History, REVISIONS};
 use crate::looks::{Key, Keys, KeysOf, Lease, Leases, Look, Seen, Watches};
+
+/// The maximum number of present keys in a [`History`], and of bytes in one of its values.
+const HISTORY_KEYS: i64 = 60;
+const HISTORY_VALUE_BYTES: usize = 120;
 
 impl NodeProcess {
     /// What a serializable `member list` shows, if the node runs.
@@ -55,9 +61,52 @@ impl NodeProcess {
                 let watches = self.shared.lock().watches.values().cloned().collect();
                 Ok(Seen::Watches(Watches { node: number, watches }))
             }
+            Look::History(from) => {
+                let history = self.executor.enter(TAG, || history(&node, from));
+                history.map(Seen::History).map_err(|error| error.to_string())
+            }
             _ => Err("a node does not know this".to_owned()),
         }
     }
+}
+
+/// Reads the same section of the store at each of its latest revisions.
+fn history(node: &LabNode, from: &[u8]) -> Result<History, Error> {
+    let info = node.info();
+    let is_large = info.keys > HISTORY_KEYS as u64 && !from.is_empty();
+    let mut section = RangeRequest {
+        key: if is_large { from.to_vec() } else { vec![0] }.into(),
+        range_end: vec![0].into(),
+        limit: HISTORY_KEYS,
+        keys_only: true,
+        ..RangeRequest::default()
+    };
+    let (newest, compact_revision) = node.look_at_keys(&section)?;
+    if let Some(last) = newest.kvs.last().filter(|_| newest.more) {
+        section.range_end = [&last.key[..], &[0]].concat().into();
+    }
+    let revision = newest.header.map_or(1, |header| header.revision);
+    let mut history = History {
+        first: (revision - REVISIONS + 1).max(compact_revision).max(1),
+        revision,
+        compact_revision,
+        count: info.keys,
+        keys: Vec::new(),
+        size: info.db_size,
+        size_in_use: info.db_size_in_use,
+        quota: info.db_quota,
+        is_full: info.alarms.iter().any(|alarm| alarm.alarm() == AlarmType::Nospace),
+    };
+    for revision in history.first..=revision {
+        let request = RangeRequest { revision, keys_only: false, ..section.clone() };
+        let (found, _) = node.look_at_keys(&request)?;
+        let shortened = |mut kv: KeyValue| {
+            kv.value.truncate(HISTORY_VALUE_BYTES);
+            key(kv)
+        };
+        history.add(revision, found.kvs.into_iter().map(shortened));
+    }
+    Ok(history)
 }
 
 fn request(of: &KeysOf) -> RangeRequest {

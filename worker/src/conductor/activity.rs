@@ -1,0 +1,314 @@
+//! Decodes the packets between clients and nodes, and keeps the latest calls, transactions,
+//! watchers and leases for the page's pictures. It does not change the run.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use coracle_core::api::coraclepb::{PeerRequest, peer_request};
+use coracle_core::api::etcdserverpb::response_op::Response as Operated;
+use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
+use coracle_core::api::etcdserverpb::{
+    DeleteRangeRequest, DeleteRangeResponse, LeaseGrantResponse, LeaseKeepAliveResponse,
+    PutRequest, PutResponse, RangeRequest, RangeResponse, ResponseHeader, ResponseOp, TxnRequest,
+    TxnResponse, WatchRequest, WatchResponse,
+};
+use coracle_core::api::mvccpb::event::EventType;
+
+use super::entry_labels::EntryLabels;
+use super::labels::{self, key_range};
+use crate::looks::activity::{
+    Activity, Call, LeaseUse, Origin, Reply, Transaction, WatchEvent, Watcher,
+};
+use crate::protocol::{Body, CLIENT, ClientCall, MessageKind, Method, Nanos, NodeNumber};
+
+/// The maximum length of each list, and of a watcher's events.
+const REMEMBERED: usize = 20;
+/// The maximum number of open calls that are followed.
+const OPEN_MAX: usize = 1_000;
+
+#[derive(Default)]
+pub(super) struct Recorder {
+    pub(super) entries: EntryLabels,
+    open: BTreeMap<ClientCall, (Origin, Method)>,
+    calls: VecDeque<(ClientCall, Call)>,
+    transactions: VecDeque<(ClientCall, Transaction)>,
+    watchers: VecDeque<(ClientCall, Watcher)>,
+    leases: VecDeque<LeaseUse>,
+}
+
+fn decode<T: prost::Message + Default>(data: &[u8]) -> T {
+    T::decode(Bytes::copy_from_slice(data)).unwrap_or_default()
+}
+
+fn revision(header: Option<&ResponseHeader>) -> i64 {
+    header.map_or(0, |header| header.revision)
+}
+
+/// Appends an element. A full list loses its oldest element for which `is_minor` holds, or else its
+/// oldest one.
+fn push<T>(list: &mut VecDeque<T>, element: T, is_minor: impl Fn(&T) -> bool) {
+    if list.len() == REMEMBERED {
+        list.remove(list.iter().position(is_minor).unwrap_or(0));
+    }
+    list.push_back(element);
+}
+
+fn of<T>(list: &mut VecDeque<(ClientCall, T)>, caller: ClientCall) -> Option<&mut T> {
+    list.iter_mut().rev().find(|(call, _)| *call == caller).map(|(_, it)| it)
+}
+
+impl Recorder {
+    pub(super) fn activity(&self) -> Activity {
+        fn all<T: Clone>(list: &VecDeque<(ClientCall, T)>) -> Vec<T> {
+            list.iter().map(|(_, it)| it.clone()).collect()
+        }
+        Activity {
+            calls: all(&self.calls),
+            transactions: all(&self.transactions),
+            watchers: all(&self.watchers),
+            leases: self.leases.iter().cloned().collect(),
+        }
+    }
+
+    /// Records the request that opens a call.
+    pub(super) fn asked(&mut self, call: u64, origin: Origin, method: Method, data: &[u8]) {
+        let caller = (origin.client, call);
+        if self.open.len() == OPEN_MAX {
+            // Streams can stay open for the whole run.
+            let is_stream = |method| matches!(method, Method::Watch | Method::LeaseKeepAlive);
+            self.open.retain(|_, (_, method)| is_stream(*method));
+            if self.open.len() == OPEN_MAX {
+                self.open.pop_first();
+            }
+        }
+        self.open.insert(caller, (origin, method));
+        let label = method.name().to_owned();
+        let mut call = Call { origin, method, label, range: None, revision: 0, reply: None };
+        match method {
+            Method::Watch => return self.watch(caller, origin, decode(data)),
+            Method::LeaseKeepAlive | Method::Snapshot => return,
+            Method::Put => {
+                let put: PutRequest = decode(data);
+                let entry = labels::assignment(&put.key, &put.value);
+                (call.label, call.range) = (format!("put {entry}"), Some(key_range(&put.key, &[])));
+                self.entries.asked(caller, entry);
+            }
+            Method::Range => {
+                let get: RangeRequest = decode(data);
+                let range = key_range(&get.key, &get.range_end);
+                call.label = labels::command("get", &range);
+                (call.range, call.revision) = (Some(range), get.revision);
+            }
+            Method::DeleteRange => {
+                let del: DeleteRangeRequest = decode(data);
+                let range = key_range(&del.key, &del.range_end);
+                (call.label, call.range) = (labels::command("del", &range), Some(range));
+                self.entries.asked(caller, call.label.clone());
+            }
+            Method::Txn => {
+                call.label = "txn".to_owned();
+                self.transact(caller, origin, &decode(data));
+            }
+            _ => {}
+        }
+        if origin.command.is_some() {
+            push(&mut self.calls, (caller, call), |_| true);
+        }
+    }
+
+    fn transact(&mut self, caller: ClientCall, origin: Origin, request: &TxnRequest) {
+        let transaction = Transaction {
+            origin,
+            comparisons: request.compare.iter().map(labels::comparison).collect(),
+            success: request.success.iter().map(labels::operation).collect(),
+            failure: request.failure.iter().map(labels::operation).collect(),
+            ..Transaction::default()
+        };
+        // Programs write often, and must not displace the terminal's transactions.
+        push(&mut self.transactions, (caller, transaction), |((client, _), _)| *client != CLIENT);
+    }
+
+    fn watch(&mut self, caller: ClientCall, origin: Origin, request: WatchRequest) {
+        let Some(RequestUnion::CreateRequest(create)) = request.request_union else { return };
+        let range = key_range(&create.key, &create.range_end);
+        let is_same = |(_, it): &&mut (ClientCall, Watcher)| {
+            (it.origin.client, it.origin.command, &it.range)
+                == (origin.client, origin.command, &range)
+        };
+        if let Some((call, watcher)) = self.watchers.iter_mut().find(is_same) {
+            (*call, watcher.origin.node) = (caller, origin.node);
+            (watcher.closed, watcher.compacted) = (None, 0);
+            return;
+        }
+        let watcher = Watcher { origin, range, start: create.start_revision, ..Watcher::default() };
+        push(&mut self.watchers, (caller, watcher), |(_, watcher)| watcher.closed.is_some());
+    }
+
+    /// Records a later packet of a client when it is sent.
+    pub(super) fn sent(&mut self, at: Nanos, client: NodeNumber, body: &Body) {
+        match body {
+            Body::RpcCancel { call } => {
+                let caller = (client, *call);
+                if let Some(watcher) = of(&mut self.watchers, caller) {
+                    watcher.closed = Some(at);
+                }
+                self.fail(at, caller, "no answer");
+            }
+            Body::RpcRequest { call, data } => {
+                if let Some((origin, Method::Watch)) = self.open.get(&(client, *call)).copied() {
+                    self.watch((client, *call), Origin { at, ..origin }, decode(data));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Records a packet that has reached a client.
+    pub(super) fn received(&mut self, at: Nanos, client: NodeNumber, body: &Body) {
+        match body {
+            Body::RpcReply { call, data } => self.replied(at, (client, *call), data),
+            Body::RpcEnd { call, error: Some((_, error)) } => self.fail(at, (client, *call), error),
+            _ => {}
+        }
+    }
+
+    fn replied(&mut self, at: Nanos, caller: ClientCall, data: &[u8]) {
+        let Some((origin, method)) = self.open.get(&caller).copied() else { return };
+        match method {
+            Method::Watch => return self.notified(at, caller, decode(data)),
+            Method::LeaseKeepAlive => {
+                let LeaseKeepAliveResponse { id, ttl, .. } = decode(data);
+                return self.renewed(id, ttl, Origin { at, ..origin });
+            }
+            Method::LeaseGrant => {
+                let LeaseGrantResponse { id, ttl, .. } = decode(data);
+                push(&mut self.leases, LeaseUse { id, ttl, origin, renewals: 0 }, |_| true);
+            }
+            Method::Txn => {
+                if let Some(transaction) = of(&mut self.transactions, caller) {
+                    let response: TxnResponse = decode(data);
+                    let has_written = response.responses.iter().any(has_written);
+                    transaction.succeeded = response.succeeded;
+                    transaction.compared_at =
+                        revision(response.header.as_ref()) - i64::from(has_written);
+                }
+            }
+            _ => {}
+        }
+        self.end(caller, Reply { at, ..reply(method, data) });
+    }
+
+    fn notified(&mut self, at: Nanos, caller: ClientCall, response: WatchResponse) {
+        let Some(watcher) = of(&mut self.watchers, caller) else { return };
+        if response.created && watcher.start == 0 {
+            watcher.start = revision(response.header.as_ref()) + 1;
+        }
+        if response.canceled {
+            (watcher.compacted, watcher.closed) = (response.compact_revision, Some(at));
+        }
+        watcher.count += response.events.len() as u64;
+        let older = response.events.len().saturating_sub(REMEMBERED);
+        for event in response.events.into_iter().skip(older) {
+            let is_put = event.r#type() == EventType::Put;
+            let kv = event.kv.unwrap_or_default();
+            let (key, value) = (labels::text(&kv.key), is_put.then(|| labels::text(&kv.value)));
+            watcher.events.push(WatchEvent { at, revision: kv.mod_revision, key, value });
+        }
+        watcher.events.drain(..watcher.events.len().saturating_sub(REMEMBERED));
+    }
+
+    fn renewed(&mut self, id: i64, ttl: i64, origin: Origin) {
+        // The response for a lease that has ended has no TTL.
+        if ttl <= 0 {
+            return;
+        }
+        let known = self.leases.iter().position(|lease| lease.id == id);
+        let before = known.and_then(|place| self.leases.remove(place));
+        let renewals = before.map_or(0, |lease| lease.renewals) + 1;
+        push(&mut self.leases, LeaseUse { id, ttl, origin, renewals }, |_| true);
+    }
+
+    fn fail(&mut self, at: Nanos, caller: ClientCall, error: &str) {
+        self.end(caller, Reply { at, label: error.to_owned(), is_error: true, revision: 0 });
+    }
+
+    fn end(&mut self, caller: ClientCall, reply: Reply) {
+        if self.open.remove(&caller).is_none() {
+            return;
+        }
+        self.entries.ended(caller);
+        if let Some(transaction) = of(&mut self.transactions, caller) {
+            transaction.reply = Some(reply.clone());
+        }
+        if let Some(call) = of(&mut self.calls, caller) {
+            call.reply = Some(reply);
+        }
+    }
+
+    /// What a packet carries in a few words, or an empty text: entries, or a call of the terminal.
+    pub(super) fn label(
+        &mut self,
+        (from, to): (NodeNumber, NodeNumber),
+        kind: MessageKind,
+        body: &Body,
+    ) -> String {
+        match (body, kind) {
+            (Body::PeerRequest { data, .. }, MessageKind::Append) => self.appended(from, data),
+            (Body::PeerRequest { .. }, MessageKind::Propose) => self.entries.proposed(from),
+            (Body::Rpc { call, .. } | Body::RpcBy { call, .. }, _) => {
+                let call = of(&mut self.calls, (from, *call));
+                call.map(|call| call.label.clone()).unwrap_or_default()
+            }
+            (Body::RpcReply { call, data }, _) => {
+                let call = of(&mut self.calls, (to, *call));
+                call.map(|call| reply(call.method, data).label).unwrap_or_default()
+            }
+            _ => String::new(),
+        }
+    }
+
+    fn appended(&self, leader: NodeNumber, data: &[u8]) -> String {
+        let request = decode::<PeerRequest>(data).request;
+        let Some(peer_request::Request::AppendEntries(append)) = request else {
+            return String::new();
+        };
+        let last = append.entries.last().and_then(|entry| entry.log_id.as_ref());
+        let label = last.map(|id| self.entries.entry(leader, id.index, id.term));
+        match (append.entries.len(), label.unwrap_or_default()) {
+            (1, label) if !label.is_empty() => label,
+            (1, _) => "1 entry".to_owned(),
+            (count, _) => format!("{count} entries"),
+        }
+    }
+}
+
+fn has_written(operation: &ResponseOp) -> bool {
+    match &operation.response {
+        Some(Operated::ResponsePut(_)) => true,
+        Some(Operated::ResponseDeleteRange(response)) => response.deleted > 0,
+        Some(Operated::ResponseTxn(response)) => response.responses.iter().any(has_written),
+        Some(Operated::ResponseRange(_)) | None => false,
+    }
+}
+
+/// Describes the response to a unary call.
+fn reply(method: Method, data: &[u8]) -> Reply {
+    let (header, label) = match method {
+        Method::Range => {
+            let response: RangeResponse = decode(data);
+            let label = labels::found(&response);
+            (response.header, label)
+        }
+        Method::DeleteRange => {
+            let response: DeleteRangeResponse = decode(data);
+            (response.header, format!("{} deleted", response.deleted))
+        }
+        Method::Txn => {
+            let response: TxnResponse = decode(data);
+            (response.header, if response.succeeded { "SUCCESS" } else { "FAILURE" }.to_owned())
+        }
+        Method::Put => (decode::<PutResponse>(data).header, "OK".to_owned()),
+        _ => (None, "OK".to_owned()),
+    };
+    Reply { label, revision: revision(header.as_ref()), ..Reply::default() }
+}

@@ -1,0 +1,93 @@
+//! Requests and responses in a few words, as the page's pictures show them.
+
+use coracle_core::api::etcdserverpb::compare::{CompareResult, TargetUnion};
+use coracle_core::api::etcdserverpb::request_op::Request as Operation;
+use coracle_core::api::etcdserverpb::{Compare, RangeResponse, RequestOp};
+use coracle_core::trace::Change;
+
+use crate::looks::activity::{Comparison, KeyRange, Operand, Operator};
+
+/// The maximum number of bytes of a key or value in a label.
+const LABEL_BYTES: usize = 80;
+
+/// A key or a value as a short text.
+pub(super) fn text(bytes: &[u8]) -> String {
+    match bytes.get(..LABEL_BYTES).filter(|_| bytes.len() > LABEL_BYTES) {
+        Some(start) => format!("{}…", String::from_utf8_lossy(start)),
+        None => String::from_utf8_lossy(bytes).into_owned(),
+    }
+}
+
+pub(super) fn assignment(key: &[u8], value: &[u8]) -> String {
+    format!("{}={}", text(key), text(value))
+}
+
+pub(super) fn key_range(key: &[u8], end: &[u8]) -> KeyRange {
+    KeyRange { key: key.to_vec(), end: end.to_vec() }
+}
+
+/// A command of etcdctl with a range as its arguments.
+pub(super) fn command(name: &str, range: &KeyRange) -> String {
+    let key = text(&range.key);
+    match range.end.as_slice() {
+        [] => format!("{name} {key}"),
+        [0] if range.key == [0] => format!("{name} \"\" --prefix"),
+        [0] => format!("{name} {key} --from-key"),
+        _ if range.is_prefix() => format!("{name} {key} --prefix"),
+        end => format!("{name} {key} {}", text(end)),
+    }
+}
+
+pub(super) fn operation(operation: &RequestOp) -> String {
+    match &operation.request {
+        Some(Operation::RequestPut(put)) => format!("put {} {}", text(&put.key), text(&put.value)),
+        Some(Operation::RequestRange(get)) => command("get", &key_range(&get.key, &get.range_end)),
+        Some(Operation::RequestDeleteRange(del)) => {
+            command("del", &key_range(&del.key, &del.range_end))
+        }
+        Some(Operation::RequestTxn(_)) | None => "txn".to_owned(),
+    }
+}
+
+pub(super) fn comparison(compare: &Compare) -> Comparison {
+    let operator = match compare.result() {
+        CompareResult::Equal => Operator::Equal,
+        CompareResult::NotEqual => Operator::NotEqual,
+        CompareResult::Less => Operator::Less,
+        CompareResult::Greater => Operator::Greater,
+    };
+    let operand = match &compare.target_union {
+        Some(TargetUnion::Value(value)) => Operand::Value(value.to_vec()),
+        Some(TargetUnion::CreateRevision(revision)) => Operand::Create(*revision),
+        Some(TargetUnion::ModRevision(revision)) => Operand::Mod(*revision),
+        Some(TargetUnion::Lease(lease)) => Operand::Lease(*lease),
+        Some(TargetUnion::Version(version)) => Operand::Version(*version),
+        None => Operand::Version(0),
+    };
+    Comparison { key: compare.key.to_vec(), operator, operand }
+}
+
+/// The result of a get.
+pub(super) fn found(response: &RangeResponse) -> String {
+    match (response.count, response.kvs.as_slice()) {
+        (0, _) => "no such key".to_owned(),
+        (1, [only]) if !only.value.is_empty() => assignment(&only.key, &only.value),
+        (1, _) => "1 key".to_owned(),
+        (count, _) => format!("{count} keys"),
+    }
+}
+
+/// An entry of the log whose request is unknown or has no label of its own.
+pub(super) fn entry(change: &Change) -> String {
+    match change {
+        Change::MemberPublish { .. } | Change::ClusterVersionSet { .. } => "start-up".to_owned(),
+        Change::Membership { voters, .. } => format!("{} voters", voters.len()),
+        Change::MemberAdd { .. } => "member add".to_owned(),
+        Change::MemberRemove { .. } => "member remove".to_owned(),
+        Change::MemberPromote { .. } => "promote".to_owned(),
+        Change::LeaseGrant { ttl, .. } => format!("lease of {ttl} s"),
+        Change::LeaseRevoke { .. } => "lease ends".to_owned(),
+        Change::Txn { .. } => "txn".to_owned(),
+        other => super::describe::command(other),
+    }
+}

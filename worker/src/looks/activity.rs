@@ -1,0 +1,154 @@
+//! What clients have recently asked and received, for the page's pictures. It is not a part of
+//! `window.coracle`.
+
+use serde::{Deserialize, Serialize};
+
+use crate::protocol::{Method, Nanos, NodeNumber};
+
+/// Each list has the oldest element first.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Activity {
+    /// The terminal's calls, except streams.
+    pub calls: Vec<Call>,
+    pub transactions: Vec<Transaction>,
+    pub watchers: Vec<Watcher>,
+    pub leases: Vec<LeaseUse>,
+}
+
+/// The client that has sent a request, the node that it has asked, and the time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    /// 0 is the terminal.
+    pub client: NodeNumber,
+    /// The page's number of the command in the terminal.
+    pub command: Option<u64>,
+    pub node: NodeNumber,
+    pub at: Nanos,
+}
+
+/// One key, or a range, as in etcd's requests.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyRange {
+    pub key: Vec<u8>,
+    /// Empty for one key, and `[0]` for all keys from `key` on.
+    pub end: Vec<u8>,
+}
+
+impl KeyRange {
+    pub fn contains(&self, key: &[u8]) -> bool {
+        match self.end.as_slice() {
+            [] => key == self.key,
+            [0] => key >= self.key.as_slice(),
+            end => key >= self.key.as_slice() && key < end,
+        }
+    }
+
+    /// Whether it consists of the keys that begin with `key`.
+    pub fn is_prefix(&self) -> bool {
+        match (self.key.split_last(), self.end.split_last()) {
+            (Some((last, start)), Some((next, same))) => {
+                start == same && last.checked_add(1) == Some(*next)
+            }
+            _ => false,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Call {
+    pub origin: Origin,
+    pub method: Method,
+    /// The request in a few words, such as `put a=1`.
+    pub label: String,
+    /// The keys of a get, put or del.
+    pub range: Option<KeyRange>,
+    /// The revision that a get asks for, or 0.
+    pub revision: i64,
+    pub reply: Option<Reply>,
+}
+
+/// The end of a call.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reply {
+    pub at: Nanos,
+    /// The result in a few words, or the error.
+    pub label: String,
+    pub is_error: bool,
+    /// The store's revision in the response.
+    pub revision: i64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Transaction {
+    pub origin: Origin,
+    pub comparisons: Vec<Comparison>,
+    /// The operations as commands of etcdctl.
+    pub success: Vec<String>,
+    pub failure: Vec<String>,
+    pub reply: Option<Reply>,
+    pub succeeded: bool,
+    /// The revision of the store that the comparisons saw.
+    pub compared_at: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Comparison {
+    pub key: Vec<u8>,
+    pub operator: Operator,
+    pub operand: Operand,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Operator {
+    Equal,
+    NotEqual,
+    Less,
+    Greater,
+}
+
+/// A field of a key, with a value for it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Operand {
+    Value(Vec<u8>),
+    Version(i64),
+    Create(i64),
+    Mod(i64),
+    Lease(i64),
+}
+
+/// A watch as its client sees it. It remains the same one when the client connects again.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Watcher {
+    /// The node is that of the latest connection.
+    pub origin: Origin,
+    pub range: KeyRange,
+    /// The first revision that it wants, or 0 until the node has told the present one.
+    pub start: i64,
+    /// The latest events that have reached the client.
+    pub events: Vec<WatchEvent>,
+    /// The number of all such events.
+    pub count: u64,
+    /// The revision of the compaction that has ended it, or 0.
+    pub compacted: i64,
+    /// When the client has closed it.
+    pub closed: Option<Nanos>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WatchEvent {
+    pub at: Nanos,
+    pub revision: i64,
+    pub key: String,
+    /// `None` for a deletion.
+    pub value: Option<String>,
+}
+
+/// A lease as its clients see it.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct LeaseUse {
+    pub id: i64,
+    pub ttl: i64,
+    /// The latest renewal, or else the grant.
+    pub origin: Origin,
+    pub renewals: u64,
+}
