@@ -34,6 +34,9 @@ pub struct Task {
     pub setup: String,
     /// The script that prepares the cluster for the learner.
     pub scene: Vec<Instruction>,
+    /// The pictures that the author has chosen. It is empty if the page chooses them.
+    #[serde(default)]
+    pub show: Vec<Picture>,
     pub predict: Option<Prediction>,
     /// The learner reaches them one after the other.
     pub goals: Vec<Goal>,
@@ -46,6 +49,27 @@ pub struct Task {
     /// What many learners do instead. It does not reach the goals.
     pub mistake: Vec<Instruction>,
 }
+
+/// A picture of the cluster's state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Picture {
+    /// The nodes with their logs and messages. Without it, the page shows a small row of nodes.
+    Cluster,
+    Keys,
+    Revisions,
+    Leases,
+    Watchers,
+    Transaction,
+    /// Locks and elections of clients.
+    Queue,
+    Kubernetes,
+    /// The size of the store, its quota, and saved snapshots.
+    Storage,
+}
+
+/// The maximum number of pictures that are shown together.
+pub const PICTURES_MAX: usize = 3;
 
 /// A question that the learner answers before the experiment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,11 +7,11 @@ use super::options::{Options, list, text, typed};
 use super::script::{condition, script};
 use super::text::inline;
 use super::{Problem, json};
-use crate::lesson::{Goal, Prediction, Task, Text};
+use crate::lesson::{Goal, PICTURES_MAX, Picture, Prediction, Task, Text};
 use crate::script::{Instruction, runs_on};
 
 const MARK: &str = "#|";
-const KNOWN: &str = "step, setup, do, predict, goal, advice, hint, solution, mistake";
+const KNOWN: &str = "step, setup, do, show, predict, goal, advice, hint, solution, mistake";
 const ID: &str = "a name for links, of small letters, digits and hyphens, for example stale-read";
 const GOAL: &str = "what is to be reached, in words and as a condition, for example \
                     {say: Another node leads, leader: new}";
@@ -37,6 +37,7 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
     let task = Task {
         setup: setup.unwrap_or_else(|| json(&Setup::default())),
         scene: options.take_if_there("do", scene, problems).unwrap_or_default(),
+        show: options.take_if_there("show", pictures, problems).unwrap_or_default(),
         predict: options.take_if_there("predict", prediction, problems),
         goals: options.take("goal", goals, problems).unwrap_or_default(),
         advice: options.take_if_there("advice", goals, problems).unwrap_or_default(),
@@ -52,6 +53,17 @@ fn step_name(value: Value) -> Result<String, String> {
     let is_of_name =
         |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-';
     text(value).ok().filter(|name| name.chars().all(is_of_name)).ok_or_else(|| ID.to_owned())
+}
+
+fn pictures(value: Value) -> Result<Vec<Picture>, String> {
+    let wanted = format!("1 to {PICTURES_MAX} different pictures, for example [leases, watchers]");
+    let pictures: Vec<Picture> =
+        typed(Value::Sequence(list(value))).map_err(|error| format!("{wanted}; {error}"))?;
+    let is_repeated = |at: usize| pictures[..at].contains(&pictures[at]);
+    match (1..=PICTURES_MAX).contains(&pictures.len()) && !(0..pictures.len()).any(is_repeated) {
+        true => Ok(pictures),
+        false => Err(wanted),
+    }
 }
 
 /// Parses a script without commands that run until they are interrupted.

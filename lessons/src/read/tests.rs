@@ -39,6 +39,21 @@ fn problems(change: impl FnOnce(String) -> String) -> Vec<String> {
 }
 
 #[test]
+fn pictures_are_known_different_and_few() {
+    let with = |show: &str| {
+        let block = format!("#| step: s\n#| show: {show}\n#| goal: {{say: A., up: 3}}\n");
+        let block = format!("```coracle\n{block}#| solution: get a\n#| mistake: get b\n```");
+        read(&format!("---\ntitle: T\nminutes: 1\nabout: A.\n---\n## Q?\nDo.\n{block}\nDone.\n"))
+    };
+    assert_eq!(with("[leases, cluster]").unwrap().steps[0].task.show.len(), 2);
+    assert_eq!(with("keys").unwrap().steps[0].task.show, [crate::lesson::Picture::Keys]);
+    assert!(with("lease").unwrap_err()[0].text.contains("`leases`, `watchers`"));
+    for wrong in ["[]", "[keys, keys]", "[keys, leases, queue, storage]"] {
+        assert!(with(wrong).unwrap_err()[0].text.contains("1 to 3 different"), "{wrong}");
+    }
+}
+
+#[test]
 fn a_lesson_becomes_steps_with_tasks() {
     let lesson = read(LESSON).unwrap();
     assert_eq!((lesson.title.as_str(), lesson.minutes), ("Flat keys", 5));
