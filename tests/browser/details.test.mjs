@@ -103,7 +103,7 @@ test("fingers cut links, and nothing overlaps in small windows", async (t) => {
   const context = await browser(t, {
     viewport: { width: 320, height: 640 }, hasTouch: true, isMobile: true,
   });
-  const page = await open(context);
+  const page = await open(context, "#laboratory");
   await shown(page, "leader").waitFor(PATIENCE);
   const overflow = () =>
     page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth);
@@ -119,7 +119,9 @@ test("fingers cut links, and nothing overlaps in small windows", async (t) => {
     await page.setViewportSize({ width, height });
     await page.waitForFunction((width) => {
       const ring = document.querySelector(".ring");
-      return Math.abs(ring.viewBox.baseVal.width - ring.clientWidth) < 2 && innerWidth === width;
+      const { width: across, height: down } = ring.viewBox.baseVal;
+      const isFitted = Math.abs((across / down) * ring.clientHeight - ring.clientWidth) < 2;
+      return isFitted && innerWidth === width;
     }, width);
     assert.equal(await overflow(), 0);
     const places = await Promise.all([1, 2, 3].map((number) => place(page, number)));
@@ -137,7 +139,7 @@ test("fingers cut links, and nothing overlaps in small windows", async (t) => {
 });
 
 test("what is chosen shows in the system's colours, and axe-core finds nothing", async (t) => {
-  const page = await open(await browser(t, { forcedColors: "active" }));
+  const page = await open(await browser(t, { forcedColors: "active" }), "#laboratory");
   await shown(page, "leader").waitFor(PATIENCE);
   const color = (name) =>
     id(page, name).evaluate((button) => getComputedStyle(button).backgroundColor);

@@ -224,7 +224,7 @@ test("every key does what the list of keys says", async (t) => {
   await press("b");
   await page.locator("[data-testid=heartbeats]:not(:checked)").waitFor(PATIENCE);
 
-  await press("c");
+  await press("Delete");
   await id(page, "notice").getByText("Select a node first").waitFor();
   await press(String(one));
   const { term } = of(await lab(page).state(), one);

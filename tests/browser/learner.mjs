@@ -25,16 +25,16 @@ export const state = (page, wanted) =>
   page.locator(`[data-testid=lesson][data-state=${wanted}]`);
 
 /// Opens a step and waits for its cluster.
-export async function begin(page, lesson, step) {
+export async function begin(page, lesson, step, options) {
   await page.evaluate((address) => (location.hash = address), `lesson=${lesson}&step=${step}`);
-  await prepared(page, step);
+  await prepared(page, step, options);
 }
 
-/// Waits for the cluster of a step, whose time stands still then.
-export async function prepared(page, step) {
+/// Waits for the cluster of a step, whose time stands still then unless `pause` is false.
+export async function prepared(page, step, { pause = true } = {}) {
   const here = page.locator(`[data-testid=lesson][data-step="${step}"]`);
   await here.and(page.locator("[data-state=ready]")).waitFor(PATIENCE);
-  await lab(page).pause();
+  if (pause) await lab(page).pause();
 }
 
 /// Presses Tab until an element of this name has the focus.
@@ -106,6 +106,7 @@ async function act(page, action, begun) {
   if (name === "heal") return page.keyboard.press("h");
   if (value >= FIRST_CLIENT) {
     const label = { crash: "Crash", pause: "Pause", resume: "Continue" }[name];
+    await id(page, `client-${value}`).press("Enter");
     return id(page, `program-${value}`).getByRole("button", { name: label }).press("Enter");
   }
   // The lesson has a button for what has no key.

@@ -4,6 +4,7 @@ import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { assert, browser, lab, open, ready, violations } from "./harness.mjs";
+import { LAYOUTS, invisible } from "./layouts.mjs";
 import { begin, course, err, prepared, reach, solve, state } from "./learner.mjs";
 import { PATIENCE, id } from "./visitor.mjs";
 
@@ -26,6 +27,7 @@ async function learn(page, lesson, step) {
   await solve(page, step);
   assert.equal(await state(page, "done").count(), 1, `${place} is not done by its solution`);
   assert.deepEqual(await violations(page, [".classroom", ".stage"]), [], place);
+  assert.deepEqual(await invisible(page, step), [], place);
 }
 
 test("steps are done by keys, their likely mistakes do not pass, and axe-core is content",
@@ -36,7 +38,7 @@ test("steps are done by keys, their likely mistakes do not pass, and axe-core is
     const steps = lessons.flatMap(({ name, steps }) => chosen(steps).map((step) => [name, step]));
     assert.ok(steps.length > 0, "the site has no lessons");
     const learner = async () => {
-      const page = await open(await browser(t));
+      const page = await open(await browser(t, { viewport: LAYOUTS.laptop }), "#course");
       for (let next = steps.shift(); next; next = steps.shift()) await learn(page, ...next);
     };
     await Promise.all(Array.from({ length: LEARNERS }, learner));
@@ -87,6 +89,33 @@ test("a lesson from a file is shown, or what is wrong with it", async (t) => {
   await id(page, "lesson").getByText("<img src=x onerror=alert(1)>").waitFor(PATIENCE);
 });
 
+test("a lesson file without `show` gets pictures, and can be left in each way", async (t) => {
+  const page = await open(await browser(t), "#course");
+  const source = await readFile("www/lessons/en/07-watches.md", "utf8");
+  const buffer = Buffer.from(source.replaceAll(/^#\| show: .*\n/gm, ""));
+  const ways = [
+    () => page.getByRole("link", { name: "All lessons" }).click(),
+    () => page.goBack(),
+    async () => {
+      for (const step of ["resume", "compacted", "failover"]) {
+        await id(page, "next").click();
+        await page.locator(`[data-step=${step}]`).waitFor();
+      }
+      await id(page, "next").click();
+    },
+    () => page.reload(),
+  ];
+  for (const leave of ways) {
+    const file = { name: "own.md", mimeType: "text/markdown", buffer };
+    await id(page, "lesson-file").setInputFiles(file);
+    await state(page, "ready").waitFor(PATIENCE);
+    await id(page, "picture-watchers").waitFor();
+    await id(page, "tail-1").waitFor();
+    await leave();
+    await id(page, "lesson-link").first().waitFor(PATIENCE);
+  }
+});
+
 test("a lesson from another site is opened by its address", async (t) => {
   const source = await readFile("www/lessons/en/01-keys.md", "utf8");
   const site = createServer((_, response) => {
@@ -108,6 +137,7 @@ test("a lesson leaves the saved data to the laboratory", async (t) => {
   const other = await open(context, "#laboratory");
   await other.locator("[data-testid=storage][data-kind=browser]").waitFor(PATIENCE);
   await other.close();
+  await page.getByRole("link", { name: "All lessons" }).click();
   await page.getByRole("link", { name: "Experiment" }).click();
   await page.locator("[data-testid=storage][data-kind=browser]").waitFor(PATIENCE);
   assert.equal(await id(page, "lesson").count(), 0);
@@ -116,7 +146,7 @@ test("a lesson leaves the saved data to the laboratory", async (t) => {
 test("the pages around lessons have no fault that axe-core finds", async (t) => {
   const page = await open(await browser(t));
   const look = async (what) => assert.deepEqual(await violations(page), [], what);
-  await look("the list of lessons");
+  await look("the front page");
   for (const place of ["server", "compare"]) {
     await page.evaluate((place) => (location.hash = place), place);
     await page.locator("#classroom-heading:focus").waitFor(PATIENCE);

@@ -1,6 +1,6 @@
 // Experiments have the same trace where their links are opened.
 import { test } from "node:test";
-import { ELECTION_MS, assert, browser, eventually, lab, open, visit } from "./harness.mjs";
+import { ELECTION_MS, assert, browser, eventually, lab, open, ready, visit } from "./harness.mjs";
 
 const COUNT = process.env.CORACLE_LONG ? 100 : 2;
 
@@ -43,7 +43,9 @@ test("links to random experiments give the same runs in another browser", async 
     await coracle.run(1 + roll(1_000));
     const [{ time_ms: time }, hash] = [await coracle.state(), await coracle.trace_hash()];
     await page.goto(await coracle.link());
-    await eventually(page, `the end of ${seed}`, (state) => state.paused && state.time_ms === time);
+    await ready(page);
+    const end = await lab(page).state();
+    assert.deepEqual([end.paused, end.time_ms], [true, time], "`ready` came before the end");
     assert.equal(await lab(page).trace_hash(), hash, `seed ${seed}`);
   }
 });

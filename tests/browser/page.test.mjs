@@ -224,7 +224,7 @@ test("an experiment is saved and loaded by its buttons, in another browser", asy
   assert.match(download.suggestedFilename(), /^coracle-\d+\.json$/);
   const [hash, { time_ms: time }] = [await lab(page).trace_hash(), await lab(page).state()];
 
-  const other = await open(await browser(t));
+  const other = await open(await browser(t), "#laboratory");
   await id(other, "experiment").click();
   const button = other.locator("label", { hasText: "Load" });
   const [chooser] = await Promise.all([other.waitForEvent("filechooser"), button.click()]);
@@ -284,7 +284,7 @@ test("etcd's words in the terminal: lease, compaction, a failing condition", asy
 
 test("a second tab says that it is one, and takes over by a click", async (t) => {
   const context = await browser(t);
-  const [first, second] = [await open(context), await open(context)];
+  const [first, second] = [await open(context), await open(context, "#laboratory")];
   await id(second, "take-over-banner").waitFor(PATIENCE);
   await id(second, "take-over").click();
   await id(first, "fatal").waitFor(PATIENCE);

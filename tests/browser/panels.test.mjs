@@ -52,7 +52,7 @@ test("the logs of all nodes show what stays, and what will be overwritten", asyn
 test("a snapshot stands for the entries that it replaced, and a finger explains it", async (t) => {
   const page = await open(await browser(t, {
     viewport: { width: 360, height: 640 }, hasTouch: true, isMobile: true,
-  }));
+  }), "#laboratory");
   const coracle = lab(page);
   await coracle.start({ storage: "memory", snapshot_count: 20 });
   await coracle.until({ state: { nodes: [{ role: "leader" }] } });
@@ -142,15 +142,19 @@ test("words explain themselves to a pointer, to the keyboard and to a finger", a
   assert.deepEqual(await violations(page), []);
   await page.keyboard.press("Escape");
   await explanation.waitFor({ state: "hidden" });
-  // Also in the picture and in the list of events.
-  await page.locator(".node-facts [data-word=revision]").first().hover();
-  await explanation.getByText("The revision counts the changes").waitFor();
+  // An explanation never covers a node.
+  await word.hover();
+  const { y, height } = await explanation.boundingBox();
+  assert.ok(y + height < (await node(page, 1).boundingBox()).y);
+  await page.locator(".node-facts").first().hover();
+  await explanation.waitFor({ state: "hidden" });
+  // The list of events also explains words.
   await id(page, "feed").locator("[data-word=leader]").first().hover();
   await explanation.getByText("The leader is the one node").waitFor();
 
   const phone = await open(await browser(t, {
     viewport: { width: 360, height: 640 }, hasTouch: true, isMobile: true,
-  }));
+  }), "#laboratory");
   await lab(phone).until({ state: { nodes: [{ role: "leader" }] } });
   await id(phone, "situation").locator("[data-word=leader]").tap();
   await id(phone, "explanation").getByText("The leader is the one node").waitFor();

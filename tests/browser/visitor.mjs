@@ -8,9 +8,12 @@ export const id = (page, name) => page.getByTestId(name);
 export const node = (page, number) => id(page, `node-${number}`);
 export const shown = (page, role) => page.locator(`[data-testid^=node-][data-role=${role}]`);
 
-/// Opens a page, waits until it shows a leader, and returns both.
+/// Opens the laboratory, waits until it shows a leader, and returns both.
 export async function visitor(t) {
-  const page = await open(await browser(t));
+  const page = await open(await browser(t), "#laboratory");
+  // With slow motion, each write would take seconds. `tour.test.mjs` tests it.
+  await id(page, "slow-motion").uncheck();
+  await id(page, "slow-motion").blur();
   await shown(page, "leader").waitFor(PATIENCE);
   const state = await eventually(page, "a leader", leader);
   return { page, first: leader(state).id, rest: numbersBut(state, leader(state).id) };

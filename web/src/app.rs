@@ -14,6 +14,7 @@ use crate::components::header::Header;
 use crate::components::help::Help;
 use crate::components::inspector::Inspector;
 use crate::components::logs::Logs;
+use crate::components::popover::Popover;
 use crate::components::replaying::Replaying;
 use crate::components::stage::Stage;
 use crate::components::stores::Stores;
@@ -24,7 +25,7 @@ use crate::components::timeline::Timeline;
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::state::Tab;
 use crate::words::labels;
-use crate::{dom, paint};
+use crate::{dom, paint, pictures};
 
 const ROOT: &str = "app";
 
@@ -43,6 +44,7 @@ fn App() -> Html {
         let visitor = (*visitor).clone();
         move |()| {
             paint::start(visitor.clone());
+            pictures::contents::follow(visitor.clone());
             visitor.open_link(true);
             let moments = {
                 let visitor = visitor.clone();
@@ -64,7 +66,11 @@ fn Page() -> Html {
     let visitor = use_visitor();
     let (tab, side, is_over) =
         use_slice((), |state, ()| (state.tab, state.side, state.fatal.is_some()));
-    let classroom = use_slice((), |state, ()| state.classroom.layout());
+    let (classroom, is_focused, has_terminal) = use_slice((), |state, ()| {
+        (state.classroom.layout(), state.is_focused(), state.controls().terminal)
+    });
+    // With each step of a lesson, all panels forget their fields and choices.
+    let attempt = use_slice((), |state, ()| state.classroom.attempt);
     let panel = |of: Tab, content: Html| {
         let mut class = classes!("panel", format!("panel-{}", of.id()));
         class.extend((tab == of).then_some("is-tab"));
@@ -76,42 +82,58 @@ fn Page() -> Html {
         } else {
             controls(is_over, content)
         };
-        html! { <section {id} {class} tabindex="-1" aria-label={of.name()}>{content}</section> }
+        html! {
+            <section key={format!("{id}-{attempt}")} {id} {class} tabindex="-1"
+                aria-label={of.name()}>
+                { content }
+            </section>
+        }
     };
-    let skip = {
-        let visitor = visitor.clone();
-        Callback::from(move |event: MouseEvent| {
-            event.prevent_default();
-            visitor.key("t");
-        })
-    };
+    let mut panels =
+        vec![panel(Tab::Inspect, html! { <><Popover /> if !is_focused { <Inspector /> }</> })];
+    if !is_focused {
+        panels.push(panel(Tab::Client, html! { <ClientPanel /> }));
+        panels.push(panel(Tab::Faults, html! { <Faults /> }));
+        panels.push(panel(Tab::Logs, html! { <Logs /> }));
+        panels.push(panel(Tab::Keys, html! { <Stores /> }));
+    }
+    panels.push(panel(Tab::Terminal, html! { <Terminal /> }));
+    panels.extend((!is_focused).then(|| panel(Tab::Feed, html! { <FeedPanel /> })));
+    let mut class =
+        classes!("page", classroom, if is_focused { "is-focused" } else { "has-tools" });
+    class.extend(has_terminal.then_some("has-terminal"));
     html! {
-        <div class="page">
-            <a class="skip" href="#terminal-input" onclick={skip}>{ labels::header::SKIP }</a>
+        <div {class}>
+            if !is_focused { { skip_link(&visitor) } }
             <Header />
             <Banners />
             <Replaying />
-            <main class={classes!("bench", classroom)}>
-                <div class="bench-time">
-                    { controls(is_over, html! { <><TimeBar /><Experiment /></> }) }
-                    <Timeline />
-                </div>
-                <Stage />
+            <main class="bench">
+                if !is_focused {
+                    <div class="bench-time">
+                        { controls(is_over, html! { <><TimeBar /><Experiment /></> }) }
+                        <Timeline />
+                    </div>
+                }
                 <Classroom />
-                { tabs(&visitor, tab, side) }
-                { panel(Tab::Inspect, html! { <Inspector /> }) }
-                { panel(Tab::Client, html! { <ClientPanel /> }) }
-                { panel(Tab::Faults, html! { <Faults /> }) }
-                { panel(Tab::Logs, html! { <Logs /> }) }
-                { panel(Tab::Keys, html! { <Stores /> }) }
-                { panel(Tab::Terminal, html! { <Terminal /> }) }
-                { panel(Tab::Feed, html! { <FeedPanel /> }) }
+                <Stage />
+                if !is_focused { { tabs(&visitor, tab, side) } }
+                <>{ for panels }</>
                 <Explanation />
             </main>
             <Help />
             <Consent />
         </div>
     }
+}
+
+fn skip_link(visitor: &Visitor) -> Html {
+    let visitor = visitor.clone();
+    let onclick = Callback::from(move |event: MouseEvent| {
+        event.prevent_default();
+        visitor.key("t");
+    });
+    html! { <a class="skip" href="#terminal-input" {onclick}>{ labels::header::SKIP }</a> }
 }
 
 /// Controls that need the cluster. They are disabled when the engine has ended.

@@ -36,10 +36,13 @@ struct Inner {
     is_leaving: Cell<bool>,
     last_id: Cell<u64>,
     answers: RefCell<BTreeMap<u64, oneshot::Sender<Result<Answer, String>>>>,
-    /// The same for queries of the page's panels, which show errors themselves.
+    /// The same for requests whose callers handle errors themselves.
     looks: RefCell<BTreeMap<u64, oneshot::Sender<Result<Answer, String>>>>,
     commands: RefCell<BTreeMap<u64, Command>>,
     readiness: RefCell<Readiness>,
+    /// Whether the run of a link has yet to be repeated. Frames before its end do not count.
+    awaits_replay: Cell<bool>,
+    is_scripted: Cell<bool>,
 }
 
 /// A command whose output is collected.
@@ -71,6 +74,8 @@ impl Engine {
             looks: RefCell::default(),
             commands: RefCell::default(),
             readiness: RefCell::new(Readiness::Awaited(Vec::new())),
+            awaits_replay: Cell::new(moment::is_run(&address::fragment())),
+            is_scripted: Cell::new(false),
         }));
         let started = engine.clone();
         // Runs after the page has been created, which then receives the reports.
@@ -119,6 +124,45 @@ impl Engine {
         answer.await.unwrap_or_else(|_| Err(self.end()))
     }
 
+    /// The same, but the page does not show an error.
+    pub(crate) async fn ask_quietly(
+        &self,
+        make: impl FnOnce(u64) -> Request,
+    ) -> Result<Answer, String> {
+        self.check()?;
+        let id = self.next_id();
+        let (sender, answer) = oneshot::channel();
+        self.0.looks.borrow_mut().insert(id, sender);
+        self.send(make(id));
+        answer.await.unwrap_or_else(|_| Err(self.end()))
+    }
+
+    /// Whether a script has used `window.coracle` to change the cluster or its time.
+    pub(crate) fn is_scripted(&self) -> bool {
+        self.0.is_scripted.get()
+    }
+
+    pub(crate) fn mark_scripted(&self) {
+        self.0.is_scripted.set(true);
+    }
+
+    /// Makes [`Engine::ready`] wait until [`Engine::end_replay`].
+    pub(crate) fn begin_replay(&self) {
+        self.0.awaits_replay.set(true);
+        let mut readiness = self.0.readiness.borrow_mut();
+        if matches!(*readiness, Readiness::Known(Ok(()))) {
+            *readiness = Readiness::Awaited(Vec::new());
+        }
+    }
+
+    /// Makes the next frame count for [`Engine::ready`].
+    pub(crate) fn end_replay(&self) {
+        if self.0.awaits_replay.replace(false) {
+            // Any request causes a frame, even while time is paused.
+            self.send(Request::Look { id: self.next_id(), look: Look::Clients });
+        }
+    }
+
     /// Answers several queries at the same moment.
     pub(crate) async fn looks(&self, looks: &[Look]) -> Vec<Result<Seen, String>> {
         if let Err(sentence) = self.check() {
@@ -143,10 +187,18 @@ impl Engine {
         seen
     }
 
-    /// The address of this page with the run up to now, or up to an earlier moment.
+    /// The address of this page with the run up to now, or up to an earlier moment. A link from a
+    /// lesson also opens its step.
     pub(crate) async fn link(&self, until: Option<Nanos>) -> Result<String, String> {
         match self.ask(|id| Request::Link { id, until }).await? {
-            Answer::Text(run) => Ok(address::with_fragment(&moment::to_fragment(&run))),
+            Answer::Text(run) => {
+                let fragment = address::fragment();
+                let is_lesson =
+                    |part: &&str| part.starts_with("lesson=") || part.starts_with("step=");
+                let lesson =
+                    fragment.split(['#', '&']).filter(is_lesson).map(|it| format!("&{it}"));
+                Ok(address::with_fragment(&moment::to_fragment(&run)) + &lesson.collect::<String>())
+            }
             _ => Err(self.end()),
         }
     }
@@ -276,7 +328,9 @@ impl Engine {
             Report::Output { id, stream, data } => !self.printed(*id, *stream, data),
             Report::Exit { id, code } => !self.ended(*id, *code),
             Report::Frame(_) => {
-                self.know(Ok(()));
+                if !self.0.awaits_replay.get() {
+                    self.know(Ok(()));
+                }
                 true
             }
             Report::Fatal(end) => {

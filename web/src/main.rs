@@ -9,6 +9,7 @@
 //! | [`api`] | `window.coracle` |
 //! | [`app`] | the structure of the page |
 //! | [`components`] | the parts of the page |
+//! | [`pictures`] | keys, revisions, leases and the other pictures of ideas |
 //! | [`classroom`] | the front page and the lessons |
 //! | [`paint`], [`shapes`] | message dots, arcs, the clock |
 //! | [`words`] | all texts of the page |
@@ -25,6 +26,7 @@ mod components;
 mod dom;
 mod hooks;
 mod paint;
+mod pictures;
 mod shapes;
 mod state;
 mod words;

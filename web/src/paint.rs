@@ -1,17 +1,22 @@
-//! Draws the moving parts: message dots, the arcs of the election timers, and the clock. This
-//! happens before each repaint and without Yew, which would compare the whole page sixty times a
-//! second.
+//! Draws the moving parts: messages, the arcs of the election timers, the clock, and the place of
+//! the popover. This happens before each repaint and without Yew, which would compare the whole
+//! page sixty times a second.
 
-use coracle_worker::protocol::{MAX_NODES, MessageKind, NodeNumber, Speed};
+use coracle_worker::protocol::{MessageKind, NodeNumber, Speed};
 
+use crate::components::popover::Placer;
 use crate::dom::canvas::{Canvas, Ink, Shape};
 use crate::hooks::Visitor;
-use crate::state::flights::Moment;
+use crate::state::flights::{Dot, Moment, Placed};
 use crate::state::geometry::Geometry;
 use crate::state::{Selection, State};
+use crate::words::raft;
 use crate::{dom, shapes};
 
 pub(crate) const CANVAS: &str = "message-canvas";
+/// The element whose children show the messages with labels, and their number.
+pub(crate) const TAGS: &str = "message-tags";
+pub(crate) const TAGS_MAX: usize = 16;
 pub(crate) const CLOCK: &str = "clock";
 /// The minimum interval between two pictures at full speed, in milliseconds. Movements cannot be
 /// followed then, and the cluster needs the processor.
@@ -34,9 +39,9 @@ struct Painter {
     lost: String,
     is_dark: Option<bool>,
     last: Option<(u64, usize)>,
-    /// The drawn part of each node's arc, by the number of the node.
-    arcs: [u32; MAX_NODES as usize + 1],
-    shown_clock: u64,
+    /// The number of visible tags.
+    tags: usize,
+    placer: Placer,
     /// The time of the last picture, in real milliseconds.
     painted: f64,
 }
@@ -52,40 +57,33 @@ pub(crate) fn start(visitor: Visitor) {
         lost: String::new(),
         is_dark: None,
         last: None,
-        arcs: [u32::MAX; MAX_NODES as usize + 1],
-        shown_clock: u64::MAX,
+        tags: 0,
+        placer: Placer::default(),
         painted: 0.0,
     };
     dom::each_animation_frame(move |_| {
         visitor.advance_preset();
         visitor.look_for_goals();
+        visitor.advance_tour();
         let (state, now) = (visitor.store.read(), dom::now());
         if state.lab.speed != Speed::Full || now - painter.painted >= RACING_MS {
             painter.painted = now;
             painter.paint(&state, now);
         }
+        painter.placer.place(&state);
     });
 }
 
 impl Painter {
     fn paint(&mut self, state: &State, real: f64) {
         let now = state.now(real);
-        self.clock(now);
+        dom::set_text(CLOCK, &format_clock(now.time / 1000));
         self.read_colors();
-        self.arcs(state, now);
+        arcs(state, now);
         if self.canvas.as_ref().is_none_or(|canvas| !canvas.is_shown()) {
             self.canvas = Canvas::find(CANVAS);
         }
-        let ring = state.geometry();
-        self.dots(state, now, &ring);
-    }
-
-    fn clock(&mut self, now: Moment) {
-        let micros = now.time / 1000;
-        if micros != self.shown_clock {
-            self.shown_clock = micros;
-            dom::set_text(CLOCK, &format_clock(micros));
-        }
+        self.dots(state, now, &state.geometry);
     }
 
     fn read_colors(&mut self) {
@@ -101,25 +99,6 @@ impl Painter {
         self.last = None;
     }
 
-    fn arcs(&mut self, state: &State, now: Moment) {
-        for node in &state.lab.nodes {
-            let part = node.election.map_or(0.0, |(heard, deadline)| {
-                let total = deadline.saturating_sub(heard).max(1) as f64;
-                (now.time.saturating_sub(heard) as f64 / total).clamp(0.0, 1.0)
-            });
-            let drawn = (part * ARC_LENGTH) as u32;
-            let Some(shown) = self.arcs.get_mut(usize::from(node.id)) else { continue };
-            if *shown == drawn {
-                continue;
-            }
-            if let Some(arc) = dom::element(&arc_id(node.id)) {
-                let value = format!("{drawn} {ARC_LENGTH}");
-                dom::set_attribute(&arc, "stroke-dasharray", &value);
-                *shown = drawn;
-            }
-        }
-    }
-
     fn dots(&mut self, state: &State, now: Moment, ring: &Geometry) {
         let Some(canvas) = &mut self.canvas else { return };
         let count = state.flights.dots(state.heartbeats).count();
@@ -128,14 +107,25 @@ impl Painter {
             return;
         }
         self.last = Some((if count == 0 { 0 } else { now.time }, count));
-        canvas.begin((ring.width, ring.height), state.zoom());
+        canvas.begin((ring.width, ring.height), ring.zoom);
         let picked = match &state.selection {
             Some(Selection::Message(flight)) => Some(flight.id),
             _ => None,
         };
         let size = (ring.radius / 7.5).clamp(4.0, 7.5);
-        for dot in state.flights.dots(state.heartbeats) {
+        let mut tagged: Vec<(&Dot, Placed, String)> = Vec::new();
+        for dot in state.flights.dots(state.heartbeats).rev() {
             let Some(placed) = dot.place(now, ring) else { continue };
+            // Labels that overlap could not be read, so only the newest one of a lane is shown.
+            let lane = |dot: &Dot| (dot.flight.from, dot.flight.to);
+            let is_newest = tagged.iter().all(|(other, ..)| lane(other) != lane(dot));
+            let has_room = is_newest && tagged.len() < TAGS_MAX && !placed.is_lost;
+            if let Some(label) =
+                raft::tag(&dot.flight, &state.lab).filter(|_| has_room && now.rate <= 1.0)
+            {
+                tagged.push((dot, placed, label));
+                continue;
+            }
             let message = &dot.flight.message;
             let kind = shapes::KINDS.iter().position(|kind| *kind == message.kind);
             let drawn = kind.and_then(|kind| self.shapes.get(kind).zip(self.colors.get(kind)));
@@ -154,6 +144,47 @@ impl Painter {
             let size = if picked == Some(dot.flight.id) { size * 1.7 } else { size };
             canvas.draw(shape, placed.at, size, &ink);
         }
+        tags(&tagged, self.tags, ring);
+        self.tags = tagged.len();
+    }
+}
+
+fn arcs(state: &State, now: Moment) {
+    for node in &state.lab.nodes {
+        let part = node.election.map_or(0.0, |(heard, deadline)| {
+            let total = deadline.saturating_sub(heard).max(1) as f64;
+            (now.time.saturating_sub(heard) as f64 / total).clamp(0.0, 1.0)
+        });
+        if let Some(arc) = dom::element(&arc_id(node.id)) {
+            let value = format!("{} {ARC_LENGTH}", (part * ARC_LENGTH) as u32);
+            dom::update_attribute(&arc, "stroke-dasharray", &value);
+        }
+    }
+}
+
+/// Shows the messages with labels, and hides the rest of the `before` tags of the last picture.
+fn tags(tagged: &[(&Dot, Placed, String)], before: usize, ring: &Geometry) {
+    let first = dom::element(TAGS).and_then(|tags| tags.first_element_child());
+    let elements = std::iter::successors(first, web_sys::Element::next_element_sibling);
+    for (number, element) in elements.take(before.max(tagged.len())).enumerate() {
+        let Some((dot, placed, label)) = tagged.get(number) else {
+            dom::set_attribute(&element, "class", "");
+            element.set_text_content(None);
+            continue;
+        };
+        let Dot { flight, .. } = dot;
+        let id = flight.id.to_string();
+        if element.get_attribute("data-message") != Some(id.clone())
+            || element.class_name().is_empty()
+        {
+            let answer = if flight.message.answer { " is-answer" } else { "" };
+            let class = format!("tag is-{}{answer}", shapes::kind_id(flight.message.kind));
+            dom::set_attribute(&element, "class", &class);
+            dom::set_attribute(&element, "data-message", &id);
+            element.set_text_content(Some(label));
+        }
+        let (x, y) = (placed.at.x * ring.zoom, placed.at.y * ring.zoom);
+        dom::update_attribute(&element, "style", &format!("translate:{x:.1}px {y:.1}px"));
     }
 }
 

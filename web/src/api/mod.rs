@@ -29,9 +29,7 @@ type Reply = Result<JsValue, String>;
 /// Makes the engine available to scripts of this page.
 pub(crate) fn install(engine: &Engine) {
     let api = Object::new();
-    let ready = engine.clone();
-    let ready = async move { ready.ready().await.map(|()| JsValue::UNDEFINED) };
-    set(&api, "ready", &promise(Box::pin(ready)));
+    set_ready(&api, engine);
     method(&api, "state", engine, |engine, _, _| state(engine));
     for name in looks::CALLS {
         method(&api, name, engine, move |engine, of, _| looks::look(engine, name, of));
@@ -55,6 +53,21 @@ pub(crate) fn install(engine: &Engine) {
     }
 }
 
+fn set_ready(api: &Object, engine: &Engine) {
+    let engine = engine.clone();
+    let ready = async move { engine.ready().await.map(|()| JsValue::UNDEFINED) };
+    set(api, "ready", &promise(Box::pin(ready)));
+}
+
+/// Makes `coracle.ready` wait for the end of a link's run, also if the page was ready before.
+pub(crate) fn await_replay(engine: &Engine) {
+    engine.begin_replay();
+    let api = web_sys::window().and_then(|window| Reflect::get(&window, &"coracle".into()).ok());
+    if let Some(api) = api.and_then(|api| api.dyn_into().ok()) {
+        set_ready(&api, engine);
+    }
+}
+
 /// Sets a property. This fails only for frozen objects, and these objects are new.
 fn set(object: &Object, name: &str, value: &JsValue) {
     let _ = Reflect::set(object, &name.into(), value);
@@ -72,7 +85,11 @@ fn method<F: Future<Output = Reply> + 'static>(
     call: impl Fn(Engine, JsValue, JsValue) -> F + 'static,
 ) {
     let engine = engine.clone();
+    let only_reads = ["state", "holds"].contains(&name) || looks::CALLS.contains(&name);
     let function = Closure::<dyn Fn(JsValue, JsValue) -> Promise>::new(move |first, second| {
+        if !only_reads {
+            engine.mark_scripted();
+        }
         promise(Box::pin(call(engine.clone(), first, second)))
     });
     set(api, name, function.into_js_value().unchecked_ref::<Function>());

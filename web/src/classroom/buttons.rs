@@ -1,11 +1,11 @@
-//! Commands and actions that the learner runs with a click. Their output is shown below them if the
-//! terminal is not visible.
+//! Commands and actions that the learner runs with a click.
 
 use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
-use crate::components::output::Output;
-use crate::hooks::{use_slice, use_visitor};
+use super::verbs::PANE;
+use crate::dom::layout;
+use crate::hooks::{Visitor, use_visitor};
 use crate::words::classroom as words;
 
 #[derive(Properties, PartialEq)]
@@ -16,41 +16,42 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn Buttons(props: &Props) -> Html {
-    let button = |(label, instructions): &(String, Vec<Instruction>)| {
-        html! { <Line label={label.clone()} instructions={instructions.clone()} /> }
-    };
-    html! { <ul class="run-buttons">{ for props.buttons.iter().map(button) }</ul> }
-}
-
-#[derive(Properties, PartialEq)]
-struct LineProps {
-    label: String,
-    instructions: Vec<Instruction>,
-}
-
-#[component]
-fn Line(props: &LineProps) -> Html {
     let visitor = use_visitor();
-    let command = use_state(|| None::<u64>);
-    let run = use_slice(*command, |state, command| command.and_then(|id| state.runs.get(id)));
+    let buttons = props.buttons.iter().map(|(label, script)| button(&visitor, label, script));
+    html! { <ul class="run-buttons">{ for buttons }</ul> }
+}
+
+fn button(visitor: &Visitor, label: &str, instructions: &[Instruction]) -> Html {
     let onclick = {
-        let (command, instructions) = (command.clone(), props.instructions.clone());
-        Callback::from(move |_| command.set(visitor.carry_out(&instructions)))
+        let (visitor, instructions) = (visitor.clone(), instructions.to_vec());
+        Callback::from(move |event: MouseEvent| {
+            visitor.carry_out(instructions.clone());
+            reveal_next(&event);
+        })
     };
-    let (node, input) = match &props.instructions[..] {
+    let (node, input) = match instructions {
         [Instruction::Exec(command)] => (command.node.clone(), command.input.join("\n")),
         _ => Default::default(),
     };
-    let is_command = matches!(&props.instructions[..], [Instruction::Exec(_)]);
+    let is_command = matches!(instructions, [Instruction::Exec(_)]);
     html! {
         <li>
             <button class="run-button" data-testid="run-button" {onclick}>
                 <span class="run-sign" aria-hidden="true">{ "▶" }</span>
-                if is_command { <code>{ &props.label }</code> } else { { &props.label } }
+                if is_command { <code>{ label }</code> } else { { label } }
                 if let Some(node) = node { <span class="faint">{ words::at(&node) }</span> }
             </button>
-            if !input.is_empty() { <pre class="run-input">{ input }</pre> }
-            if let Some(run) = run { <pre class="run-output"><Output {run} /></pre> }
+            if !input.is_empty() { <pre class="run-input">{ input.trim_end() }</pre> }
         </li>
+    }
+}
+
+/// Scrolls the button after the pressed one into view. A phone has room for only a few.
+fn reveal_next(event: &MouseEvent) {
+    let buttons = layout::all("run-button");
+    let pressed = event.target_dyn_into::<web_sys::Node>();
+    let mut later = buttons.iter().skip_while(|button| !button.contains(pressed.as_ref())).skip(1);
+    if let Some(next) = later.next() {
+        layout::reveal(PANE, next);
     }
 }

@@ -24,7 +24,7 @@ pub(super) fn Comparison(props: &Props) -> Html {
     html! {
         <article data-testid="comparison">
             <nav class="lesson-nav" aria-label={words::STEPS}>
-                <a href="#">{ "← " }{ words::ALL_LESSONS }</a>
+                <a href="#course">{ "← " }{ words::ALL_LESSONS }</a>
             </nav>
             <h2 id={HEADING} tabindex="-1">{ words::COMPARISON }</h2>
             <div class="lesson-text">

@@ -1,4 +1,4 @@
-//! The front page: a short description, and the list of lessons.
+//! The list of lessons.
 
 use coracle_lessons::lesson::Entry;
 use yew::platform::spawn_local;

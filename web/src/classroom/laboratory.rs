@@ -6,39 +6,54 @@ use coracle_worker::looks::{Look, Seen};
 use coracle_worker::protocol::{Action, Answer, Lab, NodeNumber, Request, Settings, Speed};
 
 use crate::client::Engine;
+use crate::hooks::Visitor;
 
-impl Laboratory for Engine {
+/// The cluster of one attempt at a step. Its calls fail when the learner has gone on to another
+/// step, so that an unfinished preparation does not change the cluster of that step.
+pub(super) struct StepCluster {
+    pub(super) visitor: Visitor,
+    pub(super) attempt: u32,
+}
+
+impl StepCluster {
+    pub(super) fn is_current(&self) -> bool {
+        self.visitor.store.read().classroom.attempt == self.attempt
+    }
+
+    pub(super) fn engine(&self) -> Result<&Engine, String> {
+        self.is_current().then(|| self.visitor.engine()).ok_or_else(String::new)
+    }
+}
+
+impl Laboratory for StepCluster {
     async fn start(&self, settings: Settings) -> Result<(), String> {
-        self.send(Request::Start { settings });
-        self.send(Request::Speed(Speed::Paused));
+        self.engine()?.send(Request::Speed(Speed::Paused));
+        self.engine()?.send(Request::Start { settings });
         Ok(())
     }
 
     async fn state(&self) -> Result<Lab, String> {
-        match self.ask(|id| Request::State { id }).await? {
+        match self.engine()?.ask_quietly(|id| Request::State { id }).await? {
             Answer::State(lab) => Ok(*lab),
             _ => Err(String::new()),
         }
     }
 
     async fn look(&self, look: Look) -> Result<Seen, String> {
-        match self.ask(|id| Request::Look { id, look }).await? {
-            Answer::Seen(seen) => Ok(*seen),
-            _ => Err(String::new()),
-        }
+        self.engine()?.looks(&[look]).await.pop().unwrap_or_else(|| Err(String::new()))
     }
 
     async fn act(&self, action: Action) -> Result<(), String> {
-        self.ask(|id| Request::Act { id, action }).await.map(drop)
+        self.engine()?.ask_quietly(|id| Request::Act { id, action }).await.map(drop)
     }
 
     async fn run(&self, millis: u32) -> Result<(), String> {
-        self.ask(|id| Request::Run { id, millis: millis.into() }).await.map(drop)
+        self.engine()?.ask_quietly(|id| Request::Run { id, millis: millis.into() }).await.map(drop)
     }
 
     async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String> {
         let input = command.input.iter().map(|line| format!("{line}\n")).collect::<String>();
-        let (_, printed, _) = self.exec_with(&command.line, node, &input, None).await?;
+        let (_, printed, _) = self.engine()?.exec_with(&command.line, node, &input, None).await?;
         Ok(printed)
     }
 

@@ -7,12 +7,14 @@ use yew::prelude::*;
 
 use super::buttons::{Buttons, Props as ButtonsProps};
 use super::load::link;
+use super::pane::{MoreBelow, SAVINGS, use_pane_width, use_savings};
 use super::state::{Cluster, Open};
 use super::text::texts;
-use super::verbs::{ARTICLE, COMPARED, HEADING};
+use super::verbs::{COMPARED, HEADING, PANE};
 use crate::components::clients::Clients;
-use crate::dom;
-use crate::hooks::{Visitor, use_visitor};
+use crate::components::icon::{Icon, icon};
+use crate::dom::{self, layout};
+use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::words::classroom as words;
 
 const SOLUTION: &str = "classroom-solution";
@@ -32,37 +34,72 @@ pub(super) fn Lesson(props: &Props) -> Html {
     let is_button = |text: &Text| matches!(text, Text::Buttons(_));
     let buttons = step.text.iter().position(is_button).unwrap_or(step.text.len());
     let (question, experiment) = step.text.split_at(buttons);
+    // The newest hint, the solution or the explanation comes into view, also when a phone turns.
+    let width = use_pane_width();
+    let savings = use_savings(open.cluster == Cluster::Ready && !is_done && open.hints == 0, width);
+    use_effect_with((open.hints, is_done, width), |_| {
+        if let Some(newest) = layout::all("is-revealed").last() {
+            layout::reveal(PANE, newest);
+        }
+    });
+    // A pane without controls must take the focus itself, to be scrolled with the keyboard.
+    let has_controls = !experiment.is_empty() || open.task().predict.is_some() && !is_done;
     html! {
-        <article id={ARTICLE} data-testid="lesson" data-step={step.id.clone()}
+        <article class={classes!("lesson", &SAVINGS[..savings])} data-testid="lesson"
+            data-step={step.id.clone()}
             data-state={if is_done { "done" } else { state(&open.cluster) }}>
-            <nav class="lesson-nav" aria-label={words::STEPS}>
-                if !dom::is_embedded() { <a href="#" title={words::ALL_LESSONS}>{ "←" }</a> }
-                <span>{ &lesson.title }</span>
-                <span class="faint">{ words::step(open.step + 1, lesson.steps.len()) }</span>
-            </nav>
-            if open.step == 0 { <div class="lesson-text">{ texts(&lesson.intro, open) }</div> }
-            if open.step == 0 && open.name == COMPARED {
-                <p><a href="#compare">{ words::MORE_ROOM }</a></p>
-            }
-            <h2 id={HEADING} tabindex="-1">{ &step.title }</h2>
-            <div class="lesson-text">{ texts(question, open) }</div>
-            if let Some(question) = &open.task().predict {
-                { prediction(&visitor, open, question) }
-            }
-            <div class="lesson-text">{ texts(experiment, open) }</div>
+            <div id={PANE} class="lesson-pane" tabindex={(!has_controls).then_some("0")}>
+                <p class="lesson-nav">
+                    <span>{ &lesson.title }</span>
+                    <span class="faint">{ words::step(open.step + 1, lesson.steps.len()) }</span>
+                </p>
+                if open.step == 0 && !lesson.intro.is_empty() {
+                    { intro(open, savings == SAVINGS.len()) }
+                }
+                <h2 id={HEADING} tabindex="-1">{ &step.title }</h2>
+                <div class="lesson-text">{ texts(question, open) }</div>
+                if let Some(question) = &open.task().predict {
+                    { prediction(&visitor, open, question) }
+                }
+                <div class="lesson-text">{ texts(experiment, open) }</div>
+                // Lessons that choose no pictures may refer to this list.
+                if open.cluster == Cluster::Ready && open.task().show.is_empty() { <Clients /> }
+                { if is_done { after(open) } else { hints(open) } }
+            </div>
+            <MoreBelow />
             { cluster(&visitor, open) }
-            if open.cluster == Cluster::Ready { <Clients /> }
             { goals(open) }
-            if is_done {
-                <div class="lesson-text lesson-after" data-testid="lesson-after">
-                    <h3>{ words::SEEN }</h3>
-                    { texts(&step.after, open) }
-                </div>
-            } else {
-                { help(&visitor, open) }
-            }
-            { end(&visitor, open, is_done) }
+            <End open={open.clone()} {is_done} />
         </article>
+    }
+}
+
+fn intro(open: &Open, is_folded: bool) -> Html {
+    let text = html! {
+        <div class="lesson-text lesson-intro">{ texts(&open.lesson.intro, open) }</div>
+    };
+    html! {
+        if open.name == COMPARED && !dom::is_embedded() {
+            <p><a href="#compare">{ words::TABLE }</a></p>
+        } else if is_folded {
+            <details><summary>{ words::INTRO }</summary>{ text }</details>
+        } else {
+            { text }
+        }
+    }
+}
+
+/// The explanation, after the result of the prediction.
+fn after(open: &Open) -> Html {
+    let predicted = open.task().predict.as_ref().zip(open.choice);
+    html! {
+        <div class="lesson-text lesson-after is-revealed" data-testid="lesson-after">
+            <h3>{ words::SEEN }</h3>
+            if let Some((question, choice)) = predicted {
+                <p class="verdict-of">{ words::predicted(choice == question.right) }</p>
+            }
+            { texts(&open.step().after, open) }
+        </div>
     }
 }
 
@@ -83,7 +120,7 @@ fn cluster(visitor: &Visitor, open: &Open) -> Html {
         Cluster::Failed(reason) => words::not_prepared(reason),
     };
     let (visitor, step) = (visitor.clone(), open.step);
-    let onclick = Callback::from(move |_| visitor.begin_step(step));
+    let onclick = Callback::from(move |_| visitor.begin_step(step, None));
     html! {
         <p role="alert">{ text }{ " " }<button {onclick}>{ words::AGAIN }</button></p>
     }
@@ -120,16 +157,21 @@ fn prediction(visitor: &Visitor, open: &Open, question: &Prediction) -> Html {
 }
 
 fn goals(open: &Open) -> Html {
+    let count = open.task().goals.len();
+    // A small window shows only this goal.
+    let current = open.progress.reached.min(count.saturating_sub(1));
     let goal = |(number, goal): (usize, &Goal)| {
         let is_reached = number < open.progress.reached;
         let (class, sign, label) = match is_reached {
             true => ("is-reached", "✓", words::REACHED),
             false => ("", "○", words::NOT_REACHED),
         };
+        let class = classes!(class, (number == current).then_some("is-current"));
         html! {
             <li {class} data-testid="goal">
                 <span class="goal-sign" role="img" aria-label={label}>{ sign }</span>
                 <span>{ texts(&goal.say, open) }</span>
+                if count > 1 { <span class="goal-number">{ words::goal(number + 1, count) }</span> }
             </li>
         }
     };
@@ -145,27 +187,17 @@ fn goals(open: &Open) -> Html {
     }
 }
 
-/// The hints, one after the other, and then the solution.
-fn help(visitor: &Visitor, open: &Open) -> Html {
+/// The hints that the learner has asked for, and then the solution.
+fn hints(open: &Open) -> Html {
     let task = open.task();
-    let hint = |hint: &Vec<_>| html! { <li>{ texts(hint, open) }</li> };
-    let has_solution = open.hints > task.hints.len();
-    let onclick = {
-        let visitor = visitor.clone();
-        Callback::from(move |_| visitor.hint())
-    };
-    let label = if open.hints < task.hints.len() { words::HINT } else { words::SOLUTION };
+    let hint = |hint: &Vec<_>| html! { <p class="hint is-revealed">{ texts(hint, open) }</p> };
     let lines = task.solution.iter().map(|it| (words::instruction(it), vec![it.clone()]));
     // An instruction that only waits needs no button.
     let lines = lines.filter(|(_, it)| !matches!(it[..], [Instruction::Until(_)]));
     html! {
-        <div class="hints">
-            <ul class="bullets">{ for task.hints.iter().take(open.hints).map(hint) }</ul>
-            if has_solution {
-                <Solution buttons={lines.collect::<Vec<_>>()} />
-            } else {
-                <button data-testid="hint" {onclick}>{ label }</button>
-            }
+        <div class="hints" role="status">
+            { for task.hints.iter().take(open.hints).map(hint) }
+            if open.hints > task.hints.len() { <Solution buttons={lines.collect::<Vec<_>>()} /> }
         </div>
     }
 }
@@ -175,38 +207,56 @@ fn help(visitor: &Visitor, open: &Open) -> Html {
 fn Solution(props: &ButtonsProps) -> Html {
     use_effect_with((), |()| dom::focus(SOLUTION));
     html! {
-        <div id={SOLUTION} tabindex="-1" data-testid="solution">
+        <div id={SOLUTION} class="is-revealed" tabindex="-1" data-testid="solution">
             <Buttons buttons={props.buttons.clone()} />
         </div>
     }
 }
 
-/// The buttons at the end of a step: the next step or the list of lessons, and the same step again.
-fn end(visitor: &Visitor, open: &Open, is_done: bool) -> Html {
+#[derive(Properties, PartialEq)]
+struct EndProps {
+    open: Open,
+    is_done: bool,
+}
+
+/// The buttons below a step: the step before, the same one again, a hint, and the next step or the
+/// list of lessons.
+#[component]
+fn End(props: &EndProps) -> Html {
+    let visitor = use_visitor();
+    let EndProps { ref open, is_done } = *props;
+    let has_acted = use_slice((), |state, ()| state.has_acted);
     let go = |step: usize| {
-        let (visitor, name, lesson) = (visitor.clone(), open.name.clone(), open.lesson.clone());
-        Callback::from(move |_| match lesson.steps.get(step) {
-            // A lesson from a file has no address.
-            Some(_) if name.is_empty() => visitor.begin_step(step),
-            Some(step) => dom::address::go(&link(&name, &step.id)),
-            None => dom::address::go(""),
-        })
+        let address = open.lesson.steps.get(step).map(|step| link(&open.name, &step.id));
+        Callback::from(move |_| dom::address::go(address.as_deref().unwrap_or("course")))
     };
     let again = {
         let (visitor, step) = (visitor.clone(), open.step);
-        Callback::from(move |_| visitor.begin_step(step))
+        Callback::from(move |_| visitor.begin_step(step, None))
     };
-    let is_last = open.step + 1 == open.lesson.steps.len();
-    let class = is_done.then_some("primary");
+    let hint = Callback::from(move |_| visitor.hint());
+    let (hints, is_last) = (open.task().hints.len(), open.step + 1 == open.lesson.steps.len());
     html! {
-        <div class="actions lesson-end">
-            // A lesson in a frame belongs to a course with its own list of lessons.
-            if !(is_last && dom::is_embedded()) {
-                <button {class} onclick={go(open.step + 1)} data-testid="next">
-                    { if is_last { words::ALL_LESSONS } else { words::NEXT } }
+        <nav class="lesson-end" aria-label={words::STEPS}>
+            if open.step > 0 {
+                <button onclick={go(open.step - 1)} data-testid="back">{ words::BACK }</button>
+            }
+            if open.step > 0 || has_acted {
+                <button onclick={again} data-testid="again" title={words::AGAIN}
+                    aria-label={words::AGAIN}>{ icon(Icon::Again) }</button>
+            }
+            if !is_done && open.hints <= hints {
+                <button data-testid="hint" onclick={hint}>
+                    { if open.hints < hints { words::HINT } else { words::SOLUTION } }
                 </button>
             }
-            <button class="quiet" onclick={again} data-testid="again">{ words::AGAIN }</button>
-        </div>
+            // A lesson in a frame belongs to a course with its own list of lessons.
+            if !(is_last && dom::is_embedded()) {
+                <button class={classes!("next", is_done.then_some("primary"))}
+                    onclick={go(open.step + 1)} data-testid="next">
+                    { if is_last { words::FINISH } else { words::NEXT } }
+                </button>
+            }
+        </nav>
     }
 }

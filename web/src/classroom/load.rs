@@ -15,11 +15,13 @@ const DONE: &str = "coracle-lessons";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Place {
     Laboratory,
+    Tour,
     Course,
     Comparison,
     Server,
     Lesson {
-        /// The name of a lesson of this site, or the address of another one.
+        /// The name of a lesson of this site, or the address of another one. It is empty for a
+        /// lesson from a file.
         name: String,
         /// If it is empty, the first step.
         step: String,
@@ -33,7 +35,8 @@ impl Place {
                 Place::Lesson { name: dom::address::decode(&name), step }
             }
             // A frame shows only the cluster, unless its address selects a lesson.
-            Place::Course | Place::Server if dom::is_embedded() => Place::Laboratory,
+            Place::Tour | Place::Course | Place::Server if dom::is_embedded() => Place::Laboratory,
+            Place::Tour if dom::is_projected() => Place::Laboratory,
             place => place,
         }
     }
@@ -45,14 +48,17 @@ impl Place {
             parts.filter(|(found, _)| *found == name).map(|(_, value)| value.to_owned()).next()
         };
         match (value("lesson"), address) {
+            // The file of a lesson is not a part of a link.
+            (Some(name), _) if name.is_empty() && value("run").is_some() => Place::Laboratory,
             (Some(name), _) => Place::Lesson { name, step: value("step").unwrap_or_default() },
             (None, "laboratory") => Place::Laboratory,
+            (None, "course") => Place::Course,
             (None, "compare") => Place::Comparison,
             (None, "server") => Place::Server,
             // A link to a moment of a run, or to a scenario.
             (None, address) if address.starts_with("run=") => Place::Laboratory,
             (None, address) if address.starts_with("scenario=") => Place::Laboratory,
-            (None, _) => Place::Course,
+            (None, _) => Place::Tour,
         }
     }
 }
@@ -119,7 +125,9 @@ mod tests {
     fn addresses_lead_to_lessons() {
         let lesson =
             |name: &str, step: &str| Place::Lesson { name: name.to_owned(), step: step.to_owned() };
-        assert_eq!(Place::of(""), Place::Course);
+        assert_eq!(Place::of(""), Place::Tour);
+        assert_eq!(Place::of("course"), Place::Course);
+        assert_eq!(Place::of("run=q1Y&lesson=reads&step=a"), lesson("reads", "a"));
         assert_eq!(Place::of("laboratory"), Place::Laboratory);
         assert_eq!(Place::of("compare"), Place::Comparison);
         assert_eq!(Place::of("server"), Place::Server);

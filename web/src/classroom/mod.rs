@@ -7,10 +7,11 @@
 //! | [`load`] | loads lessons, and stores the progress in the browser |
 //! | [`laboratory`], [`typed`] | the engine and the terminal, for steps and goals |
 //! | [`ways`] | the three choices in the head of the page |
-//! | [`course`] | the front page with the list of lessons |
+//! | [`tour`] | the tour on the front page |
+//! | [`course`] | the list of lessons |
 //! | [`comparison`] | compares etcd with ZooKeeper and Consul |
 //! | [`server`] | how to run the native server |
-//! | [`lesson`] | an open lesson |
+//! | [`lesson`], [`pane`] | an open lesson, and the room for its text |
 //! | [`text`], [`buttons`] | a lesson's text, and its buttons |
 
 mod buttons;
@@ -19,9 +20,11 @@ mod course;
 mod laboratory;
 mod lesson;
 mod load;
+mod pane;
 mod server;
 pub(crate) mod state;
 mod text;
+pub(crate) mod tour;
 mod typed;
 mod verbs;
 pub(crate) mod ways;
@@ -33,6 +36,7 @@ use self::course::Course;
 use self::lesson::Lesson;
 use self::server::Server;
 use self::state::View;
+use self::tour::TourPanel;
 use crate::hooks::{use_slice, use_visitor};
 use crate::words::classroom as words;
 
@@ -43,14 +47,16 @@ pub(crate) fn Classroom() -> Html {
         let listener = visitor.follow_address();
         move || drop(listener)
     });
-    let view = use_slice((), |state, ()| state.classroom.view.clone());
+    let (view, attempt) =
+        use_slice((), |state, ()| (state.classroom.view.clone(), state.classroom.attempt));
     let content = match &view {
         View::Closed => return html! {},
+        View::Tour => html! { <><TourPanel /><Course /></> },
         View::Course => html! { <Course /> },
         View::Comparison(open) => html! { <Comparison open={(**open).clone()} /> },
         View::Server => html! { <Server /> },
         View::Loading => html! { <p class="faint" role="status">{ words::LOADING }</p> },
-        View::Lesson(open) => html! { <Lesson open={(**open).clone()} /> },
+        View::Lesson(open) => html! { <Lesson key={attempt} open={(**open).clone()} /> },
         View::Trouble(problems) => trouble(problems),
     };
     html! { <section class="classroom" aria-label={words::TITLE}>{ content }</section> }
@@ -62,7 +68,7 @@ fn trouble(problems: &[String]) -> Html {
         <div role="alert" data-testid="lesson-trouble">
             <h2>{ words::TROUBLE }</h2>
             <ul class="bullets">{ for problems.iter().map(|it| html! { <li>{ it }</li> }) }</ul>
-            <p><a href="#">{ words::ALL_LESSONS }</a></p>
+            <p><a href="#course">{ words::ALL_LESSONS }</a></p>
         </div>
     }
 }

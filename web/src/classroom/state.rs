@@ -8,6 +8,7 @@ use coracle_lessons::play::Player;
 use coracle_lessons::play::goals::Progress;
 use coracle_worker::protocol::{Condition, Lab, Nanos};
 
+use super::tour::Tour;
 use super::typed::typed;
 use super::ways::Way;
 use crate::state::runs::Runs;
@@ -18,7 +19,9 @@ pub(crate) enum View {
     /// Nothing, so that the laboratory uses the whole page.
     #[default]
     Closed,
-    /// The front page with the list of lessons.
+    /// The front page: the tour, and below it the list of lessons.
+    Tour,
+    /// The list of lessons.
     Course,
     /// The introduction of the lesson about other stores, which compares them.
     Comparison(Box<Open>),
@@ -34,6 +37,9 @@ pub(crate) enum View {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Classroom {
     pub(crate) view: View,
+    pub(crate) tour: Tour,
+    /// The lesson file that was opened last, or its mistakes.
+    pub(crate) file: Option<Result<Rc<Lesson>, Vec<String>>>,
     /// The lessons of this site, after they are loaded.
     pub(crate) course: Rc<Vec<Entry>>,
     /// Steps whose goals were reached, as `LESSON/STEP`.
@@ -81,6 +87,10 @@ pub(crate) enum Cluster {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Change {
     View(View),
+    Tour(Tour),
+    File(Result<Rc<Lesson>, Vec<String>>),
+    /// The cluster of the last step is given up.
+    Left,
     Course(Vec<Entry>),
     Done(Vec<String>),
     /// The cluster belongs to a lesson from now on.
@@ -108,6 +118,9 @@ impl Classroom {
     pub(crate) fn change(&mut self, change: Change, newest_run: u64) {
         match change {
             Change::View(view) => self.view = view,
+            Change::Tour(tour) => self.tour = tour,
+            Change::File(file) => self.file = Some(file),
+            Change::Left => self.attempt += 1,
             Change::Course(course) => self.course = Rc::new(course),
             Change::Done(done) => self.done = done,
             Change::Borrowed => self.is_borrowed = true,
@@ -155,18 +168,20 @@ impl Classroom {
     pub(crate) fn layout(&self) -> &'static [&'static str] {
         match self.view {
             View::Closed => &[],
-            View::Course | View::Server | View::Trouble(_) => &["has-classroom"],
-            View::Comparison(_) => &["has-classroom", "has-comparison"],
+            View::Tour => &["has-classroom", "has-tour"],
+            View::Course | View::Server | View::Trouble(_) => &["has-classroom", "has-article"],
+            View::Comparison(_) => &["has-classroom", "has-article", "has-comparison"],
             View::Loading | View::Lesson(_) => &["has-classroom", "has-lesson"],
         }
     }
 
     /// Which of the three choices is active.
-    pub(crate) fn way(&self) -> Way {
+    pub(crate) fn way(&self) -> Option<Way> {
         match self.view {
-            View::Closed => Way::Experiment,
-            View::Server => Way::Serve,
-            _ => Way::Learn,
+            View::Tour => None,
+            View::Closed => Some(Way::Experiment),
+            View::Server => Some(Way::Serve),
+            _ => Some(Way::Learn),
         }
     }
 
@@ -180,6 +195,10 @@ impl Classroom {
             }
             _ => Vec::new(),
         }
+    }
+
+    pub(crate) fn is_preparing(&self) -> bool {
+        self.lesson().is_some_and(|open| open.cluster == Cluster::Preparing)
     }
 
     pub(crate) fn lesson(&self) -> Option<&Open> {

@@ -5,22 +5,25 @@ use std::rc::Rc;
 use coracle_lessons::play::goals::Ran;
 use coracle_lessons::play::{self, Player};
 use coracle_lessons::script::Instruction;
-use coracle_worker::protocol::{Request, Speed};
+use coracle_worker::protocol::{Answer, Lab, Request, Settings, Speed, StorageKind};
 use yew::platform::spawn_local;
 
+use super::laboratory::StepCluster;
 use super::load::{self, Place};
 use super::state::{Change, Open, View};
 use super::typed::typed;
 use crate::dom;
 use crate::hooks::Visitor;
-use crate::state::Msg;
+use crate::state::{Msg, moment};
+use crate::words::moments;
 
 /// How long to wait until the browser has drawn a change, in milliseconds.
 const DRAWN_MS: u32 = 30;
 /// The lesson whose introduction compares etcd with other stores.
 pub(super) const COMPARED: &str = "others";
 pub(super) const HEADING: &str = "classroom-heading";
-pub(super) const ARTICLE: &str = "classroom-lesson";
+/// The part of a lesson that scrolls.
+pub(super) const PANE: &str = "lesson-pane";
 
 impl Visitor {
     /// Shows the content that the page's address selects, now and after each change.
@@ -41,8 +44,15 @@ impl Visitor {
     }
 
     fn go(&self, place: Place) {
+        if !matches!(place, Place::Lesson { .. } | Place::Laboratory) {
+            self.leave_lesson();
+        }
         match place {
             Place::Laboratory => self.leave(),
+            Place::Tour => {
+                self.change(Change::View(View::Tour));
+                self.fetch_course();
+            }
             Place::Course => {
                 self.change(Change::View(View::Course));
                 self.fetch_course();
@@ -52,6 +62,15 @@ impl Visitor {
                 self.change(Change::View(View::Server));
                 dom::after(DRAWN_MS, || dom::focus(HEADING));
             }
+            Place::Lesson { name, step } if name.is_empty() => {
+                let file = self.store.read().classroom.file.clone();
+                match file {
+                    Some(Ok(lesson)) => self.show(name, lesson, &step),
+                    Some(Err(problems)) => self.change(Change::View(View::Trouble(problems))),
+                    // The page was reloaded, and no longer has the file.
+                    None => self.go(Place::Course),
+                }
+            }
             Place::Lesson { name, step } => {
                 let open = self.store.read().classroom.lesson().cloned();
                 match open.filter(|open| open.name == name) {
@@ -60,6 +79,19 @@ impl Visitor {
                 }
             }
         }
+    }
+
+    /// Replaces the cluster of a lesson, which may be broken on purpose, with a new one.
+    fn leave_lesson(&self) {
+        if self.store.read().classroom.lesson().is_none() {
+            return;
+        }
+        self.change(Change::Left);
+        self.dispatch(Msg::Restarted);
+        self.dispatch(Msg::ClearRuns);
+        let settings = Settings { storage: StorageKind::Memory, ..Settings::default() };
+        self.engine().send(Request::Start { settings });
+        self.speed(Speed::Rate(1.0));
     }
 
     /// Returns to the visitor's own cluster, which the lesson has not changed.
@@ -86,16 +118,22 @@ impl Visitor {
 
     /// Loads a lesson and shows this step, or without one only the introduction.
     fn fetch_lesson(&self, name: String, step: Option<String>) {
+        self.change(Change::Left);
         self.change(Change::View(View::Loading));
-        let visitor = self.clone();
+        let (visitor, address) = (self.clone(), dom::address::fragment());
         spawn_local(async move {
             let lesson = load::lesson(&name).await;
             // The learner may have left in the meantime.
-            if visitor.store.read().classroom.view == View::Loading {
+            if visitor.store.read().classroom.view == View::Loading
+                && dom::address::fragment() == address
+            {
                 match (lesson, step) {
                     (Ok(lesson), Some(step)) => visitor.show(name, Rc::new(lesson), &step),
                     (Ok(lesson), None) => visitor.introduce(name, Rc::new(lesson)),
-                    (Err(problems), _) => visitor.change(Change::View(View::Trouble(problems))),
+                    (Err(problems), _) => {
+                        visitor.change(Change::View(View::Trouble(problems)));
+                        visitor.engine().end_replay();
+                    }
                 }
             }
         });
@@ -106,13 +144,15 @@ impl Visitor {
         dom::after(DRAWN_MS, || dom::focus(HEADING));
     }
 
-    /// Opens a lesson from a file.
+    /// Opens a lesson from a file. It gets an address of its own, so that links and the browser's
+    /// Back button lead away from it.
     pub(super) fn open_file(&self, markdown: String) {
         let visitor = self.clone();
         spawn_local(async move {
-            match load::read(&markdown).await {
-                Ok(lesson) => visitor.show(String::new(), Rc::new(lesson), ""),
-                Err(problems) => visitor.change(Change::View(View::Trouble(problems))),
+            visitor.change(Change::File(load::read(&markdown).await.map(Rc::new)));
+            match dom::address::fragment() == load::link("", "") {
+                true => visitor.go(Place::now()),
+                false => dom::address::go(&load::link("", "")),
             }
         });
     }
@@ -120,11 +160,16 @@ impl Visitor {
     fn show(&self, name: String, lesson: Rc<coracle_lessons::Lesson>, step: &str) {
         let step = lesson.steps.iter().position(|it| it.id == step).unwrap_or(0);
         self.change(Change::View(View::Lesson(Open::new(name, lesson, step).into())));
-        self.begin_step(step);
+        let fragment = dom::address::fragment();
+        let run = moment::from_fragment(&fragment);
+        if moment::is_run(&fragment) && run.is_none() {
+            self.notice(moments::BROKEN);
+        }
+        self.begin_step(step, run);
     }
 
-    /// Begins a step with a new cluster.
-    pub(super) fn begin_step(&self, step: usize) {
+    /// Begins a step with a new cluster. With the `run` of a link, continues from its end.
+    pub(super) fn begin_step(&self, step: usize, run: Option<String>) {
         dom::close_details();
         self.dispatch(Msg::Restarted);
         // What the commands of another step printed is not true here.
@@ -138,15 +183,28 @@ impl Visitor {
         dom::after(DRAWN_MS, || {
             dom::focus(HEADING);
             // A lesson's introduction stands before the heading of its first step.
-            dom::scroll_to(ARTICLE);
+            dom::element(PANE).inspect(|pane| pane.set_scroll_top(0));
         });
-        let visitor = self.clone();
+        let cluster = StepCluster { visitor: self.clone(), attempt };
         spawn_local(async move {
-            let result = play::prepare(visitor.engine(), &task).await;
-            if visitor.store.read().classroom.attempt == attempt {
-                visitor.change(Change::Prepared { attempt, result });
-                visitor.speed(Speed::Rate(1.0));
+            let mut result = play::prepare(&cluster, &task).await;
+            let is_linked = run.is_some();
+            if let (Some(experiment), Ok(engine)) = (run, cluster.engine()) {
+                let loaded = engine.ask(|id| Request::Load { id, experiment }).await;
+                result = loaded.and(result);
             }
+            if !cluster.is_current() {
+                return;
+            }
+            let visitor = cluster.visitor;
+            if is_linked {
+                // The run begins with the commands of the preparation.
+                let prepared = task.scene.iter().filter(|it| matches!(it, Instruction::Exec(_)));
+                visitor.dispatch(Msg::ForgetRuns(prepared.count()));
+            }
+            visitor.speed(if is_linked { Speed::Paused } else { Speed::Rate(1.0) });
+            visitor.change(Change::Prepared { attempt, result });
+            visitor.engine().end_replay();
         });
     }
 
@@ -192,15 +250,15 @@ impl Visitor {
             return;
         }
         self.change(Change::Asked(time));
-        let visitor = self.clone();
+        let cluster = StepCluster { visitor: self.clone(), attempt };
         spawn_local(async move {
             let mut facts = Vec::new();
             for question in questions {
-                if play::holds(visitor.engine(), &question).await == Ok(true) {
+                if play::holds(&cluster, &question).await == Ok(true) {
                     facts.push(question);
                 }
             }
-            visitor.change(Change::Facts { attempt, facts });
+            cluster.visitor.change(Change::Facts { attempt, facts });
         });
     }
 
@@ -215,30 +273,50 @@ impl Visitor {
         player
     }
 
-    /// Runs the script of a button in a lesson. Returns the number of the last command.
-    pub(super) fn carry_out(&self, instructions: &[Instruction]) -> Option<u64> {
-        let player = self.player();
-        let mut command = None;
-        for instruction in instructions {
-            match self.instruct(&player, instruction) {
-                Ok(id) => command = id.or(command),
-                Err(reason) => self.notice(&reason),
-            }
+    /// Runs the script of a button in a lesson. If the effect of the button before it is still
+    /// shown in slow motion, that ends first.
+    pub(super) fn carry_out(&self, instructions: Vec<Instruction>) {
+        let (lab, is_slow, attempt) = {
+            let state = self.store.read();
+            (state.lab.clone(), state.slow_rate.is_some(), state.classroom.attempt)
+        };
+        if !is_slow {
+            return self.instruct_all(&lab, &instructions);
         }
-        command
+        let cluster = StepCluster { visitor: self.clone(), attempt };
+        self.engine().send(Request::CatchUp);
+        spawn_local(async move {
+            let answer = cluster.visitor.engine().ask_quietly(|id| Request::State { id }).await;
+            if let (Ok(Answer::State(lab)), true) = (answer, cluster.is_current()) {
+                cluster.visitor.instruct_all(&lab, &instructions);
+            }
+        });
     }
 
-    fn instruct(&self, player: &Player, instruction: &Instruction) -> Result<Option<u64>, String> {
-        let lab = self.store.read().lab.clone();
+    fn instruct_all(&self, lab: &Lab, instructions: &[Instruction]) {
+        let player = self.player();
+        for instruction in instructions {
+            if let Err(reason) = self.instruct(&player, lab, instruction) {
+                self.notice(&reason);
+            }
+        }
+    }
+
+    fn instruct(
+        &self,
+        player: &Player,
+        lab: &Lab,
+        instruction: &Instruction,
+    ) -> Result<(), String> {
         match instruction {
             Instruction::Exec(command) => {
-                let node = command.node.as_ref().map(|name| player.find(&lab, name)).transpose()?;
-                return Ok(Some(self.exec(&player.line(&command.line), node, &command.input)));
+                let node = command.node.as_ref().map(|name| player.find(lab, name)).transpose()?;
+                self.exec(&player.line(&command.line), node, &command.input);
             }
-            Instruction::Act(text) => self.act(player.action(&lab, text)?),
+            Instruction::Act(text) => self.act(player.action(lab, text)?),
             Instruction::Acts(texts) => {
                 for text in texts {
-                    self.act(player.action(&lab, text)?);
+                    self.act(player.action(lab, text)?);
                 }
             }
             Instruction::Stop(line) => {
@@ -252,16 +330,17 @@ impl Visitor {
             // The learner can watch it happen.
             Instruction::Until(_) => {}
         }
-        Ok(None)
+        Ok(())
     }
 
     /// Advances time at full speed by this duration, and then continues at the former speed.
     fn pass(&self, millis: u32) {
         let visitor = self.clone();
-        let speed = self.store.read().speed;
+        let (speed, attempt) = (self.store.read().speed, self.store.read().attempt);
         spawn_local(async move {
             // If another run has replaced this one, that one restores the speed.
-            if visitor.engine().ask(|id| Request::Run { id, millis: millis.into() }).await.is_ok() {
+            let run = visitor.engine().ask_quietly(|id| Request::Run { id, millis: millis.into() });
+            if run.await.is_ok() && visitor.store.read().attempt == attempt {
                 visitor.speed(speed);
             }
         });

@@ -17,12 +17,12 @@ pub(crate) enum Way {
 pub(crate) fn Ways() -> Html {
     let current = use_slice((), |state, ()| state.classroom.way());
     let way = |way: Way, href: &'static str, (name, hint): (&'static str, &'static str)| {
-        let is_current = (way == current).then_some("page");
+        let is_current = (Some(way) == current).then_some("page");
         html! { <a {href} title={hint} aria-current={is_current}>{ name }</a> }
     };
     html! {
         <nav class="ways" aria-label={words::WAYS}>
-            { way(Way::Learn, "#", words::LEARN) }
+            { way(Way::Learn, "#course", words::LEARN) }
             { way(Way::Experiment, "#laboratory", words::EXPERIMENT) }
             { way(Way::Serve, "#server", words::SERVE) }
         </nav>

@@ -13,24 +13,13 @@ use crate::words::{classroom, engine};
 #[component]
 pub(crate) fn Banners() -> Html {
     let visitor = use_visitor();
-    let (violations, fatal, note, notices) = use_slice((), |state, ()| {
-        let violations = state.lab.violations.clone();
-        (violations, state.fatal.clone(), state.storage.clone(), state.notices.clone())
+    let (fatal, note, notices) = use_slice((), |state, ()| {
+        (state.fatal.clone(), state.storage.clone(), state.notices.clone())
     });
-    // Some lessons disable rules that Raft's guarantees depend on.
-    let is_lesson = use_slice((), |state, ()| state.classroom.lesson().is_some());
     let is_elsewhere = note == Some(StorageReason::OtherTab);
     html! {
         <>
-            if !violations.is_empty() {
-                <div class="banner is-bad" role="alert" data-testid="violations">
-                    <strong>
-                        { if is_lesson { classroom::VIOLATIONS } else { text::VIOLATIONS } }
-                    </strong>
-                    <ul>{ for violations.iter().map(|text| html! { <li>{ text }</li> }) }</ul>
-                    if !is_lesson { <p>{ text::PLEASE_REPORT }</p> }
-                </div>
-            }
+            <Violations is_in_picture=false />
             if let Some(sentence) = fatal {
                 <div class="banner is-bad" role="alert" data-testid="fatal">
                     <p>{ sentence }</p>
@@ -42,6 +31,33 @@ pub(crate) fn Banners() -> Html {
                 { for notices.iter().map(|notice| notice_view(&visitor, notice)) }
             </div>
         </>
+    }
+}
+
+#[derive(Properties, PartialEq)]
+pub(crate) struct ViolationsProps {
+    pub(crate) is_in_picture: bool,
+}
+
+/// The violated guarantees. Some lessons break the rules that they depend on, and show them as a
+/// part of the picture.
+#[component]
+pub(crate) fn Violations(props: &ViolationsProps) -> Html {
+    let (violations, is_lesson, is_in_picture) = use_slice((), |state, ()| {
+        let is_lesson = state.classroom.lesson().is_some();
+        let has_room = is_lesson && state.is_focused() && !state.geometry.plan.is_row;
+        (state.lab.violations.clone(), is_lesson, has_room)
+    });
+    html! {
+        if !violations.is_empty() && is_in_picture == props.is_in_picture {
+            <div class="banner is-bad" role="alert" data-testid="violations" tabindex="0">
+                <strong>
+                    { if is_lesson { classroom::VIOLATIONS } else { text::VIOLATIONS } }
+                </strong>
+                <ul>{ for violations.iter().map(|text| html! { <li>{ text }</li> }) }</ul>
+                if !is_lesson { <p>{ text::PLEASE_REPORT }</p> }
+            </div>
+        }
     }
 }
 

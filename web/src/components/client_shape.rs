@@ -1,6 +1,6 @@
-//! A client in the picture, and the terminal, which is one too.
+//! A client in the picture.
 
-use coracle_worker::protocol::{CLIENT, ClientView, Condition, NodeNumber};
+use coracle_worker::protocol::{ClientView, Condition, NodeNumber};
 use yew::prelude::*;
 
 use super::node::badge;
@@ -8,7 +8,6 @@ use crate::hooks::{use_slice, use_visitor};
 use crate::state::Selection;
 use crate::state::geometry::Point;
 use crate::words::classroom;
-use crate::words::labels::stage as text;
 
 /// Longer names are shortened in the picture. The panel shows the whole name.
 const NAME_MAX: usize = 12;
@@ -32,19 +31,10 @@ pub(crate) fn ClientShape(props: &Props) -> Html {
         (view, state.selection == Some(Selection::Client(*client)))
     });
     let transform = format!("translate({} {})", at.x, at.y);
-    if client == CLIENT {
-        return html! {
-            <g class="client" {transform}>
-                <rect x="-15" y="-11" width="30" height="22" rx="4" />
-                <path d="M-9 -5l5 4.5-5 4.500M0 5h8" />
-                <text y="25">{ text::CLIENT }</text>
-            </g>
-        };
-    }
     let Some(view) = view else { return html! {} };
     let onkeydown = Callback::from(move |event: KeyboardEvent| {
         if event.key() == "Enter" {
-            visitor.select(Some(Selection::Client(client)));
+            visitor.open_actions(Selection::Client(client));
         }
     });
     let (name, doing) = (shortened(&named(&view)), classroom::doing(&view));

@@ -14,11 +14,12 @@ pub(crate) fn Division() -> Html {
     let (ring, groups) = use_slice((), |state, ()| {
         let (nodes, groups) = (state.ring(), state.groups());
         let is_clear = groups::are_side_by_side(&nodes, &groups);
-        (state.geometry(), if is_clear { groups } else { Vec::new() })
+        (state.geometry.clone(), if is_clear { groups } else { Vec::new() })
     });
+    let lower = if ring.plan.is_row { 0.0 } else { LABEL_ROOM };
     let outline = |group: &Vec<u8>| {
         let places: Vec<_> = group.iter().filter_map(|node| ring.place(*node)).collect();
-        let corner = |place: &Point| format!("{} {}", place.x, place.y + LABEL_ROOM);
+        let corner = |place: &Point| format!("{} {}", place.x, place.y + lower);
         let corners: Vec<_> = places.iter().map(corner).collect();
         // A line without a length is still drawn with its round ends.
         let path = format!("M{}Z", corners.join("L"));

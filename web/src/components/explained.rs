@@ -27,11 +27,6 @@ pub(crate) fn marked(text: &str) -> Html {
     pieces(text, |word| html! { <span data-word={word.to_owned()}>{ word }</span> })
 }
 
-/// The same in a picture.
-pub(crate) fn drawn(text: &str) -> Html {
-    pieces(text, |word| html! { <tspan data-word={word.to_owned()}>{ word }</tspan> })
-}
-
 fn pieces(text: &str, word: impl Fn(&str) -> Html) -> Html {
     let piece = |piece: Piece| match piece {
         Piece::Plain(text) => html! { { text } },

@@ -4,18 +4,23 @@ use coracle_worker::protocol::{StorageKind, StorageReason};
 use yew::prelude::*;
 
 use super::icon::{Icon, icon};
+use crate::classroom::state::View;
 use crate::classroom::ways::Ways;
 use crate::dom;
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::state::{Msg, Theme};
-use crate::words::engine;
 use crate::words::labels::{TAGLINE, header as text};
+use crate::words::{classroom, engine};
 
 #[component]
 pub(crate) fn Header() -> Html {
     let visitor = use_visitor();
     let (note, theme, is_projected) =
         use_slice((), |state, ()| (state.storage.clone(), state.theme, state.is_projected));
+    let (is_focused, is_laboratory, is_lesson) = use_slice((), |state, ()| {
+        let view = &state.classroom.view;
+        (state.is_focused(), *view == View::Closed, matches!(view, View::Lesson(_) | View::Loading))
+    });
     use_effect_with(theme, |theme| dom::apply_theme(*theme));
     use_effect_with(is_projected, |is_projected| dom::project(*is_projected));
     let project = {
@@ -35,15 +40,33 @@ pub(crate) fn Header() -> Html {
             </svg>
             <h1>{ "Coracle" }</h1>
             <p class="tagline">{ TAGLINE }</p>
-            <Ways />
-            { storage_chip(note) }
-            { theme_button(&visitor, theme) }
-            <button class="quiet" data-testid="projector" onclick={project}
-                title={text::PROJECTOR_HINT} aria-label={text::PROJECTOR}
-                aria-pressed={is_projected.to_string()}>{ icon(Icon::Projector) }</button>
-            <button class="quiet" data-testid="help-button" onclick={help} title={text::HELP_HINT}
-                aria-label={text::HELP}>{ "?" }</button>
+            if !(is_focused && is_lesson) {
+                <Ways />
+            } else if !dom::is_embedded() {
+                <a class="to-course" href="#course">{ classroom::ALL_LESSONS }</a>
+            }
+            if !(is_focused && is_lesson) { { storage_chip(note) } }
+            if !is_focused {
+                { theme_button(&visitor, theme) }
+                <button class="quiet" data-testid="projector" onclick={project}
+                    title={text::PROJECTOR_HINT} aria-label={text::PROJECTOR}
+                    aria-pressed={is_projected.to_string()}>{ icon(Icon::Projector) }</button>
+                <button class="quiet" data-testid="help-button" onclick={help}
+                    title={text::HELP_HINT} aria-label={text::HELP}>{ "?" }</button>
+            }
+            if !is_laboratory { { tools_button(&visitor, !is_focused) } }
         </header>
+    }
+}
+
+fn tools_button(visitor: &Visitor, has_tools: bool) -> Html {
+    let visitor = visitor.clone();
+    let onclick = Callback::from(move |_| visitor.dispatch(Msg::Tools(!has_tools)));
+    html! {
+        <button class={classes!("all-tools", has_tools.then_some("is-chosen"))} {onclick}
+            data-testid="all-tools" aria-pressed={has_tools.to_string()}>
+            { icon(Icon::Tools) }{ text::ALL_TOOLS }
+        </button>
     }
 }
 

@@ -20,6 +20,9 @@ pub(crate) enum Icon {
     Plus,
     Close,
     Projector,
+    Up,
+    Down,
+    Tools,
 }
 
 impl Icon {
@@ -48,6 +51,9 @@ impl Icon {
             Icon::Plus => "M12 5v14M5 12h14",
             Icon::Close => "M6 6l12 12M18 6L6 18",
             Icon::Projector => "M3 4h18M5 4v11h14V4M12 15v3M8 21l4-3 4 3",
+            Icon::Up => "M6 15l6-6 6 6",
+            Icon::Down => "M6 9l6 6 6-6",
+            Icon::Tools => "M4 7h9M17 7h3M15 4v6M4 17h3M11 17h9M9 14v6",
         }
     }
 }

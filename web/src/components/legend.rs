@@ -22,7 +22,14 @@ pub(crate) fn glyph(kind: MessageKind, answer: bool) -> Html {
 #[component]
 pub(crate) fn Legend() -> Html {
     let visitor = use_visitor();
-    let heartbeats = use_slice((), |state, ()| state.heartbeats);
+    let (heartbeats, is_slow) =
+        use_slice((), |state, ()| (state.heartbeats, state.wants_slow_motion));
+    let slow = {
+        let visitor = visitor.clone();
+        Callback::from(move |event: Event| {
+            visitor.dispatch(Msg::SlowMotion(dom::is_checked(&event)))
+        })
+    };
     let onchange = Callback::from(move |event: Event| {
         visitor.dispatch(Msg::Heartbeats(dom::is_checked(&event)))
     });
@@ -35,6 +42,11 @@ pub(crate) fn Legend() -> Html {
             <label class="tick">
                 <input type="checkbox" data-testid="heartbeats" checked={heartbeats} {onchange} />
                 { text::HEARTBEATS }
+            </label>
+            <label class="tick" title={text::SLOW_MOTION_HINT}>
+                <input type="checkbox" data-testid="slow-motion" checked={is_slow}
+                    onchange={slow} />
+                { text::SLOW_MOTION }
             </label>
             <details>
                 <summary>{ text::TITLE }</summary>

@@ -7,7 +7,7 @@ use crate::hooks::{use_slice, use_visitor};
 use crate::shapes;
 use crate::state::Selection;
 use crate::state::geometry::Point;
-use crate::words::panels;
+use crate::words::{panels, raft};
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -28,6 +28,7 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
         let is_selected = state.selection == Some(Selection::Link(*a, *b));
         (state.way(*a, *b), state.way(*b, *a), is_selected)
     });
+    let network = use_slice((), |state, ()| state.lab.network);
     let condition = condition(there, back);
     let own = there.own.or(back.own);
     let mut class = classes!("link", format!("is-{condition}"));
@@ -36,7 +37,7 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
     class.extend(is_selected.then_some("is-selected"));
     let onkeydown = Callback::from(move |event: KeyboardEvent| {
         if event.key() == "Enter" {
-            visitor.select(Some(Selection::Link(a, b)));
+            visitor.open_actions(Selection::Link(a, b));
         }
     });
     let middle = start.towards(end, 0.5);
@@ -44,7 +45,9 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
         let [x1, y1, x2, y2] = [from.x, from.y, to.x, to.y].map(|value| value.to_string());
         html! { <line {class} {x1} {y1} {x2} {y2} /> }
     };
-    let label = panels::link_label(a, b, there, back);
+    let network = own.unwrap_or(network);
+    let quality = raft::link(network.delay_us, network.loss_ppm).filter(|_| condition == "whole");
+    let label = panels::link_label(a, b, there, back, quality.as_deref());
     html! {
         <g {class} role="button" tabindex="0" aria-label={label} data-link={format!("{a}-{b}")}
             data-testid={format!("link-{a}-{b}")} data-condition={condition} {onkeydown}>
@@ -56,7 +59,12 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
                 { line("link-line", start, end) }
             }
             { mark(there, back, start, end) }
-            if own.is_some() {
+            if let Some(quality) = quality {
+                <text class="link-quality" x={middle.x.to_string()}
+                    y={(middle.y + 4.0).to_string()}>
+                    { quality }
+                </text>
+            } else if own.is_some() {
                 <circle class="link-own" r="5" cx={middle.x.to_string()}
                     cy={middle.y.to_string()} />
             }

@@ -8,13 +8,12 @@ use coracle_worker::outlook;
 use coracle_worker::protocol::{Condition, NodeNumber, NodeView};
 use yew::prelude::*;
 
-use super::explained::drawn;
 use crate::hooks::{use_slice, use_visitor};
 use crate::paint::{ARC_LENGTH, arc_id};
 use crate::shapes;
 use crate::state::geometry::Point;
 use crate::state::{Selection, State};
-use crate::words::{self, panels};
+use crate::words::{self, panels, raft};
 
 /// The number of colours for terms. They repeat.
 pub(super) const TERM_COLORS: u64 = 7;
@@ -36,6 +35,8 @@ struct Face {
     voters: Vec<NodeNumber>,
     is_selected: bool,
     is_inviting: bool,
+    is_focused: bool,
+    is_small: bool,
 }
 
 fn face(state: &State, node: &NodeNumber) -> Face {
@@ -44,7 +45,9 @@ fn face(state: &State, node: &NodeNumber) -> Face {
         view: NodeView { election: None, ..view.clone() },
         voters: outlook::voters(&state.lab).nodes.iter().map(|voter| voter.id).collect(),
         is_selected: state.selection == Some(Selection::Node(*node)),
-        is_inviting: !state.is_greeted,
+        is_inviting: state.invited() == Some(*node),
+        is_focused: state.is_focused(),
+        is_small: state.geometry.plan.is_row,
     }
 }
 
@@ -65,45 +68,66 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
     class.extend(face.is_inviting.then_some("is-inviting"));
     let onkeydown = Callback::from(move |event: KeyboardEvent| {
         if event.key() == "Enter" {
-            visitor.select(Some(Selection::Node(node)));
+            visitor.open_actions(Selection::Node(node));
         }
     });
-    let ring = (radius + 7.0).to_string();
-    let label = panels::node_label(view, props.is_dense);
+    let ring = (radius + if face.is_small { 4.0 } else { 7.0 }).to_string();
+    let is_short = props.is_dense || face.is_focused;
+    let votes = tally(&face).filter(|_| !props.is_crowded);
+    let label =
+        format!("{} {}", panels::node_label(view, is_short), votes.clone().unwrap_or_default());
+    let is_crowned = view.role == Role::Leader && view.condition == Condition::Up;
+    let crown = if face.is_small { (12.0, 6.5) } else { (16.0, 10.0) };
+    let halo = radius + if face.is_small { 8.0 } else { 13.0 };
+    let above = -radius - if is_crowned { 27.0 } else { 16.0 };
     html! {
         <g {class} transform={format!("translate({} {})", at.x, at.y)} role="button" tabindex="0"
             aria-label={label} aria-pressed={face.is_selected.to_string()}
             {onkeydown} data-testid={format!("node-{node}")} data-node={node.to_string()}
             data-role={role} data-condition={condition} data-term={view.term.to_string()}>
-            <circle class="node-halo" r={(radius + 13.0).to_string()} />
+            <circle class="node-halo" r={halo.to_string()} />
             <circle class="node-track" r={ring.clone()} />
             <circle class="node-arc" id={arc_id(node)} r={ring} transform="rotate(-90)"
                 pathLength={ARC_LENGTH.to_string()} stroke-dasharray={format!("0 {ARC_LENGTH}")} />
             <path class="node-body" d={shapes::role(view.role)}
                 transform={format!("scale({radius})")} />
-            if view.role == Role::Leader && view.condition == Condition::Up {
+            if is_crowned {
                 <path class="node-crown" d={shapes::CROWN}
-                    transform={format!("translate(0 {}) scale({})", -radius - 15.0, 10.0)} />
+                    transform={format!("translate(0 {}) scale({})", -radius - crown.0, crown.1)} />
             }
-            <text class="node-number" y={(-radius * 0.1).to_string()}
-                font-size={(radius * 0.62).to_string()}>{ node }{ " " }</text>
-            <text class="node-term" y={(radius * 0.5).to_string()}
-                font-size={(radius * 0.29).clamp(8.5, 18.0).to_string()}>
-                { drawn(&panels::term(view.term)) }{ " " }
-            </text>
-            { pips(&face, radius) }
+            if face.is_small {
+                <text class="node-number" font-size={radius.to_string()}>{ node }</text>
+            } else {
+                <text class="node-number" y={(-radius * 0.1).to_string()}
+                    font-size={(radius * 0.62).to_string()}>{ node }{ " " }</text>
+                <text class="node-term" y={(radius * 0.5).to_string()}
+                    font-size={(radius * 0.29).clamp(8.5, 18.0).to_string()}>
+                    { panels::term(view.term) }{ " " }
+                </text>
+                { pips(&face, radius) }
+                { labels(view, props, is_short) }
+            }
             { badge(&view.condition, radius) }
-            { labels(view, props) }
+            if let Some(votes) = votes {
+                <text class="node-votes" data-testid="votes" y={above.to_string()}>{ votes }</text>
+            }
         </g>
     }
+}
+
+/// The votes of a candidate, and of a leader that was elected without some of the nodes.
+fn tally(face: &Face) -> Option<String> {
+    let Face { view, voters, .. } = face;
+    let is_counting = view.role == Role::Candidate
+        || (view.role == Role::Leader && voters.iter().any(|node| !view.votes.contains(node)));
+    let is_shown = is_counting && !view.votes.is_empty() && view.condition == Condition::Up;
+    is_shown.then(|| raft::votes(view.votes.len(), voters.len()))
 }
 
 /// One dot for each voter of a candidate, filled for those that have voted for it.
 fn pips(face: &Face, radius: f64) -> Html {
     let Face { view, voters, .. } = face;
-    let is_counting = view.role == Role::Candidate
-        || (view.role == Role::Leader && voters.iter().any(|node| !view.votes.contains(node)));
-    if !is_counting || view.votes.is_empty() || view.condition != Condition::Up {
+    if tally(face).is_none() {
         return html! {};
     }
     let gap = (radius * 1.25 / voters.len().max(4) as f64).min(11.0);
@@ -134,22 +158,19 @@ pub(super) fn badge(condition: &Condition, radius: f64) -> Html {
     }
 }
 
-fn labels(view: &NodeView, props: &Props) -> Html {
-    let troubles = panels::troubles(view);
+fn labels(view: &NodeView, props: &Props, is_short: bool) -> Html {
+    let has_troubles = !panels::troubles(view).is_empty();
+    let class = if has_troubles { "node-troubles" } else { "node-facts" };
     let y = props.radius + 24.0;
-    let below = if props.is_crowded { 13.0 } else { 27.0 };
     html! {
         <>
             <text class="node-role" y={y.to_string()}>
-                { drawn(words::role_or_condition(view)) }{ " " }
+                { words::role_or_condition(view) }{ " " }
             </text>
-            if !props.is_crowded {
-                <text class="node-facts" y={(y + 14.0).to_string()}>
-                    { drawn(&panels::progress(view, props.is_dense)) }{ " " }
+            if has_troubles || !props.is_crowded {
+                <text {class} y={(y + 14.0).to_string()}>
+                    { panels::facts(view, is_short) }{ " " }
                 </text>
-            }
-            if !troubles.is_empty() {
-                <text class="node-troubles" y={(y + below).to_string()}>{ troubles }</text>
             }
         </>
     }

@@ -1,4 +1,4 @@
-//! The panel of a node: its state, and its actions.
+//! The actions of a node: the frequent ones for its popover, and the others with its state.
 
 use coracle_core::trace::Role;
 use coracle_worker::protocol::{Action, Condition, NodeNumber, NodeView};
@@ -6,7 +6,8 @@ use yew::prelude::*;
 
 use super::explained::explained;
 use crate::hooks::{Visitor, use_slice, use_visitor};
-use crate::state::Selection;
+use crate::state::display::solution_uses;
+use crate::state::{Msg, Popover, Selection, State};
 use crate::words::{self, labels::node as text, panels};
 
 #[derive(Properties, PartialEq)]
@@ -14,15 +15,20 @@ pub(crate) struct Props {
     pub(crate) node: NodeNumber,
 }
 
+/// The node, and the ids of those [`roles`] that the step needs at once.
+fn view(state: &State, node: &NodeNumber) -> Option<(NodeView, Vec<&'static str>)> {
+    // The timer is omitted, because it changes with every frame. An arc on the ring shows it.
+    let view = NodeView { election: None, ..state.node(*node)?.clone() };
+    let is_used =
+        |id: &&str| state.classroom.lesson().is_some_and(|it| solution_uses(it.task(), id));
+    Some((view, ["elect", "transfer"].into_iter().filter(is_used).chain(["promote"]).collect()))
+}
+
 #[component]
 pub(crate) fn NodePanel(props: &Props) -> Html {
     let visitor = use_visitor();
     let nodes = use_slice((), |state, ()| state.ring());
-    let view = use_slice(props.node, |state, node| {
-        // The timer is omitted, because it changes with every frame. An arc on the ring shows it.
-        state.node(*node).map(|view| NodeView { election: None, ..view.clone() })
-    });
-    let Some(view) = view else { return html! {} };
+    let Some((view, wanted)) = use_slice(props.node, view) else { return html! {} };
     html! {
         <div class="inspect" data-testid="node-panel" data-node={view.id.to_string()}>
             <h2>{ words::node_first(view.id) }
@@ -31,7 +37,10 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
                 </span>
             </h2>
             <p>{ explained(&panels::about_node(&view)) }</p>
-            { actions(&visitor, &view) }
+            <div class="actions">
+                { for roles(&visitor, &view, |id| !wanted.contains(&id)) }
+                { button(&visitor, "remove", text::REMOVE, Action::RemoveNode(view.id)) }
+            </div>
             { facts(&view) }
             { disk_and_clock(&visitor, &view) }
             { links(&visitor, view.id, &nodes) }
@@ -52,34 +61,56 @@ fn button(
     html! { <button data-testid={format!("action-{id}")} {title} {onclick}>{ label }</button> }
 }
 
-fn actions(visitor: &Visitor, view: &NodeView) -> Html {
-    let node = view.id;
-    let is_down = matches!(view.condition, Condition::Down | Condition::Stopped(_));
-    let is_paused = view.condition == Condition::Paused;
-    let one = |id, words, action| button(visitor, id, words, action);
+#[component]
+pub(crate) fn NodeActions(props: &Props) -> Html {
+    let visitor = use_visitor();
+    let has_details = use_slice((), |state, ()| state.popover == Popover::Details);
+    let Some((view, wanted)) = use_slice(props.node, view) else { return html! {} };
+    let (node, is_down) = (view.id, is_down(&view));
+    let one = |id, words, action| button(&visitor, id, words, action);
+    let onclick = {
+        let extent = if has_details { Popover::Actions } else { Popover::Details };
+        let visitor = visitor.clone();
+        Callback::from(move |_| visitor.dispatch(Msg::Popover(extent)))
+    };
     html! {
-        <div class="actions">
-            if is_down {
-                { one("restart", text::RESTART, Action::Restart(node)) }
-            } else {
-                { one("crash", text::CRASH, Action::Crash(node)) }
-            }
-            if is_paused {
+        <div class="actions quick-actions" data-testid="quick-actions" data-of={node.to_string()}>
+            { match is_down {
+                true => one("restart", text::RESTART, Action::Restart(node)),
+                false => one("crash", text::CRASH, Action::Crash(node)),
+            } }
+            if view.condition == Condition::Paused {
                 { one("resume", text::RESUME, Action::Resume(node)) }
             } else if !is_down {
                 { one("pause", text::PAUSE, Action::Pause(node)) }
             }
             { one("isolate", text::ISOLATE, Action::Isolate(node)) }
-            if !is_down && view.role != Role::Leader {
-                { one("elect", text::ELECT, Action::Elect(node)) }
-                { one("transfer", text::TRANSFER, Action::Transfer(node)) }
-            }
-            if view.role == Role::Learner {
-                { one("promote", text::PROMOTE, Action::Promote(node)) }
-            }
-            { one("remove", text::REMOVE, Action::RemoveNode(node)) }
+            { for roles(&visitor, &view, |id| wanted.contains(&id)) }
+            <button data-testid="more" aria-expanded={has_details.to_string()} {onclick}>
+                { text::MORE }
+            </button>
         </div>
     }
+}
+
+fn is_down(view: &NodeView) -> bool {
+    matches!(view.condition, Condition::Down | Condition::Stopped(_))
+}
+
+/// The buttons that give a node another role, as far as `is_wanted` selects their ids.
+fn roles(
+    visitor: &Visitor,
+    view: &NodeView,
+    is_wanted: impl Fn(&'static str) -> bool,
+) -> Vec<Html> {
+    let can_lead = !is_down(view) && view.role != Role::Leader;
+    let all = [
+        (can_lead, "elect", text::ELECT, Action::Elect(view.id)),
+        (can_lead, "transfer", text::TRANSFER, Action::Transfer(view.id)),
+        (view.role == Role::Learner, "promote", text::PROMOTE, Action::Promote(view.id)),
+    ];
+    let offered = all.into_iter().filter(|(applies, id, ..)| *applies && is_wanted(id));
+    offered.map(|(_, id, words, action)| button(visitor, id, words, action)).collect()
 }
 
 fn disk_and_clock(visitor: &Visitor, view: &NodeView) -> Html {
@@ -139,7 +170,7 @@ fn links(visitor: &Visitor, node: NodeNumber, nodes: &[NodeNumber]) -> Html {
     let others = nodes.iter().filter(|other| **other != node);
     let link = |other: &NodeNumber| {
         let (visitor, a, b) = (visitor.clone(), node.min(*other), node.max(*other));
-        let onclick = Callback::from(move |_| visitor.select(Some(Selection::Link(a, b))));
+        let onclick = Callback::from(move |_| visitor.open_actions(Selection::Link(a, b)));
         html! { <button {onclick}>{ panels::link_to(*other) }</button> }
     };
     html! {

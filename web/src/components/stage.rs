@@ -1,239 +1,137 @@
-//! The ring: nodes, links, and the canvas on which messages move.
-//!
-//! This file handles all clicks and drags, because a dot can be over a link, and a drag ends at
-//! another node than it began.
+//! The stage: the chosen pictures, the caption of the cluster, and the controls below them.
 
-use coracle_worker::protocol::{Action, NodeNumber};
+use coracle_lessons::lesson::Picture;
+use coracle_worker::protocol::{Action, NetworkChange, Request};
 use yew::prelude::*;
 
-use super::client_shape::ClientShape;
-use super::division::Division;
+use super::banners::Violations;
 use super::explained::explained;
 use super::guide::GuidePanel;
+use super::icon::{Icon, icon};
 use super::legend::Legend;
-use super::link::LinkShape;
 use super::messages::Messages;
-use super::node::NodeShape;
-use crate::dom;
-use crate::hooks::{Visitor, use_slice, use_visitor};
-use crate::paint::CANVAS;
-use crate::state::geometry::{Geometry, Point};
-use crate::state::presets;
-use crate::state::{Msg, Selection};
-use crate::words::labels::stage as text;
-use crate::words::situation;
-
-const AREA: &str = "stage-area";
-const RUBBER: &str = "rubber";
-/// A pointer that moves less than this is clicking, not dragging.
-const DRAG_MIN: f64 = 12.0;
-/// The maximum distance between a click and a dot, for a mouse and for a finger.
-const REACH: (f64, f64) = (12.0, 24.0);
-
-/// A drag that began on a node.
-#[derive(Clone, Copy, Default)]
-struct Drag {
-    from: Option<NodeNumber>,
-    start: Point,
-    is_moved: bool,
-    is_touch: bool,
-}
+use super::ring::RingArea;
+use super::slider::Slider;
+use super::time_bar::SmallTimeBar;
+use crate::hooks::{use_slice, use_visitor};
+use crate::pictures::Ideas;
+use crate::state::{Msg, State, logs};
+use crate::words::labels::{faults, stage as text};
+use crate::words::{pictures, raft, situation};
 
 #[component]
 pub(crate) fn Stage() -> Html {
     let visitor = use_visitor();
-    let caption = use_slice((), |state, ()| match state.fatal.is_some() {
-        true => String::from(text::STOPPED),
-        false => situation::situation(&state.lab),
+    let (pictures, is_focused, nodes) =
+        use_slice((), |state, ()| (state.pictures(), state.is_focused(), state.ring().len()));
+    // Taking over the disks from another tab creates a new engine, which must be told again.
+    let slow_motion = use_slice((), |state, ()| (state.slow_motion(), state.attempt));
+    use_effect_with(slow_motion, move |(mode, _)| {
+        visitor.engine().send(Request::SlowMotion(*mode))
     });
-    use_effect_with((), {
-        let visitor = visitor.clone();
-        move |()| {
-            let tell = move |width, height| visitor.dispatch(Msg::Resized(width, height));
-            let watch = dom::SizeWatch::new(AREA, tell);
-            move || drop(watch)
-        }
-    });
-    let drag = use_mut_ref(Drag::default);
-    let down = {
-        let (visitor, drag) = (visitor.clone(), drag.clone());
-        Callback::from(move |event: PointerEvent| *drag.borrow_mut() = begin(&visitor, &event))
-    };
-    let moved = {
-        let (visitor, drag) = (visitor.clone(), drag.clone());
-        Callback::from(move |event: PointerEvent| follow(&visitor, &mut drag.borrow_mut(), &event))
-    };
-    let up = {
-        let (visitor, drag) = (visitor.clone(), drag.clone());
-        Callback::from(move |event: PointerEvent| end(&visitor, &mut drag.borrow_mut(), &event))
-    };
-    // The browser scrolls or shows a menu, which ends the drag.
-    let cancel = {
-        let drag = drag.clone();
-        Callback::from(move |_: PointerEvent| {
-            drag.take();
-            draw_rubber(None);
-        })
-    };
-    let click = {
-        let (visitor, drag) = (visitor.clone(), drag.clone());
-        Callback::from(move |event: MouseEvent| {
-            let Drag { is_moved, is_touch, .. } = drag.take();
-            if !is_moved {
-                clicked(&visitor, &event, is_touch);
-            }
-        })
-    };
+    let has_ring = pictures.contains(&Picture::Cluster);
+    let has_ideas = pictures != [Picture::Cluster];
+    let class = classes!("cluster", if has_ring { "is-ring" } else { "is-row" });
     html! {
         <section class="stage" aria-label={text::TITLE}>
-            <p class="situation" data-testid="situation" aria-live="polite">
-                { explained(&caption) }<Invitation />
-            </p>
+            if !is_focused { <Chooser /> }
             <GuidePanel />
-            <div id={AREA} class="stage-area" onpointerdown={down} onpointermove={moved}
-                onpointerup={up} onpointercancel={cancel} onclick={click}>
-                <Ring />
-                <canvas id={CANVAS} data-testid="message-canvas" aria-hidden="true" />
+            <div class={classes!("pictures", has_ring.then_some("has-ring"))}
+                data-testid="pictures">
+                if has_ideas { <Ideas /> }
+                <div {class} style={format!("--nodes:{nodes}")}>
+                    <Violations is_in_picture=true />
+                    <Caption />
+                    <RingArea />
+                </div>
             </div>
-            <footer class="stage-foot"><Legend /><Messages /></footer>
+            if is_focused {
+                <StepControls />
+            } else {
+                <footer class="stage-foot"><Legend /><Messages /></footer>
+            }
         </section>
     }
 }
 
-fn begin(visitor: &Visitor, event: &PointerEvent) -> Drag {
-    let (start, is_touch) = dom::pointer(event, AREA);
-    let start = visitor.store.read().on_ring(start);
-    let from = visitor.store.read().geometry().node_at(start);
-    if from.is_some() {
-        dom::capture(event, AREA);
+fn caption(state: &State) -> String {
+    if state.fatal.is_some() {
+        return text::STOPPED.to_owned();
     }
-    Drag { from, start, is_moved: false, is_touch }
+    // At normal speed, a sentence about an entry would be gone before it is read.
+    let is_slow = state.now(0.0).rate < 0.1 && !state.geometry.plan.is_row;
+    let entry = logs::replication(&state.lab).filter(|_| is_slow && state.is_focused());
+    entry.map_or_else(|| situation::situation(&state.lab), |entry| raft::replication(&entry))
 }
 
-fn follow(visitor: &Visitor, drag: &mut Drag, event: &PointerEvent) {
-    let Some(from) = drag.from else { return };
-    let point = visitor.store.read().on_ring(dom::pointer(event, AREA).0);
-    drag.is_moved |= point.distance(drag.start) > DRAG_MIN;
-    let center = visitor.store.read().geometry().place(from);
-    if let Some(center) = center.filter(|_| drag.is_moved) {
-        draw_rubber(Some((center, point)));
+#[component]
+fn Caption() -> Html {
+    let (caption, is_focused, invited) =
+        use_slice((), |state, ()| (caption(state), state.is_focused(), state.invited()));
+    html! {
+        <p class="situation" data-testid="situation" aria-live="polite">
+            <span>
+                { if is_focused { caption.into() } else { explained(&caption) } }
+                if let Some(leader) = invited {
+                    <strong class="invitation" data-testid="leader-hint"
+                        data-node={leader.to_string()}>{ text::CLICK_THE_LEADER }</strong>
+                }
+            </span>
+        </p>
     }
 }
 
-/// Draws the line of a drag, or removes it.
-fn draw_rubber(ends: Option<(Point, Point)>) {
-    let Some(line) = dom::element(RUBBER) else { return };
-    if let Some((start, end)) = ends {
-        for (name, value) in [("x1", start.x), ("y1", start.y), ("x2", end.x), ("y2", end.y)] {
-            dom::set_attribute(&line, name, &value.to_string());
+/// Selects the pictures.
+#[component]
+fn Chooser() -> Html {
+    let visitor = use_visitor();
+    let shown = use_slice((), |state, ()| state.pictures());
+    let button = |(picture, id, name): (Picture, &str, &'static str)| {
+        let (visitor, is_shown) = (visitor.clone(), shown.contains(&picture));
+        let onclick = Callback::from(move |_| visitor.dispatch(Msg::Picture(picture)));
+        html! {
+            <button class={classes!("pill", is_shown.then_some("is-chosen"))} {onclick}
+                data-testid={format!("show-{id}")} aria-pressed={is_shown.to_string()}>
+                { name }
+            </button>
         }
-    }
-    let class = if ends.is_some() { "rubber is-drawn" } else { "rubber" };
-    dom::set_attribute(&line, "class", class);
-}
-
-/// Ends a drag from one node to another, which cuts or mends their link.
-fn end(visitor: &Visitor, drag: &mut Drag, event: &PointerEvent) {
-    let Some(from) = drag.from.take() else { return };
-    draw_rubber(None);
-    if !drag.is_moved {
-        return;
-    }
-    let action = {
-        let state = visitor.store.read();
-        let point = state.on_ring(dom::pointer(event, AREA).0);
-        let to = state.geometry().node_at(point).filter(|to| *to != from);
-        to.map(|to| match state.way(from, to).cut || state.way(to, from).cut {
-            true => Action::Mend(from, to),
-            false => Action::Cut(from, to),
-        })
     };
-    if let Some(action) = action {
-        visitor.act(action);
+    html! {
+        <div class="chooser" role="group" aria-label={pictures::ALL}>
+            { for pictures::PICTURES.map(button) }
+        </div>
     }
 }
 
-fn clicked(visitor: &Visitor, event: &MouseEvent, is_touch: bool) {
-    let reach = if is_touch { REACH.1 } else { REACH.0 };
-    let (node, message) = {
-        let state = visitor.store.read();
-        let point = state.on_ring(dom::mouse(event, AREA));
-        let ring = state.geometry();
-        let now = state.now(dom::now());
-        (ring.node_at(point), state.flights.at(point, reach, now, &ring, state.heartbeats))
-    };
-    let marked = |name| dom::marked(event, name).and_then(|number| number.parse().ok());
-    if let Some(node) = node {
-        visitor.select(Some(Selection::Node(node)));
-    } else if let Some(message) = message {
-        visitor.select_message(message);
-    } else if let Some(client) = marked("data-client") {
-        visitor.select(Some(Selection::Client(client)));
-    } else if let Some(node) = marked("data-node") {
-        visitor.select(Some(Selection::Node(node)));
-    } else if let Some(link) = dom::marked(event, "data-link").and_then(|link| parse_link(&link)) {
-        visitor.select(Some(link));
-    } else {
-        visitor.select(None);
-    }
-}
-
-fn parse_link(text: &str) -> Option<Selection> {
-    let (a, b) = text.split_once('-')?;
-    Some(Selection::Link(a.parse().ok()?, b.parse().ok()?))
-}
-
+/// The controls that the step of a lesson needs.
 #[component]
-fn Ring() -> Html {
-    let (ring, nodes, groups) =
-        use_slice((), |state, ()| (state.geometry(), state.ring(), state.groups()));
-    // The outlines of the groups show that these links are cut.
-    let is_between = |a: NodeNumber, b: NodeNumber| {
-        !groups.is_empty() && !groups.iter().any(|group| group.contains(&a) && group.contains(&b))
+fn StepControls() -> Html {
+    let visitor = use_visitor();
+    let (controls, delay_us) =
+        use_slice((), |state, ()| (state.controls(), state.lab.network.delay_us));
+    if !(controls.time || controls.repair || controls.delay) {
+        return html! {};
+    }
+    let heal = {
+        let visitor = visitor.clone();
+        Callback::from(move |_| visitor.act(Action::Heal(true)))
     };
-    let Geometry { width, height, .. } = ring;
-    let pairs = nodes
-        .iter()
-        .enumerate()
-        .flat_map(|(index, a)| nodes[index + 1..].iter().map(move |b| (*a.min(b), *a.max(b))));
-    let links = pairs.filter_map(|(a, b)| {
-        let (start, end) = (ring.place(a)?, ring.place(b)?);
-        let rim = (ring.radius + 8.0) / start.distance(end).max(1.0);
-        let (start, end) = (start.towards(end, rim), end.towards(start, rim));
-        let is_between = is_between(a, b);
-        Some(html! { <LinkShape key={format!("{a}-{b}")} {a} {b} {start} {end} {is_between} /> })
-    });
-    let shapes = nodes.iter().filter_map(|node| {
-        let at = ring.place(*node)?;
-        let Geometry { radius, is_dense, is_crowded, .. } = ring;
-        let node = *node;
-        Some(html! { <NodeShape key={node} {node} {at} {radius} {is_dense} {is_crowded} /> })
-    });
-    let clients = ring.clients.iter().map(|(client, at)| {
-        html! { <ClientShape key={*client} client={*client} at={*at} /> }
+    let onchange = Callback::from(move |delay| {
+        let change = NetworkChange { delay_ms: Some(delay), ..NetworkChange::default() };
+        visitor.act(Action::Network(change));
     });
     html! {
-        <svg class="ring" viewBox={format!("0 0 {} {}", width.max(1.0), height.max(1.0))}>
-            <Division />
-            <g class="links">{ for links }</g>
-            <line id={RUBBER} class="rubber" />
-            { for clients }
-            { for shapes }
-        </svg>
-    }
-}
-
-/// A hint for first visitors.
-#[component]
-fn Invitation() -> Html {
-    let leader = use_slice((), |state, ()| {
-        let is_invited = !state.is_greeted && state.guide.is_none();
-        is_invited.then(|| presets::leader(&state.lab)).flatten()
-    });
-    let Some(leader) = leader else { return html! {} };
-    html! {
-        <strong class="invitation" data-testid="leader-hint" data-node={leader.to_string()}>
-            { text::CLICK_THE_LEADER }
-        </strong>
+        <footer class="step-controls">
+            if controls.time { <SmallTimeBar /> }
+            if controls.repair {
+                <button data-testid="heal" onclick={heal} title={faults::HEAL_HINT}>
+                    { icon(Icon::Heal) }{ faults::HEAL }
+                </button>
+            }
+            if controls.delay {
+                <Slider label={faults::DELAY} unit="ms" id="network-delay" max={1000.0}
+                    value={f64::from(delay_us) / 1000.0} {onchange} />
+            }
+        </footer>
     }
 }

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use coracle_worker::protocol::NodeNumber;
 use yew::prelude::*;
 
+use super::icon::{Icon, icon};
 use super::node_select::{Choice, node_select};
 use super::output::Output;
 use super::steps::Follow;
@@ -22,7 +23,7 @@ use crate::words::{
 };
 
 const SCROLL: &str = "terminal-output";
-const INPUT: &str = "terminal-input";
+pub(crate) const INPUT: &str = "terminal-input";
 /// How many lines the arrow keys can restore.
 const HISTORY_MAX: usize = 200;
 
@@ -39,8 +40,11 @@ pub(crate) fn Terminal() -> Html {
     let size: usize = runs.iter().flat_map(|run| &run.output).map(|(_, data)| data.len()).sum();
     let ended = runs.iter().filter(|run| !run.is_running()).count();
     // The browser resets the position of a hidden list.
-    let tab = use_slice((), |state, ()| state.tab);
-    use_effect_with((runs.len(), size, ended, choices.len(), is_paused, tab), |_| {
+    let view = use_slice((), |state, ()| (state.tab, state.display.clone(), state.is_focused()));
+    let (is_large, is_focused) = (view.1.is_terminal_large, view.2);
+    let visitor = use_visitor();
+    let resize = Callback::from(move |_| visitor.dispatch(Msg::LargeTerminal(!is_large)));
+    use_effect_with((runs.len(), size, ended, choices.len(), is_paused, view), |_| {
         if let Some(scroll) = dom::element(SCROLL) {
             dom::follow_end(&scroll);
         }
@@ -51,10 +55,20 @@ pub(crate) fn Terminal() -> Html {
         }
     });
     html! {
-        <div class="terminal">
+        <div class={classes!("terminal", is_large.then_some("is-large"))}>
+            if is_focused && !runs.is_empty() {
+                <button class="quiet terminal-size" data-testid="terminal-size" onclick={resize}
+                    aria-label={text::LARGE} title={text::LARGE}
+                    aria-pressed={is_large.to_string()}>
+                    { icon(if is_large { Icon::Down } else { Icon::Up }) }
+                </button>
+            }
             <div id={SCROLL} class="terminal-output" data-testid="terminal-output" role="log"
-                aria-label={text::TITLE} tabindex="0" onclick={focus}>
-                if runs.is_empty() {
+                aria-label={text::TITLE} tabindex={(!runs.is_empty() || !is_focused).then_some("0")}
+                onclick={focus}>
+                if runs.is_empty() && is_focused {
+                    <p class="faint terminal-empty">{ text::OUTPUT }</p>
+                } else if runs.is_empty() {
                     <p class="faint">
                         { text::TRY }
                         { for text::EXAMPLES.iter().enumerate().map(|(index, example)| html! {
@@ -89,6 +103,7 @@ fn RunView(props: &RunProps) -> Html {
     let visitor = use_visitor();
     let run = &props.run;
     let id = run.id;
+    let has_tools = use_slice((), |state, ()| !state.is_focused());
     let interrupt = Callback::from(move |_| visitor.interrupt(id));
     let state = if run.is_running() { "running" } else { "ended" };
     let prompt = run.node.map_or_else(|| "any".into(), |node| node.to_string());
@@ -102,7 +117,7 @@ fn RunView(props: &RunProps) -> Html {
                     <button class="quiet" data-testid="interrupt" onclick={interrupt}
                         title="Ctrl-C">{ text::STOP }</button>
                 }
-                <Follow command={id} is_running={run.is_running()} />
+                if has_tools { <Follow command={id} is_running={run.is_running()} /> }
             </div>
             <pre><Output run={run.clone()} /></pre>
         </div>
@@ -163,7 +178,7 @@ fn Prompt(props: &PromptProps) -> Html {
             </span>
             <input id={INPUT} data-testid="terminal-input" value={(*line).clone()} {oninput}
                 {onkeydown} autocomplete="off" autocapitalize="off" spellcheck="false"
-                aria-label={text::COMMAND_LINE} enterkeyhint="send" />
+                aria-label={text::COMMAND_LINE} autocorrect="off" enterkeyhint="send" />
         </div>
     }
 }

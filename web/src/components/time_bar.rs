@@ -4,59 +4,92 @@ use coracle_worker::protocol::{Speed, Step};
 use yew::prelude::*;
 
 use super::icon::{Icon, icon};
-use crate::hooks::{use_slice, use_visitor};
+use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::paint::CLOCK;
 use crate::state::speed::SPEEDS;
 use crate::words::labels::time as text;
+
+/// The speeds that a lesson offers.
+const FEW_SPEEDS: [&str; 3] = ["0.25", "1", "4"];
 
 #[component]
 pub(crate) fn TimeBar() -> Html {
     let visitor = use_visitor();
     let (speed, resume) = use_slice((), |state, ()| (state.speed, state.resume));
+    html! {
+        <div class={classes!("time", (speed == Speed::Paused).then_some("is-paused"))} role="group"
+            aria-label={text::ALL}>
+            { pause(&visitor, speed) }
+            { step(&visitor, Step::Event) }
+            { step(&visitor, Step::Message) }
+            { speeds(&visitor, resume, |_| true) }
+            // Screen readers do not announce a running timer.
+            <span class="clock" role="timer" title={text::CLOCK} id={CLOCK} data-testid="clock">
+                { "0:00.000 000" }
+            </span>
+        </div>
+    }
+}
+
+/// The same for a lesson: without the clock, and with few speeds.
+#[component]
+pub(crate) fn SmallTimeBar() -> Html {
+    let visitor = use_visitor();
+    let (speed, resume, is_slow) =
+        use_slice((), |state, ()| (state.speed, state.resume, state.slow_rate.is_some()));
+    let is_paused = speed == Speed::Paused;
+    html! {
+        <div class={classes!("time", is_paused.then_some("is-paused"))} role="group"
+            aria-label={text::ALL}>
+            { pause(&visitor, speed) }
+            { speeds(&visitor, resume, |id| FEW_SPEEDS.contains(&id)) }
+            if is_paused { { step(&visitor, Step::Message) } }
+            if is_slow { <span class="faint slow-note">{ text::SLOW_MOTION }</span> }
+        </div>
+    }
+}
+
+fn pause(visitor: &Visitor, speed: Speed) -> Html {
     let is_paused = speed == Speed::Paused;
     let (sign, label) = match is_paused {
         true => (Icon::Play, text::PLAY),
         false => (Icon::Pause, text::PAUSE),
     };
-    let toggle = {
-        let visitor = visitor.clone();
-        Callback::from(move |_| visitor.toggle_pause())
+    let visitor = visitor.clone();
+    let onclick = Callback::from(move |_| visitor.toggle_pause());
+    html! {
+        <button class="primary" data-testid="pause" data-paused={is_paused.to_string()} {onclick}
+            title={label} aria-label={label}>{ icon(sign) }</button>
+    }
+}
+
+fn step(visitor: &Visitor, step: Step) -> Html {
+    let (id, sign, label, title) = match step {
+        Step::Event => ("step-event", Icon::StepEvent, text::STEP_EVENT, text::STEP_EVENT_HINT),
+        Step::Message => {
+            ("step-message", Icon::StepMessage, text::STEP_MESSAGE, text::STEP_MESSAGE_HINT)
+        }
     };
-    let step = |step: Step| {
-        let visitor = visitor.clone();
-        Callback::from(move |_| visitor.step(step))
-    };
+    let visitor = visitor.clone();
+    let onclick = Callback::from(move |_| visitor.step(step));
+    html! { <button data-testid={id} {onclick} {title} aria-label={label}>{ icon(sign) }</button> }
+}
+
+/// The speeds whose ids `is_offered` selects. `chosen` also stays marked during a pause.
+fn speeds(visitor: &Visitor, chosen: Speed, is_offered: fn(&str) -> bool) -> Html {
     let choice = |(of, text, id): &(Speed, &'static str, &'static str)| {
         let (visitor, of) = (visitor.clone(), *of);
         let onclick = Callback::from(move |_| visitor.speed(of));
-        let is_chosen = if is_paused { resume == of } else { speed == of };
         html! {
-            <button class={classes!("segment", is_chosen.then_some("is-chosen"))} {onclick}
-                data-testid={format!("speed-{id}")} aria-pressed={is_chosen.to_string()}>
+            <button class={classes!("segment", (chosen == of).then_some("is-chosen"))} {onclick}
+                data-testid={format!("speed-{id}")} aria-pressed={(chosen == of).to_string()}>
                 { *text }
             </button>
         }
     };
     html! {
-        <div class={classes!("time", is_paused.then_some("is-paused"))} role="group"
-            aria-label={text::ALL}>
-            <button class="primary" data-testid="pause" data-paused={is_paused.to_string()}
-                onclick={toggle} title={label} aria-label={label}>{ icon(sign) }</button>
-            <button data-testid="step-event" onclick={step(Step::Event)}
-                title={text::STEP_EVENT_HINT} aria-label={text::STEP_EVENT}>
-                { icon(Icon::StepEvent) }
-            </button>
-            <button data-testid="step-message" onclick={step(Step::Message)}
-                title={text::STEP_MESSAGE_HINT} aria-label={text::STEP_MESSAGE}>
-                { icon(Icon::StepMessage) }
-            </button>
-            <div class="segments" role="group" aria-label={text::SPEED}>
-                { for SPEEDS.iter().map(choice) }
-            </div>
-            // Screen readers do not announce a running timer.
-            <span class="clock" role="timer" title={text::CLOCK} id={CLOCK} data-testid="clock">
-                { "0:00.000 000" }
-            </span>
+        <div class="segments" role="group" aria-label={text::SPEED}>
+            { for SPEEDS.iter().filter(|(.., id)| is_offered(id)).map(choice) }
         </div>
     }
 }

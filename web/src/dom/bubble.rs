@@ -20,13 +20,16 @@ pub(crate) struct Mark {
     top: f64,
     bottom: f64,
     height: f64,
+    is_in_stage: bool,
 }
 
 impl Mark {
     /// The position of a text below the element, or above it in the lower half of the window.
+    /// For a word above the picture, it is at the top of the window, where it covers no node.
     pub(crate) fn style(&self) -> String {
         let Mark { left, top, bottom, height, .. } = self;
         match *bottom > height / 2.0 {
+            _ if self.is_in_stage => format!("left:{left}px;top:4px"),
             true => format!("left:{left}px;bottom:{}px", height - top + 6.0),
             false => format!("left:{left}px;top:{}px", bottom + 6.0),
         }
@@ -45,11 +48,7 @@ pub(crate) fn on_mark(
     let listen = |name: &'static str| {
         let (callback, is_hovered) = (callback.clone(), is_hovered.clone());
         Listener::new(document().into(), name, move |event| {
-            // A click in the picture selects a node, and its explanation would cover the others.
-            let mark = match name == "click" && is_mouse_in_picture(&event) {
-                true => None,
-                false => mark(&event, attribute),
-            };
+            let mark = mark(&event, attribute);
             let is_over = name == "mouseover";
             if !is_over || mark.is_some() || is_hovered.get() {
                 is_hovered.set(is_over && mark.is_some());
@@ -66,13 +65,6 @@ pub(crate) fn on_mark(
     listeners
 }
 
-fn is_mouse_in_picture(event: &Event) -> bool {
-    let target = event.target().and_then(|target| target.dyn_into::<Element>().ok());
-    let pointer = js_sys::Reflect::get(event, &"pointerType".into()).ok();
-    pointer.and_then(|pointer| pointer.as_string()).as_deref() == Some("mouse")
-        && target.is_some_and(|target| target.closest(".ring").is_ok_and(|ring| ring.is_some()))
-}
-
 fn mark(event: &Event, attribute: &str) -> Option<Mark> {
     let target: Element = event.target()?.dyn_into().ok()?;
     let element = target.closest(&format!("[{attribute}]")).ok()??;
@@ -86,5 +78,6 @@ fn mark(event: &Event, attribute: &str) -> Option<Mark> {
         top: place.top(),
         bottom: place.bottom(),
         height,
+        is_in_stage: element.closest(".stage").is_ok_and(|stage| stage.is_some()),
     })
 }

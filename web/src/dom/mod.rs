@@ -5,12 +5,14 @@
 //! | [`address`] | the page's address and the browser's history |
 //! | [`bubble`] | the selected marked element |
 //! | [`canvas`] | drawing shapes |
+//! | [`layout`] | measuring elements |
 //! | [`site`] | files, what the browser remembers, the page around this one |
 //! | this file | time, sizes, focus, storage, files, listeners |
 
 pub(crate) mod address;
 pub(crate) mod bubble;
 pub(crate) mod canvas;
+pub(crate) mod layout;
 mod site;
 
 pub(crate) use self::site::*;
@@ -60,17 +62,15 @@ pub(crate) fn element(id: &str) -> Option<Element> {
 }
 
 pub(crate) fn focus(id: &str) {
-    if let Some(element) = element(id).and_then(|element| element.dyn_into::<HtmlElement>().ok()) {
-        // Fails if the element is hidden, which has no consequences.
-        let _ = element.focus();
+    if let Some(element) = element(id) {
+        focus_element(&element);
     }
 }
 
-/// Scrolls to the beginning of an element.
-pub(crate) fn scroll_to(id: &str) {
-    if let Some(element) = element(id) {
-        element.scroll_into_view();
-    }
+pub(crate) fn focus_element(element: &Element) {
+    // Elements of SVG have the same method. It fails if the element is hidden, which has no
+    // consequences.
+    let _ = element.unchecked_ref::<HtmlElement>().focus();
 }
 
 /// Opens a dialog over the page, or closes it.
@@ -113,8 +113,15 @@ pub(crate) fn set_attribute(element: &Element, name: &str, value: &str) {
     let _ = element.set_attribute(name, value);
 }
 
+/// Sets an attribute, unless it has this value, so that the browser does not draw it again.
+pub(crate) fn update_attribute(element: &Element, name: &str, value: &str) {
+    if element.get_attribute(name).as_deref() != Some(value) {
+        set_attribute(element, name, value);
+    }
+}
+
 pub(crate) fn set_text(id: &str, text: &str) {
-    if let Some(element) = element(id) {
+    if let Some(element) = element(id).filter(|it| it.text_content().as_deref() != Some(text)) {
         element.set_text_content(Some(text));
     }
 }
@@ -334,6 +341,11 @@ impl Drop for Listener {
     }
 }
 
+/// Calls back when the element with this id scrolls.
+pub(crate) fn on_scroll(id: &str, callback: impl Fn() + 'static) -> Option<Listener> {
+    Some(Listener::new(element(id)?.into(), "scroll", move |_| callback()))
+}
+
 /// Calls back for each key that is not typed into a field. The callback returns whether it used the
 /// key.
 pub(crate) fn on_key(callback: impl Fn(&str) -> bool + 'static) -> (Listener, Listener) {
@@ -368,7 +380,7 @@ const FIELDS: &str = "input:not([type=range]):not([type=checkbox]), textarea, se
 const BUTTONS: &str = "button, summary, input[type=checkbox], input[type=range]";
 
 /// Whether the focused element matches.
-fn is_at(selector: &str) -> bool {
+pub(crate) fn is_at(selector: &str) -> bool {
     let active = document().active_element();
     active.is_some_and(|active| active.matches(selector).unwrap_or(false))
 }
@@ -377,7 +389,8 @@ fn is_at(selector: &str) -> bool {
 fn belongs_to_field(key: &str) -> bool {
     match key {
         "Escape" => false,
-        " " | "Enter" => is_at(&format!("{BUTTONS}, {FIELDS}")),
+        "Enter" => is_at(&format!("a, {BUTTONS}, {FIELDS}")),
+        " " => is_at(&format!("{BUTTONS}, {FIELDS}")),
         _ => is_at(FIELDS),
     }
 }

@@ -5,18 +5,21 @@ use std::rc::Rc;
 
 use coracle_worker::looks::{Look, Seen};
 use coracle_worker::protocol::{
-    Action, Answer, Nanos, Network, NodeNumber, Report, Request, Settings, Speed, Step, StorageKind,
+    Action, Answer, Nanos, Network, NodeNumber, Report, Request, Settings, SlowMotion, Speed, Step,
+    StorageKind,
 };
 use yew::platform::spawn_local;
 
 use super::store::Store;
 use crate::client::Engine;
-use crate::dom::{self, address};
+use crate::components::popover::{self, POPOVER};
+use crate::components::terminal;
+use crate::dom::{self, address, layout};
 use crate::state::keys::Command;
 use crate::state::moment;
 use crate::state::presets::{Playing, Preset};
 use crate::state::scenarios::{Play, Scenario};
-use crate::state::{Beginning, Msg, Selection, Tab, speed};
+use crate::state::{Beginning, Msg, Popover, Selection, Tab, speed};
 use crate::words::labels::{experiment::NO_DOWNLOAD, keys as text, stage::STOPPED};
 use crate::words::{moments, scenarios, situation, timeline};
 
@@ -46,9 +49,7 @@ impl Visitor {
         let store = Store::default();
         store.dispatch(Msg::Theme(dom::stored_theme()));
         store.dispatch(Msg::Projected(dom::is_projected()));
-        // Visitors who prefer reduced motion do not see heartbeats, which never stop, but can
-        // enable them.
-        store.dispatch(Msg::Heartbeats(!dom::prefers_reduced_motion()));
+        store.dispatch(Msg::ReducedMotion(dom::prefers_reduced_motion()));
         let reported = store.clone();
         let engine = Engine::start(move |reports| {
             let before = reported.read().notices.last().map(|notice| notice.number);
@@ -101,8 +102,29 @@ impl Visitor {
                 self.notice(&sentence);
             }
         }
+        // The popover of a message has the button with which time continues.
+        if !matches!(action, Action::DropMessage(_) | Action::DelayMessage(..)) {
+            self.uncover_picture();
+        }
         let id = self.engine.next_id();
         self.send(Request::Act { id, action });
+    }
+
+    /// In a lesson, closes the popover, so that the learner sees what an action causes.
+    fn uncover_picture(&self) {
+        if self.store.read().is_focused() {
+            self.close_popover();
+        }
+    }
+
+    /// Closes the popover. If it has the focus, the selected element gets it.
+    pub(crate) fn close_popover(&self) {
+        let selector = self.store.read().selection.as_ref().and_then(popover::selector);
+        let has_focus = dom::is_at(&format!("#{POPOVER} *, #panel-inspect"));
+        if let Some(element) = selector.filter(|_| has_focus).and_then(|it| layout::find(&it)) {
+            dom::focus_element(&element);
+        }
+        self.dispatch(Msg::Popover(Popover::Closed));
     }
 
     /// Answers several queries at the same moment.
@@ -184,6 +206,10 @@ impl Visitor {
         let line = line.trim();
         let line = line.strip_prefix("etcdctl ").unwrap_or(line).to_string();
         self.dispatch(Msg::Began { id, line: line.clone(), node });
+        self.uncover_picture();
+        if self.store.read().slow_motion() != SlowMotion::Off {
+            self.engine.send(Request::CatchUp);
+        }
         self.engine.send(Request::Exec { id, line, node, input: None, advance: false });
         for line in typed {
             self.input(id, Some(line.clone()));
@@ -261,8 +287,14 @@ impl Visitor {
         dom::close_details();
         self.dispatch(Msg::Restarted);
         self.dispatch(Msg::Speed(Speed::Paused));
-        let id = self.engine.next_id();
-        self.engine.send(Request::Load { id, experiment });
+        let (visitor, attempt) = (self.clone(), self.store.read().attempt);
+        spawn_local(async move {
+            // The page shows the error.
+            let _ = visitor.engine.ask(|id| Request::Load { id, experiment }).await;
+            if visitor.store.read().attempt == attempt {
+                visitor.engine.end_replay();
+            }
+        });
     }
 
     /// Copies a link to the moment that is shown, and shows it as the page's address.
@@ -286,6 +318,15 @@ impl Visitor {
     /// own cluster is not changed, and returns when the address contains neither.
     pub(crate) fn open_link(&self, is_first: bool) {
         let fragment = address::fragment();
+        if moment::is_run(&fragment) && !is_first {
+            crate::api::await_replay(&self.engine);
+        } else if !is_first {
+            self.engine.end_replay();
+        }
+        // A lesson starts its own cluster, and repeats the run itself.
+        if names_lesson(&fragment) {
+            return;
+        }
         if let Some(id) = fragment.strip_prefix(SCENARIO) {
             return match Scenario::find(id) {
                 Some(scenario) => self.begin_scenario(scenario),
@@ -294,7 +335,6 @@ impl Visitor {
         }
         let is_shown = self.store.read().is_linked;
         if !moment::is_run(&fragment) {
-            // A lesson starts its own cluster.
             if is_shown && !is_first && !fragment.contains("lesson=") {
                 dom::reload();
             }
@@ -303,13 +343,15 @@ impl Visitor {
         // A visitor who has copied a link and reloads the page wants to continue with the own
         // cluster.
         if is_first && address::is_own() {
-            return;
+            return self.engine.end_replay();
         }
         let Some(run) = moment::from_fragment(&fragment) else {
+            self.engine.end_replay();
             return self.notice(moments::BROKEN);
         };
         let settings = Settings { storage: StorageKind::Memory, ..Settings::default() };
         self.engine.send(Request::Start { settings });
+        self.dispatch(Msg::ClearRuns);
         self.load(run);
         self.dispatch(Msg::Linked);
     }
@@ -350,6 +392,12 @@ impl Visitor {
         self.dispatch(Msg::Select(selection));
     }
 
+    /// Selects an element for a visitor who uses the keyboard, whose next Tab reaches its actions.
+    pub(crate) fn open_actions(&self, selection: Selection) {
+        self.dispatch(Msg::SelectByKey(selection));
+        dom::after(30, || dom::focus("panel-inspect"));
+    }
+
     /// Selects a message, and pauses time.
     pub(crate) fn select_message(&self, id: u64) {
         self.pause();
@@ -361,14 +409,16 @@ impl Visitor {
         let command = {
             let state = self.store.read();
             let node = match state.selection {
-                Some(Selection::Node(node)) => state.node(node),
+                Some(Selection::Node(node)) if state.is_keyed => state.node(node),
                 _ => None,
             };
             crate::state::keys::command(key, node)
         };
         let Some(command) = command else { return false };
+        // The browser inserts the letter into the field that has the focus by then.
+        let is_typed = command == Command::Type;
         self.command(command);
-        true
+        !is_typed
     }
 
     fn command(&self, command: Command) {
@@ -396,20 +446,19 @@ impl Visitor {
             Command::NextMessage => self.next_message(),
             Command::Panel => {
                 self.dispatch(Msg::Tab(Tab::Inspect));
+                if self.store.read().popover == Popover::Closed {
+                    self.dispatch(Msg::Popover(Popover::Actions));
+                }
                 dom::after(30, || dom::focus("panel-inspect"));
             }
-            Command::Terminal => {
-                self.dispatch(Msg::Tab(Tab::Terminal));
-                // A hidden tab must be shown before its field can get the focus.
-                dom::after(30, || dom::focus("terminal-input"));
-            }
+            Command::Terminal | Command::Type => self.focus_terminal(),
             Command::Client => {
                 self.dispatch(Msg::Tab(Tab::Client));
                 dom::after(30, || dom::focus("put-key"));
             }
             Command::SelectNode(node) => {
                 if self.store.read().node(node).is_some() {
-                    self.select(Some(Selection::Node(node)));
+                    self.dispatch(Msg::SelectByKey(Selection::Node(node)));
                 }
             }
             Command::Act(action) => self.act(action),
@@ -417,8 +466,24 @@ impl Visitor {
         }
     }
 
+    /// Shows the terminal and gives it the focus at once, so that it gets the next key.
+    fn focus_terminal(&self) {
+        self.dispatch(Msg::Tab(Tab::Terminal));
+        self.uncover_picture();
+        // Yew draws later, and a hidden field cannot get the focus.
+        for (selector, class) in [(".page", "has-terminal"), (".panel-terminal", "is-tab")] {
+            if let Some(element) = layout::find(&format!("{selector}:not(.{class})")) {
+                element.set_class_name(&format!("{} {class}", element.class_name()));
+            }
+        }
+        dom::focus(terminal::INPUT);
+    }
+
     fn escape(&self) {
-        dom::blur();
+        match dom::is_at(&format!("#{POPOVER} *, #panel-inspect")) {
+            true => self.close_popover(),
+            false => dom::blur(),
+        }
         dom::close_details();
         if self.store.read().is_help_open {
             self.dispatch(Msg::Help(false));
@@ -447,6 +512,12 @@ impl Visitor {
             None => self.notice(text::NO_MESSAGE),
         }
     }
+}
+
+/// Whether an address names a lesson that can be loaded. A lesson from a file has no name.
+fn names_lesson(fragment: &str) -> bool {
+    let mut names = fragment.split(['#', '&']).filter_map(|part| part.strip_prefix("lesson="));
+    names.any(|name| !name.is_empty())
 }
 
 /// Removes the latest notice after some time, if it is new.

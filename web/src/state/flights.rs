@@ -26,6 +26,8 @@ pub(crate) struct Moment {
     pub(crate) time: Nanos,
     pub(crate) real: f64,
     pub(crate) rate: f64,
+    /// Whether messages stand in the middle of their ways, for visitors who prefer reduced motion.
+    pub(crate) is_still: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -36,6 +38,8 @@ pub(crate) struct Dot {
     /// When the page received the message, and its end, in real milliseconds.
     seen: f64,
     ended: Option<f64>,
+    /// Whether it was sent in slow motion.
+    is_slow: bool,
 }
 
 /// The position and style of a dot.
@@ -61,12 +65,17 @@ impl Dot {
 
     /// The position at this moment, or `None` if the message is not visible.
     pub(crate) fn place(&self, now: Moment, ring: &Geometry) -> Option<Placed> {
-        let (start, end) = ring.lane(self.flight.from, self.flight.to)?;
+        let (mut start, mut end) = ring.lane(self.flight.from, self.flight.to)?;
+        if now.is_still {
+            start = start.towards(end, 0.5);
+            end = start;
+        }
         let duration_ms = self.flight.arrives.saturating_sub(self.flight.sent) as f64
             / MILLISECOND as f64
             / now.rate.max(1e-9);
         let stretched = ((now.real - self.seen) / SHOWN_MS).max(0.0);
-        let is_stretched = duration_ms < SHOWN_MS;
+        // A message that has arrived in slow motion must not travel again at the normal speed.
+        let is_stretched = duration_ms < SHOWN_MS && !self.is_slow;
         if let Some(lost) = self.lost.or_else(|| {
             let over = self.flight.lost && now.time >= self.flight.arrives;
             over.then_some(self.flight.arrives)
@@ -98,7 +107,10 @@ impl Flights {
     /// Adds the messages of a frame that arrived at `real` milliseconds.
     pub(crate) fn absorb(&mut self, frame: &Frame, real: f64) {
         for flight in &frame.sent {
-            let dot = Dot { flight: flight.clone(), lost: None, seen: real, ended: None };
+            let is_slow = frame.slow_rate.is_some_and(|rate| {
+                (flight.arrives - flight.sent) as f64 / rate >= SHOWN_MS * MILLISECOND as f64
+            });
+            let dot = Dot { flight: flight.clone(), lost: None, seen: real, ended: None, is_slow };
             self.0.insert(flight.id, dot);
         }
         for (id, arrives) in &frame.delayed {
@@ -125,10 +137,16 @@ impl Flights {
     /// The messages of an earlier moment, which do not move.
     pub(crate) fn still(flights: &[Flight]) -> Flights {
         let dot = |flight: &Flight| {
-            let dot = Dot { flight: flight.clone(), lost: None, seen: 0.0, ended: None };
+            let dot =
+                Dot { flight: flight.clone(), lost: None, seen: 0.0, ended: None, is_slow: false };
             (flight.id, dot)
         };
         Flights(flights.iter().map(dot).collect())
+    }
+
+    /// Removes the messages that are only drawn after their end.
+    pub(crate) fn settle(&mut self) {
+        self.0.retain(|_, dot| dot.ended.is_none());
     }
 
     pub(crate) fn clear(&mut self) {
@@ -139,8 +157,13 @@ impl Flights {
         self.0.get(&id).map(|dot| &dot.flight)
     }
 
+    /// Where a message is drawn, if it is visible.
+    pub(crate) fn place(&self, id: PacketId, now: Moment, ring: &Geometry) -> Option<Point> {
+        Some(self.0.get(&id)?.place(now, ring)?.at)
+    }
+
     /// All dots. Heartbeats can be omitted.
-    pub(crate) fn dots(&self, heartbeats: bool) -> impl Iterator<Item = &Dot> {
+    pub(crate) fn dots(&self, heartbeats: bool) -> impl DoubleEndedIterator<Item = &Dot> {
         let wanted = move |dot: &&Dot| heartbeats || !is_heartbeat(&dot.flight);
         self.0.values().filter(wanted)
     }
@@ -184,7 +207,7 @@ mod tests {
     fn flight(id: PacketId, kind: MessageKind, lost: bool) -> Flight {
         let message = Message { kind, answer: false, fields: Vec::new() };
         let arrives = 10 * MILLISECOND;
-        Flight { id, from: 1, to: 2, sent: 0, arrives, message, lost }
+        Flight { id, from: 1, to: 2, sent: 0, arrives, message, label: String::new(), lost }
     }
 
     fn frame(time: Nanos, sent: Vec<Flight>) -> Frame {
@@ -192,14 +215,14 @@ mod tests {
     }
 
     fn ring() -> Geometry {
-        Geometry::new((800.0, 600.0), &[1, 2], &[])
+        crate::state::geometry::ring((800.0, 600.0), 2, &[])
     }
 
     #[test]
     fn a_slow_dot_follows_virtual_time() {
         let mut flights = Flights::default();
         flights.absorb(&frame(0, vec![flight(1, MessageKind::Vote, false)]), 0.0);
-        let now = Moment { time: 5 * MILLISECOND, real: 500.0, rate: 0.01 };
+        let now = Moment { time: 5 * MILLISECOND, real: 500.0, rate: 0.01, is_still: false };
         let placed = flights.dots(true).next().unwrap().place(now, &ring()).unwrap();
         let (start, end) = ring().lane(1, 2).unwrap();
         assert!((placed.at.x - (start.x + end.x) / 2.0).abs() < 1e-6);
@@ -212,8 +235,12 @@ mod tests {
         flights.absorb(&frame(0, vec![flight(1, MessageKind::Vote, false)]), 0.0);
         let time = 100 * MILLISECOND;
         let dot = flights.dots(true).next().unwrap();
-        assert!(dot.place(Moment { time, real: 100.0, rate: 1.0 }, &ring()).is_some());
-        assert!(dot.place(Moment { time, real: 400.0, rate: 1.0 }, &ring()).is_none());
+        assert!(
+            dot.place(Moment { time, real: 100.0, rate: 1.0, is_still: false }, &ring()).is_some()
+        );
+        assert!(
+            dot.place(Moment { time, real: 400.0, rate: 1.0, is_still: false }, &ring()).is_none()
+        );
         flights.absorb(&frame(time, vec![]), 100.0);
         flights.absorb(&frame(time, vec![]), 2000.0);
         assert_eq!(flights, Flights::default());
@@ -224,10 +251,10 @@ mod tests {
         let mut flights = Flights::default();
         flights.absorb(&frame(0, vec![flight(1, MessageKind::Append, true)]), 0.0);
         flights.absorb(&frame(10 * MILLISECOND, vec![]), 1000.0);
-        let now = Moment { time: 10 * MILLISECOND, real: 1100.0, rate: 0.01 };
+        let now = Moment { time: 10 * MILLISECOND, real: 1100.0, rate: 0.01, is_still: false };
         let placed = flights.dots(true).next().unwrap().place(now, &ring()).unwrap();
         assert!(placed.is_lost && placed.alpha < 1.0 && placed.alpha > 0.5);
-        assert!((placed.at.x - 400.0).abs() < 1.0);
+        assert!((placed.at.x - ring().width / 2.0).abs() < 1.0);
     }
 
     #[test]

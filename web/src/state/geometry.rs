@@ -1,29 +1,52 @@
-//! The positions of nodes and links on the ring, in CSS pixels.
+//! The positions of nodes, logs and clients in the picture of the cluster.
 //!
-//! Nodes are on an ellipse in the order of their numbers, with the first one at the top. The
-//! terminal is in the lower left corner, and other clients are to the left and right of the ring.
-//! All sizes depend on the size of the stage, so that phones and projectors show the whole ring.
+//! Nodes are on an ellipse in the order of their numbers, with the first one at the top. Each has
+//! the end of its log beside or below it, and clients take the free places at the edges. The layout
+//! is the largest one of [`SIZES`] in which nothing overlaps, so that it fills phones and
+//! projectors alike.
 
 use std::f64::consts::TAU;
 
 use coracle_worker::protocol::{CLIENT, NodeNumber};
 
+/// The radius of a node, and the rows and width of its log, from the largest layout.
+const SIZES: [(f64, u64, f64); 13] = [
+    (50.0, 5, 160.0),
+    (44.0, 5, 150.0),
+    (40.0, 4, 144.0),
+    (36.0, 4, 136.0),
+    (32.0, 3, 136.0),
+    (28.0, 3, 124.0),
+    (25.0, 3, 108.0),
+    (24.0, 2, 108.0),
+    (22.0, 2, 84.0),
+    (20.0, 1, 100.0),
+    (19.0, 1, 76.0),
+    (17.0, 1, 52.0),
+    (17.0, 0, 0.0),
+];
+/// The height of an entry in a log, with the space below it.
+pub(crate) const ROW: f64 = 21.0;
+/// The picture is enlarged if the stage is larger than this.
+const NATURAL: (f64, f64) = (760.0, 430.0);
+/// The enlargement with which the smallest text is readable from a distance of ten metres, if the
+/// picture is 2.5 metres wide, and the size that must remain for the layout.
+const PROJECTOR: (f64, (f64, f64)) = (2.4, (400.0, 290.0));
 /// If nodes are closer than this, long labels do not fit between them.
-const LABEL_ROOM: f64 = 168.0;
-/// The height of a label with two lines, including the arcs of the nodes above and below.
-const LABEL_HEIGHT: f64 = 62.0;
-/// Half the width of a short label, with some space beside it.
-const LABEL_WIDTH: f64 = 48.0;
+const LABEL_ROOM: f64 = 200.0;
+/// Nodes below this radius have only one line of text.
+const CROWDED: f64 = 23.0;
 /// The difference between the radius of an outline and that of its node, if there is enough space.
 const OUTLINE: f64 = 34.0;
-/// The width that clients beside the ring need on each side.
-const CLIENT_ROOM: f64 = 48.0;
-/// The distance between a client and the next one above it.
-const CLIENT_GAP: f64 = 72.0;
-/// The distance of a client from the side, and of the lowest one from the bottom.
-const CLIENT_MARGIN: (f64, f64) = (44.0, 48.0);
 /// The maximum ratio of the ring's width to its height.
-const STRETCH_MAX: f64 = 1.45;
+const STRETCH_MAX: f64 = 2.4;
+const MARGIN: f64 = 6.0;
+/// The size of a client with its name, and the height of the terminal with its last call.
+const CLIENT_SIZE: (f64, f64) = (92.0, 66.0);
+const TERMINAL_HEIGHT: f64 = 76.0;
+/// The distance from the top of a client's box to the centre of its icon, and the same for the
+/// terminal, whose labels are above it.
+const ICON: (f64, f64) = (18.0, 61.0);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Point {
@@ -42,8 +65,53 @@ impl Point {
     }
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Rect {
+    pub(crate) x: f64,
+    pub(crate) y: f64,
+    pub(crate) width: f64,
+    pub(crate) height: f64,
+}
+
+impl Rect {
+    pub(crate) fn right(self) -> f64 {
+        self.x + self.width
+    }
+
+    pub(crate) fn bottom(self) -> f64 {
+        self.y + self.height
+    }
+
+    /// The area that both cover.
+    pub(crate) fn overlap(self, other: Rect) -> f64 {
+        let width = self.right().min(other.right()) - self.x.max(other.x);
+        let height = self.bottom().min(other.bottom()) - self.y.max(other.y);
+        width.max(0.0) * height.max(0.0)
+    }
+
+    fn moved(self, by: Point) -> Rect {
+        Rect { x: self.x + by.x, y: self.y + by.y, ..self }
+    }
+}
+
+/// What the layout depends on.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Plan {
+    /// The size of the stage in CSS pixels.
+    pub(crate) size: (f64, f64),
+    pub(crate) nodes: Vec<NodeNumber>,
+    /// The clients besides the terminal.
+    pub(crate) clients: Vec<NodeNumber>,
+    /// Whether the nodes are only a small row below other pictures.
+    pub(crate) is_row: bool,
+    pub(crate) is_projected: bool,
+}
+
+/// All lengths are in units of `zoom` CSS pixels.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Geometry {
+    pub(crate) plan: Plan,
+    pub(crate) zoom: f64,
     pub(crate) width: f64,
     pub(crate) height: f64,
     /// The radius of a node.
@@ -55,50 +123,137 @@ pub(crate) struct Geometry {
     pub(crate) reach: f64,
     /// The terminal and the other clients.
     pub(crate) clients: Vec<(NodeNumber, Point)>,
+    /// The width of the terminal's labels.
+    pub(crate) terminal_width: f64,
+    pub(crate) logs: Vec<(NodeNumber, Rect)>,
     places: Vec<(NodeNumber, Point)>,
 }
 
 impl Geometry {
-    pub(crate) fn new(
-        (width, height): (f64, f64),
-        nodes: &[NodeNumber],
-        clients: &[NodeNumber],
-    ) -> Geometry {
-        let count = nodes.len().max(1) as f64;
-        let radius = (width.min(height) / (7.5 + 0.75 * count)).clamp(17.0, 72.0);
-        // Space for a crown and an arc above a node, and for labels below.
-        let (above, below) = (radius + 30.0, radius + 52.0);
-        let vertical = ((height - above - below) / 2.0).max(20.0);
-        let mut side = (radius + 16.0).max(if width < 480.0 { 44.0 } else { 78.0 });
-        if !clients.is_empty() {
-            side += CLIENT_ROOM;
+    pub(crate) fn new(plan: Plan) -> Geometry {
+        let (width, height) = plan.size;
+        let fitting = |(least_width, least_height)| {
+            f64::min(width / least_width, height / least_height).max(1.0)
+        };
+        let zoom = match () {
+            () if plan.is_row => (height / 60.0).max(0.5),
+            () if plan.is_projected => fitting(PROJECTOR.1).min(PROJECTOR.0).max(fitting(NATURAL)),
+            () => fitting(NATURAL),
+        };
+        let (width, height) = (width / zoom, height / zoom);
+        let empty = Geometry { plan, zoom, width, height, ..Geometry::default() };
+        if empty.plan.is_row {
+            return empty.row();
         }
-        // A low stage, such as a phone in landscape format, uses its whole width.
-        let stretch = (vertical * STRETCH_MAX).max((radius + LABEL_WIDTH) * (0.8 + 0.2 * count));
-        let horizontal = (width / 2.0 - side).min(stretch).max(20.0);
-        let center = Point { x: width / 2.0, y: above + vertical };
-        let place = |index: usize| {
-            // Two nodes are side by side; the first of more is at the top.
-            let start = if nodes.len() == 2 { 0.5 } else { -0.25 };
-            let angle = (start + index as f64 / count) * TAU;
-            Point { x: center.x + horizontal * angle.cos(), y: center.y + vertical * angle.sin() }
-        };
-        let places: Vec<_> = match nodes {
-            [only] => vec![(*only, center)],
-            _ => nodes.iter().enumerate().map(|(index, node)| (*node, place(index))).collect(),
-        };
-        let closest = places.windows(2).map(|pair| pair[0].1.distance(pair[1].1));
-        let closest = closest.fold(f64::MAX, f64::min);
-        let is_dense = closest < LABEL_ROOM;
-        let is_crowded = closest < 2.0 * radius + LABEL_HEIGHT;
-        let client_place = |(index, client): (usize, &NodeNumber)| {
-            let x = if index % 2 == 0 { CLIENT_MARGIN.0 } else { width - CLIENT_MARGIN.0 };
-            let y = height - CLIENT_MARGIN.1 - CLIENT_GAP * (index / 2) as f64;
-            (*client, Point { x, y })
-        };
-        let clients = [CLIENT].iter().chain(clients).enumerate().map(client_place).collect();
-        let reach = (radius + OUTLINE).min(closest / 2.0 - 3.0);
-        Geometry { width, height, radius, is_dense, is_crowded, reach, clients, places }
+        let mut last = Geometry::default();
+        for (size, is_below) in SIZES.iter().flat_map(|size| [(*size, false), (*size, true)]) {
+            last = empty.clone();
+            if last.arrange(size, is_below) {
+                break;
+            }
+        }
+        last
+    }
+
+    fn row(mut self) -> Geometry {
+        let step = self.width / self.plan.nodes.len().max(1) as f64;
+        let place = |index: usize| Point { x: step * (index as f64 + 0.5), y: 35.0 };
+        self.places = self.plan.nodes.iter().enumerate().map(|(at, it)| (*it, place(at))).collect();
+        (self.radius, self.reach) = ((step / 2.0 - 9.0).clamp(6.0, 15.0), step / 2.0 - 2.0);
+        (self.is_dense, self.is_crowded) = (true, true);
+        self
+    }
+
+    /// Places everything. Returns whether it fits without overlaps.
+    fn arrange(&mut self, (radius, rows, log_width): (f64, u64, f64), is_below: bool) -> bool {
+        (self.radius, self.is_crowded) = (radius, radius < CROWDED);
+        let directions = directions(self.plan.nodes.len());
+        let body = self.body();
+        let size = (log_width, rows as f64 * ROW);
+        let logs: Vec<Rect> = directions.iter().map(|it| log(body, *it, size, is_below)).collect();
+        let centres = self.spread(&directions, body, &logs);
+        self.places = self.plan.nodes.iter().copied().zip(centres.iter().copied()).collect();
+        let placed = self.places.iter().zip(&logs).map(|((node, at), log)| (*node, log.moved(*at)));
+        self.logs = placed.filter(|_| rows > 0).collect();
+
+        let pairs = centres.iter().zip(centres.iter().cycle().skip(1));
+        let distances = pairs.map(|(one, next)| one.distance(*next)).filter(|_| centres.len() > 1);
+        let closest = distances.fold(f64::MAX, f64::min);
+        self.is_dense = closest < LABEL_ROOM || radius < 36.0;
+        self.reach = (radius + OUTLINE).min(closest / 2.0 - 3.0);
+
+        let bodies = centres.iter().map(|at| body.moved(*at));
+        let mut taken: Vec<Rect> = bodies.chain(self.logs.iter().map(|(_, log)| *log)).collect();
+        let is_clear = |at: usize| self.is_free(taken[at], &taken[..at]);
+        // A labelled message needs room between two nodes.
+        let way = if centres.len() <= 5 && rows > 1 { 2.0 * radius + 20.0 } else { 16.0 };
+        let fits = (0..taken.len()).all(is_clear) && closest >= 2.0 * radius + way;
+        self.place_clients(&mut taken) && fits
+    }
+
+    /// The box of a node with its crown and labels, around its centre.
+    fn body(&self) -> Rect {
+        let (above, below) = if self.is_crowded { (22.0, 28.0) } else { (32.0, 42.0) };
+        let half = (self.radius + 10.0).max(32.0);
+        let height = 2.0 * self.radius + above + below;
+        Rect { x: -half, y: -self.radius - above, width: 2.0 * half, height }
+    }
+
+    /// Moves the nodes as far apart as the edges of the stage permit.
+    fn spread(&self, directions: &[Point], body: Rect, logs: &[Rect]) -> Vec<Point> {
+        let boxes = || directions.iter().zip(logs);
+        let across: Vec<_> = boxes()
+            .map(|(it, log)| (it.x, log.x.min(body.x), log.right().max(body.right())))
+            .collect();
+        let down: Vec<_> = boxes()
+            .map(|(it, log)| (it.y, log.y.min(body.y), log.bottom().max(body.bottom())))
+            .collect();
+        let vertical = widest(&down, self.height).min(self.height);
+        // Two nodes are side by side, and a low stage uses its whole width.
+        let most = (vertical * STRETCH_MAX).max(body.width * directions.len() as f64 / 2.0);
+        let horizontal = widest(&across, self.width).min(most);
+        let x = centre(&across, horizontal, self.width);
+        let y = centre(&down, vertical, self.height);
+        let place = |it: &Point| Point { x: x + horizontal * it.x, y: y + vertical * it.y };
+        directions.iter().map(place).collect()
+    }
+
+    fn is_free(&self, wanted: Rect, taken: &[Rect]) -> bool {
+        let is_inside = wanted.x >= 0.0 && wanted.right() <= self.width;
+        let is_inside = is_inside && wanted.y >= 0.0 && wanted.bottom() <= self.height;
+        is_inside && taken.iter().all(|other| other.overlap(wanted) < 1.0)
+    }
+
+    /// Gives each client the first free place at the edges. Returns whether all have found one.
+    fn place_clients(&mut self, taken: &mut Vec<Rect>) -> bool {
+        let wide = (self.width * 0.34).clamp(CLIENT_SIZE.0, 220.0);
+        self.terminal_width = if self.is_crowded { CLIENT_SIZE.0 } else { wide };
+        let mut fits = true;
+        for (index, client) in [CLIENT].iter().chain(&self.plan.clients).enumerate() {
+            let ((width, height), icon) = match *client {
+                CLIENT => ((self.terminal_width, TERMINAL_HEIGHT), ICON.1),
+                _ => (CLIENT_SIZE, ICON.0),
+            };
+            let (right, bottom) = (self.width - width - 1.0, self.height - height - 1.0);
+            let spots: Vec<Rect> = [1.0, right, right / 2.0]
+                .into_iter()
+                .flat_map(|x| {
+                    (0..=8).map(move |row| (x, 1.0 + (bottom - 1.0) * f64::from(row) / 8.0))
+                })
+                .map(|(x, y)| Rect { x, y, width, height })
+                .collect();
+            let free = spots.iter().find(|spot| self.is_free(**spot, taken));
+            fits &= free.is_some();
+            let spot = *free.unwrap_or(&spots[index % 2 * 9 + index / 2 * 3]);
+            taken.push(spot);
+            self.clients.push((*client, Point { x: spot.x + width / 2.0, y: spot.y + icon }));
+        }
+        fits
+    }
+
+    /// Converts a point of the stage in CSS pixels to the picture's units.
+    pub(crate) fn unzoomed(&self, point: Point) -> Point {
+        Point { x: point.x / self.zoom, y: point.y / self.zoom }
     }
 
     /// The centre of a node or of a client.
@@ -108,9 +263,10 @@ impl Geometry {
     }
 
     /// Both ends of the way from one node to another. They are at the edges of the nodes, and to
-    /// the right of the centre line, so that messages in both directions do not overlap.
+    /// the right of the centre line, so that messages in both directions do not overlap. A row has
+    /// no room for messages.
     pub(crate) fn lane(&self, from: NodeNumber, to: NodeNumber) -> Option<(Point, Point)> {
-        let (start, end) = (self.place(from)?, self.place(to)?);
+        let (start, end) = (self.place(from).filter(|_| !self.plan.is_row)?, self.place(to)?);
         let length = start.distance(end).max(1.0);
         let (along_x, along_y) = ((end.x - start.x) / length, (end.y - start.y) / length);
         let aside = (self.radius / 6.0).clamp(4.0, 8.0);
@@ -131,35 +287,92 @@ impl Geometry {
     }
 }
 
+/// The places of the nodes on a circle with radius 1.
+fn directions(count: usize) -> Vec<Point> {
+    // Two nodes are side by side, and four are a square; otherwise the first one is at the top.
+    let start = match count {
+        0 | 1 => return vec![Point::default(); count],
+        2 => 0.5,
+        4 => -0.375,
+        _ => -0.25,
+    };
+    let direction = |index: usize| {
+        let angle = (start + index as f64 / count as f64) * TAU;
+        Point { x: angle.cos(), y: angle.sin() }
+    };
+    (0..count).map(direction).collect()
+}
+
+/// The box of a node's log, around the node's centre. It is outside of the ring, clear of links.
+fn log(body: Rect, direction: Point, (width, height): (f64, f64), is_below: bool) -> Rect {
+    let is_top = direction.x.abs() < 0.01 && direction.y < 0.0;
+    let (x, y) = match () {
+        () if is_top => (body.right() + 2.0, (14.0 - height).min(-height / 2.0)),
+        () if is_below && direction.y < -0.5 => (-width / 2.0, body.y - height),
+        () if is_below => (-width / 2.0, body.bottom() + 2.0),
+        () if direction.x < -0.01 => (body.x - 2.0 - width, -height / 2.0),
+        () => (body.right() + 2.0, -height / 2.0),
+    };
+    Rect { x, y, width, height }
+}
+
+/// The extent of a node on one axis: its direction, and the ends of its boxes around its centre.
+type Extent = (f64, f64, f64);
+
+/// The largest radius at which all nodes fit into `room`.
+fn widest(extents: &[Extent], room: f64) -> f64 {
+    let pairs = extents.iter().flat_map(|low| extents.iter().map(move |high| (low, high)));
+    let apart = pairs.filter(|(low, high)| high.0 - low.0 > 0.01);
+    let limits = apart.map(|(low, high)| (room - 2.0 * MARGIN + low.1 - high.2) / (high.0 - low.0));
+    limits.fold(room, f64::min).max(10.0)
+}
+
+/// The position of the ring's centre at which the picture is in the middle of `room`.
+fn centre(extents: &[Extent], radius: f64, room: f64) -> f64 {
+    let low = extents.iter().map(|it| it.0 * radius + it.1).fold(0.0, f64::min);
+    let high = extents.iter().map(|it| it.0 * radius + it.2).fold(0.0, f64::max);
+    (room - low - high) / 2.0
+}
+
+#[cfg(test)]
+pub(crate) fn ring(size: (f64, f64), count: NodeNumber, clients: &[NodeNumber]) -> Geometry {
+    let (nodes, clients) = ((1..=count).collect(), clients.to_vec());
+    Geometry::new(Plan { size, nodes, clients, ..Plan::default() })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    #[test]
-    fn nine_nodes_fit_a_phone_without_touching() {
-        let nodes: Vec<NodeNumber> = (1..=9).collect();
-        let ring = Geometry::new((340.0, 340.0), &nodes, &[]);
-        for (index, one) in nodes.iter().enumerate() {
-            let place = ring.place(*one).unwrap();
-            assert!(place.x - ring.radius > 0.0 && place.x + ring.radius < 340.0);
-            assert!(place.y - ring.radius > 0.0 && place.y + ring.radius < 340.0);
-            for other in &nodes[index + 1..] {
-                assert!(place.distance(ring.place(*other).unwrap()) > 2.0 * ring.radius);
+    fn assert_apart(ring: &Geometry, gap: f64) {
+        for (index, (_, one)) in ring.places.iter().enumerate() {
+            assert!(one.x > ring.radius && one.x + ring.radius < ring.width, "{:?}", ring.plan);
+            assert!(one.y > ring.radius && one.y + ring.radius < ring.height, "{:?}", ring.plan);
+            for (_, other) in &ring.places[index + 1..] {
+                assert!(one.distance(*other) > 2.0 * ring.radius + gap, "{:?}", ring.plan);
             }
         }
     }
 
     #[test]
+    fn nine_nodes_fit_a_phone_without_touching() {
+        assert_apart(&ring((340.0, 340.0), 9, &[]), 0.0);
+    }
+
+    #[test]
     fn nodes_do_not_touch_on_a_phone_in_landscape_format() {
         for (size, count) in [((640.0, 200.0), 3), ((800.0, 230.0), 5), ((800.0, 230.0), 9)] {
-            let nodes: Vec<NodeNumber> = (1..=count).collect();
-            let ring = Geometry::new(size, &nodes, &[]);
-            for (index, one) in nodes.iter().enumerate() {
-                for other in &nodes[index + 1..] {
-                    let (one, other) = (ring.place(*one).unwrap(), ring.place(*other).unwrap());
-                    assert!(one.distance(other) > 2.0 * ring.radius + 8.0, "{count} in {size:?}");
-                }
-            }
+            assert_apart(&ring(size, count, &[]), 8.0);
+        }
+    }
+
+    #[test]
+    fn up_to_five_nodes_have_their_logs_on_a_phone_and_nine_on_a_laptop() {
+        let phones = (1..=5).map(|count| ((390.0, 360.0), count));
+        for (size, count) in phones.chain((1..=9).map(|count| ((1000.0, 490.0), count))) {
+            let ring = ring(size, count, &[]);
+            assert_apart(&ring, 8.0);
+            assert_eq!(ring.logs.len(), usize::from(count), "{count} in {size:?}");
         }
     }
 
@@ -167,7 +380,7 @@ mod tests {
     fn clients_are_beside_the_nodes() {
         let clients = [11, 12, 13, 14, 15];
         for size in [(360.0, 330.0), (550.0, 330.0), (1000.0, 600.0)] {
-            let ring = Geometry::new(size, &[1, 2, 3], &clients);
+            let ring = ring(size, 3, &clients);
             for node in [1, 2, 3] {
                 for client in clients {
                     let distance = ring.place(node).unwrap().distance(ring.place(client).unwrap());
@@ -179,9 +392,9 @@ mod tests {
 
     #[test]
     fn the_first_node_is_at_the_top_and_is_found_there() {
-        let ring = Geometry::new((800.0, 600.0), &[1, 2, 3], &[]);
+        let ring = ring((800.0, 600.0), 3, &[]);
         let first = ring.place(1).unwrap();
-        assert!((first.x - 400.0).abs() < 1e-6);
+        assert!((first.x - ring.width / 2.0).abs() < 1e-6);
         assert!(first.y < ring.place(2).unwrap().y);
         assert_eq!(ring.node_at(first), Some(1));
         assert_eq!(ring.node_at(Point { x: 0.0, y: 0.0 }), None);
@@ -189,7 +402,7 @@ mod tests {
 
     #[test]
     fn the_two_directions_of_a_link_have_their_own_lanes() {
-        let ring = Geometry::new((800.0, 600.0), &[1, 2], &[]);
+        let ring = ring((800.0, 600.0), 2, &[]);
         let (start, end) = ring.lane(1, 2).unwrap();
         let (back_start, back_end) = ring.lane(2, 1).unwrap();
         assert!(start.x < end.x && back_start.x > back_end.x);

@@ -26,9 +26,12 @@ pub(crate) enum Command {
     Act(Action),
     /// The key's function needs a node, but none is selected.
     NoNode,
+    /// The key is the first letter of a command for the terminal.
+    Type,
 }
 
-/// The function of a key while `node` is selected.
+/// The function of a key while `node` is selected with the keyboard. A node that was clicked does
+/// not count: a visitor who then types `del /a` wants the terminal, and not to delete a disk.
 pub(crate) fn command(key: &str, node: Option<&NodeView>) -> Option<Command> {
     Some(match key {
         " " => Command::TogglePause,
@@ -56,8 +59,10 @@ pub(crate) fn command(key: &str, node: Option<&NodeView>) -> Option<Command> {
 }
 
 fn on_node(key: &str, node: Option<&NodeView>) -> Option<Command> {
+    let is_letter = key.len() == 1 && key.bytes().all(|byte| byte.is_ascii_alphabetic());
     let act = |make: fn(&NodeView) -> Action| match node {
         Some(node) => Some(Command::Act(make(node))),
+        None if is_letter => Some(Command::Type),
         None => Some(Command::NoNode),
     };
     match key {
@@ -76,7 +81,7 @@ fn on_node(key: &str, node: Option<&NodeView>) -> Option<Command> {
         "f" => act(|node| Action::FillDisk(node.id, !node.disk_full)),
         "v" => act(|node| Action::Promote(node.id)),
         "Delete" => act(|node| Action::RemoveNode(node.id)),
-        _ => None,
+        _ => is_letter.then_some(Command::Type),
     }
 }
 
@@ -90,7 +95,9 @@ mod tests {
         assert_eq!(command("c", Some(&node)), Some(Command::Act(Action::Crash(2))));
         node.condition = Condition::Down;
         assert_eq!(command("c", Some(&node)), Some(Command::Act(Action::Restart(2))));
-        assert_eq!(command("c", None), Some(Command::NoNode));
+        assert_eq!(command("d", None), Some(Command::Type));
+        assert_eq!(command("g", Some(&node)), Some(Command::Type));
+        assert_eq!(command("Delete", None), Some(Command::NoNode));
         assert_eq!(command("7", None), Some(Command::SelectNode(7)));
         assert_eq!(command("F5", None), None);
     }

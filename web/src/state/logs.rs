@@ -1,5 +1,7 @@
 //! Compares the logs of the nodes: the entries of each node, and their states.
 
+use coracle_core::trace::Role;
+use coracle_worker::outlook;
 use coracle_worker::protocol::{Condition, Lab, NodeNumber, NodeView};
 
 /// The number of visible indexes.
@@ -70,6 +72,64 @@ fn row(node: &NodeView, nodes: &[&NodeView], first: u64) -> Row {
     Row { node: node.id, snapshot: node.log.first, entries }
 }
 
+/// A place at the end of a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Slot {
+    pub(crate) index: u64,
+    /// `None` if only other nodes have an entry here.
+    pub(crate) entry: Option<Entry>,
+    pub(crate) label: String,
+}
+
+/// The last places of a node's log. All nodes show the same indexes, so that a missing entry is
+/// visible, unless that would leave none of the node's own entries.
+pub(crate) fn tail(lab: &Lab, node: NodeNumber, rows: u64) -> Vec<Slot> {
+    let nodes: Vec<&NodeView> = lab.nodes.iter().collect();
+    let Some(view) = nodes.iter().find(|view| view.id == node) else { return Vec::new() };
+    let longest = nodes.iter().map(|node| node.log.next()).max().unwrap_or(0);
+    let end = longest.min(view.log.next() + rows.saturating_sub(1));
+    let first = end.saturating_sub(rows).max(view.log.first);
+    let entries = row(view, &nodes, first).entries;
+    let slot = |index| {
+        let entry = entries.iter().find(|entry| entry.index == index).copied();
+        Slot { index, entry, label: label(view, index) }
+    };
+    (first..end).map(slot).collect()
+}
+
+fn label(node: &NodeView, index: u64) -> String {
+    let place = (index + node.tail.len() as u64).checked_sub(node.log.next());
+    place.and_then(|place| node.tail.get(place as usize)).cloned().unwrap_or_default()
+}
+
+/// The leader's newest entry, on its way to being committed everywhere.
+pub(crate) struct Replication {
+    pub(crate) leader: NodeNumber,
+    pub(crate) label: String,
+    /// The number of voters that have it, and of all voters.
+    pub(crate) copies: usize,
+    pub(crate) voters: usize,
+    pub(crate) is_committed: bool,
+}
+
+/// Returns `None` if all followers know that it is committed, or if it cannot be committed.
+pub(crate) fn replication(lab: &Lab) -> Option<Replication> {
+    let outlook::Outlook::Commits { leader, .. } = outlook::outlook(lab) else { return None };
+    let view = lab.nodes.iter().find(|node| node.id == leader && node.role == Role::Leader)?;
+    let index = view.log.next().checked_sub(1)?;
+    let voters = outlook::voters(lab);
+    let has_it = |node: &&&NodeView| node.log.term(index) == Some(view.term);
+    let holders: Vec<_> = voters.nodes.iter().filter(has_it).collect();
+    let is_known = holders.iter().all(|it| it.commit >= index || it.condition != Condition::Up);
+    (!is_known).then(|| Replication {
+        leader,
+        label: label(view, index),
+        copies: holders.len(),
+        voters: voters.count,
+        is_committed: view.commit >= index,
+    })
+}
+
 /// The term of the committed entry at an index, if a node knows it and still has the entry.
 fn committed_term(nodes: &[&NodeView], index: u64) -> Option<u64> {
     nodes.iter().filter(|node| index <= node.commit).find_map(|node| node.log.term(index))
@@ -107,6 +167,22 @@ mod tests {
         assert_eq!(fates(&table, 0), "aaaaawooo");
         assert_eq!(fates(&table, 1), "aaaaaccw");
         assert_eq!(fates(&table, 2), "aaaaaw");
+    }
+
+    #[test]
+    fn a_tail_shows_missing_entries_and_at_least_one_of_its_own() {
+        let labels = ["a", "b", "c"].map(String::from).to_vec();
+        let leader = NodeView { tail: labels, ..node(1, 0, &[(1, 20)], 18) };
+        let nodes = vec![leader, node(2, 0, &[(1, 19)], 18), node(3, 0, &[(1, 5)], 4)];
+        let lab = Lab { nodes, ..Lab::default() };
+        let slots = |node| -> Vec<_> {
+            let fate = |slot: &Slot| slot.entry.map(|entry| entry.fate);
+            tail(&lab, node, 2).iter().map(|it| (it.index, fate(it), it.label.clone())).collect()
+        };
+        let (committed, waiting) = (Some(Fate::Committed), Some(Fate::Waiting));
+        assert_eq!(slots(1), [(18, committed, "b".into()), (19, waiting, "c".into())]);
+        assert_eq!(slots(2), [(18, committed, String::new()), (19, None, String::new())]);
+        assert_eq!(slots(3)[0].0, 4);
     }
 
     #[test]

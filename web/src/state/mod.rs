@@ -3,6 +3,8 @@
 //!
 //! | module | holds |
 //! |---|---|
+//! | [`display`] | which pictures and controls are shown |
+//! | [`placement`] | the place of the popover |
 //! | [`flights`] | the messages on the canvas |
 //! | [`geometry`] | the positions of nodes and links |
 //! | [`groups`] | whether the network is divided |
@@ -21,6 +23,7 @@
 
 pub(crate) mod causes;
 pub(crate) mod command;
+pub(crate) mod display;
 pub(crate) mod feed;
 pub(crate) mod flights;
 pub(crate) mod geometry;
@@ -29,6 +32,7 @@ pub(crate) mod keys;
 pub(crate) mod logs;
 pub(crate) mod moment;
 pub(crate) mod past;
+pub(crate) mod placement;
 pub(crate) mod presets;
 pub(crate) mod runs;
 pub(crate) mod scenarios;
@@ -38,15 +42,19 @@ pub(crate) mod stores;
 use std::mem;
 use std::rc::Rc;
 
+use coracle_lessons::lesson::Picture;
 use coracle_worker::protocol::{
-    Answer, Condition, Flight, Frame, Lab, LinkView, Nanos, NodeNumber, NodeView, PacketId, Report,
-    Settings, Speed, StorageKind, StorageReason,
+    Answer, Condition, Flight, Frame, Lab, LinkView, Nanos, NodeNumber, NodeView, PacketId, Record,
+    Report, Settings, Speed, StorageKind, StorageReason, What,
 };
 
-use crate::classroom::state::{Change, Classroom};
+use crate::classroom::state::{Change, Classroom, View};
+use crate::classroom::tour::Tour;
+use crate::pictures::contents::Contents;
+use display::Display;
 use feed::Feed;
 use flights::{Flights, Moment};
-use geometry::{Geometry, Point};
+use geometry::{Geometry, Plan};
 use past::Past;
 use presets::Playing;
 use runs::{Run, Runs, Source};
@@ -60,9 +68,6 @@ const AHEAD_MS: f64 = 17.0;
 /// After this many frames with another speed, the page uses the engine's speed.
 const DISAGREEMENTS_MAX: u32 = 20;
 const NOTICES_MAX: usize = 3;
-/// The enlargement with which the smallest text on the ring is readable from a distance of ten
-/// metres, if the picture is 2.5 metres wide.
-const PROJECTOR_ZOOM: f64 = 2.4;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Selection {
@@ -75,6 +80,16 @@ pub(crate) enum Selection {
     Command(u64),
     /// The whole message, because it may arrive while the visitor reads it.
     Message(Flight),
+}
+
+/// How much the popover beside the selected element shows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Popover {
+    #[default]
+    Closed,
+    Actions,
+    /// Also the state and the rare actions of a node.
+    Details,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -168,10 +183,21 @@ pub(crate) struct State {
     /// The speed before the pause.
     pub(crate) resume: Speed,
     disagreements: u32,
+    /// The rate of time while slow motion replaces `speed`.
+    pub(crate) slow_rate: Option<f64>,
+    pub(crate) wants_slow_motion: bool,
+    pub(crate) prefers_reduced_motion: bool,
     pub(crate) flights: Flights,
     pub(crate) feed: Feed,
     pub(crate) runs: Runs,
     pub(crate) selection: Option<Selection>,
+    /// Whether it was selected with the keyboard.
+    pub(crate) is_keyed: bool,
+    pub(crate) popover: Popover,
+    pub(crate) display: Display,
+    pub(crate) contents: Rc<Contents>,
+    /// It follows from the other fields, and is stored because the layout is costly to compute.
+    pub(crate) geometry: Rc<Geometry>,
     pub(crate) tab: Tab,
     /// The tab beside the ring on a wide page.
     pub(crate) side: Tab,
@@ -195,6 +221,8 @@ pub(crate) struct State {
     pub(crate) classroom: Classroom,
     /// Whether the visitor has already selected a node, so that the hint is not needed any more.
     pub(crate) is_greeted: bool,
+    /// Whether the visitor or a script has run a command or caused a fault in this experiment.
+    pub(crate) has_acted: bool,
     /// Whether the run is from a link, and not from the visitor's own disks.
     pub(crate) is_linked: bool,
 }
@@ -210,10 +238,18 @@ impl Default for State {
             speed: Speed::Rate(1.0),
             resume: Speed::Rate(1.0),
             disagreements: 0,
+            slow_rate: None,
+            wants_slow_motion: true,
+            prefers_reduced_motion: false,
             flights: Flights::default(),
             feed: Feed::default(),
             runs: Runs::default(),
             selection: None,
+            is_keyed: false,
+            popover: Popover::Closed,
+            display: Display::default(),
+            contents: Rc::default(),
+            geometry: Rc::default(),
             tab: Tab::default(),
             side: Tab::default(),
             storage: None,
@@ -231,6 +267,7 @@ impl Default for State {
             attempt: 0,
             classroom: Classroom::default(),
             is_greeted: false,
+            has_acted: false,
             is_linked: false,
         }
     }
@@ -252,7 +289,18 @@ pub(crate) enum Msg {
     /// Shows an earlier moment, or the present.
     LookBack(Option<Nanos>),
     Select(Option<Selection>),
+    /// The same with the keyboard.
+    SelectByKey(Selection),
     SelectMessage(PacketId),
+    Popover(Popover),
+    /// Opens or closes all tools in a lesson or on the front page.
+    Tools(bool),
+    /// Shows or hides a picture.
+    Picture(Picture),
+    Contents(Rc<Contents>),
+    LargeTerminal(bool),
+    SlowMotion(bool),
+    ReducedMotion(bool),
     Tab(Tab),
     Resized(f64, f64),
     Heartbeats(bool),
@@ -270,6 +318,8 @@ pub(crate) enum Msg {
         text: String,
     },
     ClearRuns,
+    /// Removes this number of the oldest commands.
+    ForgetRuns(usize),
     Playing(Option<Playing>),
     Guide(Option<Guide>),
     /// The scenario that plays has come to a stop, or goes on.
@@ -285,17 +335,49 @@ pub(crate) enum Msg {
 
 impl State {
     pub(crate) fn reduce(&mut self, msg: Msg) {
+        self.change(msg);
+        let plan = Plan {
+            size: self.size,
+            nodes: self.ring(),
+            clients: self.lab.clients.iter().map(|client| client.id).collect(),
+            is_row: !self.pictures().contains(&Picture::Cluster),
+            is_projected: self.is_projected,
+        };
+        if plan != self.geometry.plan {
+            self.geometry = Rc::new(Geometry::new(plan));
+        }
+    }
+
+    fn change(&mut self, msg: Msg) {
         match msg {
             Msg::Reported(report, real) => self.report(report, real),
             Msg::Speed(speed) => self.choose_speed(speed),
             Msg::LookBack(time) => self.look_back(time),
             Msg::Select(selection) => self.select(selection),
+            Msg::SelectByKey(selection) => {
+                self.select(Some(selection));
+                self.is_keyed = true;
+            }
             Msg::SelectMessage(id) => {
                 if let Some(flight) = self.flights.get(id).cloned() {
                     self.select(Some(Selection::Message(flight)));
                 }
             }
-            Msg::Tab(tab) => self.open(tab),
+            Msg::Popover(extent) => self.popover = extent,
+            Msg::Tools(has_tools) => self.show_tools(has_tools),
+            Msg::Picture(picture) => self.toggle_picture(picture),
+            Msg::Contents(contents) => self.contents = contents,
+            Msg::LargeTerminal(is_large) => self.display.is_terminal_large = is_large,
+            Msg::SlowMotion(is_wanted) => self.wants_slow_motion = is_wanted,
+            Msg::ReducedMotion(is_reduced) => {
+                // Heartbeats never stop. The visitor can show them again.
+                (self.prefers_reduced_motion, self.heartbeats) = (is_reduced, !is_reduced);
+            }
+            Msg::Tab(tab) => {
+                self.display.has_terminal |= tab == Tab::Terminal;
+                self.display.has_tools |= !matches!(tab, Tab::Terminal | Tab::Inspect);
+                self.open(tab);
+            }
             Msg::Resized(width, height) => self.size = (width, height),
             Msg::Heartbeats(shown) => self.heartbeats = shown,
             Msg::Help(open) => self.is_help_open = open,
@@ -305,19 +387,37 @@ impl State {
             Msg::Began { id, line, node } => self.runs.begin(id, line, node),
             Msg::Typed { id, text } => self.runs.push(id, Source::Typed, text.as_bytes()),
             Msg::ClearRuns => self.runs.clear(),
+            Msg::ForgetRuns(count) => self.runs.forget(count),
             Msg::Playing(playing) => self.playing = playing,
             Msg::Guide(guide) => self.guide = guide,
             Msg::Phase(phase) => self.guide_to(phase),
-            Msg::Classroom(change) => {
-                // A lesson says itself what to click.
-                self.is_greeted |= matches!(change, Change::Step(_));
-                self.classroom.change(change, self.runs.newest());
-            }
+            Msg::Classroom(change) => self.change_classroom(change),
             Msg::Restarted => self.begin_anew(),
             Msg::Linked => self.is_linked = true,
             Msg::Notice(text) => self.notice(text, true),
             Msg::Unnotice(number) => self.notices.retain(|notice| notice.number != number),
         }
+    }
+
+    fn change_classroom(&mut self, change: Change) {
+        if matches!(change, Change::Step(_) | Change::View(_)) {
+            self.display = Display::default();
+            (self.tab, self.side, self.popover) = (Tab::default(), Tab::default(), Popover::Closed);
+        }
+        if matches!(change, Change::Step(_)) {
+            self.notices.clear();
+            self.choose_speed(Speed::Rate(1.0));
+        }
+        self.classroom.change(change, self.runs.newest());
+    }
+
+    fn show_tools(&mut self, has_tools: bool) {
+        if !has_tools {
+            // Only the tools have the way back from an earlier moment or another picture.
+            self.look_back(None);
+            self.display = Display::default();
+        }
+        (self.display.has_tools, self.popover) = (has_tools, Popover::Closed);
     }
 
     fn report(&mut self, report: Report, real: f64) {
@@ -348,12 +448,18 @@ impl State {
         }
         self.is_alive = true;
         let is_event = frame.records.iter().any(feed::is_event);
+        let is_action = |record: &Record| matches!(record.what, What::Acted(_));
+        self.has_acted |= frame.records.iter().any(is_action);
         self.feed.absorb(&frame);
         let flights = match &mut self.present {
             Some((_, flights)) => flights,
             None => &mut self.flights,
         };
         flights.absorb(&frame, real);
+        // The messages of a step's preparation would all be drawn at once when the step begins.
+        if self.classroom.is_preparing() {
+            flights.settle();
+        }
         let time = frame.lab.time;
         self.runs.mark(time);
         self.past.keep(&frame.lab, is_event, || flights.under_way(time, true));
@@ -369,7 +475,7 @@ impl State {
         if is_over || self.disagreements > DISAGREEMENTS_MAX {
             self.choose_speed(frame.lab.speed);
         }
-        self.lab = frame.lab;
+        (self.lab, self.slow_rate) = (frame.lab, frame.slow_rate);
         self.frame_at = real;
         if let Some(Selection::Node(node)) = self.selection
             && self.node(node).is_none()
@@ -391,7 +497,8 @@ impl State {
         if selection.is_some() {
             self.open(Tab::Inspect);
         }
-        self.selection = selection;
+        self.popover = if selection.is_some() { Popover::Actions } else { Popover::Closed };
+        (self.selection, self.is_keyed) = (selection, false);
     }
 
     fn open(&mut self, tab: Tab) {
@@ -407,6 +514,9 @@ impl State {
         self.feed.clear();
         self.past.clear();
         self.runs.begin_anew();
+        self.contents = Rc::default();
+        self.has_acted = false;
+        self.classroom.tour = Tour::default();
         self.present = None;
     }
 
@@ -486,12 +596,17 @@ impl State {
         let rate = match self.speed {
             Speed::Paused => 0.0,
             _ if self.lab.is_paused() => 0.0,
-            Speed::Rate(rate) => rate,
+            Speed::Rate(rate) => self.slow_rate.unwrap_or(rate),
             Speed::Full => f64::INFINITY,
         };
         let ahead_ms = (real - self.frame_at).clamp(0.0, AHEAD_MS);
         let ahead = if rate.is_finite() { ahead_ms * 1e6 * rate } else { 0.0 };
-        Moment { time: self.lab.time + ahead as u64, real, rate }
+        Moment {
+            time: self.lab.time + ahead as u64,
+            real,
+            rate,
+            is_still: self.prefers_reduced_motion,
+        }
     }
 
     pub(crate) fn node(&self, node: NodeNumber) -> Option<&NodeView> {
@@ -509,21 +624,15 @@ impl State {
         present.map(|node| node.id).collect()
     }
 
-    /// The positions on the ring, in units of [`State::zoom`] CSS pixels.
-    pub(crate) fn geometry(&self) -> Geometry {
-        let (width, height) = self.size;
-        let clients: Vec<NodeNumber> = self.lab.clients.iter().map(|client| client.id).collect();
-        Geometry::new((width / self.zoom(), height / self.zoom()), &self.ring(), &clients)
-    }
-
-    /// The enlargement of the ring.
-    pub(crate) fn zoom(&self) -> f64 {
-        if self.is_projected { PROJECTOR_ZOOM } else { 1.0 }
-    }
-
-    /// Converts a point of the stage in CSS pixels to the ring's units.
-    pub(crate) fn on_ring(&self, point: Point) -> Point {
-        Point { x: point.x / self.zoom(), y: point.y / self.zoom() }
+    /// The leader, if the page asks the visitor to click it.
+    pub(crate) fn invited(&self) -> Option<NodeNumber> {
+        match (&self.classroom.view, &self.classroom.tour) {
+            (View::Tour, Tour::Written { leader, .. }) => Some(*leader),
+            (View::Closed, _) if !self.is_greeted && self.guide.is_none() => {
+                presets::leader(&self.lab)
+            }
+            _ => None,
+        }
     }
 
     /// The groups of a divided network.

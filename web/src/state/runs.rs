@@ -187,6 +187,11 @@ impl Runs {
         self.all.iter().filter_map(|run| run.at(time)).map(Rc::new).collect()
     }
 
+    /// Removes the oldest commands.
+    pub(crate) fn forget(&mut self, count: usize) {
+        self.all.drain(..count.min(self.all.len()));
+    }
+
     /// Removes all commands that have ended.
     pub(crate) fn clear(&mut self) {
         self.all.retain(|run| run.is_running());

@@ -13,20 +13,19 @@ pub(crate) const OTHER_BUILD: &str =
     "The lesson belongs to another version of this page. Reload the page.";
 
 pub(crate) const FRONT_TITLE: &str = "Learn etcd on a real cluster";
-pub(crate) const FRONT: &str = "These nodes run in your browser, with the code of a real server. \
-                                Write to them, crash them, cut them apart.";
+pub(crate) const FRONT: &str = "Each step asks a question, and you find the answer on the cluster.";
 pub(crate) const WAYS: &str = "What to do here";
 /// The three choices: their names and descriptions.
 pub(crate) const LEARN: (&str, &str) = ("Learn", "Lessons that are done on the cluster");
 pub(crate) const EXPERIMENT: (&str, &str) = ("Experiment", "The cluster with all tools, no lesson");
 pub(crate) const SERVE: (&str, &str) = ("Run a server", "The same store as a native server");
-pub(crate) const MORE_ROOM: &str = "Show the table with more room";
+pub(crate) const TABLE: &str = "The table of all differences";
 pub(crate) const COMPARE: &str = "Compare stores";
 pub(crate) const COMPARISON: &str = "etcd, ZooKeeper and Consul";
 pub(crate) const OPEN_FILE: &str = "Open a lesson file";
 pub(crate) const UNREADABLE: &str = "The file could not be read.";
 
-pub(crate) const STEPS: &str = "Where you are";
+pub(crate) const STEPS: &str = "Steps";
 pub(crate) const PREPARING: &str = "The cluster is being prepared …";
 pub(crate) const PREDICT: &str = "Before you try: ";
 pub(crate) const RIGHT: &str = " ✓ Right";
@@ -35,9 +34,13 @@ pub(crate) const GOALS: &str = "Goals";
 pub(crate) const REACHED: &str = "reached";
 pub(crate) const NOT_REACHED: &str = "not reached yet";
 pub(crate) const SEEN: &str = "What you saw";
-pub(crate) const HINT: &str = "Give me a hint";
+pub(crate) const HINT: &str = "Hint";
 pub(crate) const SOLUTION: &str = "Show me how";
-pub(crate) const NEXT: &str = "Next step";
+pub(crate) const NEXT: &str = "Next";
+pub(crate) const MORE: &str = "Scroll down";
+pub(crate) const BACK: &str = "Back";
+pub(crate) const FINISH: &str = "Finish";
+pub(crate) const INTRO: &str = "About this lesson";
 pub(crate) const AGAIN: &str = "Begin this step again";
 
 pub(crate) const NO_READER: &str = "The program that reads lessons does not start.";
@@ -82,6 +85,14 @@ pub(crate) fn progress(done: usize, steps: usize, minutes: u32) -> String {
 
 pub(crate) fn step(number: usize, count: usize) -> String {
     format!("step {number} of {count}")
+}
+
+pub(crate) fn goal(number: usize, count: usize) -> String {
+    format!("{number}/{count}")
+}
+
+pub(crate) fn predicted(is_right: bool) -> &'static str {
+    if is_right { "Your prediction was right." } else { "It went otherwise than you predicted." }
 }
 
 /// The node of a command.

@@ -18,6 +18,7 @@ pub(crate) mod header {
     pub(crate) const PROJECTOR_HINT: &str = "Large, for a projector (x)";
     pub(crate) const HELP: &str = "Keyboard shortcuts";
     pub(crate) const HELP_HINT: &str = "Keyboard shortcuts (?)";
+    pub(crate) const ALL_TOOLS: &str = "All tools";
     pub(crate) const SKIP: &str = "Skip to the terminal";
 }
 
@@ -51,6 +52,7 @@ pub(crate) mod time {
     pub(crate) const STEP_MESSAGE_HINT: &str =
         "Continue until the next message arrives, then pause (,)";
     pub(crate) const SPEED: &str = "Speed";
+    pub(crate) const SLOW_MOTION: &str = "slow motion";
     pub(crate) const FULL_SPEED: &str = "full";
     pub(crate) const CLOCK: &str =
         "Time in the cluster since the start: minutes, seconds, microseconds";
@@ -90,15 +92,20 @@ pub(crate) mod stage {
     pub(crate) const CLIENT: &str = "client";
     pub(crate) const STOPPED: &str = "The cluster is not running.";
     pub(crate) const CLICK_THE_LEADER: &str = " Click the leader.";
+    pub(crate) const ACTIONS: &str = "Actions";
     pub(crate) const UNDER_WAY: &str = "On the way:";
     pub(crate) const MESSAGES: &str = "Messages on the way";
 }
 
 pub(crate) mod legend {
-    pub(crate) const HEARTBEATS: &str = "Show heartbeats";
+    pub(crate) const HEARTBEATS: &str = "Heartbeats";
+    pub(crate) const SLOW_MOTION: &str = "Slow motion";
+    pub(crate) const SLOW_MOTION_HINT: &str =
+        "Time slows down while a write or an election passes through the cluster";
     pub(crate) const TITLE: &str = "What the shapes mean";
     pub(crate) const MORE: &str = "Filled: a request. Outline: the answer. A red cross: the \
-         message was lost. The colour of a node shows its term. The arc around a node grows while \
+         message was lost. Beside each node is the end of its log: an entry is dashed until the \
+         node knows that it is committed. Colours show terms. The arc around a node grows while \
          it hears from no leader; when it is complete, the node asks for votes. At full speed \
          messages are too fast to see, so they are drawn a little longer than they travel.";
 }
@@ -131,6 +138,7 @@ pub(crate) mod node {
     pub(crate) const PROMOTE: (&str, &str) = ("Give it a vote", "The learner becomes a voter (v)");
     pub(crate) const REMOVE: (&str, &str) =
         ("Remove from the cluster", "The others no longer count it as a member (Delete)");
+    pub(crate) const MORE: &str = "More";
     pub(crate) const DISK_AND_CLOCK: &str = "Disk and clock";
     pub(crate) const LOSE_DISK: (&str, &str) =
         ("Lose the disk", "All its data is gone; it joins again as a new member (d)");
@@ -260,6 +268,8 @@ pub(crate) mod terminal {
     pub(crate) const PAUSED: &str =
         "Time is paused, so this command waits. Press Space to continue.";
     pub(crate) const STOP: &str = "stop";
+    pub(crate) const OUTPUT: &str = "Commands and their output appear here.";
+    pub(crate) const LARGE: &str = "Large terminal";
     pub(crate) const SHOW_ALL: &str = "Show all of it";
     pub(crate) const ABANDONED: &str = "A new experiment was started, which ended this command.\n";
 }
@@ -284,8 +294,9 @@ pub(crate) mod keys {
     pub(crate) const WORDS: &str = "What the words mean";
     pub(crate) const POINTER: &str = "With the mouse or a finger: click a node, a link or a \
          message. Drag from one node to another to cut the link between them; drag again to repair \
-         it.";
-    pub(crate) const NO_NODE: &str = "Select a node first: click it or press its number.";
+         it. The keys for a node work after you have selected it with the keyboard. Otherwise, \
+         letters begin a command in the terminal.";
+    pub(crate) const NO_NODE: &str = "Select a node first: press its number.";
     pub(crate) const NO_MESSAGE: &str = "No message is on the way. Press . for the next event.";
 
     /// The keys and their functions.
@@ -298,7 +309,7 @@ pub(crate) mod keys {
         ("+  −", "faster, slower"),
         ("1 … 9", "select a node"),
         ("m", "select the next message on the way"),
-        ("Enter", "go to the panel of what is selected; Tab goes on to its buttons"),
+        ("Enter", "open the actions of what is selected; Tab goes to their buttons"),
         ("c", "crash the node, or start it again"),
         ("p", "pause the node, or let it continue"),
         ("i", "cut all links of the node"),

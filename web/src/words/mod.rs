@@ -4,6 +4,9 @@
 //! |---|---|
 //! | [`labels`] | texts without variable parts: buttons, headings, hints |
 //! | [`panels`] | descriptions of nodes, links and messages |
+//! | [`raft`] | labels in the picture of the cluster |
+//! | [`pictures`] | captions and labels of the other pictures |
+//! | [`tour`] | the tour on the front page |
 //! | [`glossary`] | the words with explanations |
 //! | [`logs`] | the comparison of the logs |
 //! | [`moments`] | links to a moment |
@@ -30,11 +33,14 @@ pub(crate) mod logs;
 pub(crate) mod moments;
 mod notes;
 pub(crate) mod panels;
+pub(crate) mod pictures;
+pub(crate) mod raft;
 pub(crate) mod scenarios;
 pub(crate) mod situation;
 pub(crate) mod steps;
 pub(crate) mod stores;
 pub(crate) mod timeline;
+pub(crate) mod tour;
 pub(crate) mod trace;
 
 use coracle_core::trace::Role;

@@ -38,8 +38,12 @@ pub(crate) fn node_label(view: &NodeView, is_dense: bool) -> String {
         Condition::Down | Condition::Stopped(_) | Condition::Starting => String::new(),
         _ => term(view.term) + " ",
     };
-    let facts = format!("{} {}", progress(view, is_dense), troubles(view));
-    format!("{first} {term}{} {facts}", role_or_condition(view))
+    format!("{first} {term}{} {}", role_or_condition(view), facts(view, is_dense))
+}
+
+/// The line below a node's role: its faults, or else its progress.
+pub(crate) fn facts(view: &NodeView, is_short: bool) -> String {
+    Some(troubles(view)).filter(|it| !it.is_empty()).unwrap_or_else(|| progress(view, is_short))
 }
 
 pub(crate) fn term(term: u64) -> String {
@@ -47,7 +51,7 @@ pub(crate) fn term(term: u64) -> String {
 }
 
 /// The node's revision and log position, or only its revision.
-pub(crate) fn progress(view: &NodeView, is_short: bool) -> String {
+fn progress(view: &NodeView, is_short: bool) -> String {
     let NodeView { commit, applied, revision, .. } = view;
     match (is_short, applied == commit) {
         (true, _) => format!("revision {revision}"),
@@ -108,8 +112,14 @@ pub(crate) fn link(a: NodeNumber, b: NodeNumber) -> String {
 }
 
 /// The label of a link for screen readers.
-pub(crate) fn link_label(a: NodeNumber, b: NodeNumber, there: LinkView, back: LinkView) -> String {
-    format!("Link between nodes {a} and {b}, {}", link_condition(there, back))
+pub(crate) fn link_label(
+    a: NodeNumber,
+    b: NodeNumber,
+    there: LinkView,
+    back: LinkView,
+    quality: Option<&str>,
+) -> String {
+    format!("Link between nodes {a} and {b}, {}", quality.unwrap_or(link_condition(there, back)))
 }
 
 pub(crate) fn cut_one_way(from: NodeNumber, to: NodeNumber) -> String {

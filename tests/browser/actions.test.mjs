@@ -1,0 +1,99 @@
+// Tests the actions beside nodes, links, clients and messages, in each layout.
+import { test } from "node:test";
+import { assert, browser, eventually, lab, leader, open, violations } from "./harness.mjs";
+import { LATER, LAYOUTS, arrange, drawn, hidden } from "./layouts.mjs";
+import { begin } from "./learner.mjs";
+import { PATIENCE, id, node, visitor } from "./visitor.mjs";
+
+/// The maximum distance between an element and its actions, in pixels.
+const NEAR = 60;
+
+/// Clicks an element, and returns the button with this label from the actions beside it.
+async function action(page, element, label) {
+  const box = await element.boundingBox();
+  await page.mouse.click(box.x + box.width / 2, box.y + box.height / 2);
+  await drawn(page);
+  assert.deepEqual(await hidden(page, [[".popover"], [".popover button", label]]), []);
+  const popover = await id(page, "popover").boundingBox();
+  const gap = (start, size) =>
+    Math.max(popover[start] - box[start] - box[size], box[start] - popover[start] - popover[size]);
+  assert.ok(Math.max(gap("x", "width"), gap("y", "height")) < NEAR, `${label} is far away`);
+  return id(page, "popover").getByRole("button", { name: new RegExp(`^${label}`) });
+}
+
+const body = (page, number) => node(page, number).locator(".node-body");
+
+test("in each layout, actions open beside nodes, links, clients and messages", async (t) => {
+  const page = await open(await browser(t), "#course");
+  const coracle = lab(page);
+  const [restart, promote, stop] = LATER;
+  for (const [name, layout] of Object.entries(LAYOUTS)) {
+    await arrange(page, layout);
+    await begin(page, "operations", "learner");
+    await (await action(page, body(page, 1), "Crash")).click();
+    await node(page, 1).and(page.locator("[data-condition=down]")).waitFor();
+    await (await action(page, body(page, 1), restart)).click();
+    await (await action(page, id(page, "link-2-3"), "Cut")).first().click();
+    await eventually(page, `a cut link (${name})`, ({ links }) => links.length === 2);
+    await coracle.act({ heal: true });
+    await coracle.run(2_000);
+    await coracle.act({ add_learner: true });
+    await coracle.until({ state: { nodes: [{ role: "learner", revision: "3" }] } });
+    await node(page, 4).and(page.locator("[data-role=learner]")).waitFor();
+    await action(page, body(page, 4), promote);
+    await page.keyboard.press("Escape");
+
+    await id(page, "run-button").first().focus();
+    await page.keyboard.type("put a 1\n");
+    await coracle.run(5);
+    await (await action(page, page.locator(".tag", { hasText: "put a=1" }), "Drop it")).click();
+    await id(page, "message-panel").getByText("no longer on the way").waitFor();
+
+    await begin(page, "locks", "paused-holder");
+    await id(page, "run-button").click();
+    await coracle.run(100);
+    await id(page, "picture-stop").waitFor();
+    assert.deepEqual(await hidden(page, [[".pictures button", stop]]), [], name);
+    await (await action(page, id(page, "client-11"), "Pause")).click();
+    await coracle.until({ clients: [{ id: 11, condition: "paused" }] });
+    await (await action(page, body(page, 2), "More")).click();
+    await id(page, "popover").getByTestId("action-lose-disk").waitFor();
+    assert.deepEqual(await violations(page), [], name);
+  }
+});
+
+test("the keyboard opens the actions of a node, and returns to it", async (t) => {
+  const page = await open(await browser(t), "#course");
+  await begin(page, "elections", "failover", { pause: false });
+  const first = leader(await lab(page).state()).id;
+  await node(page, first).focus();
+  await page.keyboard.press("Enter");
+  await page.locator("#panel-inspect:focus").waitFor({ state: "attached" });
+  await page.keyboard.press("Tab");
+  await page.keyboard.press("Enter");
+  await node(page, first).and(page.locator("[data-condition=down]:focus")).waitFor();
+  await id(page, "popover").waitFor({ state: "detached" });
+});
+
+test("a command that is typed after a click on a node goes to the terminal", async (t) => {
+  const { page, first } = await visitor(t);
+  const lines = ["put /a 1", "del /a", "get /a", "lease list", "endpoint status", "compaction 2"];
+  for (const [number, line] of lines.entries()) {
+    // On a narrow page, the terminal is behind a tab.
+    if (number === 3) await page.setViewportSize(LAYOUTS.phone);
+    await body(page, first).click();
+    await page.keyboard.type(`${line}\n`);
+    await page.locator("[data-testid=run][data-code='0']").nth(number).waitFor(PATIENCE);
+  }
+  const { actions } = JSON.parse(await lab(page).save());
+  assert.deepEqual(
+    actions.map(([, action]) => action.exec?.line ?? action),
+    lines,
+  );
+
+  // This step has no terminal until the learner types.
+  await begin(page, "elections", "failover", { pause: false });
+  await body(page, 1).click();
+  await page.keyboard.type("del /a");
+  assert.equal(await id(page, "terminal-input").inputValue(), "del /a");
+});

@@ -1,0 +1,149 @@
+// Tests that the pictures of ideas show the cluster's real state, with the laboratory's chooser.
+import { test } from "node:test";
+import { isDeepStrictEqual } from "node:util";
+import { assert, browser, lab, open, violations } from "./harness.mjs";
+import { drawn } from "./layouts.mjs";
+import { PATIENCE, id } from "./visitor.mjs";
+
+/// A paused cluster with these pictures. `type` runs a command, and lets half a second pass.
+async function laboratory(t, pictures, options = {}) {
+  const page = await open(await browser(t, options), "#laboratory");
+  const coracle = lab(page);
+  await coracle.until({ state: { nodes: [{ role: "leader" }] } });
+  await coracle.run(1_000);
+  for (const name of [...pictures, "cluster"]) await id(page, `show-${name}`).click();
+  const type = async (...lines) => {
+    for (const line of lines) {
+      await id(page, "terminal-input").fill(line);
+      await id(page, "terminal-input").press("Enter");
+    }
+    await coracle.run(500);
+  };
+  /// Waits until the elements of a selector have these texts.
+  const shows = async (selector, wanted) => {
+    const texts = async () =>
+      (await page.locator(`.ideas ${selector}`).allTextContents()).map((text) => text.trim());
+    const end = Date.now() + PATIENCE.timeout;
+    while (!isDeepStrictEqual(await texts(), wanted) && Date.now() < end) await drawn(page);
+    assert.deepEqual(await texts(), wanted);
+  };
+  return { page, coracle, type, shows };
+}
+
+test("keys and revisions: ranges, the past, compaction, and many keys", async (t) => {
+  const { page, coracle, type, shows } = await laboratory(t, ["keys", "revisions"]);
+  for (const line of ["put a 1", "put b/1 <i>", "put b/2 2", "put a 3", "put c 4"])
+    await type(line);
+  await type("get b/ c");
+  await shows(".range .key-row", ["b/1 <i>", "b/2 2"]);
+  await shows(".picture-keys figcaption", ["get b/ c covers 2 of 4 keys."]);
+  await type("get a --rev=3");
+  await shows(".version.is-read", ["1"]);
+  await type("del b/ --prefix");
+  await shows(".key-row.is-deleted .key", ["b/1", "b/2"]);
+  const described = () => page.locator(".tracks").getAttribute("aria-label");
+  assert.match(
+    await described(),
+    / a: 1 from revision 2 to 4, 3 from revision 5 on.* b\/2: .*deleted/,
+  );
+  await page.keyboard.press("Escape");
+  while ((await id(page, "run").count()) > 3) await page.keyboard.press("[");
+  await shows(".key-row", ["a 1", "b/1 <i>", "b/2 2"]);
+  await id(page, "to-now").click();
+  await type("compaction 7");
+  await type("get a --rev=3");
+  await shows(".version", ["3", "4"]);
+  await shows(".flag", ["compacted", "read at 3"]);
+  assert.deepEqual(await violations(page), []);
+
+  await page.evaluate(() =>
+    Promise.all(
+      Array.from({ length: 200 }, (_, number) =>
+        window.coracle.exec(`put k/${String(number).padStart(3, "0")} ${"v".repeat(5_000)}`),
+      ),
+    ),
+  );
+  await type("get k/150 k/152 --keys-only");
+  await shows(".range .key", ["k/150", "k/151"]);
+  await shows(".picture-keys .note", ["194 more keys not shown"]);
+  for (const crash of [1, 2, 3]) await coracle.act({ crash });
+  await shows(".ideas-note", ["No node answers. This is the last known state."]);
+});
+
+test("a lease counts down, and a watcher receives the deletion of its keys", async (t) => {
+  const { page, coracle, type, shows } = await laboratory(t, ["leases", "watchers"]);
+  await type("watch /svc/ --prefix");
+  const register = { key: "/svc/web", value: "up", ttl: 9 };
+  await coracle.act({ add_client: { name: "web", does: { register } } });
+  await coracle.run(500);
+  await shows(".flow :is(.actor-name, .large, .key)", ["web", "9 s left", "/svc/web"]);
+  await coracle.act({ crash: 11 });
+  await coracle.run(5_000);
+  await shows(".picture-leases figcaption", [
+    "The lease is not renewed. It ends in 4 s, with 1 key.",
+  ]);
+  // The watch goes on at another node, and remains one watcher.
+  await coracle.act({ crash: 1 });
+  await coracle.run(15_000);
+  await shows(".event", ["2 PUT /svc/web up", "3 DELETE /svc/web"]);
+  await shows(".flow :is(.large, .is-deleted .key)", ["ended", "/svc/web"]);
+  assert.deepEqual(await violations(page), []);
+  await id(page, "picture-stop").click();
+  await coracle.run(100);
+  await page.locator(".watcher.is-ended").waitFor();
+});
+
+test("a transaction shows the result of each comparison as it was then", async (t) => {
+  const { page, type, shows } = await laboratory(t, ["transaction"]);
+  await type("put a 1");
+  await type("txn", 'value("a") = "1"', 'version("b") > "0"', "", "put c yes", "", "put a 2", "");
+  const results = [
+    'value("a") = "1" ✓ true value was 1',
+    'version("b") > "0" ✗ false the key did not exist',
+  ];
+  await shows(".comparison", results);
+  await shows(".is-taken", ["Else · done put a 2"]);
+  await type("put b 1");
+  await shows(".comparison", results);
+  assert.deepEqual(await violations(page), []);
+});
+
+test("a lock is a queue with tokens, and Kubernetes lacks the pods that it wants", async (t) => {
+  const { page, coracle, type, shows } = await laboratory(t, ["queue", "kubernetes"]);
+  await coracle.act({ add_client: { name: "ada", does: { lock: { name: "l", ttl: 3 } } } });
+  await coracle.run(500);
+  await type("lock l");
+  await shows(".place :is(.card-title, .large, .actor-name, code)", [
+    "Holds the lock",
+    "token 2",
+    "ada",
+    "Waits for token 2",
+    "token 3",
+    "lock l",
+  ]);
+  await coracle.act({ pause: 11 });
+  await coracle.run(5_000);
+  await shows(".place :is(.problem, .large)", ["still believes that it is first", "token 3"]);
+  await type("put /registry/deployments/shop/web replicas=3");
+  await type("put /registry/pods/shop/web-1 running");
+  await shows(".pod", ["web-1 running", "pod missing", "pod missing"]);
+  await type("put /registry/deployments/shop/web 4000000000");
+  await shows(".pods > .note", ["and 3999999992 more"]);
+  assert.deepEqual(await violations(page), []);
+});
+
+test("with reduced motion, a message stands still and nothing is animated", async (t) => {
+  const { page, coracle, type } = await laboratory(t, ["keys"], { reducedMotion: "reduce" });
+  await type("put a 1");
+  await id(page, "show-cluster").click();
+  await id(page, "terminal-input").fill("put b 2");
+  await id(page, "terminal-input").press("Enter");
+  const place = async () => {
+    await coracle.run(3);
+    await coracle.state();
+    await drawn(page);
+    return page.locator(".tag", { hasText: "put b=2" }).boundingBox();
+  };
+  assert.deepEqual(await place(), await place());
+  assert.equal(await page.evaluate(() => document.getAnimations().length), 0);
+});

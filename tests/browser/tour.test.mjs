@@ -1,0 +1,95 @@
+// Tests the tour on the front page, and with it how a write and an election are shown.
+import { test } from "node:test";
+import { assert, browser, lab, open, ready, violations } from "./harness.mjs";
+import { LAYOUTS, hidden } from "./layouts.mjs";
+import { PATIENCE, id, node } from "./visitor.mjs";
+
+const reached = (page, count) => page.locator(`[data-reached="${count}"]`).waitFor(PATIENCE);
+
+/// Collects the labels of messages, the votes, and the states of an entry, in their order.
+const collect = (page) =>
+  page.evaluate(() => {
+    window.seen = new Set();
+    new MutationObserver(() => {
+      for (const shown of document.querySelectorAll(".tag, .node-votes"))
+        window.seen.add(shown.textContent);
+      for (const entry of document.querySelectorAll(".entry")) {
+        if (entry.textContent.includes("greeting")) window.seen.add(entry.dataset.state);
+      }
+    }).observe(document.querySelector(".stage"), {
+      subtree: true,
+      attributes: true,
+      childList: true,
+    });
+  });
+
+async function assertSeen(page, wanted) {
+  const seen = await page.evaluate(() => [...window.seen]);
+  assert.deepEqual(
+    seen.filter((it) => wanted.includes(it)),
+    wanted,
+    String(seen),
+  );
+}
+
+for (const name of ["laptop", "phone"]) {
+  test(`on a ${name}, the tour shows a write that survives the crash of the leader`, async (t) => {
+    const page = await open(await browser(t, { viewport: LAYOUTS[name] }));
+    await reached(page, 1);
+    await page.waitForFunction(
+      () => !document.querySelector(".tag, .entry.is-uncommitted, .entry.is-missing"),
+    );
+    await collect(page);
+    // Without a click, the tour writes by itself.
+    if (name === "phone") await id(page, "tour-write").click(PATIENCE);
+    await reached(page, 2);
+    await assertSeen(page, [
+      "put greeting=hello",
+      "uncommitted",
+      "greeting=hello",
+      "stored",
+      "committed",
+    ]);
+    const first = await id(page, "leader-hint").getAttribute("data-node");
+    await page.evaluate(() => window.seen.clear());
+    await node(page, first).click();
+    assert.deepEqual(await violations(page), []);
+    await id(page, "action-crash").click();
+    await reached(page, 4);
+    await assertSeen(page, [
+      "would you vote?",
+      "I would",
+      "1 vote, needs 2",
+      "my vote",
+      "2 of 3 votes",
+    ]);
+    await id(page, "you").getByText("greeting=hello").waitFor();
+    assert.deepEqual(await hidden(page, [[".tour-now"], [".tour-ways a"], [".node-body"]]), []);
+    const { width, height } = await id(page, "pictures").boundingBox();
+    assert.ok(width * height >= (LAYOUTS[name].width * LAYOUTS[name].height) / 2);
+    await page.getByRole("link", { name: "Open the laboratory" }).click();
+    await id(page, "tab-faults").waitFor();
+    assert.equal((await lab(page).keys()).count, 1);
+  });
+}
+
+test("the tour leaves a script's cluster alone, and recovers from a wrong crash", async (t) => {
+  const page = await open(await browser(t));
+  await lab(page).run(20_000);
+  await id(page, "tour-write").waitFor();
+  await lab(page).run(20_000);
+  assert.equal((await lab(page).keys()).count, 0);
+  await lab(page).exec("put greeting mine");
+
+  // The data of the front page is saved, and the tour does not overwrite it by itself.
+  await page.reload();
+  await ready(page);
+  await id(page, "tour-write").waitFor(PATIENCE);
+  assert.equal((await lab(page).keys()).keys[0].value, "mine");
+  await id(page, "tour-write").click();
+  await reached(page, 2);
+  await page.locator("[data-role=follower]").first().click();
+  await id(page, "action-crash").click();
+  await id(page, "tour-repair").click();
+  await id(page, "tour").getByText("choose “Crash”").waitFor(PATIENCE);
+});

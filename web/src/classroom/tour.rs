@@ -1,0 +1,279 @@
+//! The tour on the front page: an election, a write, the crash of the leader, and a read.
+//!
+//! It runs on the visitor's own cluster, which scripts also use. It therefore writes by itself only
+//! into an empty store that neither the visitor nor a script has touched.
+
+use coracle_lessons::play::leader;
+use coracle_worker::outlook::{Outlook, outlook};
+use coracle_worker::protocol::{Action, Condition, Lab, MILLISECOND, Nanos, NodeNumber};
+use coracle_worker::split_words;
+use yew::prelude::*;
+
+use super::state::{Change, View};
+use crate::components::icon::{Icon, icon};
+use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::state::command::Line;
+use crate::state::runs::Runs;
+use crate::state::{Msg, State};
+use crate::words::classroom::{NOT_REACHED, REACHED};
+use crate::words::labels::faults::HEAL;
+use crate::words::pictures::short;
+use crate::words::tour as words;
+
+const WRITE: &str = "put greeting hello";
+/// How long after the election the tour writes by itself.
+const IDLE: Nanos = 5_000 * MILLISECOND;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Tour {
+    #[default]
+    Electing,
+    /// Only commands after the number `after` count.
+    Elected {
+        leader: NodeNumber,
+        at: Nanos,
+        after: u64,
+    },
+    Writing {
+        command: u64,
+        key: String,
+    },
+    Written {
+        leader: NodeNumber,
+        key: String,
+    },
+    Failover {
+        key: String,
+    },
+    Reading {
+        command: u64,
+        key: String,
+    },
+    Done {
+        leader: NodeNumber,
+        key: String,
+    },
+}
+
+/// What the tour does next.
+#[derive(Debug, PartialEq)]
+enum Next {
+    Go(Tour),
+    Write,
+    Read(String),
+}
+
+impl Tour {
+    /// The number of finished steps.
+    fn reached(&self) -> usize {
+        match self {
+            Tour::Electing => 0,
+            Tour::Elected { .. } | Tour::Writing { .. } => 1,
+            Tour::Written { .. } => 2,
+            Tour::Failover { .. } | Tour::Reading { .. } => 3,
+            Tour::Done { .. } => 4,
+        }
+    }
+
+    /// With `may_write`, it does not wait for the visitor's write.
+    fn next(&self, lab: &Lab, runs: &Runs, may_write: bool) -> Option<Next> {
+        let now = leader(lab);
+        let go = |tour| Some(Next::Go(tour));
+        match self.clone() {
+            Tour::Electing => {
+                go(Tour::Elected { leader: now?, at: lab.time, after: runs.newest() })
+            }
+            Tour::Elected { leader, at, after } => {
+                let puts = runs.all().into_iter().filter(|run| run.id > after);
+                match puts.filter_map(|run| Some((run.id, written_key(&run.line)?))).next_back() {
+                    Some((command, key)) => go(Tour::Writing { command, key }),
+                    None if now != Some(leader) => go(Tour::Electing),
+                    None => (may_write && lab.time > at + IDLE).then_some(Next::Write),
+                }
+            }
+            Tour::Writing { command, key } => match runs.get(command).map(|run| run.code) {
+                Some(None) => None,
+                Some(Some(0)) => go(Tour::Written { leader: now?, key }),
+                _ => go(Tour::Electing),
+            },
+            Tour::Written { leader, key } => {
+                let runs =
+                    lab.nodes.iter().any(|it| it.id == leader && it.condition == Condition::Up);
+                match now.filter(|now| *now != leader) {
+                    _ if !runs => go(Tour::Failover { key }),
+                    Some(leader) => go(Tour::Written { leader, key }),
+                    None => None,
+                }
+            }
+            Tour::Failover { key } => now.map(|_| Next::Read(key)),
+            Tour::Reading { command, key } => match runs.get(command) {
+                Some(run) if run.is_running() => None,
+                // The visitor has deleted the key.
+                Some(run) if run.code == Some(0) && run.output.is_empty() => go(Tour::Electing),
+                Some(run) if run.code == Some(0) => go(Tour::Done { leader: now?, key }),
+                _ => go(Tour::Electing),
+            },
+            Tour::Done { .. } => None,
+        }
+    }
+}
+
+/// The key of a command line that is a put.
+fn written_key(line: &str) -> Option<String> {
+    let mut words = split_words(line).ok()?.into_iter().filter(|word| !word.starts_with('-'));
+    words.next().filter(|command| command == "put").and(words.next())
+}
+
+fn is_whole(lab: &Lab) -> bool {
+    let works = |condition: &Condition| matches!(condition, Condition::Up | Condition::Starting);
+    lab.nodes.iter().all(|node| works(&node.condition)) && !lab.links.iter().any(|link| link.cut)
+}
+
+/// Whether the tour cannot go on before a repair.
+fn needs_repair(state: &State) -> bool {
+    let is_blocked = matches!(outlook(&state.lab), Outlook::Blocked { .. });
+    match state.classroom.tour {
+        Tour::Written { .. } => !is_whole(&state.lab),
+        Tour::Done { .. } => false,
+        _ => is_blocked && !is_whole(&state.lab),
+    }
+}
+
+impl Visitor {
+    /// Continues the tour, if it is shown. It is called before each repaint.
+    pub(crate) fn advance_tour(&self) {
+        let next = {
+            let state = self.store.read();
+            if state.classroom.view != View::Tour || state.is_looking_back() {
+                return;
+            }
+            let is_untouched = state.runs.newest() == 0 && !state.is_greeted && state.is_focused();
+            let may_write = is_untouched && !state.has_data() && !self.engine().is_scripted();
+            state.classroom.tour.next(&state.lab, &state.runs, may_write)
+        };
+        match next {
+            Some(Next::Go(tour)) => self.dispatch(Msg::Classroom(Change::Tour(tour))),
+            Some(Next::Write) => self.write_greeting(),
+            Some(Next::Read(key)) => {
+                let command = self.exec(&Line::new("get").argument(&key).finish(), None, &[]);
+                self.dispatch(Msg::Classroom(Change::Tour(Tour::Reading { command, key })));
+            }
+            None => {}
+        }
+    }
+
+    fn write_greeting(&self) {
+        let node = leader(&self.store.read().lab);
+        self.exec(WRITE, node, &[]);
+    }
+}
+
+#[component]
+pub(super) fn TourPanel() -> Html {
+    let visitor = use_visitor();
+    let (tour, needs_repair) =
+        use_slice((), |state, ()| (state.classroom.tour.clone(), needs_repair(state)));
+    let reached = tour.reached();
+    let step = |(number, name): (usize, &&'static str)| {
+        let (class, sign, label) = match number < reached {
+            true => ("is-reached", "✓", REACHED),
+            false => (if number == reached { "is-current" } else { "" }, "○", NOT_REACHED),
+        };
+        html! {
+            <li {class}>
+                <span class="goal-sign" role="img" aria-label={label}>{ sign }</span>{ *name }
+            </li>
+        }
+    };
+    let shown = match &tour {
+        Tour::Done { leader, key } => Tour::Done { leader: *leader, key: short(key.as_bytes()) },
+        tour => tour.clone(),
+    };
+    html! {
+        <div class="tour" data-testid="tour" data-reached={reached.to_string()}>
+            <h2>{ words::TITLE }</h2>
+            <p class="tour-about">{ words::ABOUT }</p>
+            <ol class="tour-steps">{ for words::STEPS.iter().enumerate().map(step) }</ol>
+            <p class="tour-now" role="status">
+                { if needs_repair { words::BROKEN.to_owned() } else { words::now(&shown) } }
+            </p>
+            { action(&visitor, &tour, needs_repair) }
+        </div>
+    }
+}
+
+/// The button for the present step, or the ways on at the end.
+fn action(visitor: &Visitor, tour: &Tour, needs_repair: bool) -> Html {
+    let button = |id: &'static str, class: &'static str, label: Html, act: fn(&Visitor)| {
+        let visitor = visitor.clone();
+        let onclick = Callback::from(move |_| act(&visitor));
+        html! { <button {class} data-testid={id} {onclick}>{ label }</button> }
+    };
+    let way = |(href, name, about): (&'static str, &'static str, &'static str)| {
+        html! { <li><a class="button" {href}><b>{ name }</b>{ " " }<span>{ about }</span></a></li> }
+    };
+    match tour {
+        _ if needs_repair => {
+            button("tour-repair", "primary", HEAL.into(), |it| it.act(Action::Heal(true)))
+        }
+        Tour::Elected { .. } => {
+            let label = html! { <>{ icon(Icon::Play) }{ words::WRITE }</> };
+            button("tour-write", "primary", label, Visitor::write_greeting)
+        }
+        Tour::Done { .. } => html! {
+            <>
+                <ul class="tour-ways">{ for words::WAYS.map(way) }</ul>
+                { button("tour-again", "quiet", words::AGAIN.into(), |it| {
+                    it.act(Action::Heal(true));
+                    it.dispatch(Msg::Classroom(Change::Tour(Tour::Electing)));
+                }) }
+            </>
+        },
+        _ => html! {},
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_core::trace::Role;
+    use coracle_worker::protocol::NodeView;
+
+    use super::*;
+
+    fn lab(leader: NodeNumber, time: Nanos) -> Lab {
+        let node = |id| NodeView {
+            id,
+            role: if id == leader { Role::Leader } else { Role::Follower },
+            leader: Some(leader),
+            condition: Condition::Up,
+            ..NodeView::default()
+        };
+        Lab { time, nodes: (1..=3).map(node).collect(), ..Lab::default() }
+    }
+
+    #[test]
+    fn it_writes_by_itself_only_if_it_may_and_accepts_a_typed_write() {
+        let (tour, mut runs) = (Tour::Elected { leader: 1, at: 0, after: 0 }, Runs::default());
+        assert_eq!(tour.next(&lab(1, IDLE), &runs, true), None);
+        assert_eq!(tour.next(&lab(1, 2 * IDLE), &runs, false), None);
+        assert_eq!(tour.next(&lab(1, 2 * IDLE), &runs, true), Some(Next::Write));
+        runs.begin(4, "put 'my key' 1".into(), None);
+        let writing = Tour::Writing { command: 4, key: "my key".into() };
+        assert_eq!(tour.next(&lab(1, 0), &runs, false), Some(Next::Go(writing.clone())));
+        runs.end(4, 1);
+        assert_eq!(writing.next(&lab(1, 0), &runs, false), Some(Next::Go(Tour::Electing)));
+    }
+
+    #[test]
+    fn only_the_end_of_the_leader_is_a_failover() {
+        let (tour, runs) = (Tour::Written { leader: 1, key: "a".into() }, Runs::default());
+        let mut lab = lab(1, 0);
+        lab.nodes[2].condition = Condition::Down;
+        assert_eq!(tour.next(&lab, &runs, false), None);
+        lab.nodes[0].condition = Condition::Down;
+        assert_eq!(
+            tour.next(&lab, &runs, false),
+            Some(Next::Go(Tour::Failover { key: "a".into() }))
+        );
+    }
+}

@@ -1,0 +1,63 @@
+//! The end of a node's log, beside the node. An entry is dashed until the node knows that it is
+//! committed, and filled from then on.
+
+use coracle_worker::protocol::NodeNumber;
+use yew::prelude::*;
+
+use super::node::TERM_COLORS;
+use crate::hooks::use_slice;
+use crate::state::geometry::{ROW, Rect};
+use crate::state::logs::{self, Fate, Slot};
+use crate::words::pictures::clipped;
+use crate::words::raft as text;
+
+/// The width of a character of a label, and that of an entry's index and sign.
+const LETTER: f64 = 6.7;
+const INDEX: f64 = 20.0;
+const SIGN: f64 = 16.0;
+
+#[derive(Properties, PartialEq)]
+pub(crate) struct Props {
+    pub(crate) node: NodeNumber,
+    pub(crate) area: Rect,
+}
+
+#[component]
+pub(crate) fn LogTail(props: &Props) -> Html {
+    let Props { node, area } = *props;
+    let rows = (area.height / ROW).round() as u64;
+    let slots = use_slice((node, rows), |state, (node, rows)| logs::tail(&state.lab, *node, *rows));
+    html! {
+        <g class="log-tail" data-testid={format!("tail-{node}")} role="img"
+            aria-label={text::tail(node, &slots)}
+            transform={format!("translate({} {})", area.x, area.y)}>
+            { for slots.iter().enumerate().map(|(row, it)| slot(it, row, area.width)) }
+        </g>
+    }
+}
+
+fn slot(slot: &Slot, row: usize, width: f64) -> Html {
+    let (state, sign) = match slot.entry.map(|entry| entry.fate) {
+        Some(Fate::Applied | Fate::Committed) => ("committed", "✓"),
+        Some(Fate::Waiting) => ("uncommitted", ""),
+        Some(Fate::Overwritten) => ("overwritten", "✗"),
+        None => ("missing", ""),
+    };
+    let mut class = classes!("entry", format!("is-{state}"));
+    class.extend(slot.entry.map(|entry| format!("term-{}", entry.term % TERM_COLORS)));
+    class.extend(text::is_internal(&slot.label).then_some("is-internal"));
+    let index = (slot.index % 1_000).to_string();
+    let left = if slot.index > 99 { INDEX + 5.0 } else { INDEX };
+    let letters = ((width - left - SIGN) / LETTER).max(1.0) as usize;
+    html! {
+        <g key={slot.index} {class} data-state={state}
+            transform={format!("translate(0 {})", row as f64 * ROW)}>
+            <rect width={width.to_string()} height={(ROW - 3.0).to_string()} rx="4" />
+            <text class="entry-index" x={(left - 4.0).to_string()} y="13">{ index }</text>
+            <text class="entry-label" x={left.to_string()} y="13">
+                { clipped(&text::entry(&slot.label, letters), letters) }
+            </text>
+            <text class="entry-sign" x={(width - 4.0).to_string()} y="13">{ sign }</text>
+        </g>
+    }
+}

@@ -1,0 +1,219 @@
+//! The ring: nodes, logs, links, and the canvas on which messages move.
+//!
+//! This file handles all clicks and drags, because a dot can be over a link, and a drag ends at
+//! another node than it began.
+
+use coracle_worker::protocol::{Action, CLIENT, NodeNumber};
+use yew::prelude::*;
+
+use super::client_shape::ClientShape;
+use super::division::Division;
+use super::link::LinkShape;
+use super::log_tail::LogTail;
+use super::node::NodeShape;
+use super::terminal_shape::TerminalShape;
+use crate::dom;
+use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::paint::{CANVAS, TAGS, TAGS_MAX};
+use crate::state::geometry::{Geometry, Point};
+use crate::state::{Msg, Selection};
+
+pub(super) const AREA: &str = "stage-area";
+const RUBBER: &str = "rubber";
+/// A pointer that moves less than this is clicking, not dragging.
+const DRAG_MIN: f64 = 12.0;
+/// The maximum distance between a click and a dot, for a mouse and for a finger.
+const REACH: (f64, f64) = (12.0, 24.0);
+
+/// A drag that began on a node.
+#[derive(Clone, Copy, Default)]
+struct Drag {
+    from: Option<NodeNumber>,
+    start: Point,
+    is_moved: bool,
+    is_touch: bool,
+}
+
+#[component]
+pub(crate) fn RingArea() -> Html {
+    let visitor = use_visitor();
+    let zoom = use_slice((), |state, ()| state.geometry.zoom);
+    use_effect_with((), {
+        let visitor = visitor.clone();
+        move |()| {
+            let tell = move |width, height| visitor.dispatch(Msg::Resized(width, height));
+            let watch = dom::SizeWatch::new(AREA, tell);
+            move || drop(watch)
+        }
+    });
+    let drag = use_mut_ref(Drag::default);
+    let down = {
+        let (visitor, drag) = (visitor.clone(), drag.clone());
+        Callback::from(move |event: PointerEvent| *drag.borrow_mut() = begin(&visitor, &event))
+    };
+    let moved = {
+        let (visitor, drag) = (visitor.clone(), drag.clone());
+        Callback::from(move |event: PointerEvent| follow(&visitor, &mut drag.borrow_mut(), &event))
+    };
+    let up = {
+        let (visitor, drag) = (visitor.clone(), drag.clone());
+        Callback::from(move |event: PointerEvent| end(&visitor, &mut drag.borrow_mut(), &event))
+    };
+    // The browser scrolls or shows a menu, which ends the drag.
+    let cancel = {
+        let drag = drag.clone();
+        Callback::from(move |_: PointerEvent| {
+            drag.take();
+            draw_rubber(None);
+        })
+    };
+    let click = {
+        let (visitor, drag) = (visitor.clone(), drag.clone());
+        Callback::from(move |event: MouseEvent| {
+            let Drag { is_moved, is_touch, .. } = drag.take();
+            if !is_moved {
+                clicked(&visitor, &event, is_touch);
+            }
+        })
+    };
+    html! {
+        <div id={AREA} class="stage-area" onpointerdown={down} onpointermove={moved}
+            onpointerup={up} onpointercancel={cancel} onclick={click}>
+            <Ring />
+            <canvas id={CANVAS} data-testid="message-canvas" aria-hidden="true" />
+            <div id={TAGS} class="tags" aria-hidden="true" style={format!("--zoom:{zoom}")}>
+                { for (0..TAGS_MAX).map(|_| html! { <span /> }) }
+            </div>
+        </div>
+    }
+}
+
+fn begin(visitor: &Visitor, event: &PointerEvent) -> Drag {
+    let (start, is_touch) = dom::pointer(event, AREA);
+    let start = visitor.store.read().geometry.unzoomed(start);
+    let from = visitor.store.read().geometry.node_at(start);
+    if from.is_some() {
+        dom::capture(event, AREA);
+    }
+    Drag { from, start, is_moved: false, is_touch }
+}
+
+fn follow(visitor: &Visitor, drag: &mut Drag, event: &PointerEvent) {
+    let Some(from) = drag.from else { return };
+    let point = visitor.store.read().geometry.unzoomed(dom::pointer(event, AREA).0);
+    drag.is_moved |= point.distance(drag.start) > DRAG_MIN;
+    let center = visitor.store.read().geometry.place(from);
+    if let Some(center) = center.filter(|_| drag.is_moved) {
+        draw_rubber(Some((center, point)));
+    }
+}
+
+/// Draws the line of a drag, or removes it.
+fn draw_rubber(ends: Option<(Point, Point)>) {
+    let Some(line) = dom::element(RUBBER) else { return };
+    if let Some((start, end)) = ends {
+        for (name, value) in [("x1", start.x), ("y1", start.y), ("x2", end.x), ("y2", end.y)] {
+            dom::set_attribute(&line, name, &value.to_string());
+        }
+    }
+    let class = if ends.is_some() { "rubber is-drawn" } else { "rubber" };
+    dom::set_attribute(&line, "class", class);
+}
+
+/// Ends a drag from one node to another, which cuts or mends their link.
+fn end(visitor: &Visitor, drag: &mut Drag, event: &PointerEvent) {
+    let Some(from) = drag.from.take() else { return };
+    draw_rubber(None);
+    if !drag.is_moved {
+        return;
+    }
+    let action = {
+        let state = visitor.store.read();
+        let point = state.geometry.unzoomed(dom::pointer(event, AREA).0);
+        let to = state.geometry.node_at(point).filter(|to| *to != from);
+        to.map(|to| match state.way(from, to).cut || state.way(to, from).cut {
+            true => Action::Mend(from, to),
+            false => Action::Cut(from, to),
+        })
+    };
+    if let Some(action) = action {
+        visitor.act(action);
+    }
+}
+
+fn clicked(visitor: &Visitor, event: &MouseEvent, is_touch: bool) {
+    let reach = if is_touch { REACH.1 } else { REACH.0 };
+    let (node, message) = {
+        let state = visitor.store.read();
+        let point = state.geometry.unzoomed(dom::mouse(event, AREA));
+        let ring = &state.geometry;
+        let now = state.now(dom::now());
+        (ring.node_at(point), state.flights.at(point, reach, now, ring, state.heartbeats))
+    };
+    let marked = |name| dom::marked(event, name).and_then(|number| number.parse().ok());
+    let tagged = dom::marked(event, "data-message").and_then(|id| id.parse().ok());
+    if let Some(node) = node {
+        visitor.select(Some(Selection::Node(node)));
+    } else if let Some(message) = tagged.or(message) {
+        visitor.select_message(message);
+    } else if let Some(client) = marked("data-client") {
+        visitor.select(Some(Selection::Client(client)));
+    } else if let Some(node) = marked("data-node") {
+        visitor.select(Some(Selection::Node(node)));
+    } else if let Some(link) = dom::marked(event, "data-link").and_then(|link| parse_link(&link)) {
+        visitor.select(Some(link));
+    } else {
+        visitor.select(None);
+    }
+}
+
+fn parse_link(text: &str) -> Option<Selection> {
+    let (a, b) = text.split_once('-')?;
+    Some(Selection::Link(a.parse().ok()?, b.parse().ok()?))
+}
+
+#[component]
+fn Ring() -> Html {
+    let (ring, nodes, groups) =
+        use_slice((), |state, ()| (state.geometry.clone(), state.ring(), state.groups()));
+    // The outlines of the groups show that these links are cut.
+    let is_between = |a: NodeNumber, b: NodeNumber| {
+        !groups.is_empty() && !groups.iter().any(|group| group.contains(&a) && group.contains(&b))
+    };
+    let Geometry { width, height, .. } = *ring;
+    let pairs = nodes
+        .iter()
+        .enumerate()
+        .flat_map(|(index, a)| nodes[index + 1..].iter().map(move |b| (*a.min(b), *a.max(b))));
+    let links = pairs.filter(|_| !ring.plan.is_row).filter_map(|(a, b)| {
+        let (start, end) = (ring.place(a)?, ring.place(b)?);
+        let rim = (ring.radius + 8.0) / start.distance(end).max(1.0);
+        let (start, end) = (start.towards(end, rim), end.towards(start, rim));
+        let is_between = is_between(a, b);
+        Some(html! { <LinkShape key={format!("{a}-{b}")} {a} {b} {start} {end} {is_between} /> })
+    });
+    let shapes = nodes.iter().filter_map(|node| {
+        let at = ring.place(*node)?;
+        let Geometry { radius, is_dense, is_crowded, .. } = *ring;
+        let node = *node;
+        Some(html! { <NodeShape key={node} {node} {at} {radius} {is_dense} {is_crowded} /> })
+    });
+    let clients =
+        ring.clients.iter().filter(|(client, _)| *client != CLIENT).map(|(client, at)| {
+            html! { <ClientShape key={*client} client={*client} at={*at} /> }
+        });
+    let logs = ring.logs.iter().map(|(node, area)| {
+        html! { <LogTail key={*node} node={*node} area={*area} /> }
+    });
+    html! {
+        <svg class="ring" viewBox={format!("0 0 {} {}", width.max(1.0), height.max(1.0))}>
+            <Division />
+            <g class="links">{ for links }</g>
+            <line id={RUBBER} class="rubber" />
+            <TerminalShape />
+            <g>{ for logs }</g>
+            <g>{ for clients }</g>
+            <g>{ for shapes }</g>
+        </svg>
+    }
+}

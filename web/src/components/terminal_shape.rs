@@ -1,0 +1,57 @@
+//! The terminal as a client in the picture: its latest call, the node that it has asked, and the
+//! answer.
+
+use coracle_worker::looks::activity::Call;
+use coracle_worker::protocol::CLIENT;
+use yew::prelude::*;
+
+use crate::hooks::use_slice;
+use crate::pictures::scene::prepared_at;
+use crate::state::State;
+use crate::words::pictures::clipped;
+use crate::words::raft as text;
+
+/// The width of a character of the labels.
+const LETTER: f64 = 6.7;
+
+/// The latest call at the visible moment, and whether its command still runs.
+fn latest(state: &State, (): &()) -> Option<(Call, bool)> {
+    let until = if state.is_looking_back() { state.lab.time } else { u64::MAX };
+    let period = prepared_at(state)..=until;
+    let run_of = |call: &Call| state.runs.get(call.origin.command?);
+    let mut calls =
+        state.contents.activity.calls.iter().filter(|it| period.contains(&it.origin.at));
+    let mut call = calls.rfind(|call| run_of(call).is_some())?.clone();
+    let is_later = call.reply.take_if(|reply| reply.at > until).is_some();
+    let is_running = is_later || run_of(&call)?.is_running();
+    Some((call, is_running))
+}
+
+#[component]
+pub(crate) fn TerminalShape() -> Html {
+    let (ring, call) = use_slice((), |state, ()| (state.geometry.clone(), latest(state, &())));
+    let is_shown = use_slice((), |state, ()| !state.is_focused() || state.controls().terminal);
+    let Some(at) = ring.place(CLIENT).filter(|_| is_shown) else { return html! {} };
+    let letters = (ring.terminal_width / LETTER) as usize;
+    let line = call.as_ref().and_then(|(call, _)| ring.lane(CLIENT, call.origin.node));
+    let line = line.map(|(from, to)| format!("M{} {}L{} {}", from.x, from.y, to.x, to.y));
+    let is_error = call.as_ref().is_some_and(|(call, is_running)| {
+        call.reply.as_ref().map_or(!is_running, |reply| reply.is_error)
+    });
+    let lines = call.map(|(call, is_running)| text::call(&call, is_running)).unwrap_or_default();
+    let [request, answer, source] = lines.map(|line| clipped(&line, letters));
+    html! {
+        <>
+            if let Some(d) = line { <path class="call-line" {d} /> }
+            <g class="client" data-testid="you" transform={format!("translate({} {})", at.x, at.y)}>
+                <rect x="-28" y="-13" width="56" height="26" rx="6" />
+                <text class="client-name" y="5">{ text::YOU }{ " " }</text>
+                <text class="call" y="-47">{ request }{ " " }</text>
+                <text class={classes!("call", "is-answer", is_error.then_some("is-error"))} y="-33">
+                    { answer }{ " " }
+                </text>
+                <text y="-19">{ source }</text>
+            </g>
+        </>
+    }
+}

@@ -1,0 +1,72 @@
+//! Measures elements, for layouts that style sheets cannot express.
+
+use web_sys::Element;
+
+use super::{document, element, set_attribute, window};
+use crate::state::geometry::Rect;
+
+/// The font sizes of pictures, in `rem`.
+const SIZES: [f64; 12] = [0.66, 0.72, 0.78, 0.84, 0.9, 0.98, 1.06, 1.15, 1.25, 1.4, 1.55, 1.7];
+/// A font that is easy to read is at least the one with this number, counted from 1.
+const READABLE: usize = 3;
+
+pub(crate) fn overflows(element: &Element) -> bool {
+    element.scroll_height() > element.client_height()
+        || element.scroll_width() > element.client_width()
+}
+
+/// Gives an element the largest font with which its content fits. If that is hard to read, the
+/// attribute `data-tight` first makes the style sheet omit details, and then break words. If the
+/// content still does not fit, the element gets a place in the order of the Tab key, so that it can
+/// be scrolled.
+pub(crate) fn fit(id: &str) {
+    let Some(area) = element(id) else { return };
+    let set = |size: &f64| set_attribute(&area, "style", &format!("font-size:{size}rem"));
+    let mut fitting = 0;
+    for (tightness, least) in [("", READABLE), ("brief", 1), ("brief broken", 0)] {
+        set_attribute(&area, "data-tight", tightness);
+        fitting = SIZES.partition_point(|size| {
+            set(size);
+            !overflows(&area)
+        });
+        if fitting >= least {
+            break;
+        }
+    }
+    set(&SIZES[fitting.saturating_sub(1)]);
+    match fitting {
+        0 => set_attribute(&area, "tabindex", "0"),
+        _ => drop(area.remove_attribute("tabindex")),
+    }
+}
+
+/// The box of an element in the window.
+pub(crate) fn rect(element: &Element) -> Rect {
+    let place = element.get_bounding_client_rect();
+    Rect { x: place.left(), y: place.top(), width: place.width(), height: place.height() }
+}
+
+pub(crate) fn find(selector: &str) -> Option<Element> {
+    document().query_selector(selector).ok().flatten()
+}
+
+/// The elements of a class.
+pub(crate) fn all(class: &str) -> Vec<Element> {
+    let found = document().get_elements_by_class_name(class);
+    (0..found.length()).filter_map(|index| found.item(index)).collect()
+}
+
+pub(crate) fn window_size() -> (f64, f64) {
+    let size = |size: Result<wasm_bindgen::JsValue, _>| size.ok().and_then(|it| it.as_f64());
+    (size(window().inner_width()).unwrap_or(0.0), size(window().inner_height()).unwrap_or(0.0))
+}
+
+/// Scrolls a pane as little as possible, so that it shows an element, or else the element's
+/// beginning. Unlike `scrollIntoView`, it does not scroll a page around this one.
+pub(crate) fn reveal(pane: &str, shown: &Element) {
+    const MARGIN: f64 = 8.0;
+    let Some(pane) = element(pane) else { return };
+    let (outer, inner) = (rect(&pane), rect(shown));
+    let by = (inner.bottom() + MARGIN - outer.bottom()).max(0.0).min(inner.y - MARGIN - outer.y);
+    pane.set_scroll_top(pane.scroll_top() + by as i32);
+}

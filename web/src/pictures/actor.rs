@@ -1,0 +1,93 @@
+//! A client or a command of the terminal in a picture. A click on a client opens its actions.
+
+use coracle_worker::looks::activity::Origin;
+use coracle_worker::protocol::{ClientView, Condition, NodeNumber};
+use yew::prelude::*;
+
+use super::scene::Scene;
+use super::{group, span};
+use crate::hooks::{use_slice, use_visitor};
+use crate::state::Selection;
+use crate::words::labels::terminal::STOP;
+use crate::words::{classroom, pictures as text};
+
+/// The client or the command that has sent a request.
+pub(super) fn of(scene: &Scene, origin: Origin) -> Html {
+    match (scene.client(origin), scene.command(origin)) {
+        (Some(view), _) => client(view),
+        (None, Some(typed)) => {
+            let (id, line) = (typed.id, text::short(typed.line.as_bytes()));
+            html! { <CommandActor {id} {line} is_running={typed.code.is_none()} /> }
+        }
+        (None, None) => group("actor is-ended", [span("actor-name", text::FORMER_CLIENT)]),
+    }
+}
+
+/// Whether the client or the command of a request runs.
+pub(super) fn is_running(scene: &Scene, origin: Origin) -> bool {
+    scene.client(origin).is_some_and(|client| client.condition == Condition::Up)
+        || scene.command(origin).is_some_and(|typed| typed.code.is_none())
+}
+
+pub(super) fn client(view: &ClientView) -> Html {
+    let (name, doing) = (text::short(view.name.as_bytes()), classroom::doing(view));
+    html! { <ClientActor id={view.id} {name} {doing} condition={view.condition.name()} /> }
+}
+
+#[derive(Properties, PartialEq)]
+struct ClientProps {
+    id: NodeNumber,
+    name: String,
+    doing: &'static str,
+    condition: &'static str,
+}
+
+#[component]
+fn ClientActor(props: &ClientProps) -> Html {
+    let visitor = use_visitor();
+    let ClientProps { id, ref name, doing, condition } = *props;
+    // The large picture of the cluster has its own shape for the client.
+    let is_only = use_slice((), |state, ()| state.geometry.plan.is_row);
+    let onclick = Callback::from(move |event: MouseEvent| {
+        // A click by a key has no count.
+        match event.detail() {
+            0 => visitor.open_actions(Selection::Client(id)),
+            _ => visitor.select(Some(Selection::Client(id))),
+        }
+    });
+    html! {
+        <button class={classes!("actor", format!("is-{condition}"))} {onclick}
+            data-client={id.to_string()} data-condition={condition}
+            data-testid={is_only.then(|| format!("client-{id}"))}>
+            { span("actor-name", name) }{ span("actor-state", doing) }
+        </button>
+    }
+}
+
+#[derive(Properties, PartialEq)]
+struct CommandProps {
+    id: u64,
+    line: String,
+    is_running: bool,
+}
+
+#[component]
+fn CommandActor(props: &CommandProps) -> Html {
+    let visitor = use_visitor();
+    let CommandProps { id, ref line, is_running } = *props;
+    let onclick = Callback::from(move |_| visitor.interrupt(id));
+    html! {
+        <div class={classes!("actor", (!is_running).then_some("is-ended"))}>
+            <code class={classes!("actor-command", (line.len() > 30).then_some("is-long"))}>
+                { line }
+            </code>
+            if is_running {
+                <button data-testid="picture-stop" aria-label={format!("{STOP} {line}")} {onclick}>
+                    { STOP }
+                </button>
+            } else {
+                { span("actor-state", text::ENDED) }
+            }
+        </div>
+    }
+}

@@ -1,0 +1,150 @@
+//! Asks the engine for what the pictures show, whenever the cluster has changed.
+
+use std::rc::Rc;
+
+use coracle_lessons::lesson::Picture;
+use coracle_worker::looks::activity::{Activity, Transaction};
+use coracle_worker::looks::history::History;
+use coracle_worker::looks::{Key, KeysOf, Lease, Look, NodeOf, Seen};
+use coracle_worker::protocol::{Condition, Nanos};
+use yew::platform::spawn_local;
+
+use crate::dom;
+use crate::hooks::Visitor;
+use crate::state::{Msg, State};
+
+/// The real milliseconds between two rounds of queries.
+const INTERVAL_MS: u32 = 100;
+/// The maximum number of comparisons of a transaction that are shown.
+pub(super) const COMPARISONS_MAX: usize = 6;
+
+/// The answers of the engine.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Contents {
+    pub(super) history: Rc<History>,
+    pub(crate) activity: Activity,
+    pub(super) leases: Vec<Lease>,
+    /// What the comparisons of the latest transaction saw: a key, a revision, and the key's fields
+    /// then, unless it did not exist.
+    pub(super) compared: Vec<(Vec<u8>, i64, Option<Key>)>,
+    /// Whether no node runs, so that `history` is the last known state.
+    pub(super) is_outdated: bool,
+}
+
+/// If this is unchanged, so is the store.
+#[derive(Clone, Default, PartialEq)]
+struct StoreVersion {
+    attempt: u32,
+    nodes: Vec<(u64, u64, bool)>,
+    /// A defragmentation has no entry in the log.
+    ended_commands: usize,
+    section: Vec<u8>,
+}
+
+/// If this is unchanged, so are all answers.
+#[derive(Clone, PartialEq)]
+struct Version {
+    time: Nanos,
+    newest_command: u64,
+    /// `None` if no picture needs the store.
+    store: Option<StoreVersion>,
+}
+
+fn version(state: &State) -> Option<Version> {
+    let needs_store = state.pictures() != [Picture::Cluster];
+    let newest_command = state.runs.newest();
+    if !state.is_alive || state.fatal.is_some() || state.classroom.is_preparing() {
+        return None;
+    }
+    let lab = state.present();
+    let store = needs_store.then(|| {
+        let calls = &state.contents.activity.calls;
+        let range = calls.iter().rev().find_map(|call| call.range.as_ref());
+        let nodes = lab.nodes.iter().map(|it| (it.term, it.applied, it.condition == Condition::Up));
+        StoreVersion {
+            attempt: state.attempt,
+            nodes: nodes.collect(),
+            ended_commands: state.runs.all().iter().filter(|run| !run.is_running()).count(),
+            section: range.map(|range| range.key.clone()).unwrap_or_default(),
+        }
+    });
+    (needs_store || newest_command > 0).then_some(Version { time: lab.time, newest_command, store })
+}
+
+/// The transaction that the picture shows: the terminal's latest one, or else that of a program.
+pub(super) fn latest(transactions: &[Transaction]) -> Option<&Transaction> {
+    transactions.iter().rfind(|it| it.origin.command.is_some()).or(transactions.last())
+}
+
+/// Keeps [`State::contents`] up to date for as long as the page lives.
+pub(crate) fn follow(visitor: Visitor) {
+    spawn_local(async move {
+        let mut known: Option<Version> = None;
+        loop {
+            dom::rest(INTERVAL_MS).await;
+            let (wanted, attempt, before) = {
+                let state = visitor.store.read();
+                (version(&state), state.attempt, state.contents.clone())
+            };
+            let Some(wanted) = wanted.filter(|wanted| known.as_ref() != Some(wanted)) else {
+                continue;
+            };
+            let has_changed = known.as_ref().is_none_or(|known| known.store != wanted.store);
+            let contents = ask(&visitor, &before, wanted.store.as_ref(), has_changed).await;
+            if visitor.store.read().attempt == attempt && contents != *before {
+                visitor.dispatch(Msg::Contents(Rc::new(contents)));
+            }
+            known = Some(wanted);
+        }
+    });
+}
+
+async fn ask(
+    visitor: &Visitor,
+    before: &Contents,
+    store: Option<&StoreVersion>,
+    has_changed: bool,
+) -> Contents {
+    let mut contents = before.clone();
+    let mut looks = vec![Look::Activity];
+    if let Some(store) = store {
+        looks.push(Look::Leases(NodeOf::default()));
+        let is_needed = has_changed || before.is_outdated || before.history.revision == 0;
+        looks.extend(is_needed.then(|| Look::History(store.section.clone())));
+    }
+    for seen in visitor.looks(&looks).await {
+        match seen {
+            Ok(Seen::Activity(activity)) => contents.activity = activity,
+            Ok(Seen::Leases(leases)) => contents.leases = leases.leases,
+            Ok(Seen::History(history)) => {
+                (contents.history, contents.is_outdated) = (Rc::new(history), false);
+            }
+            _ => contents.is_outdated = true,
+        }
+    }
+    if store.is_some() {
+        contents.compared = compared(visitor, &contents).await;
+    }
+    contents
+}
+
+/// Reads the keys that the latest transaction has compared, at the revision that it saw. A response
+/// says only whether all comparisons held.
+async fn compared(visitor: &Visitor, contents: &Contents) -> Vec<(Vec<u8>, i64, Option<Key>)> {
+    let transaction = latest(&contents.activity.transactions).filter(|it| it.compared_at > 0);
+    let Some(transaction) = transaction else { return Vec::new() };
+    let revision = transaction.compared_at;
+    let mut found = Vec::new();
+    for comparison in transaction.comparisons.iter().take(COMPARISONS_MAX) {
+        let known = contents.compared.iter().find(|it| it.0 == comparison.key && it.1 == revision);
+        if let Some(known) = known {
+            found.push(known.clone());
+        } else if let Ok(key) = String::from_utf8(comparison.key.clone()) {
+            let look = Look::Keys(KeysOf { key: Some(key), revision, ..KeysOf::default() });
+            if let Some(Ok(Seen::Keys(mut keys))) = visitor.looks(&[look]).await.pop() {
+                found.push((comparison.key.clone(), revision, keys.keys.pop()));
+            }
+        }
+    }
+    found
+}

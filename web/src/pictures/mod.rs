@@ -1,0 +1,128 @@
+//! The pictures of ideas, drawn from the cluster's state. They are HTML with a caption, so screen
+//! readers can read them, and their font grows until they fill the stage.
+//!
+//! | module | holds |
+//! |---|---|
+//! | [`contents`] | asks the engine |
+//! | [`scene`] | its answers at the visible moment |
+//! | [`actor`] | a client or a command in a picture |
+//! | [`keys`] | keys in order, with the range of a request |
+//! | [`revisions`] | keys over revisions |
+//! | [`leases`] | leases with their time, keys and clients |
+//! | [`watchers`] | watchers with their events |
+//! | [`transaction`] | comparisons and branches |
+//! | [`queue`] | locks and elections |
+//! | [`kubernetes`] | wanted and existing objects |
+//! | [`storage`] | size, quota and snapshots |
+
+mod actor;
+pub(crate) mod contents;
+mod keys;
+mod kubernetes;
+mod leases;
+mod queue;
+mod revisions;
+pub(crate) mod scene;
+mod storage;
+mod transaction;
+mod watchers;
+
+use coracle_lessons::lesson::Picture;
+use coracle_worker::protocol::{ClientView, Program};
+use yew::prelude::*;
+
+use self::scene::Scene;
+use crate::dom;
+use crate::hooks::use_slice;
+use crate::words::pictures as text;
+
+const AREA: &str = "ideas";
+
+/// A picture: its caption, and its content.
+type Drawn = (String, Html);
+
+/// All chosen pictures except that of the cluster.
+#[component]
+pub(crate) fn Ideas() -> Html {
+    let (pictures, scene) = use_slice((), |state, ()| (state.pictures(), Scene::of(state)));
+    use_effect(|| dom::layout::fit(AREA));
+    use_effect_with((), |()| {
+        let watch = dom::SizeWatch::new(AREA, |_, _| dom::layout::fit(AREA));
+        move || drop(watch)
+    });
+    let is_drawn = |client: &&ClientView| {
+        pictures.contains(&Picture::Cluster) || pictures.contains(&picture_of(&client.does))
+    };
+    let others: Vec<_> = scene.clients.iter().filter(|client| !is_drawn(client)).collect();
+    let is_loading = scene.store.revision == 0 && !scene.is_outdated;
+    html! {
+        <div id={AREA} class="ideas" aria-busy={is_loading.to_string()}>
+            if scene.is_outdated { <p class="ideas-note">{ text::outdated(scene.is_past) }</p> }
+            <div class="figures">{ for pictures.iter().filter_map(|it| figure(*it, &scene)) }</div>
+            if !others.is_empty() {
+                <div class="other-clients">{ for others.into_iter().map(actor::client) }</div>
+            }
+        </div>
+    }
+}
+
+/// The picture that shows the clients with this program.
+fn picture_of(program: &Program) -> Picture {
+    match program {
+        Program::Watch { .. } => Picture::Watchers,
+        Program::Register { .. } => Picture::Leases,
+        Program::Lock { .. } | Program::Elect { .. } => Picture::Queue,
+        Program::Copies { .. } | Program::Mirrors { .. } => Picture::Kubernetes,
+    }
+}
+
+fn figure(picture: Picture, scene: &Scene) -> Option<Html> {
+    let (caption, content) = match picture {
+        Picture::Cluster => return None,
+        Picture::Keys => keys::draw(scene),
+        Picture::Revisions => revisions::draw(scene),
+        Picture::Leases => leases::draw(scene),
+        Picture::Watchers => watchers::draw(scene),
+        Picture::Transaction => transaction::draw(scene),
+        Picture::Queue => queue::draw(scene),
+        Picture::Kubernetes => kubernetes::draw(scene),
+        Picture::Storage => storage::draw(scene),
+    };
+    let id = format!("picture-{}", text::id(picture));
+    Some(html! {
+        <figure key={id.clone()} class={classes!("picture", id.clone())} data-testid={id.clone()}>
+            <figcaption>{ caption }</figcaption>
+            <div class="drawing">{ content }</div>
+        </figure>
+    })
+}
+
+/// An element with a class and a text. Pictures consist mostly of these, and one function is much
+/// less code than a template for each.
+fn span(class: &'static str, text: impl Into<String>) -> Html {
+    html! { <span {class}>{ text.into() }{ " " }</span> }
+}
+
+/// A command or a comparison. Only a long one may be broken into lines.
+fn code(line: &str) -> Html {
+    span(if line.len() > 26 { "code-line is-long" } else { "code-line" }, line)
+}
+
+/// An element with classes and children.
+fn group(class: impl Into<Classes>, children: impl IntoIterator<Item = Html>) -> Html {
+    fn element(class: Classes, children: Html) -> Html {
+        html! { <div {class}>{ children }</div> }
+    }
+    element(class.into(), children.into_iter().collect())
+}
+
+/// A bar that is filled to a part from 0 to 1.
+fn bar(class: &'static str, part: f64) -> Html {
+    let style = format!("width:{:.1}%", part.clamp(0.0, 1.0) * 100.0);
+    html! { <span {class} {style} /> }
+}
+
+/// An arrow between two parts of a picture, with a label.
+fn arrow(label: impl Into<String>, is_broken: bool) -> Html {
+    group(classes!("arrow", is_broken.then_some("is-broken")), [span("arrow-label", label)])
+}

@@ -1,0 +1,181 @@
+//! Keys over revisions: a bar for each version, the compacted part, and where the latest read and
+//! the watchers stand.
+
+use coracle_worker::looks::activity::{KeyRange, Watcher};
+use coracle_worker::looks::history::{KeyHistory, Version};
+use coracle_worker::protocol::Method;
+use yew::prelude::*;
+
+use super::scene::Scene;
+use super::{Drawn, group, span, watchers};
+use crate::words::pictures::{self as text, revisions as words};
+
+/// The maximum number of keys that are shown.
+const ROWS: usize = 5;
+/// The minimum and maximum number of columns.
+const COLUMNS: (i64, i64) = (6, 11);
+/// The maximum number of compacted revisions that have a column.
+const COMPACTED: i64 = 4;
+
+/// The revisions that have columns.
+#[derive(Clone, Copy)]
+struct Axis {
+    first: i64,
+    last: i64,
+    newest: i64,
+}
+
+impl Axis {
+    /// An element from one revision to another, in rows of the grid.
+    fn cell(self, class: Classes, (from, to): (i64, i64), rows: &str, content: Html) -> Html {
+        let column = |revision: i64| revision.clamp(self.first, self.last) - self.first + 1;
+        let style = format!("grid-column:{}/{};grid-row:{rows}", column(from), column(to) + 1);
+        html! { <div {class} {style}>{ content }</div> }
+    }
+}
+
+/// The terminal's latest request, if it is a get.
+struct Read<'a> {
+    range: &'a KeyRange,
+    revision: i64,
+    error: Option<&'a str>,
+}
+
+fn read(scene: &Scene) -> Option<Read<'_>> {
+    let call = scene.access().filter(|call| call.method == Method::Range)?;
+    let reply = call.reply.as_ref()?;
+    let revision = if call.revision > 0 { call.revision } else { reply.revision };
+    let error = reply.is_error.then_some(reply.label.as_str());
+    (revision > 0).then_some(Read { range: call.range.as_ref()?, revision, error })
+}
+
+pub(super) fn draw(scene: &Scene) -> Drawn {
+    let store = &*scene.store;
+    let (newest, known) = (store.revision.max(1), store.first.max(1));
+    let compacted = if known == store.compact_revision { COMPACTED } else { 0 };
+    let first = (known - compacted).max(newest + 2 - COLUMNS.1).max(1);
+    let axis = Axis { first, last: (newest + 1).max(first + COLUMNS.0 - 1), newest };
+    let read = read(scene);
+    let (keys, hidden) = keys(scene);
+    let rows = format!("2/{}", 2 * keys.len().max(1) + 3);
+
+    let mut cells = Vec::new();
+    if first < store.compact_revision {
+        let gone = (first, store.compact_revision - 1);
+        cells.push(axis.cell("compacted".into(), gone, &rows, html! {}));
+        cells.push(axis.cell("flag is-compacted".into(), gone, "1", words::COMPACTED.into()));
+    } else {
+        cells.push(axis.cell("flag is-axis".into(), (first, axis.last), "1", words::AXIS.into()));
+    }
+    for revision in first..=axis.last {
+        let is_later = (revision > newest).then_some("is-later");
+        let class = classes!("tick-label", is_later, (revision == newest).then_some("is-newest"));
+        cells.push(axis.cell("column".into(), (revision, revision), &rows, html! {}));
+        cells.push(axis.cell(class, (revision, revision), "2", revision.into()));
+    }
+    let foot = 2 * keys.len().max(1) + 3;
+    let mut flags: Vec<_> = watchers::shown(scene).into_iter().filter_map(stand(scene)).collect();
+    flags.extend(read.as_ref().map(|read| {
+        let class = if read.error.is_some() { "is-refused" } else { "is-read" };
+        (class, read.revision, words::read_at(read.revision))
+    }));
+    for (number, (class, at, label)) in flags.into_iter().enumerate() {
+        let row = foot + number;
+        cells.push(axis.cell(classes!("marker", class), (at, at), &format!("2/{row}"), html! {}));
+        // The label extends to the side that has room.
+        let is_late = 2 * at > axis.first + axis.last;
+        let columns = if is_late { (axis.first, at) } else { (at, axis.last) };
+        let class = classes!("flag", class, is_late.then_some("is-late"));
+        cells.push(axis.cell(class, columns, &row.to_string(), label.into()));
+    }
+    for (number, key) in keys.iter().enumerate() {
+        cells.extend(track(axis, key, 2 * number + 3, read.as_ref()));
+    }
+    if keys.is_empty() {
+        cells.push(axis.cell("placeholder".into(), (first, axis.last), "4", words::NONE.into()));
+    }
+    let caption = words::caption(store, read.as_ref().map(|read| (read.revision, read.error)));
+    let style = format!("grid-template-columns:repeat({},minmax(0,1fr))", axis.last - first + 1);
+    let content = html! {
+        <>
+            <div class="tracks" {style} role="img" aria-label={words::described(&keys, newest)}>
+                { for cells }
+            </div>
+            if hidden > 0 { { span("note", text::more_keys(hidden as u64)) } }
+        </>
+    };
+    (caption, content)
+}
+
+/// The keys that were changed last, in their order, and the number of the others.
+fn keys(scene: &Scene) -> (Vec<KeyHistory>, usize) {
+    let store = &*scene.store;
+    let range = scene.access().and_then(|call| call.range.as_ref());
+    let mut keys = store.keys.clone();
+    let rank = |key: &KeyHistory| {
+        let changed =
+            key.versions.last().map_or(0, |version| match version.last < store.revision {
+                true => version.last + 1,
+                false => version.of.mod_revision,
+            });
+        (range.is_some_and(|range| range.contains(&key.key)), changed)
+    };
+    while keys.len() > ROWS {
+        let least = (0..keys.len()).rev().min_by_key(|at| rank(&keys[*at]));
+        keys.remove(least.unwrap_or(0));
+    }
+    let shown = keys.iter().filter(|key| key.at(store.revision).is_some()).count();
+    for key in scene.expected_keys().into_iter().take(ROWS - keys.len()) {
+        let place = keys.partition_point(|known| known.key < key);
+        keys.insert(place, KeyHistory { key, versions: Vec::new() });
+    }
+    (keys, (store.count as usize).saturating_sub(shown))
+}
+
+/// The class, the revision and the label of a watcher's marker.
+fn stand(scene: &Scene) -> impl Fn(&Watcher) -> Option<(&'static str, i64, String)> {
+    |watcher| {
+        let next = watcher.events.last().map_or(watcher.start, |event| event.revision + 1);
+        match (watcher.compacted, watchers::is_open(scene, watcher)) {
+            (1.., _) => Some(("is-refused", next, words::refused_watch(next))),
+            (_, is_open) => {
+                (next > 0).then(|| ("is-watch", next, words::watcher_at(next, is_open)))
+            }
+        }
+    }
+}
+
+/// A value in a bar. Its font shrinks to the width of the bar.
+fn value(bytes: &[u8]) -> Html {
+    let value = text::value(bytes);
+    let style = format!("--letters:{}", value.chars().count());
+    html! { <span class="value" {style}>{ value }</span> }
+}
+
+/// The name of a key in one row, and its versions in the next one.
+fn track(axis: Axis, key: &KeyHistory, row: usize, read: Option<&Read>) -> Vec<Html> {
+    let whole = (axis.first, axis.last);
+    let facts = words::facts(key.at(axis.newest), key.versions.is_empty());
+    let name = group("track-label", [span("key", text::short(&key.key)), span("facts-of", facts)]);
+    let mut cells = vec![axis.cell("track-name".into(), whole, &row.to_string(), name)];
+    let row = (row + 1).to_string();
+    cells.push(axis.cell("track".into(), whole, &row, html! {}));
+    for (number, Version { of, last }) in key.versions.iter().enumerate() {
+        let is_present = *last >= axis.newest;
+        let is_read = read.is_some_and(|read| {
+            let is_then = (of.mod_revision..=*last).contains(&read.revision);
+            is_then && read.error.is_none() && read.range.contains(&key.key)
+        });
+        let mut class = classes!("version", is_present.then_some("is-present"));
+        class.extend(is_read.then_some("is-read"));
+        class.extend((of.lease != 0).then_some("has-lease"));
+        class.extend((of.mod_revision < axis.first).then_some("is-older"));
+        let columns = (of.mod_revision, if is_present { axis.last } else { *last });
+        cells.push(axis.cell(class, columns, &row, value(&of.value)));
+        let next = key.versions.get(number + 1).map(|next| next.of.mod_revision);
+        if !is_present && next != Some(last + 1) {
+            cells.push(axis.cell("deletion".into(), (last + 1, last + 1), &row, "✕".into()));
+        }
+    }
+    cells
+}

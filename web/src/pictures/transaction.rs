@@ -1,0 +1,158 @@
+//! A transaction: each comparison with its result, and the branch that it has taken.
+
+use std::cmp::Ordering;
+
+use coracle_lessons::script::Command;
+use coracle_worker::looks::Key;
+use coracle_worker::looks::activity::{Comparison, Operand, Operator, Transaction};
+use yew::prelude::*;
+
+use super::contents::{COMPARISONS_MAX, latest};
+use super::scene::Scene;
+use super::{Drawn, code, group, span};
+use crate::words::pictures::{self as text, transaction as words};
+
+/// The maximum number of operations in a branch, and of earlier transactions, that are shown.
+const OPERATIONS: usize = 4;
+const EARLIER: usize = 3;
+
+/// A transaction as it is drawn.
+#[derive(Default)]
+struct Outline {
+    /// Each comparison, whether it held, and what it saw.
+    comparisons: Vec<(String, Option<bool>, String)>,
+    branches: [Vec<String>; 2],
+    /// Whether all comparisons held.
+    succeeded: Option<bool>,
+}
+
+pub(super) fn draw(scene: &Scene) -> Drawn {
+    let all = &scene.activity.transactions;
+    let Some(transaction) = latest(all) else {
+        let offered = scene.offered.iter().find(|command| command.line.starts_with("txn"));
+        let caption = if offered.is_some() { words::NOT_RUN } else { words::NONE };
+        return (caption.to_owned(), chart(&offered.map(planned).unwrap_or_default()));
+    };
+    let error = transaction.reply.as_ref().filter(|reply| reply.is_error);
+    let results = all.iter().filter(|it| it.origin.command.is_some());
+    let results: Vec<_> = results.filter_map(|it| it.reply.as_ref()).collect();
+    let latest = &results[results.len().saturating_sub(EARLIER)..];
+    let outline = outline(scene, transaction);
+    let content = html! {
+        <>
+            { chart(&outline) }
+            if let Some(error) = error { { span("problem", &error.label) } }
+            if results.len() > 1 {
+                { span("note detail", words::results(latest)) }
+            }
+        </>
+    };
+    (words::caption(outline.succeeded, error.is_some()).to_owned(), content)
+}
+
+/// The transaction of a button: its input has three parts, and an empty line ends each.
+fn planned(command: &Command) -> Outline {
+    let mut parts = command.input.split(String::is_empty).map(<[String]>::to_vec);
+    let mut part = || parts.next().unwrap_or_default();
+    let comparisons = part().into_iter().map(|line| (line, None, String::new())).collect();
+    Outline { comparisons, branches: [part(), part()], succeeded: None }
+}
+
+fn outline(scene: &Scene, transaction: &Transaction) -> Outline {
+    let is_answered = transaction.reply.as_ref().is_some_and(|reply| !reply.is_error);
+    let succeeded = is_answered.then_some(transaction.succeeded);
+    let judge = |comparison: &Comparison| {
+        let wanted = (&comparison.key, transaction.compared_at);
+        let seen = scene.compared.iter().find(|(key, revision, _)| (key, *revision) == wanted);
+        match seen.filter(|_| is_answered) {
+            Some((_, _, key)) => {
+                let actual = field(key.as_ref(), &comparison.operand);
+                let holds = actual.as_ref().is_some_and(|actual| holds(comparison, actual));
+                (
+                    words::comparison(comparison),
+                    Some(holds),
+                    words::actual(actual.as_ref(), key.is_some()),
+                )
+            }
+            // The revision may be compacted by now.
+            None => (words::comparison(comparison), succeeded.filter(|all| *all), String::new()),
+        }
+    };
+    Outline {
+        comparisons: transaction.comparisons.iter().map(judge).collect(),
+        branches: [transaction.success.clone(), transaction.failure.clone()],
+        succeeded,
+    }
+}
+
+/// The compared field of a key. As in etcd, the numbers of a missing key are 0, and every
+/// comparison of its value fails.
+fn field(key: Option<&Key>, of: &Operand) -> Option<Operand> {
+    let number = |field: fn(&Key) -> i64| key.map_or(0, field);
+    Some(match of {
+        Operand::Value(_) => Operand::Value(key?.value.clone()),
+        Operand::Version(_) => Operand::Version(number(|key| key.version)),
+        Operand::Create(_) => Operand::Create(number(|key| key.create_revision)),
+        Operand::Mod(_) => Operand::Mod(number(|key| key.mod_revision)),
+        Operand::Lease(_) => Operand::Lease(number(|key| key.lease)),
+    })
+}
+
+fn holds(comparison: &Comparison, actual: &Operand) -> bool {
+    let order = actual.cmp(&comparison.operand);
+    match comparison.operator {
+        Operator::Equal => order == Ordering::Equal,
+        Operator::NotEqual => order != Ordering::Equal,
+        Operator::Less => order == Ordering::Less,
+        Operator::Greater => order == Ordering::Greater,
+    }
+}
+
+fn chart(outline: &Outline) -> Html {
+    let comparison = |(line, holds, actual): &(String, Option<bool>, String)| {
+        let (class, sign) = match holds {
+            Some(true) => ("is-true", words::TRUE),
+            Some(false) => ("is-false", words::FALSE),
+            None => ("", "?"),
+        };
+        let parts = [code(line), span("verdict", sign), span("note", actual)];
+        group(classes!("comparison", class), parts)
+    };
+    let mut test = vec![span("card-title", words::IF)];
+    test.extend(outline.comparisons.iter().take(COMPARISONS_MAX).map(comparison));
+    test.extend(outline.comparisons.is_empty().then(|| span("note", words::NO_COMPARISON)));
+    test.extend(rest(outline.comparisons.len(), COMPARISONS_MAX));
+    let branch = |(is_success, operations): (bool, &Vec<String>)| {
+        let is_taken = outline.succeeded.map(|succeeded| succeeded == is_success);
+        let mut parts = vec![span("card-title", words::branch(is_success, is_taken))];
+        parts.extend(operations.iter().take(OPERATIONS).map(|line| code(line)));
+        parts.extend(operations.is_empty().then(|| span("note", words::NOTHING)));
+        parts.extend(rest(operations.len(), OPERATIONS));
+        let state = is_taken.map(|is_taken| if is_taken { "is-taken" } else { "is-skipped" });
+        group(classes!("card", "branch", state, (!is_success).then_some("is-failure")), parts)
+    };
+    let branches = [true, false].into_iter().zip(&outline.branches).map(branch);
+    group("chart", [group("card test", test), group("branches", branches)])
+}
+
+fn rest(count: usize, shown: usize) -> Option<Html> {
+    (count > shown).then(|| span("note", text::and_more(count - shown)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn comparisons_follow_the_rules_of_etcd() {
+        let key = Key { value: b"b".into(), mod_revision: 10, ..Key::default() };
+        let result = |key: Option<&Key>, operator, operand: Operand| {
+            let actual = field(key, &operand);
+            actual.is_some_and(|it| holds(&Comparison { key: Vec::new(), operator, operand }, &it))
+        };
+        assert!(result(Some(&key), Operator::Greater, Operand::Mod(9)));
+        assert!(result(Some(&key), Operator::Less, Operand::Value(b"c".into())));
+        assert!(result(None, Operator::Equal, Operand::Create(0)));
+        assert!(!result(None, Operator::NotEqual, Operand::Value(b"c".into())));
+    }
+}

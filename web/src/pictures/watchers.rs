@@ -1,0 +1,84 @@
+//! Watchers, each with the events that have reached it.
+
+use coracle_worker::looks::activity::{WatchEvent, Watcher};
+use coracle_worker::protocol::{ClientView, Condition, Program};
+use yew::prelude::*;
+
+use super::scene::Scene;
+use super::{Drawn, actor, group, span};
+use crate::words::pictures::{self as text, watchers as words};
+
+/// The maximum number of watchers that are shown, and of events of all of them.
+const WATCHERS: usize = 3;
+const EVENTS: usize = 8;
+
+/// The latest watchers. Locks and controllers also watch, but have pictures of their own.
+pub(super) fn shown(scene: &Scene) -> Vec<&Watcher> {
+    let is_wanted = |watcher: &&Watcher| match scene.client(watcher.origin) {
+        Some(client) => matches!(client.does, Program::Watch { .. }),
+        None => scene.command(watcher.origin).is_some_and(|typed| {
+            typed.line.split(' ').any(|word| word == "watch" || word == "--listen" || word == "-l")
+        }),
+    };
+    let mut shown: Vec<_> = scene.activity.watchers.iter().filter(is_wanted).collect();
+    while shown.len() > WATCHERS {
+        shown.remove(shown.iter().position(|it| !is_open(scene, it)).unwrap_or(0));
+    }
+    shown
+}
+
+/// Whether the watcher still expects events, although its connection may be broken.
+pub(super) fn is_open(scene: &Scene, watcher: &Watcher) -> bool {
+    let is_paused =
+        scene.client(watcher.origin).is_some_and(|it| it.condition == Condition::Paused);
+    watcher.compacted == 0 && (is_paused || actor::is_running(scene, watcher.origin))
+}
+
+pub(super) fn draw(scene: &Scene) -> Drawn {
+    let shown = shown(scene);
+    let caption = words::caption(&shown);
+    let limit = EVENTS / shown.len().max(1);
+    let mut cards: Vec<Html> = shown.iter().map(|watcher| card(scene, watcher, limit)).collect();
+    if cards.is_empty() {
+        let offered = scene.offered.iter().find(|command| command.line.starts_with("watch"));
+        let line =
+            offered.map(|command| span("actor-command", text::short(command.line.as_bytes())));
+        let title = line.unwrap_or_else(|| span("card-title", words::WATCHER));
+        let parts = [title, span("placeholder", words::EVENTS_HERE)];
+        cards.push(group("card watcher is-expected", parts));
+    }
+    let is_missing = |client: &&ClientView| {
+        let has_card = shown.iter().any(|watcher| watcher.origin.client == client.id);
+        matches!(client.does, Program::Watch { .. }) && !has_card
+    };
+    cards.push(group("other-clients", scene.clients.iter().filter(is_missing).map(actor::client)));
+    (caption, group("watchers", cards))
+}
+
+fn card(scene: &Scene, watcher: &Watcher, limit: usize) -> Html {
+    let latest = &watcher.events[watcher.events.len().saturating_sub(limit)..];
+    let mut parts =
+        vec![actor::of(scene, watcher.origin), span("note detail", words::about(watcher))];
+    let earlier = watcher.count - latest.len() as u64;
+    parts.extend((earlier > 0).then(|| span("note detail", words::earlier(earlier))));
+    parts.push(html! { <ol class="events">{ for latest.iter().map(event) }</ol> });
+    let is_open = is_open(scene, watcher);
+    if watcher.compacted > 0 {
+        parts.push(span("problem", words::compacted(watcher.compacted)));
+    } else if latest.is_empty() && is_open {
+        parts.push(span("placeholder", words::WAITS));
+    }
+    group(classes!("card", "watcher", (!is_open).then_some("is-ended")), parts)
+}
+
+fn event(event: &WatchEvent) -> Html {
+    let (class, kind) = if event.value.is_some() { ("", "PUT") } else { ("is-deletion", "DELETE") };
+    html! {
+        <li class={classes!("event", class)}>
+            { span("number", event.revision.to_string()) }
+            { span("kind", kind) }
+            { span("key", text::short(event.key.as_bytes())) }
+            { for event.value.iter().map(|it| span("value", text::short(it.as_bytes()))) }
+        </li>
+    }
+}

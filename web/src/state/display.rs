@@ -1,0 +1,162 @@
+//! Which pictures and controls the page shows. A lesson and the tour show only those that the step
+//! needs, until the visitor opens all tools.
+
+use coracle_lessons::lesson::{PICTURES_MAX, Picture, Task};
+use coracle_lessons::script::Instruction;
+use coracle_worker::protocol::{SlowMotion, Speed};
+
+use super::State;
+use crate::classroom::state::{Cluster, View};
+
+/// The visitor's choices. They end with the step of a lesson.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Display {
+    pub(crate) has_tools: bool,
+    /// They replace those of the step.
+    pictures: Option<Vec<Picture>>,
+    /// Whether the visitor has asked for the terminal in a step that does not need it.
+    pub(crate) has_terminal: bool,
+    pub(crate) is_terminal_large: bool,
+}
+
+/// The controls of a step, besides the actions in the picture.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Controls {
+    pub(crate) terminal: bool,
+    pub(crate) time: bool,
+    pub(crate) repair: bool,
+    pub(crate) delay: bool,
+}
+
+/// Whether the solution of a step uses an action with this name.
+pub(crate) fn solution_uses(task: &Task, action: &str) -> bool {
+    let is_it = |text: &String| text.split('"').nth(1) == Some(action);
+    task.solution.iter().any(|instruction| match instruction {
+        Instruction::Act(text) => is_it(text),
+        Instruction::Acts(texts) => texts.iter().any(is_it),
+        _ => false,
+    })
+}
+
+fn controls_of(task: &Task) -> Controls {
+    let is_command = |it: &Instruction| matches!(it, Instruction::Exec(_) | Instruction::Stop(_));
+    Controls {
+        terminal: task.solution.iter().any(is_command),
+        // The learner acts on the cluster or waits for it.
+        time: !task.solution.iter().all(is_command),
+        repair: solution_uses(task, "heal"),
+        delay: solution_uses(task, "network"),
+    }
+}
+
+/// The pictures of a step. If its author has chosen none, its commands select one.
+fn pictures_of(task: &Task) -> Vec<Picture> {
+    if !task.show.is_empty() {
+        return task.show.clone();
+    }
+    let runs = |name: &str| {
+        task.solution.iter().any(|instruction| match instruction {
+            Instruction::Exec(command) => command.line.split_whitespace().next() == Some(name),
+            _ => false,
+        })
+    };
+    let by_command = [
+        ("lock", Picture::Queue),
+        ("elect", Picture::Queue),
+        ("watch", Picture::Watchers),
+        ("lease", Picture::Leases),
+        ("txn", Picture::Transaction),
+        ("compaction", Picture::Revisions),
+        ("get", Picture::Keys),
+    ];
+    let idea = by_command.into_iter().find(|(name, _)| runs(name)).map(|(_, picture)| picture);
+    [Picture::Cluster].into_iter().chain(idea).collect()
+}
+
+impl State {
+    /// Whether the page shows only what the lesson or the tour needs.
+    pub(crate) fn is_focused(&self) -> bool {
+        self.classroom.view != View::Closed && !self.display.has_tools
+    }
+
+    pub(crate) fn pictures(&self) -> Vec<Picture> {
+        let of_step = || self.classroom.lesson().map(|open| pictures_of(open.task()));
+        self.display.pictures.clone().or_else(of_step).unwrap_or_else(|| vec![Picture::Cluster])
+    }
+
+    /// Shows or hides a picture. If there are too many, the one that was chosen first goes.
+    pub(super) fn toggle_picture(&mut self, picture: Picture) {
+        let mut pictures = self.pictures();
+        match pictures.iter().position(|shown| *shown == picture) {
+            Some(place) => _ = pictures.remove(place),
+            None => pictures.push(picture),
+        }
+        if pictures.len() > PICTURES_MAX {
+            pictures.remove(usize::from(pictures[0] == Picture::Cluster));
+        }
+        if pictures.is_empty() {
+            pictures.push(Picture::Cluster);
+        }
+        self.display.pictures = Some(pictures);
+    }
+
+    /// The controls beside the picture while the page [is focused](State::is_focused).
+    pub(crate) fn controls(&self) -> Controls {
+        let (mut controls, is_ready) = match &self.classroom.view {
+            View::Lesson(open) => (controls_of(open.task()), open.cluster == Cluster::Ready),
+            View::Tour => (Controls { terminal: true, ..Controls::default() }, true),
+            view => (Controls::default(), *view != View::Loading),
+        };
+        controls.terminal |= self.display.has_terminal || self.runs.newest() > 0;
+        // Keys, scripts and a click on a message can also change the speed.
+        controls.time |= is_ready && self.speed != Speed::Rate(1.0);
+        controls
+    }
+
+    /// Time slows down only if the messages are visible.
+    pub(crate) fn slow_motion(&self) -> SlowMotion {
+        let is_visible = !self.geometry.plan.is_row && self.guide.is_none();
+        match self.classroom.lesson().map(|open| &open.cluster) {
+            _ if !self.wants_slow_motion || !is_visible => SlowMotion::Off,
+            Some(Cluster::Ready) => SlowMotion::All,
+            Some(_) => SlowMotion::Off,
+            None => SlowMotion::Writes,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_lessons::script::Command;
+
+    use super::*;
+
+    fn exec(line: &str) -> Instruction {
+        Instruction::Exec(Command { line: line.into(), ..Command::default() })
+    }
+
+    #[test]
+    fn the_solution_selects_controls_and_pictures() {
+        let mut task = Task { solution: vec![exec("watch a"), exec("get a")], ..Task::default() };
+        assert_eq!(controls_of(&task), Controls { terminal: true, ..Controls::default() });
+        assert_eq!(pictures_of(&task), [Picture::Cluster, Picture::Watchers]);
+        task.solution = vec![Instruction::Act(r#"{"heal":true}"#.into())];
+        assert_eq!(
+            controls_of(&task),
+            Controls { time: true, repair: true, ..Controls::default() }
+        );
+        task.show = vec![Picture::Keys];
+        assert_eq!(pictures_of(&task), [Picture::Keys]);
+    }
+
+    #[test]
+    fn the_number_of_pictures_is_bounded_and_never_zero() {
+        let mut state = State::default();
+        state.toggle_picture(Picture::Cluster);
+        assert_eq!(state.pictures(), [Picture::Cluster]);
+        for picture in [Picture::Keys, Picture::Leases, Picture::Queue] {
+            state.toggle_picture(picture);
+        }
+        assert_eq!(state.pictures(), [Picture::Cluster, Picture::Leases, Picture::Queue]);
+    }
+}

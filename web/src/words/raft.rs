@@ -1,0 +1,137 @@
+//! The labels in the picture of the cluster: entries, messages, votes, and the terminal's call.
+
+use coracle_core::trace::Role;
+use coracle_worker::looks::activity::Call;
+use coracle_worker::protocol::{Flight, Lab, MILLISECOND, MessageKind, NodeNumber};
+
+use super::pictures::clipped;
+use super::plural;
+use crate::state::logs::{Fate, Replication, Slot};
+
+pub(crate) const YOU: &str = "you";
+/// The maximum number of characters of a message's label.
+const TAG_MAX: usize = 24;
+
+/// Whether the nodes have written an entry for themselves, and not for a client.
+pub(crate) fn is_internal(label: &str) -> bool {
+    matches!(label, "" | "start-up" | "new leader" | "member add") || label.ends_with(" voters")
+}
+
+/// The label of an entry. If `key=value` is too long, its key loses its beginning, since keys
+/// differ mostly at their ends.
+pub(crate) fn entry(label: &str, letters: usize) -> String {
+    let excess = label.chars().count().saturating_sub(letters);
+    match label.split_once('=').filter(|_| excess > 0) {
+        Some((key, value)) if key.chars().count() > letters / 2 => {
+            let cut = (excess + 1).min(key.chars().count() + 1 - letters / 2);
+            format!("…{}={value}", key.chars().skip(cut).collect::<String>())
+        }
+        _ => label.to_owned(),
+    }
+}
+
+/// The end of a log, for screen readers.
+pub(crate) fn tail(node: NodeNumber, slots: &[Slot]) -> String {
+    let slot = |Slot { index, entry, label }: &Slot| {
+        let state = match entry.map(|entry| entry.fate) {
+            Some(Fate::Applied | Fate::Committed) => "committed",
+            Some(Fate::Waiting) => "not committed",
+            Some(Fate::Overwritten) => "will be replaced",
+            None => "missing",
+        };
+        format!(" Entry {index} {label}: {state}.")
+    };
+    format!("The end of the log of node {node}.{}", slots.iter().map(slot).collect::<String>())
+}
+
+/// The caption while an entry is on its way.
+pub(crate) fn replication(entry: &Replication) -> String {
+    let Replication { leader, ref label, copies, voters, is_committed } = *entry;
+    let label = if is_internal(label) { "its first entry".into() } else { clipped(label, TAG_MAX) };
+    let majority = voters / 2 + 1;
+    match () {
+        () if is_committed => format!("A majority has answered: node {leader} commits {label}."),
+        () if copies >= majority => {
+            format!(
+                "{copies} of {voters} nodes have {label}. Node {leader} waits for their answers."
+            )
+        }
+        () => format!("Node {leader} sends {label} to the others. It is not committed yet."),
+    }
+}
+
+/// The votes of a candidate, or those that have elected a leader.
+pub(crate) fn votes(count: usize, voters: usize) -> String {
+    let majority = voters / 2 + 1;
+    match count >= majority {
+        true => format!("{count} of {voters} votes"),
+        false => format!("{}, needs {majority}", plural(count as u64, "vote")),
+    }
+}
+
+/// The label of a message. Heartbeats and other routine messages have none.
+pub(crate) fn tag(flight: &Flight, lab: &Lab) -> Option<String> {
+    let message = &flight.message;
+    let asker = if message.answer { flight.to } else { flight.from };
+    let leads = lab.nodes.iter().any(|node| node.id == asker && node.role == Role::Leader);
+    let field = |name: &str| message.fields.iter().find(|it| it.0 == name).map(|it| it.1.as_str());
+    let is_granted = field("granted") == Some("true");
+    let fixed = match (message.kind, message.answer) {
+        _ if !flight.label.is_empty() => {
+            return Some(clipped(&entry(&flight.label, TAG_MAX), TAG_MAX));
+        }
+        (MessageKind::Append, true)
+            if matches!(field("result"), Some("success" | "partial_success")) =>
+        {
+            "stored"
+        }
+        (MessageKind::Append, true) => "refused",
+        // A restarted leader compares logs with pre-votes, and does not stand for election.
+        (MessageKind::PreVote, _) if leads => return None,
+        (MessageKind::PreVote, false) => "would you vote?",
+        (MessageKind::PreVote, true) if is_granted => "I would",
+        (MessageKind::Vote, false) => "vote for me",
+        (MessageKind::Vote, true) if is_granted => "my vote",
+        (MessageKind::PreVote | MessageKind::Vote, true) => "no",
+        (MessageKind::ReadIndex, false) => "what is committed?",
+        (MessageKind::ReadIndex, true) => return field("index").map(|it| format!("entry {it}")),
+        (MessageKind::Snapshot, false) => "snapshot",
+        (MessageKind::TransferLeader, false) => "new leader, please",
+        _ => return None,
+    };
+    Some(fixed.to_owned())
+}
+
+/// The terminal's call, its answer, and who has answered after what time.
+pub(crate) fn call(call: &Call, is_running: bool) -> [String; 3] {
+    let node = call.origin.node;
+    let (answer, source) = match &call.reply {
+        Some(reply) if !reply.is_error => {
+            let millis = (reply.at - call.origin.at) / MILLISECOND;
+            (reply.label.clone(), format!("node {node}, {millis} ms"))
+        }
+        Some(reply) => (reply.label.replace("etcdserver: ", ""), format!("node {node}")),
+        None if is_running => ("…".to_owned(), format!("asks node {node}")),
+        None => ("no answer".to_owned(), format!("node {node}")),
+    };
+    [call.label.clone(), answer, source]
+}
+
+/// The label of a link that is slow or loses messages.
+pub(crate) fn link(delay_us: u32, loss_ppm: u32) -> Option<String> {
+    let delay = (delay_us >= 50_000).then(|| format!("{} ms", delay_us / 1000));
+    let loss = (loss_ppm >= 10_000).then(|| format!("{} % lost", loss_ppm / 10_000));
+    delay.into_iter().chain(loss).reduce(|delay, loss| format!("{delay}, {loss}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_entry_keeps_the_end_of_its_key_and_its_value() {
+        assert_eq!(entry("a=1", 10), "a=1");
+        assert_eq!(entry("/registry/pods/web-1=up", 12), "…ds/web-1=up");
+        assert_eq!(clipped(&entry("a=0123456789", 8), 8), "a=01234…");
+    }
+}

@@ -1,0 +1,26 @@
+// Makes the page as high as the part of the window that a phone's keyboard leaves. Safari does not
+// do that for `interactive-widget=resizes-content`, and would scroll the picture out of sight.
+
+/** Below this height in pixels, a lesson hides its text while the learner types. */
+const LOW = 620;
+
+/** @param {VisualViewport} viewport */
+const follow = ({ height, scale }) => {
+  const root = document.documentElement;
+  // A zoom with two fingers also makes the visual viewport smaller.
+  const visible = Math.round(height * scale);
+  const isCovered = visible < innerHeight - 1;
+  if (isCovered) root.style.setProperty("--visible-height", `${visible}px`);
+  else root.style.removeProperty("--visible-height");
+  root.toggleAttribute("data-low", visible < LOW);
+  if (isCovered && scale === 1 && document.querySelector(".is-focused")) scrollTo(0, 0);
+};
+
+const viewport = window.visualViewport;
+if (viewport) {
+  follow(viewport);
+  viewport.addEventListener("resize", () => follow(viewport));
+}
+
+// Without this, the checker of types takes the file for no module.
+export {};
