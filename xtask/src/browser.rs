@@ -39,6 +39,14 @@ impl Visit {
         command.env("CORACLE_EXPERIMENT", paths::target().join(EXPERIMENT));
     }
 
+    /// Records the tour of the front page for the README.
+    pub(crate) fn record_animation(&self) -> Result<()> {
+        setup::image_codecs()?;
+        let mut command = Command::new("node");
+        self.set_environment(command.current_dir(paths::root()));
+        run(command.arg("tests/browser/animation.mjs"))
+    }
+
     /// Runs the tests of `tests/browser` whose names match the pattern, or all.
     /// `is_long` selects their long versions.
     pub(crate) fn test(&self, pattern: Option<&str>, is_long: bool) -> Result<()> {

@@ -33,6 +33,8 @@ const NODE_CLIENT: &str = "etcd3@1.1.2";
 const BINARYEN: &str = "binaryen@132.0.0";
 const PLAYWRIGHT: &str = "playwright-core@1.65.1";
 const AXE: &str = "axe-core@4.14.1";
+/// They decode screenshots, and encode the README's animation.
+const IMAGES: [&str; 2] = ["pngjs@7.0.0", "gifenc@1.0.3"];
 /// Checks of scripts: JavaScript's types, the types of the platforms, and linters for JavaScript
 /// and Python.
 const TYPESCRIPT: &str = "typescript@7.1.2";
@@ -356,6 +358,11 @@ pub(crate) fn browser(build: Build) -> Result<Browser> {
     programs(&[(name, name)])?;
     node_package(AXE)?;
     Ok(Browser { chromium: located(name)?, node_modules: node_package(PLAYWRIGHT)? })
+}
+
+/// Installs what the README's animation needs besides a browser.
+pub(crate) fn image_codecs() -> Result<()> {
+    IMAGES.into_iter().try_for_each(|package| node_package(package).map(drop))
 }
 
 /// Installs an npm package (`name@version`) into `.cache/node`; returns its `node_modules`.

@@ -54,6 +54,9 @@ pub(crate) struct Options {
     /// Run the browser tests whose names match the pattern, or all.
     #[arg(long, value_name = "PATTERN", num_args = 0..=1, default_missing_value = "")]
     test: Option<String>,
+    /// Record the tour of the front page as docs/tour.gif.
+    #[arg(long)]
+    animation: bool,
 }
 
 pub(crate) fn www(options: &Options) -> Result<()> {
@@ -63,6 +66,9 @@ pub(crate) fn www(options: &Options) -> Result<()> {
     if let Some(pattern) = &options.test {
         let pattern = Some(pattern.as_str()).filter(|pattern| !pattern.is_empty());
         Visit::prepare(&dist, kind)?.test(pattern, false)?;
+    }
+    if options.animation {
+        Visit::prepare(&dist, kind)?.record_animation()?;
     }
     if let Some(port) = options.serve {
         let address = site::serve(&dist, port)?;
