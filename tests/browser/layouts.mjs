@@ -12,6 +12,8 @@ export const LAYOUTS = {
 /// Buttons that exist only after an action. `actions.test.mjs` finds them in each layout.
 export const LATER = ["Start again", "Give it a vote", "stop"];
 
+const POD = /^(\/registry\/pods\/[^/]+\/)(.+)$/;
+
 export const drawn = (page) =>
   page.evaluate(
     () =>
@@ -98,7 +100,10 @@ async function named(page, { text, task }) {
     labels: [...quoted, ...code.filter((it) => it.endsWith("×"))].filter(
       (it) => !LATER.includes(it),
     ),
-    things: code.filter((it) => keys.includes(it) || clients.some(({ name }) => name === it)),
+    things: code
+      .filter((it) => keys.includes(it) || clients.some(({ name }) => name === it))
+      // The picture of Kubernetes shows the prefix of the pods once, above their names.
+      .flatMap((it) => (task.show.includes("kubernetes") && POD.exec(it)?.slice(1)) || it),
     actors: [...clients.map((it) => `client-${it.id}`), "node-1", "node-2", "node-3"],
   };
 }

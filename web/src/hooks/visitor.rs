@@ -262,6 +262,8 @@ impl Visitor {
         self.dispatch(Msg::Restarted);
         let settings = Settings { seed, nodes, network, storage, ..Settings::default() };
         self.engine.send(Request::Start { settings });
+        // The visitor may have interrupted the replay of a link.
+        self.engine.end_replay();
         let resume = self.store.read().resume;
         self.speed(resume);
     }

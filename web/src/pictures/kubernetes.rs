@@ -86,7 +86,9 @@ fn namespace(scene: &Scene, objects: &[Object], name: &str, has_controllers: boo
     if !sets.is_empty() || !mirrors.is_empty() {
         parts.extend([link(mirrors), column(words::WANTED, sets)]);
     }
-    parts.extend([link(copiers), column(words::EXISTING, vec![pods(objects, name)])]);
+    let prefix = (!name.is_empty()).then(|| span("code-line", words::pod_prefix(name)));
+    let existing = prefix.into_iter().chain([pods(objects, name)]).collect();
+    parts.extend([link(copiers), column(words::EXISTING, existing)]);
     group("namespace", [span("card-title", words::namespace(name)), group("flow", parts)])
 }
 

@@ -402,6 +402,11 @@ pub(crate) mod kubernetes {
         format!("Namespace {}", short(name.as_bytes()))
     }
 
+    /// What the keys of a namespace's pods begin with.
+    pub(crate) fn pod_prefix(namespace: &str) -> String {
+        format!("/registry/pods/{}/", short(namespace.as_bytes()))
+    }
+
     pub(crate) fn wants(count: Option<usize>) -> String {
         count.map_or_else(|| "not valid".to_owned(), |count| plural(count as u64, "pod"))
     }
