@@ -5,6 +5,8 @@ import { assert, browser, lab, open, violations } from "./harness.mjs";
 import { drawn } from "./layouts.mjs";
 import { PATIENCE, id } from "./visitor.mjs";
 
+const OUTDATED = "No node with the latest data runs. This is the last known state.";
+
 /// A paused cluster with these pictures. `type` runs a command, and lets half a second pass.
 async function laboratory(t, pictures, options = {}) {
   const page = await open(await browser(t, options), "#laboratory");
@@ -67,7 +69,40 @@ test("keys and revisions: ranges, the past, compaction, and many keys", async (t
   await shows(".range .key", ["k/150", "k/151"]);
   await shows(".picture-keys .note", ["194 more keys not shown"]);
   for (const crash of [1, 2, 3]) await coracle.act({ crash });
-  await shows(".ideas-note", ["No node answers. This is the last known state."]);
+  await shows(".ideas-note", [OUTDATED]);
+});
+
+test("a node that is behind does not make the pictures contradict the cluster", async (t) => {
+  const { page, coracle, type, shows } = await laboratory(t, ["keys", "leases"]);
+  await type("put k old");
+  await coracle.act({ partition: [[1], [2, 3]] });
+  await coracle.run(5_000);
+  await id(page, "terminal-node").selectOption("3");
+  for (const line of ["put k new", "put l new", "lease grant 300", "get k m --limit=1"])
+    await type(line);
+  await shows(".picture-keys figcaption", ["get k m covers 2 of 2 keys."]);
+  await id(page, "terminal-node").selectOption("1");
+  await type("get k m --consistency=s");
+  await shows(".picture-keys figcaption", [
+    "get k m has read revision 2. These are the present keys.",
+  ]);
+  for (const crash of [3, 2]) await coracle.act({ crash });
+  await coracle.run(500);
+  await shows(".ideas-note", [OUTDATED]);
+  await shows(".key-list .key-row", ["k new", "l new"]);
+  await shows(".lease:not(.is-ended) .card-title", ["Lease of 300 s"]);
+});
+
+test("a watcher keeps a single write among many, and says that its node is down", async (t) => {
+  const { page, coracle, type, shows } = await laboratory(t, ["watchers"]);
+  await id(page, "terminal-node").selectOption("1");
+  await type("watch f");
+  for (let count = 1; count <= 30; count++)
+    await coracle.exec(`put f "${count === 3 ? "ada" : "bob"} ${count}"`);
+  await coracle.run(500);
+  await shows(".event:not(.detail) .value", ["bob 2", "ada 3", "bob 4", "bob 30"]);
+  await coracle.act({ crash: 1 });
+  await shows(".watcher .problem", ["No connection: node 1 is down."]);
 });
 
 test("a lease counts down, and a watcher receives the deletion of its keys", async (t) => {

@@ -97,6 +97,26 @@ test("a step begins without the state of the one before", async (t) => {
   assert.equal(await id(page, "notice").count(), 0);
 });
 
+test("a step takes no command before it is prepared, and shortcuts after a choice", async (t) => {
+  const page = await open(await browser(t, { viewport }), "#course");
+  await page.evaluate(() => (location.hash = "lesson=operations&step=quota"));
+  // The preparation could end between two calls from here.
+  const enabled = await page.waitForFunction(() => {
+    const input = document.querySelector("#terminal-input");
+    if (!input || !document.querySelector("[data-step=quota][data-state=preparing]")) return null;
+    input.dispatchEvent(new KeyboardEvent("keydown", { key: "Enter", bubbles: true }));
+    return [document.querySelectorAll(".run-button:enabled").length];
+  });
+  assert.deepEqual(await enabled.jsonValue(), [0]);
+  await id(page, "notice").getByText("not ready yet").waitFor();
+
+  await begin(page, "elections", "failover", { pause: false });
+  await id(page, "choice").first().check();
+  await page.keyboard.press("3");
+  await page.keyboard.press("c");
+  await lab(page).until({ state: { nodes: [{ id: 3, condition: "down" }] } });
+});
+
 test("a link from a lesson opens its step at that moment, and the lesson stays", async (t) => {
   const page = await open(await browser(t), "#lesson=keys&step=prefixes");
   await state(page, "ready").waitFor(PATIENCE);

@@ -5,7 +5,7 @@ use yew::prelude::*;
 
 use super::verbs::PANE;
 use crate::dom::layout;
-use crate::hooks::{Visitor, use_visitor};
+use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::words::classroom as words;
 
 #[derive(Properties, PartialEq)]
@@ -17,11 +17,13 @@ pub(super) struct Props {
 #[component]
 pub(super) fn Buttons(props: &Props) -> Html {
     let visitor = use_visitor();
-    let buttons = props.buttons.iter().map(|(label, script)| button(&visitor, label, script));
+    let disabled = use_slice((), |state, ()| state.classroom.is_preparing());
+    let buttons =
+        props.buttons.iter().map(|(label, script)| button(&visitor, label, script, disabled));
     html! { <ul class="run-buttons">{ for buttons }</ul> }
 }
 
-fn button(visitor: &Visitor, label: &str, instructions: &[Instruction]) -> Html {
+fn button(visitor: &Visitor, label: &str, instructions: &[Instruction], disabled: bool) -> Html {
     let onclick = {
         let (visitor, instructions) = (visitor.clone(), instructions.to_vec());
         Callback::from(move |event: MouseEvent| {
@@ -36,7 +38,7 @@ fn button(visitor: &Visitor, label: &str, instructions: &[Instruction]) -> Html 
     let is_command = matches!(instructions, [Instruction::Exec(_)]);
     html! {
         <li>
-            <button class="run-button" data-testid="run-button" {onclick}>
+            <button class="run-button" data-testid="run-button" {onclick} {disabled}>
                 <span class="run-sign" aria-hidden="true">{ "▶" }</span>
                 if is_command { <code>{ label }</code> } else { { label } }
                 if let Some(node) = node { <span class="faint">{ words::at(&node) }</span> }

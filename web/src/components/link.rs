@@ -64,6 +64,11 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
                     y={(middle.y + 4.0).to_string()}>
                     { quality }
                 </text>
+            } else if condition == "one-way" {
+                <text class="link-quality" x={middle.x.to_string()}
+                    y={(middle.y + 26.0).to_string()} aria-hidden="true">
+                    { raft::ONE_WAY }
+                </text>
             } else if own.is_some() {
                 <circle class="link-own" r="5" cx={middle.x.to_string()}
                     cy={middle.y.to_string()} />

@@ -198,6 +198,10 @@ impl Typing<'_> {
     fn key(&self, event: &KeyboardEvent, history: &mut History) -> Option<String> {
         let is_control = event.ctrl_key();
         match event.key().as_str() {
+            "Enter" if self.visitor.store.read().classroom.is_preparing() => {
+                self.visitor.notice(words::classroom::NOT_READY);
+                Some(self.line.into())
+            }
             "Enter" => {
                 enter(self.visitor, self.line, self.node, self.reader);
                 history.remember(self.line);

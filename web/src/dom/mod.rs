@@ -375,9 +375,9 @@ pub(crate) fn on_key(callback: impl Fn(&str) -> bool + 'static) -> (Listener, Li
 }
 
 /// Elements that use letters themselves.
-const FIELDS: &str = "input:not([type=range]):not([type=checkbox]), textarea, select";
+const FIELDS: &str = "input:not([type=range], [type=checkbox], [type=radio]), textarea, select";
 /// Elements that Space presses.
-const BUTTONS: &str = "button, summary, input[type=checkbox], input[type=range]";
+const BUTTONS: &str = "button, summary, input:is([type=checkbox], [type=range], [type=radio])";
 
 /// Whether the focused element matches.
 pub(crate) fn is_at(selector: &str) -> bool {
@@ -391,6 +391,7 @@ fn belongs_to_field(key: &str) -> bool {
         "Escape" => false,
         "Enter" => is_at(&format!("a, {BUTTONS}, {FIELDS}")),
         " " => is_at(&format!("{BUTTONS}, {FIELDS}")),
+        _ if key.starts_with("Arrow") && is_at("input[type=radio]") => true,
         _ => is_at(FIELDS),
     }
 }

@@ -27,7 +27,7 @@ pub(crate) struct Contents {
     /// What the comparisons of the latest transaction saw: a key, a revision, and the key's fields
     /// then, unless it did not exist.
     pub(super) compared: Vec<(Vec<u8>, i64, Option<Key>)>,
-    /// Whether no node runs, so that `history` is the last known state.
+    /// Whether no node with the latest data runs, so that `history` is the last known state.
     pub(super) is_outdated: bool,
 }
 
@@ -112,9 +112,12 @@ async fn ask(
         let is_needed = has_changed || before.is_outdated || before.history.revision == 0;
         looks.extend(is_needed.then(|| Look::History(store.section.clone())));
     }
-    for seen in visitor.looks(&looks).await {
+    let answers = visitor.looks(&looks).await;
+    let is_behind = before.history.revision > 0 && has_only_older_copies(&visitor.store.read());
+    for seen in answers {
         match seen {
             Ok(Seen::Activity(activity)) => contents.activity = activity,
+            _ if is_behind => contents.is_outdated = true,
             Ok(Seen::Leases(leases)) => contents.leases = leases.leases,
             Ok(Seen::History(history)) => {
                 (contents.history, contents.is_outdated) = (Rc::new(history), false);
@@ -126,6 +129,15 @@ async fn ask(
         contents.compared = compared(visitor, &contents).await;
     }
     contents
+}
+
+/// Whether a node that is down has applied more entries than all the others.
+fn has_only_older_copies(state: &State) -> bool {
+    let applied = |is_down: bool| {
+        let nodes = state.present().nodes.iter();
+        nodes.filter(|it| (it.condition == Condition::Down) == is_down).map(|it| it.applied).max()
+    };
+    applied(true) > applied(false)
 }
 
 /// Reads the keys that the latest transaction has compared, at the revision that it saw. A response

@@ -29,7 +29,7 @@ pub(super) fn draw(scene: &Scene) -> Drawn {
     let is_covered = |row: &Row| range.is_some_and(|range| range.contains(&row.0));
     let covered = rows.iter().filter(exists).filter(|row| is_covered(row)).count();
     let is_whole = rows.iter().filter(exists).count() as u64 == scene.store.count;
-    let caption = words::caption(call, is_whole.then_some(covered), scene.store.count);
+    let caption = words::caption(call, is_whole.then_some(covered), &scene.store);
 
     // The section begins shortly before the range.
     let start = range.map_or(0, |range| rows.partition_point(|row| row.0 < range.key));

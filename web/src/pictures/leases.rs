@@ -36,6 +36,8 @@ pub(super) fn draw(scene: &Scene) -> Drawn {
     if rows.is_empty() {
         rows.push(outline(scene));
     }
+    let hidden = scene.leases.len() - newest.len();
+    rows.extend((hidden > 0).then(|| span("note", text::and_more(hidden))));
     let is_missing = |client: &&ClientView| {
         let has_row =
             shown.iter().any(|(_, it)| it.is_some_and(|it| it.origin.client == client.id));

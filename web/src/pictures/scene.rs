@@ -8,7 +8,7 @@ use coracle_lessons::script::{Command, Instruction};
 use coracle_worker::looks::activity::{Activity, Call, Origin, Reply};
 use coracle_worker::looks::history::History;
 use coracle_worker::looks::{Key, Lease};
-use coracle_worker::protocol::{ClientView, Nanos};
+use coracle_worker::protocol::{ClientView, Condition, Nanos, NodeNumber};
 
 use crate::state::State;
 
@@ -19,6 +19,8 @@ pub(super) struct Scene {
     pub(super) leases: Vec<Lease>,
     pub(super) compared: Vec<(Vec<u8>, i64, Option<Key>)>,
     pub(super) clients: Vec<ClientView>,
+    /// The nodes that have crashed.
+    pub(super) down: Vec<NodeNumber>,
     pub(super) commands: Vec<Typed>,
     /// The commands of the step's buttons.
     pub(super) offered: Vec<Command>,
@@ -43,7 +45,9 @@ impl Scene {
             line: run.line.clone(),
             code: run.code,
         };
+        let down = state.lab.nodes.iter().filter(|node| node.condition == Condition::Down);
         let mut scene = Scene {
+            down: down.map(|node| node.id).collect(),
             store: contents.history.clone(),
             activity: contents.activity.clone(),
             leases: contents.leases.clone(),

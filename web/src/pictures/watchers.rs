@@ -11,6 +11,8 @@ use crate::words::pictures::{self as text, watchers as words};
 /// The maximum number of watchers that are shown, and of events of all of them.
 const WATCHERS: usize = 3;
 const EVENTS: usize = 8;
+/// The number of a watcher's events that remain if the picture omits details.
+const BRIEF: usize = 4;
 
 /// The latest watchers. Locks and controllers also watch, but have pictures of their own.
 pub(super) fn shown(scene: &Scene) -> Vec<&Watcher> {
@@ -56,25 +58,31 @@ pub(super) fn draw(scene: &Scene) -> Drawn {
 }
 
 fn card(scene: &Scene, watcher: &Watcher, limit: usize) -> Html {
-    let latest = &watcher.events[watcher.events.len().saturating_sub(limit)..];
+    let mut latest = watcher.events.clone();
+    WatchEvent::shorten(&mut latest, limit);
+    let mut brief = latest.clone();
+    WatchEvent::shorten(&mut brief, BRIEF);
     let mut parts =
         vec![actor::of(scene, watcher.origin), span("note detail", words::about(watcher))];
-    let earlier = watcher.count - latest.len() as u64;
-    parts.extend((earlier > 0).then(|| span("note detail", words::earlier(earlier))));
-    parts.push(html! { <ol class="events">{ for latest.iter().map(event) }</ol> });
+    let omitted = watcher.count - latest.len() as u64;
+    parts.extend((omitted > 0).then(|| span("note detail", words::omitted(omitted))));
+    let events = latest.iter().map(|it| event(it, !brief.contains(it)));
+    parts.push(html! { <ol class="events">{ for events }</ol> });
     let is_open = is_open(scene, watcher);
     if watcher.compacted > 0 {
         parts.push(span("problem", words::compacted(watcher.compacted)));
+    } else if is_open && scene.down.contains(&watcher.origin.node) {
+        parts.push(span("problem", words::disconnected(watcher.origin.node)));
     } else if latest.is_empty() && is_open {
         parts.push(span("placeholder", words::WAITS));
     }
     group(classes!("card", "watcher", (!is_open).then_some("is-ended")), parts)
 }
 
-fn event(event: &WatchEvent) -> Html {
+fn event(event: &WatchEvent, is_detail: bool) -> Html {
     let (class, kind) = if event.value.is_some() { ("", "PUT") } else { ("is-deletion", "DELETE") };
     html! {
-        <li class={classes!("event", class)}>
+        <li class={classes!("event", class, is_detail.then_some("detail"))}>
             { span("number", event.revision.to_string()) }
             { span("kind", kind) }
             { span("key", text::short(event.key.as_bytes())) }

@@ -26,6 +26,7 @@ pub(crate) const OPEN_FILE: &str = "Open a lesson file";
 pub(crate) const UNREADABLE: &str = "The file could not be read.";
 
 pub(crate) const STEPS: &str = "Steps";
+pub(crate) const NOT_READY: &str = "The cluster is not ready yet. Press Enter again in a moment.";
 pub(crate) const PREPARING: &str = "The cluster is being prepared …";
 pub(crate) const PREDICT: &str = "Before you try: ";
 pub(crate) const RIGHT: &str = " ✓ Right";

@@ -265,8 +265,7 @@ pub(crate) mod terminal {
     pub(crate) const KEYS: &str = ". Tab completes it, ↑ brings back the last one.";
     pub(crate) const EXAMPLES: [&str; 3] =
         ["put greeting hello", "get greeting", "endpoint status --cluster -w table"];
-    pub(crate) const PAUSED: &str =
-        "Time is paused, so this command waits. Press Space to continue.";
+    pub(crate) const PAUSED: &str = "Time is paused, so this command waits. Press ▶ to continue.";
     pub(crate) const STOP: &str = "stop";
     pub(crate) const OUTPUT: &str = "Commands and their output appear here.";
     pub(crate) const LARGE: &str = "Large terminal";

@@ -198,9 +198,11 @@ pub(crate) fn kind(kind: MessageKind) -> (&'static str, &'static str) {
     match kind {
         MessageKind::Heartbeat => ("Heartbeat", "The leader tells the others that it is alive."),
         MessageKind::Append => ("Log entries", "The leader sends new entries of its log."),
-        MessageKind::PreVote => {
-            ("Pre-vote", "A node asks whether it would get a vote, before it starts an election.")
-        }
+        MessageKind::PreVote => (
+            "Pre-vote",
+            "A node asks whether it would get a vote, before it starts an election. With term 0, a \
+             restarted node only asks where the other log ends.",
+        ),
         MessageKind::Vote => ("Vote", "A candidate asks for a vote in a new term."),
         MessageKind::Snapshot => {
             ("Snapshot", "A copy of all data, for a node that is too far behind.")

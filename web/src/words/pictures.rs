@@ -55,12 +55,13 @@ pub(crate) fn more_keys(count: u64) -> String {
 pub(crate) fn outdated(is_past: bool) -> &'static str {
     match is_past {
         true => "This moment is older than the revisions that the pictures keep.",
-        false => "No node answers. This is the last known state.",
+        false => "No node with the latest data runs. This is the last known state.",
     }
 }
 
 pub(crate) mod keys {
     use coracle_worker::looks::activity::{Call, KeyRange};
+    use coracle_worker::looks::history::History;
     use coracle_worker::protocol::Method;
 
     use super::{plural, short};
@@ -69,7 +70,8 @@ pub(crate) mod keys {
     pub(crate) const NOTHING_HERE: &str = "no key is here";
 
     /// `covered` is unknown if the picture has only a section of the store.
-    pub(crate) fn caption(call: Option<&Call>, covered: Option<usize>, count: u64) -> String {
+    pub(crate) fn caption(call: Option<&Call>, covered: Option<usize>, store: &History) -> String {
+        let count = store.count;
         let keys = plural(count, "key");
         let Some(call) = call else {
             return match count {
@@ -78,11 +80,13 @@ pub(crate) mod keys {
             };
         };
         let label = &call.label;
+        let older = |at| format!("{label} has read revision {at}. These are the present keys.");
         match (&call.reply, covered) {
             (None, _) => format!("{label} waits for its answer."),
             (Some(reply), _) if reply.is_error => format!("{label} has failed: {}.", reply.label),
-            (Some(_), _) if call.revision > 0 => {
-                format!("{label} has read revision {}. These are the present keys.", call.revision)
+            (Some(_), _) if call.revision > 0 => older(call.revision),
+            (Some(reply), _) if call.method == Method::Range && reply.revision < store.revision => {
+                older(reply.revision)
             }
             (Some(_), Some(covered)) if call.method == Method::Range => {
                 format!("{label} covers {covered} of {keys}.")
@@ -224,6 +228,7 @@ pub(crate) mod leases {
 
 pub(crate) mod watchers {
     use coracle_worker::looks::activity::Watcher;
+    use coracle_worker::protocol::NodeNumber;
 
     use super::{plural, short};
 
@@ -255,8 +260,12 @@ pub(crate) mod watchers {
         format!("{keys}{from}, at node {}", watcher.origin.node)
     }
 
-    pub(crate) fn earlier(count: u64) -> String {
-        plural(count, "earlier event")
+    pub(crate) fn omitted(count: u64) -> String {
+        format!("{} not shown", plural(count, "event"))
+    }
+
+    pub(crate) fn disconnected(node: NodeNumber) -> String {
+        format!("No connection: node {node} is down.")
     }
 
     pub(crate) fn compacted(revision: i64) -> String {

@@ -60,6 +60,9 @@ pub(crate) fn replication(entry: &Replication) -> String {
     }
 }
 
+/// The label of a link that is cut against the direction of its arrow.
+pub(crate) const ONE_WAY: &str = "only this way";
+
 /// The votes of a candidate, or those that have elected a leader.
 pub(crate) fn votes(count: usize, voters: usize) -> String {
     let majority = voters / 2 + 1;

@@ -214,7 +214,7 @@ impl Recorder {
             let (key, value) = (labels::text(&kv.key), is_put.then(|| labels::text(&kv.value)));
             watcher.events.push(WatchEvent { at, revision: kv.mod_revision, key, value });
         }
-        watcher.events.drain(..watcher.events.len().saturating_sub(REMEMBERED));
+        WatchEvent::shorten(&mut watcher.events, REMEMBERED);
     }
 
     fn renewed(&mut self, id: i64, ttl: i64, origin: Origin) {

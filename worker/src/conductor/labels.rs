@@ -73,6 +73,7 @@ pub(super) fn found(response: &RangeResponse) -> String {
         (0, _) => "no such key".to_owned(),
         (1, [only]) if !only.value.is_empty() => assignment(&only.key, &only.value),
         (1, _) => "1 key".to_owned(),
+        (count, some) if response.more => format!("{} of {count} keys", some.len()),
         (count, _) => format!("{count} keys"),
     }
 }

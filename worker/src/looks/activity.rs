@@ -143,6 +143,24 @@ pub struct WatchEvent {
     pub value: Option<String>,
 }
 
+impl WatchEvent {
+    /// The key, and the first word of a value of several words, such as the writer in `bob 7`.
+    fn series(&self) -> Option<(&str, &str)> {
+        Some((&self.key, self.value.as_ref()?.split_once(' ')?.0))
+    }
+
+    /// Shortens a list to `limit` events. Events in the middle of a series go before older ones, so
+    /// that a client which writes every second does not displace the only write of another client.
+    pub fn shorten(events: &mut Vec<WatchEvent>, limit: usize) {
+        let is_series = |three: &[WatchEvent]| {
+            three[1].series().is_some() && three.iter().all(|it| it.series() == three[1].series())
+        };
+        while events.len() > limit {
+            events.remove(events.windows(3).position(is_series).map_or(0, |before| before + 1));
+        }
+    }
+}
+
 /// A lease as its clients see it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LeaseUse {
