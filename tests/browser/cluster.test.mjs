@@ -237,6 +237,7 @@ test("every action of act does what is written of it", async (t) => {
   assert.ok(!(await state(4))?.up);
 
   await coracle.act({ network: { delay_ms: 80 } });
+  await page.getByTestId("all-tools").click();
   const under = page.getByTestId("message");
   for (let step = 0; step < 40 && (await under.count()) < 2; step += 1) await coracle.run(10);
   const numbers = await under.evaluateAll((all) => all.map((one) => one.dataset.id));

@@ -132,7 +132,7 @@ test("a browser that gives no more room stops the node that wanted it, in its wo
   }
   await stopped.waitFor(PATIENCE);
   await page.keyboard.press(await stopped.getAttribute("data-node"));
-  await id(page, "node-panel").getByText(/It stopped by itself: .*(quota|space|room)/i).waitFor();
+  await id(page, "popover").getByText(/It stopped by itself: .*(quota|space|room)/i).waitFor();
   await session.send("Storage.overrideQuotaForOrigin", { origin });
   await page.keyboard.press("h");
   await eventually(page, "all run again", ({ nodes }) => nodes.every((node) => node.up), 60);

@@ -43,6 +43,7 @@ struct Inner {
     /// Whether the run of a link has yet to be repeated. Frames before its end do not count.
     awaits_replay: Cell<bool>,
     is_scripted: Cell<bool>,
+    has_typed: Cell<bool>,
 }
 
 /// A command whose output is collected.
@@ -76,6 +77,7 @@ impl Engine {
             readiness: RefCell::new(Readiness::Awaited(Vec::new())),
             awaits_replay: Cell::new(moment::is_run(&address::fragment())),
             is_scripted: Cell::new(false),
+            has_typed: Cell::new(false),
         }));
         let started = engine.clone();
         // Runs after the page has been created, which then receives the reports.
@@ -89,6 +91,9 @@ impl Engine {
     }
 
     pub(crate) fn send(&self, request: Request) {
+        if matches!(request, Request::Start { .. } | Request::Load { .. }) {
+            self.0.has_typed.set(false);
+        }
         self.0.outbox.borrow_mut().push(request);
         if !self.0.is_leaving.replace(true) {
             let engine = self.clone();
@@ -144,6 +149,16 @@ impl Engine {
 
     pub(crate) fn mark_scripted(&self) {
         self.0.is_scripted.set(true);
+    }
+
+    /// Whether the terminal has run a command in the present experiment. Commands of a script or
+    /// of a replay do not count.
+    pub(crate) fn has_typed(&self) -> bool {
+        self.0.has_typed.get()
+    }
+
+    pub(crate) fn mark_typed(&self) {
+        self.0.has_typed.set(true);
     }
 
     /// Makes [`Engine::ready`] wait until [`Engine::end_replay`].

@@ -1,7 +1,8 @@
 //! The tour on the front page: an election, a write, the crash of the leader, and a read.
 //!
 //! It runs on the visitor's own cluster, which scripts also use. It therefore writes by itself only
-//! into an empty store that neither the visitor nor a script has touched.
+//! into an empty store that neither the visitor nor a script has touched, and does not follow the
+//! writes of a script or a replay: its read would change their experiment.
 
 use coracle_lessons::play::leader;
 use coracle_worker::outlook::{Outlook, outlook};
@@ -149,7 +150,13 @@ impl Visitor {
             }
             let is_untouched = state.runs.newest() == 0 && !state.is_greeted && state.is_focused();
             let may_write = is_untouched && !state.has_data() && !self.engine().is_scripted();
-            state.classroom.tour.next(&state.lab, &state.runs, may_write)
+            match &state.classroom.tour {
+                tour @ (Tour::Electing | Tour::Elected { .. }) => {
+                    tour.next(&state.lab, &state.runs, may_write)
+                }
+                _ if !self.engine().has_typed() => Some(Next::Go(Tour::Electing)),
+                tour => tour.next(&state.lab, &state.runs, may_write),
+            }
         };
         match next {
             Some(Next::Go(tour)) => self.dispatch(Msg::Classroom(Change::Tour(tour))),

@@ -89,6 +89,9 @@ pub(crate) fn NodeActions(props: &Props) -> Html {
             <button data-testid="more" aria-expanded={has_details.to_string()} {onclick}>
                 { text::MORE }
             </button>
+            if matches!(view.condition, Condition::Stopped(_)) && !has_details {
+                <p>{ panels::about_node(&view) }</p>
+            }
         </div>
     }
 }

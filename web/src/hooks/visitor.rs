@@ -206,6 +206,7 @@ impl Visitor {
         let line = line.trim();
         let line = line.strip_prefix("etcdctl ").unwrap_or(line).to_string();
         self.dispatch(Msg::Began { id, line: line.clone(), node });
+        self.engine.mark_typed();
         self.uncover_picture();
         if self.store.read().slow_motion() != SlowMotion::Off {
             self.engine.send(Request::CatchUp);
