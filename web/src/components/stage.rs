@@ -1,7 +1,7 @@
 //! The stage: the chosen pictures, the caption of the cluster, and the controls below them.
 
 use coracle_lessons::lesson::Picture;
-use coracle_worker::protocol::{Action, NetworkChange, Request};
+use coracle_worker::protocol::{Action, NetworkChange, Request, Speed};
 use yew::prelude::*;
 
 use super::banners::Violations;
@@ -29,11 +29,13 @@ pub(crate) fn Stage() -> Html {
     use_effect_with(slow_motion, move |(mode, _)| {
         visitor.engine().send(Request::SlowMotion(*mode))
     });
+    let is_racing = use_slice((), |state, ()| state.lab.speed == Speed::Full);
     let has_ring = pictures.contains(&Picture::Cluster);
     let has_ideas = pictures != [Picture::Cluster];
     let class = classes!("cluster", if has_ring { "is-ring" } else { "is-row" });
     html! {
-        <section class="stage" aria-label={text::TITLE}>
+        <section class={classes!("stage", is_racing.then_some("is-racing"))}
+            aria-label={text::TITLE}>
             if !is_focused { <Chooser /> }
             <GuidePanel />
             <div class={classes!("pictures", has_ring.then_some("has-ring"))}
