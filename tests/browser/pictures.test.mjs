@@ -49,7 +49,10 @@ test("keys and revisions: ranges, the past, compaction, and many keys", async (t
     / a: 1 from revision 2 to 4, 3 from revision 5 on.* b\/2: .*deleted/,
   );
   await page.keyboard.press("Escape");
-  while ((await id(page, "run").count()) > 3) await page.keyboard.press("[");
+  while ((await id(page, "run").count()) > 3) {
+    await page.keyboard.press("[");
+    await drawn(page);
+  }
   await shows(".key-row", ["a 1", "b/1 <i>", "b/2 2"]);
   await id(page, "to-now").click();
   await type("compaction 7");
