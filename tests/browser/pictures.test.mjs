@@ -49,7 +49,9 @@ test("keys and revisions: ranges, the past, compaction, and many keys", async (t
     / a: 1 from revision 2 to 4, 3 from revision 5 on.* b\/2: .*deleted/,
   );
   await page.keyboard.press("Escape");
-  while ((await id(page, "run").count()) > 3) {
+  // Which moments the page has kept depends on its frames, so it steps back until `a` is old.
+  while (!(await page.locator(".key-row", { hasText: "a 1" }).count())) {
+    assert.ok(await id(page, "run").count(), "no earlier moment has the old value");
     await page.keyboard.press("[");
     await drawn(page);
   }
