@@ -62,6 +62,8 @@ test("keys and revisions: ranges, the past, compaction, and many keys", async (t
   await shows(".version", ["3", "4"]);
   await shows(".flag", ["compacted", "read at 3"]);
   assert.deepEqual(await violations(page), []);
+  await type("get a --rev=9223372036854775807");
+  await shows(".flag.is-late", ["read at 9223372036854775807"]);
 
   await page.evaluate(() =>
     Promise.all(

@@ -83,7 +83,7 @@ pub(super) fn draw(scene: &Scene) -> Drawn {
         let row = foot + number;
         cells.push(axis.cell(classes!("marker", class), (at, at), &format!("2/{row}"), html! {}));
         // The label extends to the side that has room.
-        let is_late = 2 * at > axis.first + axis.last;
+        let is_late = at > axis.first.midpoint(axis.last);
         let columns = if is_late { (axis.first, at) } else { (at, axis.last) };
         let class = classes!("flag", class, is_late.then_some("is-late"));
         cells.push(axis.cell(class, columns, &row.to_string(), label.into()));
