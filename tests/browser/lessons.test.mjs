@@ -147,7 +147,7 @@ test("the pages around lessons have no fault that axe-core finds", async (t) => 
   const page = await open(await browser(t));
   const look = async (what) => assert.deepEqual(await violations(page), [], what);
   await look("the front page");
-  for (const place of ["server", "compare"]) {
+  for (const place of ["course", "server", "compare"]) {
     await page.evaluate((place) => (location.hash = place), place);
     await page.locator("#classroom-heading:focus").waitFor(PATIENCE);
     await look(place);

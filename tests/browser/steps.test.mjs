@@ -90,7 +90,10 @@ test("a step begins without the state of the one before", async (t) => {
 
   // The preparation of a step that the learner leaves at once does not go on in the next one.
   await page.evaluate(() => (location.hash = "lesson=operations&step=quota"));
-  await page.waitForFunction(async () => (await window.coracle.keys().catch(() => ({}))).count > 0);
+  await page.locator("[data-step=quota]").waitFor(PATIENCE);
+  const count = () => page.evaluate(() => window.coracle.keys().then((it) => it.count, () => 0));
+  const end = Date.now() + PATIENCE.timeout;
+  while (!(await count())) assert.ok(Date.now() < end, "the preparation has written no key");
   await begin(page, "operations", "size");
   await lab(page).run(1_000);
   assert.equal((await lab(page).keys()).count, 0);
@@ -105,9 +108,9 @@ test("a step takes no command before it is prepared, and shortcuts after a choic
     const input = document.querySelector("#terminal-input");
     if (!input || !document.querySelector("[data-step=quota][data-state=preparing]")) return null;
     input.dispatchEvent(new KeyboardEvent("keydown", { key: "Enter", bubbles: true }));
-    return [document.querySelectorAll(".run-button:enabled").length];
+    return [":enabled", ":disabled"].map((it) => !!document.querySelector(`.run-button${it}`));
   });
-  assert.deepEqual(await enabled.jsonValue(), [0]);
+  assert.deepEqual(await enabled.jsonValue(), [false, true]);
   await id(page, "notice").getByText("not ready yet").waitFor();
 
   await begin(page, "elections", "failover", { pause: false });
