@@ -147,9 +147,14 @@ test("the pages around lessons have no fault that axe-core finds", async (t) => 
   const page = await open(await browser(t));
   const look = async (what) => assert.deepEqual(await violations(page), [], what);
   await look("the front page");
-  for (const place of ["course", "server", "compare"]) {
+  const marks = {
+    course: ".has-article [data-testid=lesson-link]",
+    server: "#classroom-heading:focus",
+    compare: "[data-testid=comparison]",
+  };
+  for (const [place, mark] of Object.entries(marks)) {
     await page.evaluate((place) => (location.hash = place), place);
-    await page.locator("#classroom-heading:focus").waitFor(PATIENCE);
+    await page.locator(mark).first().waitFor(PATIENCE);
     await look(place);
   }
 });
