@@ -88,6 +88,12 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
     execute(run, Context { environment, parsed, handles_interrupts: Cell::new(false) }).await
 }
 
+/// The full names of the command and its subcommands that `words` select, such as `lease`, `grant`.
+pub fn command_names(words: &[String]) -> Vec<&'static str> {
+    let mut words = words.iter().map(|word| word.as_bytes().to_vec()).collect();
+    descend(&ROOT, &mut words).iter().skip(1).map(|command| command.name).collect()
+}
+
 async fn execute(run: Run, context: Context<'_>) -> i32 {
     if context.parsed.is_on("debug") {
         for flag in &GLOBAL {

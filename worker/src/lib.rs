@@ -6,6 +6,7 @@
 //! | [`conductor`] | virtual time, the network, the visitor's actions |
 //! | [`looks`] | queries about the laboratory's state, with stable JSON formats |
 //! | `client` | the terminal's commands and changes of the membership |
+//! | [`shell`] | finds the commands in a text that is pasted into the terminal |
 //! | [`node`] | a process that runs the store's node, as a function of its inputs |
 //! | [`outlook`] | whether the cluster can commit a write |
 //! | `trouble` | what can make a write fail although its nodes reach each other |
@@ -21,9 +22,11 @@ pub mod looks;
 pub mod node;
 pub mod outlook;
 pub mod protocol;
+pub mod shell;
 mod trouble;
 
 pub use client::split_words;
+pub use shell::{ShellCommand, split_commands};
 
 /// Encodes a message between conductor and node.
 ///

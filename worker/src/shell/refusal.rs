@@ -1,0 +1,46 @@
+//! The sentences for what the terminal cannot do. Each names the cause and what to do instead.
+
+use super::COMMANDS_MAX;
+
+pub(super) const PIPE: &str = "this terminal has no pipes (|). Run the command of etcdctl alone. If the | is a part of a \
+     value, put the value in single quotes.";
+pub(super) const OR: &str = "this terminal has no ||. Run the commands one at a time.";
+pub(super) const REDIRECTION: &str = "this terminal has no files to redirect to or from (> and <). Remove the redirection. If \
+     the sign is a part of a value, put the value in single quotes.";
+pub(super) const SUBSTITUTION: &str = "this terminal cannot insert the output of a command, as $(…) and `…` do. Run the inner \
+     command first, and copy its result.";
+pub(super) const OLD_API: &str = "ETCDCTL_API=2 selects etcd's old API, which is not available. Use the commands of version \
+     3, such as put and get.";
+pub(super) const CUT_OFF: &str = "the transaction ends after its comparisons. Paste it together with its requests, or type \
+     txn alone and then its lines.";
+pub(super) const TOO_LONG: &str = "this text is too long for the terminal. Paste it in parts.";
+
+pub(super) fn too_many() -> String {
+    format!("the terminal takes at most {COMMANDS_MAX} commands at a time. Paste them in parts.")
+}
+
+pub(super) fn variable(name: &str) -> String {
+    format!(
+        "this terminal has no variables. Write the value in place of ${name}. If the $ is a part \
+         of a value, put the value in single quotes."
+    )
+}
+
+pub(super) fn open_heredoc(end: &str) -> String {
+    format!(
+        "the input after << has no last line {end}. Paste all lines together, or type txn without \
+         << and then its lines."
+    )
+}
+
+pub(super) fn program(name: &str) -> String {
+    let name: String = name.chars().take(40).collect();
+    let instead = match name.as_str() {
+        "curl" | "wget" => "Send the same request with put, get, del or txn.",
+        "docker" | "kubectl" | "ssh" => "Remove all words before etcdctl.",
+        "etcd" | "coracle" => "The cluster is already running, so remove this line.",
+        "for" | "while" => "It has no loops, so write each command in a line of its own.",
+        _ => "Remove this line. The command help lists all commands.",
+    };
+    format!("this terminal runs only commands of etcdctl, and \"{name}\" is not one. {instead}")
+}
