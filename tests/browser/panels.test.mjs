@@ -30,7 +30,7 @@ test("the logs of all nodes show what stays, and what will be overwritten", asyn
   await lost.waitFor(PATIENCE);
   await lost.hover();
   const about = id(page, "log-about");
-  await about.getByText(/put \/goes\. It never reached a majority/).waitFor();
+  await about.getByText(/put \/goes\. It was never committed/).waitFor();
   assert.deepEqual(await violations(page), []);
   assert.equal(await overflow(page), 0);
 
@@ -113,7 +113,7 @@ test("a command tells who answered it, and its way through the cluster can be fo
     `Node ${first} adds it to its log, as entry`,
     `Node ${first} has saved the entry to its disk.`,
     `Node ${first} hears from node`,
-    `Node ${first} knows that a majority has the entry`,
+    `Node ${first} knows that the entry is committed`,
     `Node ${rest[0]} applies the entry`,
     "The client has the answer.",
   ]) await panel.getByText(step).first().waitFor(PATIENCE);

@@ -38,7 +38,7 @@ pub(crate) struct Entry {
 pub(crate) enum Fate {
     Applied,
     Committed,
-    /// The node does not know yet whether a majority has the entry.
+    /// The node does not know yet whether the entry is committed.
     Waiting,
     /// Another entry is committed at its index or before it.
     Overwritten,

@@ -1,7 +1,7 @@
 //! The words that need an explanation, and the search for them in a text.
 
 /// Each word in all its forms, with its meaning.
-const WORDS: [(&[&str], &str); 27] = [
+const WORDS: &[(&[&str], &str)] = &[
     (
         &["term", "terms"],
         "A term is the time of one leader at most: each election begins a new term, with the next \
@@ -44,8 +44,9 @@ const WORDS: [(&[&str], &str); 27] = [
          leader.",
     ),
     (
-        &["committed"],
-        "Committed: a majority has this log entry on disk, so it can no longer be lost.",
+        &["committed", "commit", "commits"],
+        "Committed: the entry is final. A leader commits an entry of its own term when a majority \
+         has it on disk, and with it all earlier entries.",
     ),
     (
         &["applied", "applies"],
@@ -73,7 +74,10 @@ const WORDS: [(&[&str], &str); 27] = [
         &["leases", "lease"],
         "A lease is a time limit for keys: when no client renews it in time, its keys are deleted.",
     ),
-    (&["watches", "watch"], "A watch tells a client about each change of the keys that it names."),
+    (
+        &["watches", "watch", "watcher", "watchers"],
+        "A watch tells a client about each change of the keys that it names.",
+    ),
     (
         &["heartbeats", "heartbeat"],
         "With heartbeats the leader tells the others, several times a second, that it is there.",
@@ -96,7 +100,7 @@ const WORDS: [(&[&str], &str); 27] = [
     ),
     (&["serializable"], "A serializable read gives what this one node has, which can be old."),
     (
-        &["compacted", "compaction"],
+        &["compacted", "compaction", "compact", "compacts"],
         "Compacted: old values from before a revision are deleted, to save space.",
     ),
     (
@@ -107,6 +111,86 @@ const WORDS: [(&[&str], &str); 27] = [
     (
         &["jitter"],
         "Jitter: each message takes a little longer than the delay, by a random time up to this.",
+    ),
+    (&["Raft"], "Raft is the algorithm with which the nodes elect a leader and agree on one log."),
+    (
+        &["node", "nodes"],
+        "A node is one running etcd server, with its own disk and its own copy of the data.",
+    ),
+    (
+        &["transaction", "transactions"],
+        "A transaction compares keys, and then runs one of two lists of requests. No other write \
+         can come between these steps.",
+    ),
+    (
+        &["prefix", "prefixes"],
+        "A prefix is the beginning of a key. It selects all keys that begin with it.",
+    ),
+    (
+        &["fencing token", "fencing tokens"],
+        "A fencing token is a number that grows with each new holder of a lock. A resource that \
+         checks it can refuse a former holder.",
+    ),
+    (
+        &["lock", "locks"],
+        "A lock lets one client at a time do a job. In etcd, the client with the oldest key under \
+         the lock's name holds it.",
+    ),
+    (
+        &["quota"],
+        "The quota is the size limit of a node's database. Above it, etcd refuses new data.",
+    ),
+    (
+        &["alarm", "alarms"],
+        "An alarm is a problem that the cluster has recorded, such as a full database. It \
+         restricts requests until an operator disarms it.",
+    ),
+    (
+        &["defragment", "defragments", "defragmented", "defragmenting", "defragmentation"],
+        "To defragment is to rewrite a node's database file without the space that compaction has \
+         freed, so that the file shrinks.",
+    ),
+    (
+        &["sync", "syncs", "synced", "fsync"],
+        "To sync is to wait until the disk has really stored the data, so that it survives a \
+         power cut.",
+    ),
+    (
+        &["controller", "controllers"],
+        "A controller is a program of Kubernetes that watches what is wanted, and changes what \
+         exists until both agree.",
+    ),
+    (&["pod", "pods"], "A pod is one running copy of an application in Kubernetes."),
+    (&["ReplicaSet", "ReplicaSets"], "A ReplicaSet tells Kubernetes how many equal pods must run."),
+    (
+        &["deployment", "deployments"],
+        "A deployment tells Kubernetes which version of an application must run, and in how many \
+         pods.",
+    ),
+    (&["API server"], "The API server is the only part of Kubernetes that reads and writes etcd."),
+    (
+        &["TTL", "time to live"],
+        "The TTL (time to live) is the number of seconds that a lease lasts without being \
+         renewed.",
+    ),
+    (
+        &["partition", "partitions"],
+        "In a partition, the network is split: some nodes run but cannot reach the others.",
+    ),
+    (
+        &["election timeout"],
+        "The election timeout is how long a follower waits without hearing from a leader before \
+         it tries to become the leader.",
+    ),
+    (&["stale"], "Stale data was right earlier, but has been changed since."),
+    (
+        &["checksum", "checksums"],
+        "A checksum is a number computed from data and stored with it. It shows whether the data \
+         was damaged.",
+    ),
+    (
+        &["progress notice", "progress notices", "progress notification"],
+        "A progress notice tells a watcher that it has received all events up to a revision.",
     ),
 ];
 
@@ -131,9 +215,16 @@ pub(crate) enum Piece<'a> {
 
 /// Splits a text at the first occurrence of each word.
 pub(crate) fn split(text: &str) -> Vec<Piece<'_>> {
+    // Almost every caption names a node, and the picture beside it shows what that is.
+    split_at(text, &|word| word != "node")
+}
+
+/// The same for the words whose first form `is_wanted`.
+pub(crate) fn split_at<'a>(text: &'a str, is_wanted: &dyn Fn(&str) -> bool) -> Vec<Piece<'a>> {
     let mut found: Vec<(usize, usize)> = Vec::new();
-    for (forms, _) in &WORDS {
-        let places = forms.iter().filter_map(|form| find(text, form));
+    let lower = text.to_ascii_lowercase();
+    for (forms, _) in WORDS.iter().filter(|(forms, _)| is_wanted(forms[0])) {
+        let places = forms.iter().filter_map(|form| find(&lower, &form.to_ascii_lowercase()));
         found.extend(places.min_by_key(first_and_longest));
     }
     // If words overlap, the one that begins first is used, or the longer one.
@@ -185,6 +276,7 @@ mod tests {
         let caption = "Node 1 is the leader of term 2. The leader determines the last entry.";
         assert_eq!(words(caption), ["leader", "term", "last entry"]);
         assert_eq!(words("A pre-vote, logged."), ["pre-vote"]);
+        assert_eq!(words("Über Leases: raft"), ["Leases", "raft"]);
         assert_eq!(words(""), [""; 0]);
         let whole: String = split(caption)
             .into_iter()
@@ -197,10 +289,10 @@ mod tests {
 
     #[test]
     fn every_form_of_a_word_has_its_meaning() {
-        for (forms, expected) in &WORDS {
+        for (forms, expected) in WORDS {
             for form in *forms {
                 assert_eq!(meaning(form), Some(*expected), "{form}");
-                assert_eq!(split(form), [Piece::Word(form)]);
+                assert_eq!(split_at(form, &|_| true), [Piece::Word(form)]);
             }
         }
     }

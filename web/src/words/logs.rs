@@ -50,14 +50,14 @@ pub(crate) fn about_entry(at: NodeNumber, entry: &Entry, command: &str) -> Strin
             format!("{who} has applied it: the node's data contains this change.")
         }
         Fate::Committed => format!(
-            "It is committed: a majority has it, so it cannot be lost. {who} has not yet applied \
-             it to its data."
+            "It is committed, so it cannot be lost. {who} has not yet applied it to its data."
         ),
         Fate::Waiting => format!(
-            "{who} does not know yet that it is committed. Until a majority has it, it can be lost."
+            "{who} does not know whether it is committed. Until a leader commits it, it can be \
+             lost."
         ),
         Fate::Overwritten => format!(
-            "It never reached a majority, and the cluster has committed another entry instead. \
+            "It was never committed, and the cluster has committed another entry instead. \
              The leader overwrites it when it reaches {}.",
             node(at)
         ),

@@ -34,7 +34,7 @@ pub(crate) fn step(step: &Step) -> String {
             format!("{who} hears from {other} that the entry is on its disk.")
         }
         Passed::Committed => {
-            format!("{who} knows that a majority has the entry: it is committed and stays.")
+            format!("{who} knows that the entry is committed: it cannot be lost.")
         }
         Passed::Dropped => {
             format!("{who} removes the entry from its log: the new leader has another one there.")

@@ -32,8 +32,8 @@ pub(crate) fn now(tour: &Tour) -> String {
             format!("Node {leader} has won a majority of the votes. All writes go through it.")
         }
         Tour::Writing { .. } => {
-            "In slow motion: the leader copies the entry to the others. When a \
-                                 majority has it, it is committed, and turns solid."
+            "In slow motion: the leader copies its new entry to the others. When a majority has \
+             it, the leader commits it, and it turns solid."
                 .to_owned()
         }
         Tour::Written { leader, .. } => {

@@ -173,7 +173,7 @@ fn event(who: &str, event: &Event, names: &Names) -> String {
             format!("{who} has saved {bytes} bytes of its log to disk.")
         }
         Event::Committed { index } => {
-            format!("{who} knows that entry {index} is committed: a majority has it.")
+            format!("{who} knows that entry {index} is committed: it cannot be lost.")
         }
         Event::Applied { index, revision, change, .. } => {
             format!("{who} applies entry {index}: {}.", changed(change, *revision, names))
