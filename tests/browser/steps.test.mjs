@@ -30,7 +30,8 @@ test("in every step and layout, what the text names is visible without scrolling
 test("the first step has at most 15 controls, and one of them opens all tools", async (t) => {
   const page = await open(await browser(t, { viewport }), "#lesson=keys");
   await state(page, "ready").waitFor(PATIENCE);
-  const controls = page.locator("a, button, input, select, summary, [role=button], [tabindex='0']");
+  const controls = page.locator(
+    "a, button, input, textarea, select, summary, [role=button], [tabindex='0']");
   const count = () =>
     controls.evaluateAll((all) => all.filter((it) => it.checkVisibility()).length);
   assert.ok((await count()) <= 15, `${await count()} controls`);

@@ -39,6 +39,7 @@ pub(crate) mod steps;
 pub(crate) mod stores;
 pub(crate) mod tabs;
 pub(crate) mod terminal;
+mod terminal_queue;
 pub(crate) mod terminal_shape;
 pub(crate) mod time_bar;
 pub(crate) mod timeline;

@@ -1,8 +1,9 @@
 //! The terminal, which runs commands of etcdctl, also several at the same time.
 //!
 //! A line goes to the command that waits for input (`txn`, interactive `watch`), if there is one.
-//! Otherwise, it starts a new command.
+//! Otherwise, it starts a new command. A text with line breaks is entered as soon as it is pasted.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use coracle_worker::protocol::NodeNumber;
@@ -12,6 +13,7 @@ use super::icon::{Icon, icon};
 use super::node_select::{Choice, node_select};
 use super::output::Output;
 use super::steps::Follow;
+use super::terminal_queue::{Queue, reader};
 use crate::dom;
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::state::Msg;
@@ -43,8 +45,10 @@ pub(crate) fn Terminal() -> Html {
     let view = use_slice((), |state, ()| (state.tab, state.display.clone(), state.is_focused()));
     let (is_large, is_focused) = (view.1.is_terminal_large, view.2);
     let visitor = use_visitor();
+    let waiting = use_state_eq(|| 0);
+    let queue = use_memo((), |()| Queue::new(visitor.clone(), waiting.setter()));
     let resize = Callback::from(move |_| visitor.dispatch(Msg::LargeTerminal(!is_large)));
-    use_effect_with((runs.len(), size, ended, choices.len(), is_paused, view), |_| {
+    use_effect_with((runs.len(), size, ended, choices.len(), *waiting, is_paused, view), |_| {
         if let Some(scroll) = dom::element(SCROLL) {
             dom::follow_end(&scroll);
         }
@@ -69,27 +73,34 @@ pub(crate) fn Terminal() -> Html {
                 if runs.is_empty() && is_focused {
                     <p class="faint terminal-empty">{ text::OUTPUT }</p>
                 } else if runs.is_empty() {
-                    <p class="faint">
-                        { text::TRY }
-                        { for text::EXAMPLES.iter().enumerate().map(|(index, example)| html! {
-                            <>
-                                if index > 0 { { ", " } }
-                                <code>{ *example }</code>
-                            </>
-                        }) }
-                        { text::KEYS }
-                    </p>
+                    { examples() }
                 }
                 { for runs.iter().map(|run| html! { <RunView key={run.id} run={run.clone()} /> }) }
                 if !choices.is_empty() { <p class="faint">{ choices.join("  ") }</p> }
+                if *waiting > 0 { <p class="faint">{ text::waiting(*waiting) }</p> }
                 if is_paused {
                     <p class="faint">
                         { text::PAUSED }
                     </p>
                 }
             </div>
-            <Prompt choices={choices.clone()} />
+            <Prompt choices={choices.clone()} queue={(*queue).clone()} />
         </div>
+    }
+}
+
+fn examples() -> Html {
+    html! {
+        <p class="faint">
+            { text::TRY }
+            { for text::EXAMPLES.iter().enumerate().map(|(index, example)| html! {
+                <>
+                    if index > 0 { { ", " } }
+                    <code>{ *example }</code>
+                </>
+            }) }
+            { text::KEYS }
+        </p>
     }
 }
 
@@ -126,6 +137,7 @@ fn RunView(props: &RunProps) -> Html {
 
 #[derive(Properties, PartialEq)]
 struct PromptProps {
+    queue: Queue,
     choices: UseStateHandle<Vec<String>>,
 }
 
@@ -142,16 +154,26 @@ fn Prompt(props: &PromptProps) -> Html {
     let line = use_state(String::new);
     let node = use_state(|| None::<NodeNumber>);
     let history = use_mut_ref(History::default);
-    let reader = use_slice((), |state, ()| reader(&state.runs.all()));
+    let reader = use_slice((), |state, ()| reader(&state.runs.all()).map(|reader| reader.id));
+    let typing = Rc::new(Typing {
+        visitor,
+        queue: props.queue.clone(),
+        choices: props.choices.clone(),
+        history,
+        node: *node,
+        reader,
+    });
     let oninput = {
-        let line = line.clone();
-        Callback::from(move |event: InputEvent| line.set(dom::value(&event)))
+        let (line, typing) = (line.clone(), typing.clone());
+        Callback::from(move |event: InputEvent| {
+            let text = dom::value(&event);
+            line.set(if text.contains('\n') { typing.enter(text) } else { text });
+        })
     };
     let onkeydown = {
-        let (line, choices, node) = (line.clone(), props.choices.clone(), *node);
+        let line = line.clone();
         Callback::from(move |event: KeyboardEvent| {
-            let prompt = Typing { visitor: &visitor, line: &line, choices: &choices, node, reader };
-            if let Some(next) = prompt.key(&event, &mut history.borrow_mut()) {
+            if let Some(next) = typing.key(&event, dom::value(&event)) {
                 event.prevent_default();
                 line.set(next);
             }
@@ -176,48 +198,55 @@ fn Prompt(props: &PromptProps) -> Html {
             <span class="prompt" aria-hidden="true">
                 { if reader.is_some() { "input>" } else { "etcdctl" } }
             </span>
-            <input id={INPUT} data-testid="terminal-input" value={(*line).clone()} {oninput}
+            // An `input` would replace the line breaks of a pasted text by spaces.
+            <textarea id={INPUT} data-testid="terminal-input" value={(*line).clone()} {oninput}
+                rows="1" wrap="off" aria-multiline="false"
                 {onkeydown} autocomplete="off" autocapitalize="off" spellcheck="false"
                 aria-label={text::COMMAND_LINE} autocorrect="off" enterkeyhint="send" />
         </div>
     }
 }
 
-/// The line that the visitor is typing.
-struct Typing<'a> {
-    visitor: &'a Visitor,
-    line: &'a str,
-    choices: &'a UseStateHandle<Vec<String>>,
+/// What the keys in the command line act on.
+struct Typing {
+    visitor: Visitor,
+    queue: Queue,
+    choices: UseStateHandle<Vec<String>>,
+    history: Rc<RefCell<History>>,
     node: Option<NodeNumber>,
     /// The command that waits for input, if there is one.
     reader: Option<u64>,
 }
 
-impl Typing<'_> {
+impl Typing {
+    /// Enters a text, and returns what remains in the command line.
+    fn enter(&self, text: String) -> String {
+        if self.visitor.store.read().classroom.is_preparing() {
+            self.visitor.notice(words::classroom::NOT_READY);
+            return text;
+        }
+        self.queue.enter(&text, self.node);
+        self.history.borrow_mut().remember(text.trim_end_matches('\n'));
+        self.choices.set(Vec::new());
+        String::new()
+    }
+
     /// The line after a key was pressed, or `None` if the browser must handle the key.
-    fn key(&self, event: &KeyboardEvent, history: &mut History) -> Option<String> {
+    fn key(&self, event: &KeyboardEvent, line: String) -> Option<String> {
         let is_control = event.ctrl_key();
         match event.key().as_str() {
-            "Enter" if self.visitor.store.read().classroom.is_preparing() => {
-                self.visitor.notice(words::classroom::NOT_READY);
-                Some(self.line.into())
-            }
-            "Enter" => {
-                enter(self.visitor, self.line, self.node, self.reader);
-                history.remember(self.line);
-                self.choices.set(Vec::new());
-                Some(String::new())
-            }
+            "Enter" => Some(self.enter(line)),
             // On an empty line, the Tab key moves the focus as usual.
-            "Tab" if !self.line.trim().is_empty() && !event.shift_key() => {
-                let (completed, offered) = complete(self.line);
+            "Tab" if !line.trim().is_empty() && !event.shift_key() => {
+                let (completed, offered) = complete(&line);
                 self.choices.set(offered);
                 Some(completed)
             }
-            "ArrowUp" => history.walk(true),
-            "ArrowDown" => history.walk(false),
+            "ArrowUp" => self.history.borrow_mut().walk(true),
+            "ArrowDown" => self.history.borrow_mut().walk(false),
             "c" if is_control && !dom::has_selection() => {
-                interrupt_last(self.visitor);
+                self.queue.cancel();
+                interrupt_last(&self.visitor);
                 Some(String::new())
             }
             "d" if is_control => self.reader.map(|id| {
@@ -226,7 +255,7 @@ impl Typing<'_> {
             }),
             "l" if is_control => {
                 self.visitor.dispatch(Msg::ClearRuns);
-                Some(self.line.into())
+                Some(line)
             }
             _ => None,
         }
@@ -235,7 +264,9 @@ impl Typing<'_> {
 
 impl History {
     fn remember(&mut self, line: &str) {
-        if !line.trim().is_empty() && self.lines.last().map(String::as_str) != Some(line) {
+        // The command line cannot show a text with several lines.
+        let is_line = !line.trim().is_empty() && !line.contains('\n');
+        if is_line && self.lines.last().map(String::as_str) != Some(line) {
             self.lines.push(line.into());
         }
         if self.lines.len() > HISTORY_MAX {
@@ -249,28 +280,6 @@ impl History {
         let next = if back { self.at.checked_sub(1)? } else { self.at + 1 };
         self.at = next.min(self.lines.len());
         Some(self.lines.get(self.at).cloned().unwrap_or_default())
-    }
-}
-
-/// The newest running command that reads its standard input.
-fn reader(runs: &[Rc<Run>]) -> Option<u64> {
-    let reads = |run: &&Rc<Run>| {
-        let mut words = run.line.split_whitespace();
-        match words.next() {
-            Some("txn") => true,
-            Some("watch") => words.any(|word| word == "-i" || word == "--interactive"),
-            _ => false,
-        }
-    };
-    runs.iter().rev().filter(|run| run.is_running()).find(reads).map(|run| run.id)
-}
-
-fn enter(visitor: &Visitor, line: &str, node: Option<NodeNumber>, reader: Option<u64>) {
-    match (reader, line.trim()) {
-        (Some(id), _) => visitor.input(id, Some(line.into())),
-        (None, "") => {}
-        (None, "clear") => visitor.dispatch(Msg::ClearRuns),
-        (None, line) => drop(visitor.exec(line, node, &[])),
     }
 }
 

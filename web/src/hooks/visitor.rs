@@ -87,7 +87,7 @@ impl Visitor {
     }
 
     /// Returns whether an earlier moment is shown. It cannot be changed, which a notice explains.
-    fn refuses_in_past(&self) -> bool {
+    pub(crate) fn refuses_in_past(&self) -> bool {
         let is_past = self.store.read().is_looking_back();
         if is_past {
             self.notice(timeline::CHOOSE);

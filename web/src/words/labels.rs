@@ -271,6 +271,24 @@ pub(crate) mod terminal {
     pub(crate) const LARGE: &str = "Large terminal";
     pub(crate) const SHOW_ALL: &str = "Show all of it";
     pub(crate) const ABANDONED: &str = "A new experiment was started, which ended this command.\n";
+    pub(crate) const NO_COMMAND: &str = "Nothing was run: this is not a command of etcdctl. The \
+                                         terminal does not keep variables, and does not need \
+                                         ETCDCTL_API or ENDPOINTS.";
+    pub(crate) const QUEUE_FULL: &str =
+        "Error: too many commands are waiting. Paste these again later, or press Ctrl-C.";
+    pub(crate) const NOT_CONTINUED: &str =
+        "The command before && has failed, so the remaining commands were not run.";
+
+    pub(crate) fn refused(sentence: &str) -> String {
+        format!("Error: {sentence}\nNothing was run.")
+    }
+
+    pub(crate) fn waiting(count: usize) -> String {
+        match count {
+            1 => "1 more command waits. Ctrl-C cancels it.".into(),
+            _ => format!("{count} more commands wait. Ctrl-C cancels them."),
+        }
+    }
 }
 
 pub(crate) mod feed {

@@ -40,7 +40,7 @@ impl Variables {
                 (Some(quote), _) if quote == letter => open = None,
                 (Some('\''), _) => {}
                 (None, '"' | '\'') => open = Some(letter),
-                (_, '\\') => drop(letters.next()),
+                (_, '\\') => _ = letters.next(),
                 (_, '$') => {
                     let name = name(letters.as_str().trim_start_matches('{'));
                     let is_set = || self.0.iter().any(|it| self::name(it) == name);

@@ -1,0 +1,44 @@
+// The terminal runs what a visitor pastes from a manual.
+import { test } from "node:test";
+import { assert, browser, lab, open } from "./harness.mjs";
+import { begin } from "./learner.mjs";
+import { PATIENCE, id, type } from "./visitor.mjs";
+
+test("pasted commands run one after the other, or not at all", async (t) => {
+  const context = await browser(t, { permissions: ["clipboard-read", "clipboard-write"] });
+  const page = await open(context, "#course");
+  await begin(page, "keys", "no-folders", { pause: false });
+  await lab(page).speed(4);
+  const [input, output] = [id(page, "terminal-input"), id(page, "terminal-output")];
+  const prints = (text) => id(page, "run").filter({ hasText: text }).first().waitFor(PATIENCE);
+
+  const manual = "$ etcdctl watch w &\r\n$ ETCDCTL_API=3 etcdctl put w \\\r\n “a b”\r\nOK\r\n";
+  await page.evaluate((text) => navigator.clipboard.writeText(text), manual);
+  await input.press("ControlOrMeta+v");
+  await input.press("Enter");
+  await prints(/PUT\s+w\s+a b/);
+
+  await input.fill("etcdctl txn <<'END'\nvalue(\"w\") = \"a b\"\n\nput t 1\n\n\nEND\nget t");
+  await prints(/get t\s*t\s+1/);
+  await input.fill("-w json txn");
+  await input.press("Enter");
+  await page.keyboard.insertText("\nput t 2\n\n\nget t\n");
+  await prints(/get t\s*t\s+2/);
+
+  await input.fill("put t 3\nget t | grep 3");
+  await prints("no pipes");
+  await input.fill("get t --rev=999 && put t 4");
+  await input.press("Enter");
+  await id(page, "notice").getByText("&&").waitFor(PATIENCE);
+
+  // While time is paused, the first command cannot end.
+  for (const end of [() => input.press("Control+c"), () => begin(page, "keys", "first-key")]) {
+    await lab(page).pause();
+    await input.fill("get t\nput t 5\nput t 6");
+    await output.getByText("2 more commands").waitFor();
+    await end();
+    await lab(page).speed(4);
+    assert.doesNotMatch((await type(page, "get t")).text, /[3-6]/);
+    assert.doesNotMatch(await output.innerText(), /more commands|put t 5/);
+  }
+});

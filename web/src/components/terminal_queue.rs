@@ -1,0 +1,204 @@
+//! Runs the commands of a text that was entered into the terminal, one after the other.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use coracle_worker::protocol::{Nanos, NodeNumber, Report, Stream};
+use coracle_worker::shell::{self, COMMANDS_MAX, Kind, Next, ShellCommand, TRANSACTION_PARTS};
+use yew::platform::spawn_local;
+use yew::prelude::*;
+
+use crate::dom;
+use crate::hooks::Visitor;
+use crate::state::Msg;
+use crate::state::runs::{Run, Source};
+use crate::words::labels::terminal as text;
+
+/// How often the queue looks whether the next command may begin.
+const POLL_MS: u32 = 20;
+/// The virtual time in which a watch reaches its node, so that it sees the next command's write.
+const HEAD_START: Nanos = 200_000_000;
+/// etcdctl's exit codes for wrong arguments and for Ctrl-C.
+const REFUSED: i32 = 128;
+const INTERRUPTED: i32 = 130;
+
+/// A command that waits for input.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) struct Reader {
+    pub(super) id: u64,
+    /// For a transaction, the number of its complete parts.
+    parts: Option<usize>,
+}
+
+/// The newest running command that reads its standard input.
+pub(super) fn reader(runs: &[Rc<Run>]) -> Option<Reader> {
+    let reads = |run: &Rc<Run>| match Kind::of(&run.line) {
+        Kind::Transaction => {
+            let typed = run.output.iter().filter(|(source, _)| *source == Source::Typed);
+            let lines = typed.flat_map(|(_, data)| data.split_inclusive(|byte| *byte == b'\n'));
+            let parts = lines.filter(|line| line.trim_ascii().is_empty()).count();
+            (parts < TRANSACTION_PARTS).then_some(Reader { id: run.id, parts: Some(parts) })
+        }
+        Kind::InteractiveWatch => Some(Reader { id: run.id, parts: None }),
+        Kind::Endless | Kind::Other => None,
+    };
+    runs.iter().rev().filter(|run| run.is_running()).find_map(reads)
+}
+
+struct Waiting {
+    command: ShellCommand,
+    next: Next,
+    node: Option<NodeNumber>,
+}
+
+#[derive(Default)]
+struct Shared {
+    waiting: VecDeque<Waiting>,
+    /// Counts the cancellations, so that a task does not continue with later commands.
+    round: u32,
+}
+
+/// The commands that have not begun yet.
+#[derive(Clone)]
+pub(super) struct Queue {
+    visitor: Visitor,
+    shared: Rc<RefCell<Shared>>,
+    /// Receives the number of waiting commands.
+    count: UseStateSetter<usize>,
+}
+
+impl PartialEq for Queue {
+    fn eq(&self, other: &Queue) -> bool {
+        Rc::ptr_eq(&self.shared, &other.shared)
+    }
+}
+
+impl Queue {
+    pub(super) fn new(visitor: Visitor, count: UseStateSetter<usize>) -> Queue {
+        Queue { visitor, shared: Rc::default(), count }
+    }
+
+    /// Passes `entered` to the command that waits for input, and runs the rest of it.
+    pub(super) fn enter(&self, entered: &str, node: Option<NodeNumber>) {
+        let lines = format!("{}\n", entered.strip_suffix('\n').unwrap_or(entered));
+        let mut rest = lines.as_str();
+        let reader = reader(&self.visitor.store.read().runs.all());
+        if let Some(Reader { id, parts }) = reader {
+            let input = match parts {
+                Some(parts) => shell::take_transaction(&mut rest, parts),
+                None => std::mem::take(&mut rest).lines().map(str::to_owned).collect(),
+            };
+            input.into_iter().for_each(|line| self.visitor.input(id, Some(line)));
+        }
+        let rest = rest.strip_suffix('\n').unwrap_or(rest);
+        match shell::split_script(rest) {
+            Ok(script) if script.is_empty() => {
+                if reader.is_none() && !rest.trim().is_empty() {
+                    self.answer(rest, text::NO_COMMAND, 0);
+                }
+            }
+            Ok(script) => self.add(script, node, reader.map(|reader| reader.id), rest),
+            Err(sentence) => self.answer(rest, &text::refused(&sentence), REFUSED),
+        }
+    }
+
+    /// Forgets the waiting commands.
+    pub(super) fn cancel(&self) {
+        let mut shared = self.shared.borrow_mut();
+        shared.waiting.clear();
+        shared.round += 1;
+        self.count.set(0);
+    }
+
+    fn add(
+        &self,
+        script: Vec<(ShellCommand, Next)>,
+        node: Option<NodeNumber>,
+        after: Option<u64>,
+        entered: &str,
+    ) {
+        let before = self.shared.borrow().waiting.len();
+        match &script[..] {
+            // A single command does not wait, because it may be what the waiting ones need.
+            [(command, _)] if after.is_none() => {
+                self.begin(command, node);
+                return;
+            }
+            _ if before + script.len() > COMMANDS_MAX => {
+                return self.answer(entered, text::QUEUE_FULL, REFUSED);
+            }
+            _ => {}
+        }
+        let waiting = script.into_iter().map(|(command, next)| Waiting { command, next, node });
+        self.shared.borrow_mut().waiting.extend(waiting);
+        self.count.set(self.shared.borrow().waiting.len());
+        if before == 0 {
+            spawn_local(self.clone().run(after));
+        }
+    }
+
+    /// Runs the waiting commands, when the command `after` has ended.
+    async fn run(self, after: Option<u64>) {
+        let (round, attempt) = (self.shared.borrow().round, self.visitor.store.read().attempt);
+        let mut last = after.map(|id| (id, Next::AfterEnd, 0));
+        while self.shared.borrow().round == round {
+            let (run, time, is_over) = {
+                let state = self.visitor.store.read();
+                let run = last.and_then(|(id, ..)| state.runs.get(id));
+                (run, state.lab.time, state.attempt != attempt || state.fatal.is_some())
+            };
+            let code = run.as_ref().map_or(Some(0), |run| run.code);
+            let (next, since) = last.map_or((Next::AfterEnd, 0), |(_, next, at)| (next, at));
+            if is_over || code == Some(INTERRUPTED) {
+                return self.cancel();
+            }
+            if next == Next::IfSucceeded && code.is_some_and(|code| code != 0) {
+                self.visitor.notice(text::NOT_CONTINUED);
+                return self.cancel();
+            }
+            let is_due = code.is_some() || next == Next::AtOnce && time >= since + HEAD_START;
+            if !is_due || self.visitor.store.read().is_looking_back() {
+                dom::rest(POLL_MS).await;
+                continue;
+            }
+            let Some(first) = self.shared.borrow_mut().waiting.pop_front() else { return };
+            last = self.begin(&first.command, first.node).map(|id| (id, first.next, time));
+            let left = self.shared.borrow().waiting.len();
+            self.count.set(left);
+            if left == 0 {
+                return;
+            }
+        }
+    }
+
+    fn begin(&self, command: &ShellCommand, node: Option<NodeNumber>) -> Option<u64> {
+        if command.line == "clear" {
+            self.visitor.dispatch(Msg::ClearRuns);
+            return None;
+        }
+        let input = command.input.as_deref();
+        let id = self.visitor.exec(&command.line, node, input.unwrap_or_default());
+        // `put` reads its value up to the end of the input.
+        if input.is_some() && Kind::of(&command.line) == Kind::Other {
+            self.visitor.input(id, None);
+        }
+        Some(id)
+    }
+
+    /// Shows the first line of a text that is not run, with the reason as its output.
+    fn answer(&self, entered: &str, sentence: &str, code: i32) {
+        if self.visitor.refuses_in_past() {
+            return;
+        }
+        let id = self.visitor.engine().next_id();
+        let entered = entered.trim();
+        let line = entered.split_once('\n').map_or(entered.into(), |(it, _)| format!("{it} …"));
+        let stream = if code == 0 { Stream::Stdout } else { Stream::Stderr };
+        self.visitor.dispatch(Msg::Began { id, line, node: None });
+        let data = format!("{sentence}\n").into_bytes();
+        for report in [Report::Output { id, stream, data }, Report::Exit { id, code }] {
+            self.visitor.dispatch(Msg::Reported(report, dom::now()));
+        }
+    }
+}
