@@ -72,6 +72,7 @@ pub enum Request {
     },
     Speed(Speed),
     SlowMotion(SlowMotion),
+    Lesson(LessonMode),
     /// Lets the messages that are shown in slow motion arrive at once. Later requests wait for
     /// that, so that a command does not overtake the one before it.
     CatchUp,
@@ -153,6 +154,20 @@ pub enum SlowMotion {
     /// Reads and writes.
     All,
 }
+
+/// Whether a lesson judges the terminal's commands. It then gets [`Report::Packet`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum LessonMode {
+    #[default]
+    Off,
+    Running,
+    /// Time passes only while a command waits for its answer, and for [`SETTLE_MS`] after an action
+    /// or a packet of the terminal. Requests that advance time by a given amount are not affected.
+    Waiting,
+}
+
+/// See [`LessonMode::Waiting`].
+pub const SETTLE_MS: u32 = 300;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
@@ -504,6 +519,13 @@ pub enum Report {
         stream: Stream,
         data: Vec<u8>,
     },
+    /// A packet that a command has sent to `node`, or received from it. See [`LessonMode`].
+    Packet {
+        id: u64,
+        node: NodeNumber,
+        at: Nanos,
+        body: Body,
+    },
     /// A command wrote a file, which the page offers to save.
     File {
         id: u64,
@@ -586,6 +608,8 @@ pub struct Frame {
     pub lab: Lab,
     /// Virtual seconds per real second, while [`SlowMotion`] has replaced the chosen speed.
     pub slow_rate: Option<f64>,
+    /// Whether time stands still because of [`LessonMode::Waiting`].
+    pub is_waiting: bool,
     /// Messages sent since the last frame.
     pub sent: Vec<Flight>,
     /// Messages that were lost since the last frame, and when.

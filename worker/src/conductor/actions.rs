@@ -21,6 +21,7 @@ impl Conductor {
         self.check(&action)?;
         self.record(CLIENT, What::Acted(action.clone()));
         self.actions.push((self.now, action.clone()));
+        self.pace.settle_after(self.now);
         self.carry_out(action)
     }
 

@@ -22,6 +22,7 @@ mod entry_labels;
 mod experiment;
 mod history;
 mod labels;
+mod lesson;
 mod logs;
 mod looks;
 mod network;
@@ -46,6 +47,7 @@ use self::clients::Clients;
 pub(crate) use self::clients::is_client;
 use self::experiment::{Experiment, Memory, RememberedNode};
 use self::history::History;
+use self::lesson::LessonCalls;
 use self::logs::Logs;
 use self::looks::Looks;
 use self::network::Links;
@@ -59,8 +61,8 @@ use self::trace::Trace;
 use crate::client::{ClientProcess, Operation};
 use crate::looks::Look;
 use crate::protocol::{
-    Action, Answer, Condition, Flight, Input, MAX_NODES, MessageKind, Nanos, NodeNumber, NodeSetup,
-    PacketId, Record, Report, Request, Settings, Speed, StepInput, What,
+    Action, Answer, Condition, Flight, Input, LessonMode, MAX_NODES, MessageKind, Nanos,
+    NodeNumber, NodeSetup, PacketId, Record, Report, Request, Settings, Speed, StepInput, What,
 };
 
 /// The files of a disk, by name.
@@ -137,6 +139,7 @@ pub struct Conductor {
     followed: Requests,
     /// What the pictures need, if a page shows the experiment.
     recorder: Option<Recorder>,
+    lesson_calls: LessonCalls,
     looks: Looks,
     checker: Checker,
     reports: Vec<Report>,
@@ -207,6 +210,7 @@ impl Conductor {
             logs: Logs::default(),
             followed: Requests::default(),
             recorder: None,
+            lesson_calls: LessonCalls::default(),
             looks: Looks::default(),
             checker: Checker::default(),
             reports: Vec::new(),
@@ -321,6 +325,7 @@ impl Conductor {
             Request::Run { id, millis } => self.run(id, millis),
             Request::Speed(speed) => self.pace.set_speed(speed, self.now),
             Request::SlowMotion(mode) => self.pace.slow = Slowdown::new(mode),
+            Request::Lesson(mode) => self.pace.lesson = mode,
             // `next_request` has held it back until the messages arrived.
             Request::CatchUp => {}
             Request::Step(step) => {
@@ -453,6 +458,7 @@ impl Conductor {
         let mut next = Conductor::begin(boot, speed);
         next.recorder = self.recorder.as_ref().map(|_| Recorder::default());
         next.pace.slow = Slowdown::new(self.pace.slow.mode);
+        next.pace.lesson = self.pace.lesson.min(LessonMode::Running);
         let begin = std::mem::take(&mut next.tasks);
         let unwanted = gone.into_iter().filter(|node| !next.nodes.contains_key(node));
         let kill = ended.into_iter().map(|node| Task::Kill { node });

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::slow_motion::{Slowdown, Transit};
-use crate::protocol::{MILLISECOND, Nanos, Speed, Step};
+use crate::protocol::{LessonMode, MILLISECOND, Nanos, SETTLE_MS, Speed, Step};
 
 /// How far time may advance at full speed before the conductor asks again.
 const FULL_STRIDE: Nanos = 100 * MILLISECOND;
@@ -27,6 +27,9 @@ pub(super) struct Pace {
     pub(super) advancing: BTreeSet<u64>,
     pub(super) step: Option<Step>,
     pub(super) slow: Slowdown,
+    pub(super) lesson: LessonMode,
+    /// Time that waits for the learner stops here.
+    settled: Nanos,
 }
 
 impl Pace {
@@ -41,6 +44,8 @@ impl Pace {
             advancing: BTreeSet::new(),
             step: None,
             slow: Slowdown::default(),
+            lesson: LessonMode::Off,
+            settled: 0,
         }
     }
 
@@ -115,7 +120,19 @@ impl Pace {
         let is_slow = is_wanted && self.run.is_none() && self.slow_rate(now).is_some();
         let arrival = self.slow.arrival(now).filter(|_| is_slow);
         self.real = self.real.max(arrival.unwrap_or(0));
+        self.settled = self.settled.max(arrival.unwrap_or(0));
         arrival.is_some()
+    }
+
+    /// Lets the effects of what happened `at` arrive, also if time waits for the learner.
+    pub(super) fn settle_after(&mut self, at: Nanos) {
+        self.settled = self.settled.max(at + Nanos::from(SETTLE_MS) * MILLISECOND);
+    }
+
+    /// The time at which to stop and wait for the learner, unless a request advances time.
+    pub(super) fn standstill(&self) -> Option<Nanos> {
+        let is_asked = self.run.is_some() || self.is_asked();
+        (self.lesson == LessonMode::Waiting && !is_asked).then_some(self.settled)
     }
 
     pub(super) fn paused(&self) -> bool {
@@ -140,12 +157,12 @@ impl Pace {
 
     /// Whether virtual time can advance without waiting for real time.
     pub(super) fn is_busy(&self) -> bool {
-        self.is_asked() || (self.speed == Speed::Full && !self.hidden)
+        self.is_asked() || (self.is_racing() && !self.hidden)
     }
 
     /// Whether time runs at full speed without a known end.
     pub(super) fn is_racing(&self) -> bool {
-        self.speed == Speed::Full && !self.is_asked()
+        self.speed == Speed::Full && !self.is_asked() && self.lesson != LessonMode::Waiting
     }
 
     fn is_asked(&self) -> bool {

@@ -175,7 +175,8 @@ impl Conductor {
 
     fn limit(&self) -> Nanos {
         let replay = self.replay.as_ref().map(Replay::limit);
-        let limit = replay.unwrap_or_else(|| self.pace.limit(self.now));
+        let paced = || self.pace.limit(self.now).min(self.standstill().unwrap_or(Nanos::MAX));
+        let limit = replay.unwrap_or_else(paced);
         limit.min(self.next_glance())
     }
 
@@ -492,6 +493,9 @@ impl Conductor {
         let (client, node) = if is_client(from) { (from, to) } else { (to, from) };
         if !is_client(client) {
             return;
+        }
+        if client == CLIENT && (from == client) == sent.is_none() {
+            self.report_packet(at, node, body);
         }
         match (&mut self.recorder, sent) {
             (Some(recorder), None) if from == client => recorder.sent(at, client, body),

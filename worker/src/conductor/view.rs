@@ -22,6 +22,7 @@ impl Conductor {
             let frame = Frame {
                 lab,
                 slow_rate: self.pace.slow_rate(self.now),
+                is_waiting: self.standstill() == Some(self.now),
                 sent: std::mem::take(&mut self.sent).into(),
                 lost: std::mem::take(&mut self.lost),
                 delayed: std::mem::take(&mut self.delayed),
