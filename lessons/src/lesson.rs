@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::script::{Condition, Instruction};
+use crate::condition::Condition;
+use crate::script::Instruction;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lesson {
@@ -11,6 +12,9 @@ pub struct Lesson {
     pub minutes: u32,
     /// One sentence for the list of lessons.
     pub about: String,
+    /// The heading under which the list of lessons shows it. It may be empty.
+    #[serde(default)]
+    pub part: String,
     /// The text before the first step.
     pub intro: Vec<Text>,
     pub steps: Vec<Step>,
@@ -38,11 +42,17 @@ pub struct Task {
     #[serde(default)]
     pub show: Vec<Picture>,
     pub predict: Option<Prediction>,
-    /// The learner reaches them one after the other.
+    /// The learner reaches them one after the other, except those with [`Goal::any_order`].
     pub goals: Vec<Goal>,
     /// Conditions with sentences. While the goals are not reached, the page shows the sentence of a
     /// condition that holds.
     pub advice: Vec<Goal>,
+    /// Conditions under which the goals can no longer be reached, each with the reason.
+    #[serde(default)]
+    pub stuck: Vec<Goal>,
+    /// While one of these holds, time waits for the learner.
+    #[serde(default)]
+    pub wait: Vec<Condition>,
     /// The page shows one at a time, when the learner asks.
     pub hints: Vec<Vec<Text>>,
     pub solution: Vec<Instruction>,
@@ -84,6 +94,9 @@ pub struct Prediction {
 pub struct Goal {
     pub say: Vec<Text>,
     pub when: Condition,
+    /// Whether it may also be reached before the previous goal.
+    #[serde(default)]
+    pub any_order: bool,
 }
 
 /// Formatted text: a tree with only these kinds of nodes, so that a lesson cannot contain other
@@ -98,6 +111,16 @@ pub enum Text {
     Link(String, Vec<Text>),
     /// Buttons, each with its label and its script.
     Buttons(Vec<(String, Vec<Instruction>)>),
+}
+
+/// A text without its formatting.
+pub fn plain(texts: &[Text]) -> String {
+    let plain = |text: &Text| match text {
+        Text::Plain(text) => text.clone(),
+        Text::Element(_, children) | Text::Link(_, children) => plain(children),
+        Text::Buttons(_) => String::new(),
+    };
+    texts.iter().map(plain).collect()
 }
 
 /// The permitted elements of HTML.
@@ -136,6 +159,8 @@ pub struct Entry {
     pub title: String,
     pub minutes: u32,
     pub about: String,
+    #[serde(default)]
+    pub part: String,
     /// The names and titles of its steps.
     pub steps: Vec<(String, String)>,
 }
@@ -147,6 +172,7 @@ impl Entry {
             title: lesson.title.clone(),
             minutes: lesson.minutes,
             about: lesson.about.clone(),
+            part: lesson.part.clone(),
             steps: lesson.steps.iter().map(|it| (it.id.clone(), it.title.clone())).collect(),
         }
     }

@@ -6,12 +6,14 @@
 //! | module | holds | with the feature |
 //! |---|---|---|
 //! | [`lesson`] | a lesson, its steps and its text | |
-//! | [`script`] | scripts, and the conditions of goals | |
+//! | [`script`] | scripts | |
+//! | [`condition`] | the conditions of goals | |
 //! | [`read`] | converts Markdown to a lesson, or to a list of mistakes | `read` |
 //! | [`play`] | prepares a step's cluster, and checks its goals | `play` |
 
 #![forbid(unsafe_code)]
 
+pub mod condition;
 pub mod lesson;
 #[cfg(feature = "play")]
 pub mod play;

@@ -341,6 +341,7 @@ impl Engine {
         reports.retain(|report| match report {
             Report::Done { id, result } => self.answered(*id, result),
             Report::Output { id, stream, data } => !self.printed(*id, *stream, data),
+            Report::Packet { id, .. } => !self.0.commands.borrow().contains_key(id),
             Report::Exit { id, code } => !self.ended(*id, *code),
             Report::Frame(_) => {
                 if !self.0.awaits_replay.get() {

@@ -2,20 +2,49 @@
 
 use coracle_worker::looks::Condition;
 use coracle_worker::looks::condition::fits;
+use coracle_worker::protocol::Nanos;
 
 use super::Laboratory;
 
-/// Returns whether a condition of `window.coracle.holds` holds now. It does not hold if a node that
-/// it names does not run.
-///
-/// # Errors
-/// Returns a sentence if the condition is invalid.
-pub async fn holds(laboratory: &impl Laboratory, condition: &str) -> Result<bool, String> {
+/// The answers to conditions of `window.coracle.holds`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Facts {
+    /// The answers are from this time or a later one.
+    pub time: Nanos,
+    pub answers: Vec<(String, bool)>,
+}
+
+impl Facts {
+    /// Asks the nodes. A question has no answer if the node that must be asked does not run.
+    ///
+    /// # Errors
+    /// Returns a sentence if a question is invalid.
+    pub async fn ask(
+        laboratory: &impl Laboratory,
+        time: Nanos,
+        questions: Vec<String>,
+    ) -> Result<Facts, String> {
+        let mut answers = Vec::new();
+        for question in questions {
+            if let Some(answer) = holds(laboratory, &question).await? {
+                answers.push((question, answer));
+            }
+        }
+        Ok(Facts { time, answers })
+    }
+
+    pub(super) fn get(&self, question: &str) -> Option<bool> {
+        self.answers.iter().find(|(asked, _)| asked == question).map(|(_, answer)| *answer)
+    }
+}
+
+async fn holds(laboratory: &impl Laboratory, condition: &str) -> Result<Option<bool>, String> {
     for (look, pattern) in Condition::parse(condition)?.0 {
-        let seen = laboratory.look(look).await;
-        if !seen.is_ok_and(|seen| fits(&pattern, &seen.to_json())) {
-            return Ok(false);
+        match laboratory.look(look).await {
+            Ok(seen) if fits(&pattern, &seen.to_json()) => {}
+            Ok(_) => return Ok(Some(false)),
+            Err(_) => return Ok(None),
         }
     }
-    Ok(true)
+    Ok(Some(true))
 }

@@ -6,21 +6,41 @@
 //! | module | holds |
 //! |---|---|
 //! | this file | scripts, on any host of the laboratory |
-//! | [`facts`] | conditions that only the nodes can check: keys, leases, watches |
-//! | [`goals`] | whether the learner has reached the goals |
 //! | [`nodes`] | the nodes behind names such as `leader` |
+//! | [`goals`] | the learner's progress through the goals |
+//! | [`judge`], [`miss`] | whether one condition holds, and why not |
+//! | [`transcript`] | the requests and responses of a command |
+//! | [`reads`], [`writes`] | conditions about requests |
+//! | [`output`] | conditions about a command's words and output |
+//! | [`cluster`] | conditions about nodes and links |
+//! | [`facts`] | conditions that only the nodes can check: keys, leases, watches |
+//! | [`feedback`] | what an attempt did, in words |
+//! | [`check`] | plays a script as a learner, to check a lesson |
 
+pub mod check;
+mod cluster;
 mod facts;
+mod feedback;
 pub mod goals;
+mod judge;
+mod miss;
 mod nodes;
+mod output;
+mod reads;
+mod transcript;
+mod writes;
 
 use coracle_worker::looks::{Look, Seen};
 use coracle_worker::protocol::{Action, Lab, Nanos, NodeNumber, Settings};
 
-pub use self::facts::holds;
+pub use self::facts::Facts;
+use self::goals::Ran;
+use self::judge::Judge;
 pub use self::nodes::{Beginning, leader, node};
+pub use self::transcript::Transcript;
+use crate::condition::Condition;
 use crate::lesson::Task;
-use crate::script::{Command, Condition, Instruction, NODES};
+use crate::script::{Command, Instruction, NODES};
 
 /// How long a script waits for a condition, and the interval of the checks, in virtual
 /// milliseconds.
@@ -38,13 +58,24 @@ pub trait Laboratory {
     /// Answers a query, which changes nothing.
     async fn look(&self, look: Look) -> Result<Seen, String>;
     async fn act(&self, action: Action) -> Result<(), String>;
+    /// Is called after the actions of one instruction.
+    async fn acted(&self) -> Result<(), String> {
+        Ok(())
+    }
     /// Advances time by this number of virtual milliseconds.
     async fn run(&self, millis: u32) -> Result<(), String>;
     /// Runs a command, and waits for its end unless it runs until it is interrupted. Returns its
     /// output.
     async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String>;
-    /// Sends Ctrl-C to the oldest running command that begins with `line`.
-    async fn stop(&self, line: &str) -> Result<(), String>;
+    /// Sends Ctrl-C to the command that [`to_stop`] selects. Only a learner has such commands.
+    async fn stop(&self, line: &str) -> Result<(), String> {
+        Err(format!("no {line} runs"))
+    }
+}
+
+/// The oldest running command that begins with `line`.
+pub fn to_stop(runs: &[impl Ran], line: &str) -> Option<u64> {
+    runs.iter().find(|run| run.code().is_none() && run.line().starts_with(line)).map(Ran::id)
 }
 
 /// Starts the cluster of a step, waits for its leader, and runs the step's preparing script.
@@ -103,14 +134,15 @@ impl Player {
             Instruction::Stop(line) => laboratory.stop(line).await,
             Instruction::Act(text) => {
                 let action = self.action(&laboratory.state().await?, text)?;
-                laboratory.act(action).await
+                laboratory.act(action).await?;
+                laboratory.acted().await
             }
             Instruction::Acts(texts) => {
                 let lab = laboratory.state().await?;
                 for text in texts {
                     laboratory.act(self.action(&lab, text)?).await?;
                 }
-                Ok(())
+                laboratory.acted().await
             }
             Instruction::Run(millis) => laboratory.run(*millis).await,
             Instruction::Until(condition) => self.wait(laboratory, condition).await,
@@ -169,11 +201,10 @@ impl Player {
     async fn wait(&self, laboratory: &impl Laboratory, wanted: &Condition) -> Result<(), String> {
         for _ in 0..PATIENCE_MS / STRIDE_MS {
             let lab = laboratory.state().await?;
-            let is_found = match &wanted.holds {
-                Some(condition) => holds(laboratory, condition).await?,
-                None => true,
-            };
-            if is_found && goals::holds(wanted, &lab, self.beginning) {
+            let mut questions = Vec::new();
+            judge::questions(wanted, &mut questions);
+            let facts = Facts::ask(laboratory, lab.time, questions).await?;
+            if Judge::of_state(&lab, self.beginning, &facts).check(wanted).is_ok() {
                 return Ok(());
             }
             laboratory.run(STRIDE_MS).await?;

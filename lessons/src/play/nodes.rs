@@ -8,11 +8,15 @@ use coracle_worker::protocol::{Condition, Lab, NodeNumber, NodeView};
 pub struct Beginning {
     pub leader: Option<NodeNumber>,
     pub term: u64,
+    /// The latest leader when the previous goal was reached.
+    pub(super) leader_at_goal: Option<NodeNumber>,
+    /// Whether the learner found a majority of the disks lost.
+    pub(super) has_lost_disks: bool,
 }
 
 impl Beginning {
     pub fn of(lab: &Lab) -> Beginning {
-        Beginning { leader: leader(lab), term: term(lab) }
+        Beginning { leader: leader(lab), term: term(lab), ..Beginning::default() }
     }
 }
 

@@ -6,8 +6,10 @@
 //! | [`text`] | CommonMark as a tree with few kinds of nodes |
 //! | [`options`] | the YAML of front matter and blocks |
 //! | [`task`] | the block `coracle` |
-//! | [`script`] | instructions and conditions |
+//! | [`script`] | instructions |
+//! | [`condition`] | conditions |
 
+mod condition;
 mod options;
 mod script;
 mod task;
@@ -18,6 +20,7 @@ use std::fmt;
 use serde_yaml_ng::Value;
 
 use self::options::Options;
+pub use self::script::script;
 use self::text::{Block, Place};
 use crate::lesson::{Entry, Lesson, Step, Text};
 
@@ -112,7 +115,9 @@ impl Reader {
         };
         let minutes = options.take("minutes", minutes, &mut self.problems);
         self.lesson.minutes = minutes.unwrap_or_default();
-        options.end("title, minutes, about", &mut self.problems);
+        let part = options.take_if_there("part", options::text, &mut self.problems);
+        self.lesson.part = part.unwrap_or_default();
+        options.end("title, minutes, about, part", &mut self.problems);
     }
 
     fn task(&mut self, line: usize, code: &str) {

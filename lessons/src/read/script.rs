@@ -1,11 +1,12 @@
-//! Parses scripts and conditions.
+//! Parses scripts.
 
 use serde_yaml_ng::{Mapping, Value};
 
+use super::condition::condition;
 use super::json;
-use super::options::{list, text, typed};
+use super::options::{list, text};
 use super::text::{end_parts, is_client, is_node, nodes};
-use crate::script::{Command, Condition, Instruction};
+use crate::script::{Command, Instruction};
 
 /// The maximum time that one instruction can advance.
 const RUN_MS_MAX: u64 = 600_000;
@@ -48,7 +49,11 @@ const ACTIONS: [(&str, &str, &str); 27] = [
     ("remove_client", "N", "11"),
 ];
 
-pub(super) fn script(value: Value) -> Result<Vec<Instruction>, String> {
+/// Parses a script.
+///
+/// # Errors
+/// Returns what a correct script has at the place of the mistake.
+pub fn script(value: Value) -> Result<Vec<Instruction>, String> {
     let mut script = Vec::new();
     for mut line in list(value) {
         let times = line.as_mapping_mut().and_then(|parts| parts.remove("times"));
@@ -82,7 +87,7 @@ fn instruction(value: Value) -> Result<Instruction, String> {
             Some(millis @ 1..=RUN_MS_MAX) => Ok(Instruction::Run(millis as u32)),
             _ => Err(format!("{{run: 1000}}, in milliseconds, up to {RUN_MS_MAX}")),
         },
-        "until" => Ok(Instruction::Until(condition(value)?)),
+        "until" => Ok(Instruction::Until(condition(value)?.into())),
         "stop" => Ok(Instruction::Stop(text(value)?)),
         name => Ok(Instruction::Act(action(name, value)?)),
     }
@@ -176,63 +181,6 @@ fn part_of_action(value: Value, shape: char) -> Option<Value> {
             let is_right = if is_counted { count.is_u64() } else { faults.contains(&name) };
             is_right.then_some(value)
         }
-    }
-}
-
-/// Converts a condition about keys, leases, watches and clients to JSON.
-fn looks_of(value: &Value) -> Result<String, String> {
-    let is_known = |(name, look): (&Value, &Value)| {
-        let names = ["keys", "leases", "watches"];
-        match name.as_str() {
-            Some("clients") => look.is_sequence(),
-            // The node is not an option, because the laboratory selects a running one.
-            Some(name) if names.contains(&name) => {
-                look.as_mapping().is_some_and(|look| !look.contains_key("node"))
-            }
-            _ => false,
-        }
-    };
-    match value.as_mapping() {
-        Some(looks) if !looks.is_empty() && looks.iter().all(is_known) => Ok(json(value)),
-        _ => Err("for holds {keys: {prefix: /a, count: 2}}, or the same with leases or watches, \
-                  without a node, or {clients: [{id: 11, status: holding}]}"
-            .to_owned()),
-    }
-}
-
-/// Parses the condition of a goal.
-pub(super) fn condition(value: Value) -> Result<Condition, String> {
-    let Value::Mapping(mut parts) = value else {
-        return Err(
-            "a condition, for example {leader: new} or {exec: get /a, stdout: …}".to_owned()
-        );
-    };
-    if parts.is_empty() {
-        return Err("a condition beside the words, for example {say: …, leader: new}".to_owned());
-    }
-    if let Some(prints) = parts.get_mut("prints") {
-        let texts = list(std::mem::take(prints)).into_iter().map(text);
-        *prints = Value::Sequence(texts.map(|it| it.map(Value::String)).collect::<Result<_, _>>()?);
-    }
-    if let Some(looks) = parts.get_mut("holds") {
-        *looks = Value::String(looks_of(looks)?);
-    }
-    for name in ["node", "leader", "down", "stopped", "cut"] {
-        let Some(value) = parts.get_mut(name) else { continue };
-        let text = text(value.clone())?;
-        let is_known = name == "leader" && ["any", "none", "new"].contains(&text.as_str());
-        if !is_known && !is_node(&text) {
-            return Err(format!("for {name} one of {}", nodes()));
-        }
-        *value = Value::String(text);
-    }
-    let condition: Condition = typed(Value::Mapping(parts))?;
-    let asks = condition.node.is_some() || condition.stdout.is_some() || condition.fails;
-    let asks = asks || condition.lines.is_some();
-    let needs_exec = asks || !condition.prints.is_empty() || condition.runs || condition.ended;
-    match &condition.exec {
-        None if needs_exec => Err("`exec` beside node, stdout, prints, fails and runs".to_owned()),
-        _ => Ok(condition),
     }
 }
 

@@ -3,15 +3,18 @@
 use serde::{Deserialize, Serialize};
 use serde_yaml_ng::Value;
 
+use super::condition::condition;
 use super::options::{Options, list, text, typed};
-use super::script::{condition, script};
+use super::script::script;
 use super::text::inline;
 use super::{Problem, json};
+use crate::condition::Condition;
 use crate::lesson::{Goal, PICTURES_MAX, Picture, Prediction, Task, Text};
 use crate::script::{Instruction, runs_on};
 
 const MARK: &str = "#|";
-const KNOWN: &str = "step, setup, do, show, predict, goal, advice, hint, solution, mistake";
+const KNOWN: &str =
+    "step, setup, do, show, predict, goal, advice, stuck, wait, hint, solution, mistake";
 const ID: &str = "a name for links, of small letters, digits and hyphens, for example stale-read";
 const GOAL: &str = "what is to be reached, in words and as a condition, for example \
                     {say: Another node leads, leader: new}";
@@ -41,6 +44,8 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
         predict: options.take_if_there("predict", prediction, problems),
         goals: options.take("goal", goals, problems).unwrap_or_default(),
         advice: options.take_if_there("advice", goals, problems).unwrap_or_default(),
+        stuck: options.take_if_there("stuck", goals, problems).unwrap_or_default(),
+        wait: options.take_if_there("wait", conditions, problems).unwrap_or_default(),
         hints: options.take_if_there("hint", hints, problems).unwrap_or_default(),
         solution: options.take("solution", script, problems).unwrap_or_default(),
         mistake: options.take("mistake", script, problems).unwrap_or_default(),
@@ -165,9 +170,14 @@ fn goals(value: Value) -> Result<Vec<Goal>, String> {
     let goal = |value: Value| {
         let Value::Mapping(mut parts) = value else { return Err(GOAL.to_owned()) };
         let say = parts.remove("say").ok_or_else(|| GOAL.to_owned())?;
-        Ok(Goal { say: formatted(say)?, when: condition(Value::Mapping(parts))? })
+        let any_order = parts.remove("any_order").map_or(Ok(false), typed)?;
+        Ok(Goal { say: formatted(say)?, when: condition(Value::Mapping(parts))?, any_order })
     };
     list(value).into_iter().map(goal).collect()
+}
+
+fn conditions(value: Value) -> Result<Vec<Condition>, String> {
+    list(value).into_iter().map(condition).collect()
 }
 
 fn prediction(value: Value) -> Result<Prediction, String> {

@@ -1,7 +1,8 @@
 //! Tests valid lessons, and the messages about mistakes.
 
 use super::*;
-use crate::script::{Command, Condition, Instruction};
+use crate::condition::Condition;
+use crate::script::{Command, Instruction};
 
 const LESSON: &str = r#"---
 title: Flat keys

@@ -6,7 +6,7 @@ use pulldown_cmark::{CodeBlockKind, CowStr, Event, HeadingLevel, Options, Parser
 
 use super::Problem;
 use super::script::script;
-use crate::lesson::Text;
+use crate::lesson::{Text, plain};
 use crate::script::{Command, Instruction, NODES};
 
 /// The maximum depth of nested lists and quotes.
@@ -193,10 +193,10 @@ impl Builder<'_> {
                 return self.element("thead", vec![row], line);
             }
             Kind::Element(name) => return self.element(name, children, line),
-            Kind::Title => Block::Title(text_of(&children)),
-            Kind::FrontMatter => Block::FrontMatter(text_of(&children)),
+            Kind::Title => Block::Title(plain(&children)),
+            Kind::FrontMatter => Block::FrontMatter(plain(&children)),
             Kind::Code(language) => {
-                let code = text_of(&children);
+                let code = plain(&children);
                 let mut words = language.split_whitespace();
                 match (words.next(), words.next(), words.next()) {
                     (Some("coracle"), None, None) if self.open.is_empty() => Block::Coracle(code),
@@ -271,14 +271,4 @@ pub(super) fn is_client(name: &str) -> bool {
 /// The possible names of nodes.
 pub(super) fn nodes() -> String {
     format!("{}, or a number from 1 to 9", NODES.join(", "))
-}
-
-/// The text without its formatting.
-fn text_of(children: &[Text]) -> String {
-    let plain = |child: &Text| match child {
-        Text::Plain(text) => text.clone(),
-        Text::Element(_, children) | Text::Link(_, children) => text_of(children),
-        Text::Buttons(_) => String::new(),
-    };
-    children.iter().map(plain).collect()
 }

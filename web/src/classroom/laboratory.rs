@@ -3,7 +3,9 @@
 use coracle_lessons::play::Laboratory;
 use coracle_lessons::script::Command;
 use coracle_worker::looks::{Look, Seen};
-use coracle_worker::protocol::{Action, Answer, Lab, NodeNumber, Request, Settings, Speed};
+use coracle_worker::protocol::{
+    Action, Answer, Lab, LessonMode, NodeNumber, Request, Settings, Speed,
+};
 
 use crate::client::Engine;
 use crate::hooks::Visitor;
@@ -28,6 +30,7 @@ impl StepCluster {
 impl Laboratory for StepCluster {
     async fn start(&self, settings: Settings) -> Result<(), String> {
         self.engine()?.send(Request::Speed(Speed::Paused));
+        self.engine()?.send(Request::Lesson(LessonMode::Running));
         self.engine()?.send(Request::Start { settings });
         Ok(())
     }
@@ -55,10 +58,5 @@ impl Laboratory for StepCluster {
         let input = command.input.iter().map(|line| format!("{line}\n")).collect::<String>();
         let (_, printed, _) = self.engine()?.exec_with(&command.line, node, &input, None).await?;
         Ok(printed)
-    }
-
-    /// Never called, because `read` rejects preparing scripts with such commands.
-    async fn stop(&self, _: &str) -> Result<(), String> {
-        Ok(())
     }
 }

@@ -1,11 +1,12 @@
 //! An open lesson: the question of a step, the prediction, the goals, the hints, and the
 //! explanation.
 
-use coracle_lessons::lesson::{Goal, Prediction, Text};
+use coracle_lessons::lesson::{Prediction, Text};
 use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
 use super::buttons::{Buttons, Props as ButtonsProps};
+use super::goals::goals;
 use super::load::link;
 use super::pane::{MoreBelow, SAVINGS, use_pane_width, use_savings};
 use super::state::{Cluster, Open};
@@ -68,7 +69,7 @@ pub(super) fn Lesson(props: &Props) -> Html {
             </div>
             <MoreBelow />
             { cluster(&visitor, open) }
-            { goals(open) }
+            { goals(&visitor, open) }
             <End open={open.clone()} {is_done} />
         </article>
     }
@@ -153,37 +154,6 @@ fn prediction(visitor: &Visitor, open: &Open, question: &Prediction) -> Html {
             <legend>{ words::PREDICT }{ texts(&question.question, open) }</legend>
             { for question.choices.iter().enumerate().map(choice) }
         </fieldset>
-    }
-}
-
-fn goals(open: &Open) -> Html {
-    let count = open.task().goals.len();
-    // A small window shows only this goal.
-    let current = open.progress.reached.min(count.saturating_sub(1));
-    let goal = |(number, goal): (usize, &Goal)| {
-        let is_reached = number < open.progress.reached;
-        let (class, sign, label) = match is_reached {
-            true => ("is-reached", "✓", words::REACHED),
-            false => ("", "○", words::NOT_REACHED),
-        };
-        let class = classes!(class, (number == current).then_some("is-current"));
-        html! {
-            <li {class} data-testid="goal">
-                <span class="goal-sign" role="img" aria-label={label}>{ sign }</span>
-                <span>{ texts(&goal.say, open) }</span>
-                if count > 1 { <span class="goal-number">{ words::goal(number + 1, count) }</span> }
-            </li>
-        }
-    };
-    let advice = open.advice.and_then(|number| open.task().advice.get(number));
-    html! {
-        <div class="goals" role="status">
-            <h3>{ words::GOALS }</h3>
-            <ol>{ for open.task().goals.iter().enumerate().map(goal) }</ol>
-            if let Some(advice) = advice.filter(|_| !open.is_done()) {
-                <p class="advice" data-testid="advice">{ texts(&advice.say, open) }</p>
-            }
-        </div>
     }
 }
 

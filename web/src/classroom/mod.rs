@@ -12,11 +12,13 @@
 //! | [`comparison`] | compares etcd with ZooKeeper and Consul |
 //! | [`server`] | how to run the native server |
 //! | [`lesson`], [`pane`] | an open lesson, and the room for its text |
+//! | [`goals`] | the goals of a step, and the answer to an attempt |
 //! | [`text`], [`buttons`] | a lesson's text, and its buttons |
 
 mod buttons;
 mod comparison;
 mod course;
+mod goals;
 mod laboratory;
 mod lesson;
 mod load;

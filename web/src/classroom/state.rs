@@ -3,10 +3,10 @@
 use std::rc::Rc;
 
 use coracle_lessons::Lesson;
-use coracle_lessons::lesson::{Entry, Goal, Step, Task};
-use coracle_lessons::play::Player;
+use coracle_lessons::lesson::{Entry, Step, Task};
 use coracle_lessons::play::goals::Progress;
-use coracle_worker::protocol::{Condition, Lab, Nanos};
+use coracle_lessons::play::{Facts, Player};
+use coracle_worker::protocol::{Lab, LessonMode, Nanos};
 
 use super::tour::Tour;
 use super::typed::typed;
@@ -48,8 +48,8 @@ pub(crate) struct Classroom {
     pub(crate) attempt: u32,
     /// Whether the cluster belongs to a lesson, and not to the visitor.
     pub(crate) is_borrowed: bool,
-    /// The conditions of goals that the nodes have confirmed.
-    pub(crate) facts: Vec<String>,
+    /// The nodes' answers about the conditions of goals.
+    pub(crate) facts: Facts,
     /// The virtual time of the last question to the nodes, and whether they have answered it.
     asked: (Nanos, bool),
 }
@@ -66,8 +66,8 @@ pub(crate) struct Open {
     pub(crate) progress: Progress,
     /// Only commands with a higher number belong to this step.
     pub(crate) first_run: u64,
-    /// The index of the advice that is shown.
-    pub(crate) advice: Option<usize>,
+    /// The open goals when the learner chose to let time run although it would wait.
+    hurried: Vec<usize>,
     /// The learner's prediction.
     pub(crate) choice: Option<usize>,
     /// The number of visible hints. The solution follows after the last one.
@@ -106,10 +106,12 @@ pub(crate) enum Change {
     Asked(Nanos),
     Facts {
         attempt: u32,
-        facts: Vec<String>,
+        facts: Facts,
     },
-    /// The learner has made progress, or other advice applies.
-    Progress(Progress, Option<usize>),
+    /// The learner has made an attempt, or reached a goal.
+    Progress(Box<Progress>),
+    /// Time must not wait at the present goal.
+    Hurry,
     Predict(usize),
     Hint,
 }
@@ -127,7 +129,7 @@ impl Classroom {
             Change::Step(step) => {
                 self.attempt += 1;
                 self.is_borrowed = true;
-                self.facts.clear();
+                self.facts = Facts::default();
                 self.asked = (0, true);
                 if let View::Lesson(open) = &mut self.view {
                     **open = Open::new(open.name.clone(), open.lesson.clone(), step);
@@ -146,13 +148,22 @@ impl Classroom {
                 (self.facts, self.asked.1) = (facts, true);
             }
             Change::Facts { .. } => {}
-            Change::Progress(progress, advice) => {
+            Change::Progress(progress) => {
                 let View::Lesson(open) = &mut self.view else { return };
-                (open.progress, open.advice) = (progress, advice);
+                // New goals have new questions, also while time stands still.
+                if open.progress.reached != progress.reached {
+                    self.asked.0 = 0;
+                }
+                open.progress = *progress;
                 if open.is_done() && !self.done.contains(&open.place()) {
                     self.done.push(open.place());
                 }
             }
+            Change::Hurry => self.open(|open| {
+                if open.progress.waits {
+                    open.hurried = open.progress.open(open.task());
+                }
+            }),
             Change::Predict(choice) => self.open(|open| open.choice = Some(choice)),
             Change::Hint => self.open(|open| open.hints += 1),
         }
@@ -188,12 +199,19 @@ impl Classroom {
     /// The conditions that the nodes must check now.
     pub(crate) fn questions(&self, lab: &Lab) -> Vec<String> {
         let (time, is_answered) = self.asked;
-        let runs = lab.nodes.iter().any(|node| node.condition == Condition::Up);
         match self.lesson() {
-            Some(open) if is_answered && runs && lab.time > time && open.is_shown(lab) => {
-                open.progress.questions(&open.task().goals, &open.task().advice)
+            Some(open) if is_answered && lab.time > time && open.is_shown(lab) => {
+                open.progress.questions(open.task())
             }
             _ => Vec::new(),
+        }
+    }
+
+    pub(crate) fn mode(&self) -> LessonMode {
+        match self.lesson() {
+            Some(open) if open.waits() => LessonMode::Waiting,
+            Some(_) => LessonMode::Running,
+            None => LessonMode::Off,
         }
     }
 
@@ -219,7 +237,7 @@ impl Open {
             player: Player::default(),
             progress: Progress::default(),
             first_run: 0,
-            advice: None,
+            hurried: Vec::new(),
             choice: None,
             hints: 0,
         }
@@ -228,7 +246,7 @@ impl Open {
     fn prepared(&mut self, result: Result<Player, String>) {
         match result {
             Ok(player) => {
-                self.progress = Progress::new(player.beginning);
+                self.progress = Progress::new(self.task(), player.beginning);
                 self.player = player;
                 self.cluster = Cluster::Ready;
             }
@@ -251,7 +269,12 @@ impl Open {
     }
 
     pub(crate) fn is_done(&self) -> bool {
-        self.progress.reached == self.task().goals.len()
+        self.progress.is_done(self.task())
+    }
+
+    /// Whether time waits for the learner.
+    pub(crate) fn waits(&self) -> bool {
+        self.progress.waits && self.hurried != self.progress.open(self.task())
     }
 
     /// Whether the last frame shows the cluster as the learner got it. An earlier frame may still
@@ -262,17 +285,14 @@ impl Open {
 
     /// Returns the change in the learner's progress that the cluster and the commands cause, if
     /// any.
-    pub(crate) fn look(&self, lab: &Lab, runs: &Runs, facts: &[String]) -> Option<Change> {
+    pub(crate) fn look(&self, lab: &Lab, runs: &Runs, facts: &Facts) -> Option<Change> {
         if !self.is_shown(lab) {
             return None;
         }
         let runs = typed(runs, self.first_run);
         let mut progress = self.progress.clone();
-        progress.look(&self.task().goals, lab, &runs, facts);
-        let fits = |advice: &Goal| progress.met(&advice.when, lab, &runs, facts).is_some();
-        let advice = self.task().advice.iter().position(fits);
-        let is_same = progress == self.progress && advice == self.advice;
-        (!is_same).then_some(Change::Progress(progress, advice))
+        progress.look(self.task(), lab, &runs, facts);
+        (progress != self.progress).then(|| Change::Progress(progress.into()))
     }
 }
 
@@ -303,7 +323,7 @@ mod tests {
     fn a_finished_step_is_stored_once() {
         let mut classroom = classroom();
         for _ in 0..2 {
-            classroom.change(Change::Progress(Progress::default(), None), 0);
+            classroom.change(Change::Progress(Box::default()), 0);
         }
         assert_eq!(classroom.done, ["keys/one"]);
     }

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use coracle_lessons::play::Transcript;
 use coracle_lessons::play::goals::Ran;
 use coracle_worker::protocol::NodeNumber;
 
@@ -30,6 +31,10 @@ impl Ran for Typed {
 
     fn code(&self) -> Option<i32> {
         self.0.code
+    }
+
+    fn transcript(&self) -> &Transcript {
+        &self.0.transcript
     }
 
     fn printed(&self, errors: bool) -> String {

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use coracle_lessons::play::goals::Ran;
-use coracle_lessons::play::{self, Player};
+use coracle_lessons::play::{self, Facts, Player};
 use coracle_lessons::script::Instruction;
 use coracle_worker::protocol::{Answer, Lab, Request, Settings, Speed, StorageKind};
 use yew::platform::spawn_local;
@@ -212,6 +212,11 @@ impl Visitor {
         self.change(Change::Predict(choice));
     }
 
+    /// Lets time run at a goal at which it would wait for the learner.
+    pub(crate) fn let_time_run(&self) {
+        self.change(Change::Hurry);
+    }
+
     /// Shows the next hint, or after the last one the solution.
     pub(super) fn hint(&self) {
         self.change(Change::Hint);
@@ -252,12 +257,8 @@ impl Visitor {
         self.change(Change::Asked(time));
         let cluster = StepCluster { visitor: self.clone(), attempt };
         spawn_local(async move {
-            let mut facts = Vec::new();
-            for question in questions {
-                if play::holds(&cluster, &question).await == Ok(true) {
-                    facts.push(question);
-                }
-            }
+            // An invalid question has no answer, and "Check this lesson" names it.
+            let facts = Facts::ask(&cluster, time, questions).await.unwrap_or_default();
             cluster.visitor.change(Change::Facts { attempt, facts });
         });
     }
@@ -320,10 +321,9 @@ impl Visitor {
                 }
             }
             Instruction::Stop(line) => {
-                let runs = self.store.read().runs.all();
-                let mut running = runs.iter().filter(|run| run.is_running());
-                if let Some(run) = running.find(|run| run.line.starts_with(line)) {
-                    self.interrupt(run.id);
+                let runs = typed(&self.store.read().runs, 0);
+                if let Some(run) = play::to_stop(&runs, line) {
+                    self.interrupt(run);
                 }
             }
             Instruction::Run(millis) => self.pass(*millis),

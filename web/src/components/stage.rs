@@ -26,8 +26,10 @@ pub(crate) fn Stage() -> Html {
         use_slice((), |state, ()| (state.pictures(), state.is_focused(), state.ring().len()));
     // Taking over the disks from another tab creates a new engine, which must be told again.
     let slow_motion = use_slice((), |state, ()| (state.slow_motion(), state.attempt));
-    use_effect_with(slow_motion, move |(mode, _)| {
-        visitor.engine().send(Request::SlowMotion(*mode))
+    let lesson = use_slice((), |state, ()| state.classroom.mode());
+    use_effect_with((slow_motion, lesson), move |((mode, _), lesson)| {
+        visitor.engine().send(Request::SlowMotion(*mode));
+        visitor.engine().send(Request::Lesson(*lesson));
     });
     let is_racing = use_slice((), |state, ()| state.lab.speed == Speed::Full);
     let has_ring = pictures.contains(&Picture::Cluster);

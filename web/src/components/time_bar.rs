@@ -79,7 +79,10 @@ fn step(visitor: &Visitor, step: Step) -> Html {
 fn speeds(visitor: &Visitor, chosen: Speed, is_offered: fn(&str) -> bool) -> Html {
     let choice = |(of, text, id): &(Speed, &'static str, &'static str)| {
         let (visitor, of) = (visitor.clone(), *of);
-        let onclick = Callback::from(move |_| visitor.speed(of));
+        let onclick = Callback::from(move |_| {
+            visitor.let_time_run();
+            visitor.speed(of);
+        });
         html! {
             <button class={classes!("segment", (chosen == of).then_some("is-chosen"))} {onclick}
                 data-testid={format!("speed-{id}")} aria-pressed={(chosen == of).to_string()}>

@@ -185,6 +185,8 @@ pub(crate) struct State {
     disagreements: u32,
     /// The rate of time while slow motion replaces `speed`.
     pub(crate) slow_rate: Option<f64>,
+    /// Whether time stands still, because a lesson waits for the learner.
+    is_waiting: bool,
     pub(crate) wants_slow_motion: bool,
     pub(crate) prefers_reduced_motion: bool,
     pub(crate) flights: Flights,
@@ -239,6 +241,7 @@ impl Default for State {
             resume: Speed::Rate(1.0),
             disagreements: 0,
             slow_rate: None,
+            is_waiting: false,
             wants_slow_motion: true,
             prefers_reduced_motion: false,
             flights: Flights::default(),
@@ -426,6 +429,7 @@ impl State {
             Report::Began { id, line, node } => self.runs.begin(id, line, node),
             Report::Typed { id, text } => self.runs.push(id, Source::Typed, text.as_bytes()),
             Report::Output { id, stream, data } => self.runs.push(id, stream.into(), &data),
+            Report::Packet { id, node, at, body } => self.runs.packet(id, node, at, &body),
             Report::Exit { id, code } => self.runs.end(id, code),
             Report::Done { result: Err(sentence), .. } => self.notice(sentence, true),
             // A repetition can take long, and the visitor may be absent at its end.
@@ -476,7 +480,7 @@ impl State {
             self.choose_speed(frame.lab.speed);
         }
         (self.lab, self.slow_rate) = (frame.lab, frame.slow_rate);
-        self.frame_at = real;
+        (self.frame_at, self.is_waiting) = (real, frame.is_waiting);
         if let Some(Selection::Node(node)) = self.selection
             && self.node(node).is_none()
         {
@@ -600,7 +604,7 @@ impl State {
             Speed::Full => f64::INFINITY,
         };
         let ahead_ms = (real - self.frame_at).clamp(0.0, AHEAD_MS);
-        let ahead = if rate.is_finite() { ahead_ms * 1e6 * rate } else { 0.0 };
+        let ahead = if rate.is_finite() && !self.is_waiting { ahead_ms * 1e6 * rate } else { 0.0 };
         Moment {
             time: self.lab.time + ahead as u64,
             real,

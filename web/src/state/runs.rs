@@ -3,7 +3,8 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
-use coracle_worker::protocol::{Nanos, NodeNumber, Stream};
+use coracle_lessons::play::Transcript;
+use coracle_worker::protocol::{Body, Nanos, NodeNumber, Stream};
 
 use crate::words::labels::terminal::ABANDONED;
 
@@ -24,6 +25,8 @@ pub(crate) struct Run {
     pub(crate) output: Vec<(Source, Vec<u8>)>,
     pub(crate) is_truncated: bool,
     pub(crate) code: Option<i32>,
+    /// Its requests and responses. Only a lesson gets them.
+    pub(crate) transcript: Rc<Transcript>,
     /// So many bytes were printed, those included that are no longer kept.
     printed: usize,
     /// How far the command was when, oldest first.
@@ -131,6 +134,7 @@ impl Runs {
             output: Vec::new(),
             is_truncated: false,
             code: None,
+            transcript: Rc::default(),
             printed: 0,
             marks: Vec::new(),
         }));
@@ -144,6 +148,12 @@ impl Runs {
     pub(crate) fn push(&mut self, id: u64, source: Source, data: &[u8]) {
         if let Some(run) = self.find(id) {
             run.push(source, data);
+        }
+    }
+
+    pub(crate) fn packet(&mut self, id: u64, node: NodeNumber, at: Nanos, body: &Body) {
+        if let Some(run) = self.find(id) {
+            Rc::make_mut(&mut run.transcript).push(node, at, body);
         }
     }
 

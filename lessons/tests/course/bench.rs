@@ -1,0 +1,178 @@
+//! A laboratory with a terminal, without a page.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use coracle_lessons::play::check::Terminal;
+use coracle_lessons::play::goals::Ran;
+use coracle_lessons::play::{Laboratory, Transcript};
+use coracle_lessons::script::Command;
+use coracle_sim::laboratory;
+use coracle_worker::looks::{Look, Seen};
+use coracle_worker::protocol::{
+    Action, Answer, Lab, LessonMode, NodeNumber, Report, Request, Settings, Stream,
+};
+
+use crate::is_verbose;
+
+/// The first number of the test's commands. The laboratory's own ones are lower.
+const FIRST_COMMAND: u64 = 1_000_000_000;
+
+#[derive(Clone, Default)]
+struct Run {
+    id: u64,
+    line: String,
+    node: Option<NodeNumber>,
+    stdout: String,
+    stderr: String,
+    code: Option<i32>,
+    transcript: Transcript,
+}
+
+#[derive(Clone)]
+pub(crate) struct Typed(Rc<Run>);
+
+impl Ran for Typed {
+    fn id(&self) -> u64 {
+        self.0.id
+    }
+    fn line(&self) -> &str {
+        &self.0.line
+    }
+    fn node(&self) -> Option<NodeNumber> {
+        self.0.node
+    }
+    fn code(&self) -> Option<i32> {
+        self.0.code
+    }
+    fn printed(&self, errors: bool) -> String {
+        format!("{}{}", self.0.stdout, if errors { self.0.stderr.as_str() } else { "" })
+    }
+    fn transcript(&self) -> &Transcript {
+        &self.0.transcript
+    }
+}
+
+pub(crate) struct Bench {
+    laboratory: RefCell<Option<laboratory::Laboratory>>,
+    typed: RefCell<Vec<Typed>>,
+    next: Cell<u64>,
+}
+
+impl Bench {
+    pub(crate) fn new() -> Bench {
+        Bench { laboratory: None.into(), typed: RefCell::default(), next: FIRST_COMMAND.into() }
+    }
+
+    /// Uses the laboratory, and then passes its reports to the learner's commands.
+    fn with<T>(&self, work: impl FnOnce(&mut laboratory::Laboratory) -> T) -> T {
+        let mut laboratory = self.laboratory.borrow_mut();
+        let laboratory = laboratory.as_mut().expect("the step is prepared");
+        let result = work(laboratory);
+        laboratory.take_reports().into_iter().for_each(|report| self.take(report));
+        result
+    }
+
+    fn take(&self, report: Report) {
+        let (Report::Output { id, .. } | Report::Exit { id, .. } | Report::Packet { id, .. }) =
+            report
+        else {
+            return;
+        };
+        let mut typed = self.typed.borrow_mut();
+        let Some(run) = typed.iter_mut().find(|run| run.id() == id) else { return };
+        let run = Rc::make_mut(&mut run.0);
+        match report {
+            Report::Output { stream, data, .. } => {
+                let text = String::from_utf8_lossy(&data);
+                if is_verbose() {
+                    text.lines().for_each(|line| println!("                {line}"));
+                }
+                if stream == Stream::Stdout { &mut run.stdout } else { &mut run.stderr }
+                    .push_str(&text);
+            }
+            Report::Exit { code, .. } => run.code = Some(code),
+            Report::Packet { node, at, body, .. } => run.transcript.push(node, at, &body),
+            _ => {}
+        }
+    }
+
+    /// Prints what happens, with the time and the roles of the nodes.
+    fn say(&self, what: &str) {
+        if is_verbose() {
+            let lab = self.with(|it| it.conductor.lab());
+            let nodes = lab.nodes.iter().map(|it| {
+                format!("{} {} {} t{}", it.id, it.condition.name(), it.role.name(), it.term)
+            });
+            let nodes = nodes.collect::<Vec<_>>().join(", ");
+            println!("    {:8.3} s  {what}    [{nodes}]", lab.time as f64 / 1e9);
+        }
+    }
+
+    fn request(&self, command: &Command, node: Option<NodeNumber>, advance: bool) -> Request {
+        let at = node.map_or("any".into(), |it| it.to_string());
+        self.say(&format!("{at} $ {} {}", command.line, command.input.join("⏎")));
+        let (id, input) = (self.next.replace(self.next.get() + 1), Some(command.input.clone()));
+        Request::Exec { id, line: command.line.clone(), node, input, advance }
+    }
+}
+
+impl Laboratory for Bench {
+    async fn start(&self, settings: Settings) -> Result<(), String> {
+        self.typed.take();
+        self.laboratory.replace(Some(laboratory::Laboratory::new(settings)));
+        self.with(|it| it.conductor.request(Request::Lesson(LessonMode::Running)));
+        self.say("start");
+        Ok(())
+    }
+
+    async fn state(&self) -> Result<Lab, String> {
+        Ok(self.with(|it| it.conductor.lab()))
+    }
+
+    async fn look(&self, look: Look) -> Result<Seen, String> {
+        match self.with(|it| it.ask(|id| Request::Look { id, look }))? {
+            Answer::Seen(seen) => Ok(*seen),
+            _ => Err("no look was answered".to_owned()),
+        }
+    }
+
+    async fn act(&self, action: Action) -> Result<(), String> {
+        self.say(&format!("{action:?}"));
+        self.with(|it| it.try_act(action))
+    }
+
+    async fn run(&self, millis: u32) -> Result<(), String> {
+        self.with(|it| it.run(millis.into()));
+        Ok(())
+    }
+
+    async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String> {
+        let (id, request) = (self.next.get(), self.request(command, node, true));
+        self.with(|it| {
+            it.conductor.request(request);
+            it.work();
+            it.finished(id).map(|output| output.stdout).ok_or("the command does not end".into())
+        })
+    }
+}
+
+impl Terminal for Bench {
+    type Run = Typed;
+
+    fn begin(&self, command: &Command, node: Option<NodeNumber>) {
+        let run = Run { id: self.next.get(), line: command.line.clone(), node, ..Run::default() };
+        let request = self.request(command, node, false);
+        self.typed.borrow_mut().push(Typed(run.into()));
+        self.with(|it| it.conductor.request(request));
+    }
+
+    fn interrupt(&self, id: u64) {
+        self.say("Ctrl-C");
+        self.with(|it| it.interrupt(id));
+    }
+
+    fn runs(&self) -> Vec<Typed> {
+        self.typed.borrow().clone()
+    }
+}

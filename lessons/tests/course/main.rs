@@ -1,0 +1,86 @@
+//! Plays every step of every lesson on a real cluster in virtual time.
+//!
+//! `LESSON=leases cargo test -p coracle-lessons --test course -- --nocapture` plays the steps whose
+//! `FILE/STEP` contains this text, and prints the terminal and the page's sentences.
+
+mod answers;
+mod bench;
+mod texts;
+
+use std::path::PathBuf;
+use std::sync::Mutex;
+use std::{env, fs, thread};
+
+use coracle_lessons::lesson::Step;
+use coracle_lessons::play::check::check;
+use coracle_lessons::{Lesson, read};
+use futures_util::FutureExt;
+
+use self::bench::Bench;
+
+const LESSONS: &str = "../www/lessons/en";
+/// The pause of a slow learner before each action.
+const MINUTE_MS: u32 = 60_000;
+
+/// All lessons in the order of the course, each with the name of its file.
+fn lessons() -> Vec<(String, Lesson)> {
+    let files = fs::read_dir(LESSONS).expect("the lessons are there");
+    let mut files: Vec<PathBuf> =
+        files.map(|file| file.expect("a readable folder").path()).collect();
+    files.sort();
+    let read = |path: PathBuf| {
+        let name = path.file_stem().expect("a file has a name").to_string_lossy().into_owned();
+        let text = fs::read_to_string(&path).expect("UTF-8");
+        let lesson = read::read(&text).unwrap_or_else(|problems| {
+            let told: Vec<String> =
+                problems.iter().map(|it| format!("{}:{it}", path.display())).collect();
+            panic!("{}", told.join("\n"))
+        });
+        (name, lesson)
+    };
+    files.into_iter().map(read).collect()
+}
+
+fn is_verbose() -> bool {
+    env::var_os("LESSON").is_some()
+}
+
+/// Checks each selected step that has goals, on all cores. `check` gets the name of the lesson's
+/// file, and returns the step's faults.
+fn for_each_step(check: impl Fn(&str, &Step) -> Vec<String> + Sync) {
+    let (lessons, only) = (lessons(), env::var("LESSON").unwrap_or_default());
+    let steps = lessons.iter().flat_map(|(file, it)| it.steps.iter().map(move |step| (file, step)));
+    let is_selected = |(file, step): &(&String, &Step)| {
+        !step.task.goals.is_empty() && format!("{file}/{}", step.id).contains(&only)
+    };
+    let steps: Vec<_> = steps.filter(is_selected).collect();
+    assert!(!steps.is_empty(), "no step of this name");
+    let (steps, faults) = (Mutex::new(steps.into_iter()), Mutex::new(Vec::new()));
+    let threads = if is_verbose() { 1 } else { thread::available_parallelism().unwrap().get() };
+    thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(|| {
+                loop {
+                    let Some((file, step)) = steps.lock().unwrap().next() else { break };
+                    if is_verbose() {
+                        println!("{file}/{}", step.id);
+                    }
+                    let found = check(file, step).into_iter();
+                    faults
+                        .lock()
+                        .unwrap()
+                        .extend(found.map(|it| format!("{file}/{}: {it}", step.id)));
+                }
+            });
+        }
+    });
+    let faults = faults.into_inner().unwrap();
+    assert!(faults.is_empty(), "{} faults:\n{}", faults.len(), faults.join("\n"));
+}
+
+#[test]
+fn solutions_reach_the_goals_with_pauses_of_a_minute_and_mistakes_do_not() {
+    for_each_step(|_, step| {
+        check(&Bench::new(), &step.task, MINUTE_MS).now_or_never().expect("nothing here waits")
+    });
+}

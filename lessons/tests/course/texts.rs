@@ -1,0 +1,59 @@
+//! Checks the texts of the lessons.
+
+use coracle_lessons::lesson::{Text, id};
+
+use crate::lessons;
+
+/// All addresses to which a text links.
+fn links(texts: &[Text]) -> Vec<&str> {
+    let mut found = Vec::new();
+    for text in texts {
+        match text {
+            Text::Link(address, _) => found.push(address.as_str()),
+            Text::Element(_, children) => found.extend(links(children)),
+            Text::Plain(_) | Text::Buttons(_) => {}
+        }
+    }
+    found
+}
+
+#[test]
+fn links_lead_to_lessons_and_every_step_names_a_source() {
+    let lessons = lessons();
+    let mut targets = vec!["#compare".to_owned(), "#server".to_owned()];
+    for (name, lesson) in &lessons {
+        let name = id(name);
+        targets.push(format!("#lesson={name}"));
+        targets.extend(lesson.steps.iter().map(|step| format!("#lesson={name}&step={}", step.id)));
+    }
+    for (name, lesson) in &lessons {
+        for link in links(&lesson.intro).iter().filter(|link| link.starts_with('#')) {
+            assert!(targets.iter().any(|it| it == link), "{name} links to {link}");
+        }
+        assert!((8..=15).contains(&lesson.minutes), "{name} takes {} minutes", lesson.minutes);
+        for step in &lesson.steps {
+            let place = format!("{name}/{}", step.id);
+            assert!(links(&step.after).iter().any(|link| link.starts_with("https://")), "{place}");
+            let all = links(&step.text).into_iter().chain(links(&step.after));
+            for link in all.filter(|link| link.starts_with('#')) {
+                assert!(targets.iter().any(|it| it == link), "{place} links to {link}");
+            }
+        }
+    }
+}
+
+#[test]
+fn no_place_among_the_choices_is_right_in_most_predictions() {
+    let lessons = lessons();
+    let steps = lessons.iter().flat_map(|(_, lesson)| &lesson.steps);
+    let rights: Vec<usize> = steps.filter_map(|it| Some(it.task.predict.as_ref()?.right)).collect();
+    for place in 0..4 {
+        let count = rights.iter().filter(|right| **right == place).count();
+        assert!(
+            count * 100 <= rights.len() * 45,
+            "choice {}: {count} of {}",
+            place + 1,
+            rights.len()
+        );
+    }
+}

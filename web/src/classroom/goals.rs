@@ -1,0 +1,90 @@
+//! The goals of a step, and the answer to the learner's latest attempt.
+
+use coracle_lessons::lesson::Goal;
+use coracle_lessons::play::goals::Stuck;
+use yew::prelude::*;
+
+use super::state::Open;
+use super::text::texts;
+use crate::hooks::Visitor;
+use crate::words::classroom as words;
+
+pub(super) fn goals(visitor: &Visitor, open: &Open) -> Html {
+    let count = open.task().goals.len();
+    // A small window shows only this goal.
+    let current = open.progress.open(open.task()).first().copied().unwrap_or(count);
+    let goal = |(index, goal): (usize, &Goal)| {
+        let (class, sign, label) = match open.progress.reached.get(index) {
+            Some(true) => ("is-reached", "✓", words::REACHED),
+            _ => ("", "○", words::NOT_REACHED),
+        };
+        let class = classes!(class, (index + 1 == current).then_some("is-current"));
+        html! {
+            <li {class} data-testid="goal">
+                <span class="goal-sign" role="img" aria-label={label}>{ sign }</span>
+                <span>{ texts(&goal.say, open) }</span>
+                if count > 1 { <span class="goal-number">{ words::goal(index + 1, count) }</span> }
+            </li>
+        }
+    };
+    html! {
+        <div class="goals" role="status">
+            <h3>{ words::GOALS }</h3>
+            <ol>{ for open.task().goals.iter().enumerate().map(goal) }</ol>
+            if let Some(stuck) = open.progress.stuck {
+                { dead_end(visitor, open, stuck) }
+            } else {
+                { advice(open, current) }
+            }
+            if open.waits() { { waiting(visitor) } }
+        </div>
+    }
+}
+
+/// What the latest attempt did, and what is missing for the goal with this number.
+fn advice(open: &Open, goal: usize) -> Html {
+    let (task, progress) = (open.task(), &open.progress);
+    let advice = progress.advice.and_then(|index| task.advice.get(index));
+    let goal = goal.checked_sub(1).and_then(|index| task.goals.get(index));
+    let missing = match (advice, &progress.missing, goal) {
+        (Some(advice), ..) => texts(&advice.say, open),
+        _ if progress.did.is_none() => return html! {},
+        (_, Some(sentence), _) => sentence.clone().into(),
+        (.., Some(goal)) => html! { <>{ words::STILL_OPEN }{ texts(&goal.say, open) }</> },
+        _ => return html! {},
+    };
+    html! {
+        <p class="advice" data-testid="advice">
+            if let Some(did) = &progress.did { { did }{ " " } }
+            { missing }
+        </p>
+    }
+}
+
+fn dead_end(visitor: &Visitor, open: &Open, stuck: Stuck) -> Html {
+    let reason = match stuck {
+        Stuck::Author(index) => texts(&open.task().stuck[index].say, open),
+        Stuck::DisksLost => words::DISKS_LOST.into(),
+    };
+    let (visitor, step) = (visitor.clone(), open.step);
+    let onclick = Callback::from(move |_| visitor.begin_step(step, None));
+    html! {
+        <p class="advice" data-testid="advice" data-stuck="true">
+            <strong>{ words::STUCK }</strong>{ reason }{ " " }
+            <button class="link-button" data-testid="go-back" {onclick}>{ words::GO_BACK }</button>
+        </p>
+    }
+}
+
+fn waiting(visitor: &Visitor) -> Html {
+    let visitor = visitor.clone();
+    let onclick = Callback::from(move |_| visitor.let_time_run());
+    html! {
+        <p class="time-waits" data-testid="time-waits">
+            { words::TIME_WAITS }{ " " }
+            <button class="link-button" data-testid="let-time-run" {onclick}>
+                { words::LET_TIME_RUN }
+            </button>
+        </p>
+    }
+}
