@@ -442,6 +442,34 @@ pub enum Program {
     Copies { of: String, into: String },
     /// Keeps the key `into` equal to the key `of`.
     Mirrors { of: String, into: String },
+    /// Watches a key, a prefix, or all keys, with a filter that the node applies.
+    WatchOnly {
+        events: EventFilter,
+        #[serde(default)]
+        key: Option<String>,
+        #[serde(default)]
+        prefix: Option<String>,
+    },
+    /// Writes numbered orders below `prefix`, and checks that all confirmed ones are still there.
+    /// With `lock`, it writes only while it holds this lock.
+    Orders {
+        prefix: String,
+        #[serde(default)]
+        lock: Option<String>,
+    },
+    /// Copies the keys below `of` to `into` with a watch, from the revision in the key `progress`
+    /// on. It does not recover by itself if that revision is compacted.
+    Cache { of: String, into: String, progress: String },
+}
+
+/// The events that a watcher wants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum EventFilter {
+    /// etcd's filter `NODELETE`.
+    Puts,
+    /// etcd's filter `NOPUT`.
+    Deletes,
 }
 
 fn ten() -> i64 {
@@ -458,7 +486,20 @@ impl Program {
             Program::Elect { .. } => "elect",
             Program::Copies { .. } => "copies",
             Program::Mirrors { .. } => "mirrors",
+            Program::WatchOnly { .. } => "watch_only",
+            Program::Orders { .. } => "orders",
+            Program::Cache { .. } => "cache",
         }
+    }
+
+    /// Whether it only watches keys and prints the events.
+    pub fn is_watcher(&self) -> bool {
+        matches!(self, Program::Watch { .. } | Program::WatchOnly { .. })
+    }
+
+    /// Whether its status says if the cluster serves it.
+    pub fn is_application(&self) -> bool {
+        matches!(self, Program::Orders { .. } | Program::Cache { .. })
     }
 }
 
@@ -475,6 +516,15 @@ pub enum ClientStatus {
     Holding,
     Leading,
     Copying,
+    /// An application's latest requests have succeeded, and its check of the data too.
+    Served,
+    Failing,
+    /// Its writes are confirmed, but late.
+    Slow,
+    /// A confirmed write is not in the store.
+    Lost,
+    /// Its copy differs from the original.
+    Stale,
 }
 
 /// Further faults of a node's disk. An operation is a write, a change of a file's length, or a
@@ -881,6 +931,10 @@ pub struct NodeSetup {
     pub disk: DiskFaults,
     /// A change of the disk before the node opens it.
     pub tamper: Option<Tamper>,
+    /// The same as `--force-new-cluster`.
+    pub force_new_cluster: bool,
+    /// Whether a command has replaced its data. It then asks the others if it has run before.
+    pub is_wiped: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -938,6 +992,8 @@ pub struct StepOutput {
     pub events: Vec<(Nanos, Event)>,
     /// For events that belong to a client's call: the index of the event, and the call.
     pub callers: Vec<(u32, ClientCall)>,
+    /// Lines for the node's log about what is not an event. They are not part of the trace.
+    pub warnings: Vec<(Nanos, String)>,
     /// When the process must run again, unless an input arrives before.
     pub next: Option<Nanos>,
     pub status: NodeStatus,
@@ -1064,4 +1120,5 @@ methods! {
     AuthEnable AuthDisable AuthStatus Authenticate
     UserAdd UserGet UserList UserDelete UserChangePassword UserGrantRole UserRevokeRole
     RoleAdd RoleGet RoleList RoleDelete RoleGrantPermission RoleRevokePermission
+    Metrics
 }

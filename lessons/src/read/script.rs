@@ -49,6 +49,10 @@ const ACTIONS: [(&str, &str, &str); 27] = [
     ("remove_client", "N", "11"),
 ];
 
+/// The programs of clients.
+const PROGRAMS: [&str; 9] =
+    ["watch", "watch_only", "register", "lock", "elect", "copies", "mirrors", "orders", "cache"];
+
 /// Parses a script.
 ///
 /// # Errors
@@ -164,10 +168,9 @@ fn part_of_action(value: Value, shape: char) -> Option<Value> {
             is_right.then_some(value)
         }
         'C' => {
-            let names = ["watch", "register", "lock", "elect", "copies", "mirrors"];
             let does = value.get("does")?.as_mapping()?;
             let (program, _) = does.iter().next()?;
-            let is_known = program.as_str().is_some_and(|name| names.contains(&name));
+            let is_known = program.as_str().is_some_and(|name| PROGRAMS.contains(&name));
             (is_known && does.len() == 1).then_some(value)
         }
         _ => {

@@ -145,6 +145,11 @@ fn a_controller_restores_the_desired_state() {
     assert_eq!(pods(&mut lab), 3, "it is made again");
     lab.exec("put /want 1", None);
     assert_eq!(pods(&mut lab), 1);
+    lab.exec("put /want 'replicas=4 image=v2'", None);
+    assert_eq!(pods(&mut lab), 4);
+    lab.exec("put /want many", None);
+    assert_eq!(pods(&mut lab), 4, "a value without a number changes nothing");
+    assert!(client(&mut lab, 11).lines.last().unwrap().contains("no number of replicas"));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod checker;
 mod elections;
 mod lab_clients;
+mod lab_tools;
 mod laboratory;
 mod links;
 mod looks;

@@ -55,6 +55,8 @@ impl Visitor {
             let before = reported.read().notices.last().map(|notice| notice.number);
             for report in &reports {
                 if let Report::File { name, data, .. } = report
+                    // The learner has not asked for the files of a step's preparation.
+                    && !reported.read().classroom.is_preparing()
                     && dom::download(name, data).is_err()
                 {
                     reported.dispatch(Msg::Notice(NO_DOWNLOAD.into()));

@@ -3,6 +3,7 @@
 
 use coracle_worker::looks::Key;
 use coracle_worker::protocol::{ClientView, Program};
+use coracle_worker::replicas;
 use yew::prelude::*;
 
 use super::scene::Scene;
@@ -24,13 +25,6 @@ struct Object<'a> {
 fn object(key: &Key) -> Option<Object<'_>> {
     let mut parts = str::from_utf8(&key.key).ok()?.strip_prefix("/registry/")?.splitn(3, '/');
     Some(Object { kind: parts.next()?, namespace: parts.next()?, name: parts.next()?, key })
-}
-
-/// The number of replicas in a value such as `3` or `replicas=3 image=v1`.
-fn replicas(value: &[u8]) -> Option<usize> {
-    let value = str::from_utf8(value).ok()?;
-    let named = value.split_whitespace().find_map(|word| word.strip_prefix("replicas="));
-    named.unwrap_or(value).trim().parse().ok()
 }
 
 pub(super) fn draw(scene: &Scene) -> Drawn {

@@ -69,7 +69,8 @@ pub(crate) fn Ideas() -> Html {
 /// The picture that shows the clients with this program.
 fn picture_of(program: &Program) -> Picture {
     match program {
-        Program::Watch { .. } => Picture::Watchers,
+        Program::Watch { .. } | Program::WatchOnly { .. } => Picture::Watchers,
+        Program::Orders { .. } | Program::Cache { .. } => Picture::Cluster,
         Program::Register { .. } => Picture::Leases,
         Program::Lock { .. } | Program::Elect { .. } => Picture::Queue,
         Program::Copies { .. } | Program::Mirrors { .. } => Picture::Kubernetes,

@@ -1,7 +1,7 @@
 //! Watchers, each with the events that have reached it.
 
 use coracle_worker::looks::activity::{WatchEvent, Watcher};
-use coracle_worker::protocol::{ClientView, Condition, Program};
+use coracle_worker::protocol::{ClientView, Condition};
 use yew::prelude::*;
 
 use super::scene::Scene;
@@ -17,7 +17,7 @@ const BRIEF: usize = 4;
 /// The latest watchers. Locks and controllers also watch, but have pictures of their own.
 pub(super) fn shown(scene: &Scene) -> Vec<&Watcher> {
     let is_wanted = |watcher: &&Watcher| match scene.client(watcher.origin) {
-        Some(client) => matches!(client.does, Program::Watch { .. }),
+        Some(client) => client.does.is_watcher(),
         None => scene.command(watcher.origin).is_some_and(|typed| {
             typed.line.split(' ').any(|word| word == "watch" || word == "--listen" || word == "-l")
         }),
@@ -51,7 +51,7 @@ pub(super) fn draw(scene: &Scene) -> Drawn {
     }
     let is_missing = |client: &&ClientView| {
         let has_card = shown.iter().any(|watcher| watcher.origin.client == client.id);
-        matches!(client.does, Program::Watch { .. }) && !has_card
+        client.does.is_watcher() && !has_card
     };
     cards.push(group("other-clients", scene.clients.iter().filter(is_missing).map(actor::client)));
     (caption, group("watchers", cards))

@@ -148,7 +148,8 @@ fn candidates(before: &str, word: &str) -> Vec<String> {
     if has_arguments {
         return Vec::new();
     }
-    command.commands.iter().map(|command| command.name.to_owned()).collect()
+    let tools = coracle_worker::conductor::TOOLS.into_iter().filter(|_| words.is_empty());
+    command.commands.iter().map(|command| command.name).chain(tools).map(Into::into).collect()
 }
 
 #[cfg(test)]

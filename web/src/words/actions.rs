@@ -150,5 +150,8 @@ fn client(does: &Program) -> String {
         Program::Elect { name, .. } => format!("a client that wants to lead {name}"),
         Program::Copies { of, .. } => format!("a client that creates as many keys as {of} says"),
         Program::Mirrors { of, into } => format!("a client that keeps {into} equal to {of}"),
+        Program::WatchOnly { .. } => "a client that watches keys with a filter".into(),
+        Program::Orders { prefix, .. } => format!("a client that writes orders to {prefix}"),
+        Program::Cache { of, into, .. } => format!("a client that copies {of} to {into}"),
     }
 }

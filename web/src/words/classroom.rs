@@ -178,5 +178,10 @@ pub(crate) fn doing(client: &ClientView) -> &'static str {
         (_, ClientStatus::Holding) => "holds the lock",
         (_, ClientStatus::Leading) => "leads",
         (_, ClientStatus::Copying) => "compares and corrects",
+        (_, ClientStatus::Served) => "works",
+        (_, ClientStatus::Failing) => "gets errors",
+        (_, ClientStatus::Slow) => "is too slow",
+        (_, ClientStatus::Lost) => "has lost orders",
+        (_, ClientStatus::Stale) => "has old data",
     }
 }

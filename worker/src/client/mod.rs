@@ -4,6 +4,7 @@
 //! Like a node, it is a process that receives and sends packets. It has no disk, and faults do not
 //! affect it.
 
+mod files;
 mod operator;
 mod program;
 mod rpc;
@@ -18,12 +19,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use coracle_core::platform::step::Executor;
-use futures_util::future::{FutureExt, LocalBoxFuture};
+use coracle_core::platform::step::{Executor, StepRuntime};
+use coracle_ctl::environment::Environment;
+use futures_util::future::{Either, FutureExt, LocalBoxFuture, select};
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use openraft_rt::AsyncRuntime;
 
+use self::files::Files;
 pub(crate) use self::operator::Operation;
 pub(crate) use self::program::SharedNotebook;
+pub use self::program::replicas;
 pub(crate) use self::rpc::REFUSED;
 use self::rpc::{LabClient, SharedWire};
 use self::terminal::{Keyboard, Outbox, Terminal};
@@ -32,6 +37,9 @@ use crate::protocol::{Body, ClientSetup, Nanos, NodeNumber, Report, Stream};
 
 /// Names of the program that may precede a command.
 const PROGRAM_NAMES: [&str; 2] = ["etcdctl", "coracle-ctl"];
+
+/// How long `metrics` waits for a node.
+const METRICS_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Work of the client that has ended.
 pub(crate) enum Ended {
@@ -47,6 +55,7 @@ pub(crate) struct ClientProcess {
     executor: Executor,
     wire: SharedWire,
     outbox: Outbox,
+    files: Files,
     keyboards: BTreeMap<u64, Rc<RefCell<Keyboard>>>,
     work: FuturesUnordered<LocalBoxFuture<'static, Ended>>,
     woken: Arc<Woken>,
@@ -67,6 +76,7 @@ impl ClientProcess {
             executor: Executor::new(seed),
             wire: SharedWire::default(),
             outbox: Outbox::default(),
+            files: Files::default(),
             keyboards: BTreeMap::new(),
             work: FuturesUnordered::new(),
             woken: Arc::new(Woken(AtomicBool::new(false))),
@@ -97,10 +107,16 @@ impl ClientProcess {
         let keyboard = Rc::new(RefCell::new(keyboard));
         self.keyboards.insert(id, keyboard.clone());
         let (outbox, wire) = (self.outbox.clone(), self.wire.clone());
-        let terminal = Terminal { id, outbox: outbox.clone(), keyboard, wire, nodes };
+        let files = self.files.clone();
+        let terminal = Terminal { id, outbox: outbox.clone(), keyboard, wire, files, nodes };
+        let lists_commands =
+            matches!(&words[..], [word] if ["help", "--help", "-h"].contains(&&**word));
         let command = async move {
             let words = words.into_iter().map(String::into_bytes).collect();
             let code = coracle_ctl::run(words, &terminal).await;
+            if lists_commands {
+                terminal.stdout(crate::conductor::TOOLS_HELP.as_bytes());
+            }
             outbox.borrow_mut().push(Report::Exit { id, code });
             Ended::Command { id }
         };
@@ -115,6 +131,44 @@ impl ClientProcess {
             outbox.push(Report::Exit { id, code: 128 });
         }
         self.add(std::future::ready(Ended::Command { id }).boxed_local());
+    }
+
+    /// Ends a command that the conductor has carried out, with its output or its error.
+    pub(crate) fn print(&mut self, id: u64, printed: Result<String, String>) {
+        self.finish(id, std::future::ready(printed).boxed_local());
+    }
+
+    /// Starts a command that prints those metrics of a node that contain `word`.
+    pub(crate) fn metrics(&mut self, id: u64, node: NodeNumber, word: String) {
+        let client = LabClient::new(self.wire.clone(), vec![node]).of_command(id);
+        let printed = async move {
+            let asked =
+                select(client.metrics().boxed_local(), StepRuntime::sleep(METRICS_PATIENCE));
+            let Either::Left((text, _)) = asked.await else {
+                return Err("the node does not answer".to_owned());
+            };
+            let text = text.map_err(|error| error.message)?;
+            Ok(text.split_inclusive('\n').filter(|line| line.contains(&word)).collect())
+        };
+        self.finish(id, printed.boxed_local());
+    }
+
+    fn finish(&mut self, id: u64, printed: LocalBoxFuture<'static, Result<String, String>>) {
+        let outbox = self.outbox.clone();
+        let command = async move {
+            let (stream, text, code) = match printed.await {
+                Ok(text) => (Stream::Stdout, text, 0),
+                Err(sentence) => (Stream::Stderr, format!("Error: {sentence}\n"), 1),
+            };
+            let output = Report::Output { id, stream, data: text.into_bytes() };
+            outbox.borrow_mut().extend([output, Report::Exit { id, code }]);
+            Ended::Command { id }
+        };
+        self.add(command.boxed_local());
+    }
+
+    pub(crate) fn files(&self) -> &Files {
+        &self.files
     }
 
     /// Starts a change of the membership, with requests to `nodes`.

@@ -236,6 +236,11 @@ impl LabClient {
         }
     }
 
+    /// The metrics of the first node, as text.
+    pub(super) async fn metrics(&self) -> Result<String, RpcError> {
+        decode(self.attempt(self.nodes[0], Method::Metrics, Vec::new()).await?)
+    }
+
     async fn attempt(
         &self,
         node: NodeNumber,

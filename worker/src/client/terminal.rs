@@ -13,6 +13,7 @@ use coracle_ctl::environment::{Connection, Environment, FileWriter};
 use futures_util::future::LocalBoxFuture;
 use openraft_rt::AsyncRuntime;
 
+use super::files::{Files, name_of};
 use super::rpc::{LabClient, SharedWire};
 use crate::node::node_name;
 use crate::protocol::{MAX_NODES, NodeNumber, Report, Stream};
@@ -59,6 +60,7 @@ pub(super) struct Terminal {
     pub(super) outbox: Outbox,
     pub(super) keyboard: Rc<RefCell<Keyboard>>,
     pub(super) wire: SharedWire,
+    pub(super) files: Files,
     /// The nodes that the command uses, unless it names endpoints.
     pub(super) nodes: Vec<NodeNumber>,
 }
@@ -124,8 +126,9 @@ impl Environment for Terminal {
     }
 
     fn create_file(&self, path: &str) -> LocalBoxFuture<'_, Result<Box<dyn FileWriter>, String>> {
-        let name = path.rsplit('/').next().unwrap_or(path).to_owned();
-        let file = PageFile { id: self.id, name, data: Vec::new(), outbox: self.outbox.clone() };
+        let (name, outbox, files) =
+            (name_of(path).to_owned(), self.outbox.clone(), self.files.clone());
+        let file = PageFile { id: self.id, name, data: Vec::new(), outbox, files };
         Box::pin(async { Ok(Box::new(file) as Box<dyn FileWriter>) })
     }
 
@@ -175,6 +178,7 @@ struct PageFile {
     name: String,
     data: Vec<u8>,
     outbox: Outbox,
+    files: Files,
 }
 
 impl FileWriter for PageFile {
@@ -184,7 +188,8 @@ impl FileWriter for PageFile {
     }
 
     fn finish(self: Box<Self>) -> LocalBoxFuture<'static, Result<(), String>> {
-        let PageFile { id, name, data, outbox } = *self;
+        let PageFile { id, name, data, outbox, files } = *self;
+        files.save(&name, &data);
         outbox.borrow_mut().push(Report::File { id, name, data });
         Box::pin(async { Ok(()) })
     }

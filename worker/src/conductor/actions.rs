@@ -147,8 +147,10 @@ impl Conductor {
                 self.delay_message(id, (millis * MILLISECOND as f64) as Nanos);
             }
             Action::Exec { id, line, node, input } => {
-                let nodes = self.asked(node);
-                self.client.exec(id, &line, nodes, input);
+                if !self.use_tool(id, &line) {
+                    let nodes = self.asked(node);
+                    self.client.exec(id, &line, nodes, input);
+                }
             }
             Action::Burst(actions) => {
                 for action in actions {
@@ -211,6 +213,8 @@ impl Conductor {
         let state = self.node(node);
         state.disk_lost = true;
         state.tamper = None;
+        state.image = None;
+        state.is_superseded = false;
         self.logs.lost(node);
         self.tasks.push_back(Task::Discard { node });
         self.remember();

@@ -19,6 +19,8 @@ pub(super) struct Checker {
     leaders: BTreeMap<u64, NodeNumber>,
     applied: BTreeMap<u64, (u64, i64)>,
     answers: Answers,
+    /// Whether two clusters with different histories may run, which the checks cannot tell apart.
+    has_given_up: bool,
     pub(super) violations: Vec<String>,
 }
 
@@ -26,6 +28,7 @@ impl Checker {
     /// Checks an event of `node`. Returns a sentence if it violates a guarantee.
     pub(super) fn look(&mut self, node: NodeNumber, event: &Event) -> Option<String> {
         let broken = match event {
+            _ if self.has_given_up => None,
             Event::Role { role: Role::Leader, term, .. } => self.look_at_leader(node, *term),
             Event::Applied { index, term, revision, .. } => {
                 self.look_at_applied(node, *index, (*term, *revision))
@@ -43,13 +46,23 @@ impl Checker {
     /// A client receives a packet. Returns a sentence if it violates a guarantee.
     pub(super) fn answered(&mut self, client: NodeNumber, body: &Body) -> Option<String> {
         let Body::RpcReply { call, data } = body else { return None };
-        let broken = self.answers.answered((client, *call), data)?;
+        let broken = self.answers.answered((client, *call), data).filter(|_| !self.has_given_up)?;
         Some(self.note(broken))
     }
 
     /// The visitor damages a disk.
     pub(super) fn expect_losses(&mut self) {
         self.answers.expect_losses();
+    }
+
+    /// A restored or forced cluster begins, whose history may differ from the earlier one.
+    pub(super) fn begin_again(&mut self) {
+        *self = Checker { violations: std::mem::take(&mut self.violations), ..Checker::default() };
+    }
+
+    /// A node of the earlier cluster runs beside it.
+    pub(super) fn give_up(&mut self) {
+        self.has_given_up = true;
     }
 
     fn note(&mut self, broken: String) -> String {

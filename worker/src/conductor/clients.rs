@@ -37,6 +37,10 @@ struct Client {
     /// How many times its process was started.
     incarnation: u32,
     notebook: SharedNotebook,
+    /// The nodes that its process uses, and whether a command has chosen them. Otherwise they are
+    /// all nodes at its start.
+    endpoints: Vec<NodeNumber>,
+    keeps_endpoints: bool,
     /// Packets that arrived while it was paused.
     inbox: Vec<(NodeNumber, Body)>,
 }
@@ -82,6 +86,22 @@ impl Clients {
 
     pub(super) fn numbers(&self) -> Vec<NodeNumber> {
         self.all.keys().copied().collect()
+    }
+
+    pub(super) fn endpoints(&self, number: NodeNumber) -> impl Iterator<Item = NodeNumber> {
+        self.all.get(&number).into_iter().flat_map(|client| client.endpoints.iter().copied())
+    }
+
+    /// Sets the nodes that the client uses from its next start on. There is at least one.
+    pub(super) fn set_endpoints(&mut self, number: NodeNumber, endpoints: Vec<NodeNumber>) {
+        if let Some(client) = self.all.get_mut(&number) {
+            (client.endpoints, client.keeps_endpoints) = (endpoints, true);
+        }
+    }
+
+    /// Makes all applications check the store again before they count as served.
+    pub(super) fn doubt(&self) {
+        self.all.values().for_each(|client| client.notebook.borrow_mut().doubt());
     }
 
     fn free_number(&self) -> Option<NodeNumber> {
@@ -159,13 +179,25 @@ impl Clients {
 
 /// Returns an error if a setting is invalid.
 fn check_setup(setup: &ClientSetup) -> Result<(), String> {
-    use crate::protocol::Program::{Copies, Elect, Lock, Mirrors, Register, Watch};
+    use crate::protocol::Program::{
+        Cache, Copies, Elect, Lock, Mirrors, Orders, Register, Watch, WatchOnly,
+    };
     const NAME_MAX: usize = 40;
     if setup.name.chars().count() > NAME_MAX {
         return Err(format!("a client's name has at most {NAME_MAX} characters"));
     }
     let (key, ttl) = match &setup.does {
-        Watch { .. } => return Ok(()),
+        Watch { .. } | WatchOnly { .. } => return Ok(()),
+        Orders { prefix, lock } => (lock.as_ref().filter(|it| it.is_empty()).unwrap_or(prefix), 1),
+        Cache { of, into, progress } => {
+            let keys = [of, into, progress];
+            let overlaps =
+                |prefix: &String| keys.iter().filter(|it| it.starts_with(prefix)).count();
+            if overlaps(of) > 1 || overlaps(into) > 1 {
+                return Err("a cache's prefixes must not contain each other or its progress".into());
+            }
+            (progress, 1)
+        }
         Register { key, ttl, .. } => (key, *ttl),
         Lock { name, ttl, .. } | Elect { name, ttl, .. } => (name, *ttl),
         Copies { of, into } | Mirrors { of, into } => (if into.is_empty() { into } else { of }, 1),
@@ -191,6 +223,8 @@ impl Conductor {
             process: None,
             incarnation: 0,
             notebook: SharedNotebook::default(),
+            endpoints: Vec::new(),
+            keeps_endpoints: false,
             inbox: Vec::new(),
         };
         self.clients.all.insert(number, client);
@@ -238,6 +272,10 @@ impl Conductor {
         }
         let Some(client) = self.clients.all.get_mut(&number) else { return };
         client.incarnation += 1;
+        match client.keeps_endpoints {
+            true => nodes.clone_from(&client.endpoints),
+            false => client.endpoints.clone_from(&nodes),
+        }
         // By default, each client begins with a different node.
         let spread = usize::from(number - FIRST_CLIENT) % nodes.len();
         let first = client.setup.node.and_then(|node| nodes.iter().position(|it| *it == node));
@@ -245,7 +283,7 @@ impl Conductor {
         let place = (u64::from(number) << 32) + u64::from(client.incarnation);
         let mut process = ClientProcess::new(mix(seed, place));
         process.count_calls_from(u64::from(client.incarnation) << 32);
-        client.notebook.take();
+        client.notebook.borrow_mut().begin_again();
         process.program(client.setup.clone(), nodes, client.notebook.clone());
         client.process = Some(process);
         client.condition = Condition::Up;

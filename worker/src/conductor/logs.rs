@@ -67,6 +67,11 @@ impl Logs {
         self.of.remove(&node);
     }
 
+    /// Forgets the contents of entries, because a new cluster uses their indexes again.
+    pub(super) fn forget_entries(&mut self) {
+        self.entries.clear();
+    }
+
     pub(super) fn view(&self, node: NodeNumber) -> LogView {
         self.of.get(&node).cloned().unwrap_or_default()
     }

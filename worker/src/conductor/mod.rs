@@ -21,6 +21,7 @@ mod describe;
 mod entry_labels;
 mod experiment;
 mod history;
+mod journal;
 mod labels;
 mod lesson;
 mod logs;
@@ -33,6 +34,7 @@ mod replay;
 mod requests;
 mod round;
 mod slow_motion;
+mod tools;
 mod trace;
 mod view;
 
@@ -47,6 +49,7 @@ use self::clients::Clients;
 pub(crate) use self::clients::is_client;
 use self::experiment::{Experiment, Memory, RememberedNode};
 use self::history::History;
+use self::journal::Journal;
 use self::lesson::LessonCalls;
 use self::logs::Logs;
 use self::looks::Looks;
@@ -57,6 +60,7 @@ use self::replay::Replay;
 use self::requests::Requests;
 use self::round::Parcel;
 use self::slow_motion::Slowdown;
+pub use self::tools::{TOOLS, TOOLS_HELP};
 use self::trace::Trace;
 use crate::client::{ClientProcess, Operation};
 use crate::looks::Look;
@@ -135,6 +139,7 @@ pub struct Conductor {
     trace: Trace,
     history: History,
     logs: Logs,
+    journal: Journal,
     /// The steps of clients' requests.
     followed: Requests,
     /// What the pictures need, if a page shows the experiment.
@@ -208,6 +213,7 @@ impl Conductor {
             trace: Trace::default(),
             history: History::default(),
             logs: Logs::default(),
+            journal: Journal::default(),
             followed: Requests::default(),
             recorder: None,
             lesson_calls: LessonCalls::default(),
@@ -490,14 +496,20 @@ impl Conductor {
 
     /// Starts the node's process.
     fn spawn(&mut self, node: NodeNumber, image: Option<DiskImage>) {
+        let is_wiped = self.node(node).image.is_some();
+        let image = image.or(self.node(node).image.take());
         self.tasks.push_back(Task::Spawn { node, image });
+        if self.node(node).is_superseded {
+            self.checker.give_up();
+        }
         let initial = self.initial_of(node);
         let settings = &self.boot.settings;
         let (heartbeat_ms, election_ms) = (settings.heartbeat_ms, settings.election_ms);
-        let (snapshot_count, tuning) = (settings.snapshot_count, settings.tuning);
+        let (snapshot_count, mut tuning) = (settings.snapshot_count, settings.tuning);
         let seed = mix(settings.seed, self.boots);
         let now = self.now;
         let state = self.node(node);
+        tuning.quota_bytes = state.quota_bytes.unwrap_or(tuning.quota_bytes);
         state.incarnation += 1;
         state.condition = Condition::Starting;
         let setup = NodeSetup {
@@ -512,6 +524,8 @@ impl Conductor {
             tuning,
             disk: state.disk,
             tamper: state.tamper.take(),
+            force_new_cluster: std::mem::take(&mut state.is_forced),
+            is_wiped,
         };
         let permille = state.clock_permille;
         state.inputs.push((now, Input::Start(Box::new(setup))));

@@ -127,6 +127,11 @@ impl Links {
         }
     }
 
+    /// Undoes the cut of one direction.
+    pub(super) fn uncut(&mut self, from: NodeNumber, to: NodeNumber) {
+        self.cut.remove(&(from, to));
+    }
+
     pub(super) fn mend(&mut self, one: NodeNumber, other: NodeNumber) {
         for way in [(one, other), (other, one)] {
             self.cut.remove(&way);

@@ -2,6 +2,7 @@
 
 use coracle_core::trace::Role;
 
+use super::DiskImage;
 use crate::node::TRUE_RATE;
 use crate::protocol::{
     Condition, DiskFaults, Input, LogView, Nanos, NodeNumber, NodeStatus, NodeView, Stopped, Tamper,
@@ -19,6 +20,14 @@ pub(super) struct NodeState {
     pub(super) clock_permille: u32,
     /// How to change its disk before the next start.
     pub(super) tamper: Option<Tamper>,
+    /// The content of its disk at the next start, after `wipe` or a restore.
+    pub(super) image: Option<DiskImage>,
+    /// Whether its next start is with `--force-new-cluster`.
+    pub(super) is_forced: bool,
+    /// Its own quota, in place of that in the settings.
+    pub(super) quota_bytes: Option<i64>,
+    /// Whether its data belongs to a cluster that a restored or forced one has replaced.
+    pub(super) is_superseded: bool,
     /// The node lost its disk. It can only start again as a new member.
     pub(super) disk_lost: bool,
     /// Whether the learner becomes a voter when it has caught up.
@@ -45,6 +54,10 @@ impl NodeState {
             disk: DiskFaults { latency_us: disk_latency_us, ..DiskFaults::default() },
             clock_permille: TRUE_RATE,
             tamper: None,
+            image: None,
+            is_forced: false,
+            quota_bytes: None,
+            is_superseded: false,
             disk_lost: false,
             promote: false,
             next: None,

@@ -11,9 +11,10 @@ use super::logs::is_line;
 use super::nodes::NodeState;
 use super::replay::Replay;
 use super::slow_motion::Transit;
-use super::{Conductor, Task};
+use super::{Conductor, Task, journal};
 use crate::client::{ClientProcess, Ended, Operation, REFUSED};
 use crate::looks::activity::Origin;
+use crate::node::node_name;
 use crate::protocol::{
     Action, Answer, Body, CLIENT, ClientCall, Condition, Flight, Input, Loss, Message, MessageKind,
     Nanos, NodeNumber, PacketId, Record, Report, Speed, Step, StepInput, StepOutput, Stopped, What,
@@ -337,19 +338,24 @@ impl Conductor {
         self.now = until;
         let mut stopped = Vec::new();
         for (node, output) in outputs {
-            let StepOutput { packets: sent, events, callers, next, status } = output;
+            let StepOutput { packets: sent, events, callers, warnings, next, status } = output;
+            let mut warnings = warnings.into_iter().peekable();
             let mut callers = callers.into_iter().peekable();
             let is_end = |(_, event): &&(Nanos, Event)| matches!(event, Event::Stopped { .. });
             let end = events.iter().find(is_end).map_or(from, |(at, _)| *at);
             packets.extend(sent.into_iter().map(|p| (p.at, node, p.to, p.body)));
             for (place, (at, event)) in events.into_iter().enumerate() {
                 let caller = callers.next_if(|(of, _)| *of as usize == place);
+                while let Some((at, text)) = warnings.next_if(|(time, _)| *time < at) {
+                    self.journal.write(node, at, text);
+                }
                 self.follow_event(at, node, &event, caller.map(|(_, caller)| caller));
                 self.look_at(node, at, &event, &mut records);
                 if is_line(&event) {
                     records.push(Record { at, node, what: What::Node(event) });
                 }
             }
+            warnings.for_each(|(at, text)| self.journal.write(node, at, text));
             let Some(state) = self.nodes.get_mut(&node) else { continue };
             if !state.has_process() {
                 continue;
@@ -535,6 +541,10 @@ impl Conductor {
             nodes.values().find(|node| node.status.member == member).map(|node| node.number)
         };
         self.followed.look(at, node, event, caller, number_of);
+        let name = |member| number_of(member).map_or_else(|| format!("{member:x}"), node_name);
+        if let Some(text) = journal::line(event, name) {
+            self.journal.write(node, at, text);
+        }
         if let Some(recorder) = &mut self.recorder {
             recorder.entries.look(node, event, caller);
         }

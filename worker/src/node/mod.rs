@@ -9,6 +9,7 @@ mod clock;
 mod disk;
 mod hang;
 mod look;
+mod metrics;
 mod passwords;
 mod platform;
 mod rpc;
@@ -87,6 +88,9 @@ pub(crate) struct State {
     pub(crate) packets: Vec<Packet>,
     pub(crate) events: Vec<(Nanos, Event)>,
     pub(crate) callers: Vec<(u32, ClientCall)>,
+    warnings: Vec<(Nanos, String)>,
+    /// When each other node last answered a call.
+    pub(crate) answered: BTreeMap<NodeNumber, Nanos>,
     /// The client's call that the node currently handles.
     pub(crate) caller: Option<ClientCall>,
     pub(crate) disk: DiskFaults,
@@ -111,6 +115,13 @@ pub(crate) struct State {
     election_timeout_ms: u64,
     /// Since when entries have waited without any commit, and the index of the last one.
     uncommitted: Option<(Nanos, u64)>,
+}
+
+impl State {
+    /// Adds a line to the node's log.
+    pub(crate) fn warn(&mut self, text: &str) {
+        self.warnings.push((self.now, format!("warn: {text}")));
+    }
 }
 
 impl Shared {
@@ -342,7 +353,12 @@ impl NodeProcess {
                 }
             }
             Body::PeerAnswer { call, data } => {
-                let waiting = self.shared.lock().waiting.remove(&call);
+                let waiting = {
+                    let mut state = self.shared.lock();
+                    let now = state.now;
+                    state.answered.insert(from, now);
+                    state.waiting.remove(&call)
+                };
                 if let (Some(waiting), Ok(answer)) =
                     (waiting, PeerResponse::decode(Bytes::from(data)))
                 {
@@ -387,6 +403,7 @@ impl NodeProcess {
             packets: std::mem::take(&mut state.packets),
             events: std::mem::take(&mut state.events),
             callers: std::mem::take(&mut state.callers),
+            warnings: std::mem::take(&mut state.warnings),
             next,
             status,
         }
@@ -464,6 +481,8 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         limits: if tuning.low_limits { LOW_LIMITS } else { Limits::default() },
         // With a low limit, compactions take so long that members crash during them.
         compaction_batch_limit: if tuning.low_limits { 1 } else { COMPACTION_BATCH },
+        bootstrap_patience: Duration::from_secs(setup.is_wiped.into()),
+        force_new_cluster: setup.force_new_cluster,
         max_learners: 9,
         wal: WalOptions {
             segment_bytes: tuning.segment_bytes.into(),

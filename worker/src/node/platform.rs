@@ -20,7 +20,7 @@ use super::disk::LabDisk;
 use super::hang::DiskWorker;
 use super::passwords::LabPasswords;
 use super::{Shared, TAG};
-use crate::protocol::{Body, NodeNumber, NodeSetup};
+use crate::protocol::{Body, MILLISECOND, Nanos, NodeNumber, NodeSetup};
 
 /// The wall-clock time at virtual time zero: 2026-01-01. The node uses it only to create
 /// identifiers.
@@ -28,6 +28,13 @@ const EPOCH_MILLIS: u64 = 1_767_225_600_000;
 
 /// The name of the worker whose jobs take as long as a sync of the disk.
 const LOG_WORKER: &str = "wal";
+
+/// The node logs a sync that takes this long.
+const SLOW_SYNC: Duration = Duration::from_millis(100);
+/// The node logs a call that it gives up after this time, if the other node has not answered any
+/// call for [`SILENCE`].
+const UNANSWERED: Nanos = 50 * MILLISECOND;
+const SILENCE: Nanos = 1_000 * MILLISECOND;
 
 /// The platform of one node.
 pub(crate) struct Lab {
@@ -83,6 +90,9 @@ impl Platform for Lab {
                 let (now, mut state) = (executor.now(), shared.lock());
                 let latency = Duration::from_micros(state.disk.latency_us.into());
                 state.sync_ends = now + latency;
+                if latency >= SLOW_SYNC {
+                    state.warn(&format!("slow fdatasync: took {} ms", latency.as_millis()));
+                }
                 latency
             }
             false => Duration::ZERO,
@@ -139,7 +149,8 @@ impl Transport for LabTransport {
                 state.waiting.insert(call, sender);
                 call
             };
-            let _forget = Forget { shared: shared.clone(), call };
+            let sent = shared.lock().now;
+            let _forget = Forget { shared: shared.clone(), call, to: number, sent };
             let member = shared.lock().node.as_ref().map_or(0, |node| node.member_id());
             let data = request.encode_to_vec();
             shared.send(number, Body::PeerRequest { call, member, to: target.id, data });
@@ -162,11 +173,18 @@ async fn within<F: Future + Send>(timeout: Duration, future: F) -> Option<F::Out
 struct Forget {
     shared: Arc<Shared>,
     call: u64,
+    to: NodeNumber,
+    sent: Nanos,
 }
 
 impl Drop for Forget {
     fn drop(&mut self) {
-        self.shared.lock().waiting.remove(&self.call);
+        let mut state = self.shared.lock();
+        let is_unanswered = state.waiting.remove(&self.call).is_some();
+        let answered = state.answered.get(&self.to).copied().unwrap_or(0);
+        if is_unanswered && state.now >= (self.sent + UNANSWERED).max(answered + SILENCE) {
+            state.warn(&format!("no answer from {}", member_url(self.to)));
+        }
     }
 }
 

@@ -96,6 +96,9 @@ impl Calls {
                 self.open.insert((client, call), Call { requests, abort });
                 let mut work = Box::pin(async move {
                     let result = serve(node, &by, method, stream, &replies).await;
+                    if let Err((_, message)) = &result {
+                        replies.shared.lock().warn(&format!("{} failed: {message}", method.name()));
+                    }
                     replies.end(result);
                 });
                 let shared = shared.clone();
@@ -216,6 +219,7 @@ async fn serve(
         Method::RoleGrantPermission => unary!(role_grant_permission),
         Method::RoleRevokePermission => unary!(role_revoke_permission),
         Method::Snapshot => snapshot(node, by, data, replies).await?,
+        Method::Metrics => replies.send(&super::metrics::text(&node)),
         // Handled above.
         Method::Watch | Method::LeaseKeepAlive => {}
     }
@@ -224,7 +228,8 @@ async fn serve(
 
 /// Rejects calls to a learner, except serializable ranges, its status and its snapshot (W-07).
 fn check_learner(node: &LabNode, method: Method) -> Result<(), Failure> {
-    let served = matches!(method, Method::Range | Method::Status | Method::Snapshot);
+    let served =
+        matches!(method, Method::Range | Method::Status | Method::Snapshot | Method::Metrics);
     match !served && node.is_learner() {
         true => Err(failure(Error::NotSupportedForLearner)),
         false => Ok(()),

@@ -36,14 +36,24 @@ async fn control<T>(host: &Host, correct: impl AsyncFn() -> Result<(), RpcError>
     }
 }
 
+/// The number of replicas in a value such as `3` or `replicas=3 image=v1`.
+pub fn replicas(value: &[u8]) -> Option<usize> {
+    let value = str::from_utf8(value).ok()?;
+    let named = value.split_whitespace().find_map(|word| word.strip_prefix("replicas="));
+    named.unwrap_or(value).trim().parse().ok()
+}
+
 /// Corrects the number of keys.
 async fn count(host: &Host, of: &str, into: &str) -> Result<(), RpcError> {
     let (wanted, copies) = (Range::new(Some(of.to_owned()), None), Range::below(into));
     let found = host.within(host.client().range(wanted.request())).await?;
     // The watches begin at this revision, so they miss no change after the read.
     let next = found.header.map_or(0, |header| header.revision) + 1;
-    let value = found.kvs.first().map(|kv| String::from_utf8_lossy(&kv.value).into_owned());
-    let count = value.and_then(|value| value.trim().parse().ok()).unwrap_or(0).min(COPIES_MAX);
+    let value = found.kvs.first().map_or(&b"0"[..], |kv| &kv.value);
+    let Some(count) = replicas(value).map(|count| count.min(COPIES_MAX)) else {
+        host.say(format!("changes nothing: \"{}\" has no number of replicas", super::text(value)));
+        return changed(host, [wanted, copies], next).await;
+    };
     let there = host.within(host.client().range(copies.request())).await?;
     let names: Vec<String> = (1..=count).map(|number| format!("{into}{number}")).collect();
     for name in &names {

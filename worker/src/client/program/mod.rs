@@ -5,9 +5,12 @@
 //! | [`watch`] | watches keys |
 //! | [`session`] | registers a service, holds a lock, or stands for election |
 //! | [`copies`] | controllers |
+//! | [`orders`], [`cache`] | applications that notice whether the cluster serves them |
 //! | this file | what all programs use |
 
+mod cache;
 mod copies;
+mod orders;
 mod session;
 mod watch;
 
@@ -18,11 +21,12 @@ use std::time::Duration;
 
 use coracle_core::api::etcdserverpb::request_op::Request as OpRequest;
 use coracle_core::api::etcdserverpb::{PutRequest, RequestOp};
-use coracle_core::platform::step::StepRuntime;
+use coracle_core::platform::step::{Executor, StepRuntime};
 use coracle_ctl::client::{Reply, RpcError};
 use futures_util::future::{Either, LocalBoxFuture, select};
 use openraft_rt::AsyncRuntime;
 
+pub use self::copies::replicas;
 use super::Ended;
 use super::rpc::LabClient;
 use crate::protocol::{ClientSetup, ClientStatus, Program};
@@ -35,12 +39,34 @@ const PAUSE: Duration = Duration::from_millis(200);
 const LINES: usize = 20;
 /// How many characters of a key or value a line contains.
 const SHORT: usize = 40;
+/// After this number of good rounds in a row, an application counts as served.
+const STEADY: u32 = 2;
 
 /// The status and output of a client.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Notebook {
     pub(crate) status: ClientStatus,
     pub(crate) lines: VecDeque<String>,
+    /// The number of orders that the cluster has confirmed. It survives a restart of the client,
+    /// like the receipts of customers.
+    pub(crate) confirmed: u32,
+    /// The number of an application's good rounds in a row.
+    good_rounds: u32,
+}
+
+impl Notebook {
+    /// Prepares it for a new process of the client.
+    pub(crate) fn begin_again(&mut self) {
+        *self = Notebook { confirmed: self.confirmed, ..Notebook::default() };
+    }
+
+    /// Makes an application check the store again before it counts as served.
+    pub(crate) fn doubt(&mut self) {
+        self.good_rounds = 0;
+        if self.status == ClientStatus::Served {
+            self.status = ClientStatus::Connecting;
+        }
+    }
 }
 
 pub(crate) type SharedNotebook = Rc<RefCell<Notebook>>;
@@ -75,6 +101,29 @@ impl Host {
 
     fn is(&self, status: ClientStatus) {
         self.notebook.borrow_mut().status = status;
+    }
+
+    fn now(&self) -> Duration {
+        Executor::current().now()
+    }
+
+    /// Notes a round in which an application got all that it needs.
+    fn succeeds(&self) {
+        let mut notebook = self.notebook.borrow_mut();
+        notebook.good_rounds = STEADY.min(notebook.good_rounds + 1);
+        let is_steady = notebook.good_rounds == STEADY;
+        notebook.status = if is_steady { ClientStatus::Served } else { ClientStatus::Connecting };
+    }
+
+    /// Notes a round in which it did not.
+    fn doubts(&self, status: ClientStatus) {
+        self.notebook.borrow_mut().doubt();
+        self.is(status);
+    }
+
+    fn fails(&self, status: ClientStatus, line: String) {
+        self.doubts(status);
+        self.say(line);
     }
 
     /// Waits for a response for up to [`PATIENCE`]. After an error, the next request begins with
@@ -128,6 +177,16 @@ pub(super) fn run(
         Program::Mirrors { of, into } => {
             Box::pin(async move { copies::mirror(&host, &of, &into).await })
         }
+        Program::WatchOnly { events, key, prefix } => {
+            let range = watch::Range::new(key, prefix).only(events);
+            Box::pin(async move { watch::run(&host, range, 0).await })
+        }
+        Program::Orders { prefix, lock } => {
+            Box::pin(async move { orders::run(&host, &prefix, lock.as_deref()).await })
+        }
+        Program::Cache { of, into, progress } => Box::pin(async move {
+            cache::Cache { host: &host, of: &of, into: &into, progress: &progress }.run().await
+        }),
     }
 }
 

@@ -89,10 +89,10 @@ pub(super) async fn elect<T>(host: &Host, name: &str, value: &str, ttl: i64) -> 
 }
 
 /// Completes when the cluster reports that the lease has ended.
-type Gone<'a> = LocalBoxFuture<'a, ()>;
+pub(super) type Gone<'a> = LocalBoxFuture<'a, ()>;
 
 /// Waits until this client is the first in the queue. Returns nothing if the lease ends before.
-async fn place(
+pub(super) async fn place(
     host: &Host,
     name: &str,
     value: &str,
@@ -109,7 +109,7 @@ async fn place(
 }
 
 /// Requests a lease until the cluster grants one.
-async fn grant(host: &Host, ttl: i64) -> i64 {
+pub(super) async fn grant(host: &Host, ttl: i64) -> i64 {
     loop {
         match host.within(host.client().lease_grant(LeaseGrantRequest { ttl, id: 0 })).await {
             Ok(granted) => return granted.id,
@@ -120,7 +120,7 @@ async fn grant(host: &Host, ttl: i64) -> i64 {
 }
 
 /// Renews the lease three times per TTL, until the cluster reports that it has ended.
-async fn keep_alive(host: &Host, id: i64, ttl: i64) {
+pub(super) async fn keep_alive(host: &Host, id: i64, ttl: i64) {
     let interval = Duration::from_secs(u64::try_from(ttl).unwrap_or(1)) / 3;
     loop {
         let mut stream = host.client().lease_keep_alive();
@@ -138,14 +138,14 @@ async fn keep_alive(host: &Host, id: i64, ttl: i64) {
 }
 
 /// This client's key in the queue of a lock or election.
-struct Place {
+pub(super) struct Place {
     key: String,
     revision: i64,
 }
 
 impl Place {
     /// The condition of a transaction that this key still exists.
-    fn is_there(&self) -> Compare {
+    pub(super) fn is_there(&self) -> Compare {
         created_at(&self.key, self.revision)
     }
 }

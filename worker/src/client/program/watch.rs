@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 
+use coracle_core::api::etcdserverpb::watch_create_request::FilterType;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::{
     RangeRequest, WatchCreateRequest, WatchRequest, WatchResponse,
@@ -12,21 +13,23 @@ use coracle_ctl::client::{Client, Duplex, RpcError};
 use futures_util::StreamExt;
 
 use super::{Host, pause, text};
-use crate::protocol::ClientStatus;
+use crate::protocol::{ClientStatus, EventFilter};
 
 /// One key, all keys with a prefix, or all keys.
 #[derive(Clone)]
 pub(super) struct Range {
     key: Vec<u8>,
     end: Vec<u8>,
+    /// The kind of events that a watch omits.
+    filter: Option<FilterType>,
 }
 
 impl Range {
     pub(super) fn new(key: Option<String>, prefix: Option<String>) -> Range {
         match (key, prefix) {
-            (Some(key), _) => Range { key: key.into(), end: Vec::new() },
+            (Some(key), _) => Range { key: key.into(), end: Vec::new(), filter: None },
             (None, Some(prefix)) if !prefix.is_empty() => Range::below(&prefix),
-            _ => Range { key: vec![0], end: vec![0] },
+            _ => Range { key: vec![0], end: vec![0], filter: None },
         }
     }
 
@@ -35,7 +38,16 @@ impl Range {
         let mut end = prefix.as_bytes().to_vec();
         // UTF-8 contains no byte 255, so this cannot overflow.
         end.last_mut().into_iter().for_each(|last| *last += 1);
-        Range { key: prefix.into(), end }
+        Range { key: prefix.into(), end, filter: None }
+    }
+
+    /// The same keys, for a watch that wants only these events.
+    pub(super) fn only(self, events: EventFilter) -> Range {
+        let filter = match events {
+            EventFilter::Puts => FilterType::Nodelete,
+            EventFilter::Deletes => FilterType::Noput,
+        };
+        Range { filter: Some(filter), ..self }
     }
 
     pub(super) fn request(&self) -> RangeRequest {
@@ -55,6 +67,7 @@ pub(super) fn open(
         key: range.key.clone().into(),
         range_end: range.end.clone().into(),
         start_revision: revision,
+        filters: range.filter.into_iter().map(i32::from).collect(),
         ..WatchCreateRequest::default()
     };
     let request_union = Some(RequestUnion::CreateRequest(create));

@@ -1,0 +1,151 @@
+//! The operator's tools in the laboratory's terminal, and the applications that show their effect.
+
+use coracle_tests::laboratory::{Laboratory, settings};
+use coracle_worker::protocol::{Action, Answer, ClientStatus, Request};
+use serde_json::{Value, json};
+
+fn add(lab: &mut Laboratory, client: Value) {
+    lab.act(Action::AddClient(serde_json::from_value(client).expect("a client")));
+}
+
+/// A cluster of three nodes that serves the application `shop`.
+fn with_shop(seed: u64) -> Laboratory {
+    let mut lab = Laboratory::new(settings(3, seed));
+    lab.leader();
+    add(&mut lab, json!({"name": "shop", "does": {"orders": {"prefix": "/orders/"}}}));
+    until(&mut lab, ClientStatus::Served);
+    lab
+}
+
+/// Waits until the newest client has this status.
+fn until(lab: &mut Laboratory, status: ClientStatus) {
+    lab.run_until(30_000, &format!("{status:?}"), |lab| {
+        lab.clients.last().is_some_and(|client| client.status == status)
+    });
+}
+
+/// Runs commands that must succeed, and returns the output of the last one.
+fn run(lab: &mut Laboratory, lines: &[&str]) -> String {
+    let mut printed = String::new();
+    for line in lines {
+        let output = lab.exec(line, None);
+        assert_eq!(output.code, 0, "{line}: {output:?}");
+        printed = output.stdout;
+    }
+    printed
+}
+
+fn assert_replays(lab: &mut Laboratory) {
+    assert_eq!(lab.state().violations, [""; 0]);
+    let (experiment, hash) = (lab.text(|id| Request::Save { id }), lab.trace_hash());
+    assert_eq!(lab.ask(|id| Request::Load { id, experiment }), Ok(Answer::Text(hash)));
+}
+
+#[test]
+fn a_restored_snapshot_lacks_later_orders_and_the_application_notices() {
+    let mut lab = with_shop(1);
+    run(&mut lab, &["snapshot save old.db --endpoints=node1:2379"]);
+    lab.run(5_000);
+    assert!(lab.exec("etcdutl snapshot restore old.db", None).stderr.contains("not empty"));
+    run(&mut lab, &["stop shop"]);
+    lab.run(500);
+    run(&mut lab, &["snapshot save new.db --endpoints=node1:2379"]);
+    for (file, status) in [("new.db", ClientStatus::Served), ("old.db", ClientStatus::Lost)] {
+        let restore = format!("etcdutl snapshot restore {file}");
+        run(&mut lab, &["stop shop node1 node2 node3", "wipe node1 node2 node3", &restore]);
+        run(&mut lab, &["start node1 node2 node3 shop"]);
+        until(&mut lab, status);
+    }
+    assert!(run(&mut lab, &["logs shop"]).contains("confirmed orders lost"));
+    assert_replays(&mut lab);
+}
+
+#[test]
+fn a_survivor_continues_alone_and_gets_new_members() {
+    let mut lab = with_shop(2);
+    let refused = lab.exec("restart node1 --force-new-cluster", None).stderr;
+    assert!(refused.contains("stop all other nodes"), "{refused}");
+    run(&mut lab, &["stop node2 node3", "wipe node2 node3"]);
+    until(&mut lab, ClientStatus::Failing);
+    run(&mut lab, &["restart node1 --force-new-cluster"]);
+    until(&mut lab, ClientStatus::Served);
+    run(&mut lab, &["member add node4 --peer-urls=http://node4:2380", "start node4"]);
+    lab.run(8_000);
+    let state = lab.state();
+    let nodes: Vec<_> = state.nodes.iter().map(|it| (it.id, it.voters.len())).collect();
+    assert_eq!(nodes, [(1, 2), (4, 2)]);
+    assert_eq!(state.clients[0].status, ClientStatus::Served);
+    assert_replays(&mut lab);
+}
+
+#[test]
+fn logs_and_metrics_show_what_a_node_experiences() {
+    let mut lab = with_shop(3);
+    let leader = lab.leader();
+    let (slow, deaf) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    let logs = |lab: &mut Laboratory, node| run(lab, &[&format!("logs node{node}")]);
+    assert!(!logs(&mut lab, leader).contains("warn"), "{}", logs(&mut lab, leader));
+    lab.act(Action::SlowDisk(slow, 400.0));
+    lab.act(Action::CutOneWay(leader, deaf));
+    until(&mut lab, ClientStatus::Slow);
+    lab.run(3_000);
+    assert!(logs(&mut lab, slow).contains("slow fdatasync: took 400 ms"));
+    assert!(logs(&mut lab, leader).contains(&format!("no answer from http://node{deaf}")));
+    let metrics = run(&mut lab, &[&format!("metrics node{deaf} has_leader")]);
+    assert_eq!(metrics, "etcd_server_has_leader 0\n");
+    let rules = run(&mut lab, &[&format!("firewall node{deaf} --flush")]);
+    assert_eq!(rules, format!("removed: drop all packets from node{leader}\n"));
+    until(&mut lab, ClientStatus::Served);
+
+    let name = format!("node{deaf}");
+    run(&mut lab, &[&format!("stop {name}"), &format!("wipe {name}"), &format!("start {name}")]);
+    lab.run(2_000);
+    assert!(logs(&mut lab, deaf).contains("has already been bootstrapped"));
+}
+
+#[test]
+fn wrong_command_lines_get_a_sentence() {
+    let mut lab = with_shop(4);
+    assert!(run(&mut lab, &["help"]).contains("metrics NODE"));
+    for (line, sentence) in [
+        ("logs", "needs a name"),
+        ("metrics node7", "there is no node node7"),
+        ("start node1", "runs already"),
+        ("wipe node1", "stop it first"),
+        ("stop node1 --now", "unknown flag --now"),
+        ("restart node1 --quota-backend-bytes=much", "needs a positive number"),
+        ("restart shop --endpoints=", "needs names"),
+        ("snapshot restore none.db", "there is no file none.db"),
+    ] {
+        let output = lab.exec(line, None);
+        assert!(output.code == 1 && output.stderr.contains(sentence), "{line}: {output:?}");
+    }
+}
+
+#[test]
+fn a_cache_stays_behind_a_compaction_until_it_reads_all_keys() {
+    let mut lab = Laboratory::new(settings(1, 5));
+    lab.leader();
+    run(&mut lab, &["put /at 1", "put /a/x 1", "put /a/x 2", "compaction 4"]);
+    add(&mut lab, json!({"does": {"cache": {"of": "/a/", "into": "/b/", "progress": "/at"}}}));
+    until(&mut lab, ClientStatus::Failing);
+    run(&mut lab, &["put /at 4"]);
+    until(&mut lab, ClientStatus::Stale);
+    run(&mut lab, &["del /at"]);
+    until(&mut lab, ClientStatus::Served);
+    assert_eq!(run(&mut lab, &["get /b/x"]), "/b/x\n2\n");
+}
+
+#[test]
+fn a_filtered_watcher_gets_only_its_kind_of_events() {
+    let mut lab = Laboratory::new(settings(1, 6));
+    lab.leader();
+    for events in ["puts", "deletes"] {
+        add(&mut lab, json!({"does": {"watch_only": {"events": events, "prefix": "/a"}}}));
+    }
+    until(&mut lab, ClientStatus::Watching);
+    run(&mut lab, &["put /a 1", "del /a"]);
+    lab.run(500);
+    let lines: Vec<_> = lab.state().clients.into_iter().map(|client| client.lines).collect();
+    assert_eq!(lines, [["2: put /a 1"], ["3: del /a"]]);
+}

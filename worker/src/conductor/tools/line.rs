@@ -1,0 +1,171 @@
+//! The command lines of the tools.
+
+use crate::protocol::{MAX_NODES, NodeNumber};
+use crate::split_words;
+
+/// The first words of the tools' command lines.
+pub const TOOLS: [&str; 10] =
+    ["etcdutl", "firewall", "logs", "ls", "metrics", "ps", "restart", "start", "stop", "wipe"];
+
+pub const TOOLS_HELP: &str = "\
+TOOLS OF THIS PAGE, for the machines node1 to node9 (`help tools`):
+  ps                   Lists the nodes and the applications
+  logs NAME            Prints the log of a node or an application
+  metrics NODE [WORD]  Prints a node's metrics, or those with this word
+  stop NAME...         Stops nodes or applications
+  start NAME...        Starts them, also a node after `member add`
+  restart NAME...      Stops and starts them; both take these flags:
+    --force-new-cluster      the node continues as the only member
+    --quota-backend-bytes=N  the node's quota
+    --endpoints=NODE,...     the nodes that an application uses
+  wipe NODE...         Deletes all data of stopped nodes
+  firewall NODE        Lists the node's rules; --flush removes them
+  ls                   Lists the files of `snapshot save`
+  etcdutl snapshot restore FILE
+                       Writes the data of a new cluster to wiped nodes
+    --initial-cluster=NODE,...  its members (default: the first ones)
+    --name=NODE                 writes only the data of this member
+    --bump-revision=N --mark-compacted  increases the revision
+";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Tool {
+    Help,
+    Ps,
+    Ls,
+    Logs,
+    Metrics,
+    Firewall,
+    Start,
+    Stop,
+    Restart,
+    Wipe,
+    Restore,
+}
+
+impl Tool {
+    /// The names of its flags. Those that take a value end with `=`.
+    fn flags(self) -> &'static [&'static str] {
+        match self {
+            Tool::Firewall => &["flush"],
+            Tool::Start | Tool::Restart => &[
+                "force-new-cluster",
+                "quota-backend-bytes=",
+                "initial-cluster-state=",
+                "endpoints=",
+            ],
+            // A node has one folder and one peer URL, so the last two flags change nothing.
+            Tool::Restore => &[
+                "name=",
+                "initial-cluster=",
+                "initial-cluster-token=",
+                "bump-revision=",
+                "mark-compacted",
+                "data-dir=",
+                "initial-advertise-peer-urls=",
+            ],
+            _ => &[],
+        }
+    }
+}
+
+pub(super) struct Line {
+    pub(super) tool: Tool,
+    /// The arguments that are not flags.
+    pub(super) words: Vec<String>,
+    flags: Vec<(String, String)>,
+}
+
+impl Line {
+    /// Returns nothing if the line is for etcdctl, and a sentence if a tool cannot accept it.
+    pub(super) fn parse(line: &str) -> Option<Result<Line, String>> {
+        let words = split_words(line).ok()?;
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        let (tool, rest) = match words.strip_prefix(&["etcdctl"]).unwrap_or(&words) {
+            ["help", "tools"] => (Tool::Help, &[][..]),
+            ["help", name, ..] if TOOLS.contains(name) => (Tool::Help, &[][..]),
+            ["etcdutl", "snapshot", "restore", rest @ ..] | ["snapshot", "restore", rest @ ..] => {
+                (Tool::Restore, rest)
+            }
+            ["etcdutl", ..] => {
+                return Some(Err("here etcdutl has only `snapshot restore FILE`".to_owned()));
+            }
+            ["ps", rest @ ..] => (Tool::Ps, rest),
+            ["ls", rest @ ..] => (Tool::Ls, rest),
+            ["logs", rest @ ..] => (Tool::Logs, rest),
+            ["metrics", rest @ ..] => (Tool::Metrics, rest),
+            ["firewall", rest @ ..] => (Tool::Firewall, rest),
+            ["start", rest @ ..] => (Tool::Start, rest),
+            ["stop", rest @ ..] => (Tool::Stop, rest),
+            ["restart", rest @ ..] => (Tool::Restart, rest),
+            ["wipe", rest @ ..] => (Tool::Wipe, rest),
+            _ => return None,
+        };
+        let wants_help = rest.iter().any(|word| ["--help", "-h"].contains(word));
+        Some(if wants_help { Line::of(Tool::Help, &[]) } else { Line::of(tool, rest) })
+    }
+
+    fn of(tool: Tool, words: &[&str]) -> Result<Line, String> {
+        let mut line = Line { tool, words: Vec::new(), flags: Vec::new() };
+        let mut words = words.iter().copied();
+        while let Some(word) = words.next() {
+            if !word.starts_with('-') {
+                line.words.push(word.to_owned());
+                continue;
+            }
+            let flag = word.trim_start_matches('-');
+            let (name, value) = flag.split_once('=').map_or((flag, None), |(a, b)| (a, Some(b)));
+            let known = tool.flags().iter().find(|known| known.trim_end_matches('=') == name);
+            let value = match (known.map(|known| known.ends_with('=')), value) {
+                (Some(true), _) => value.or_else(|| words.next()),
+                (Some(false), None | Some("true")) => Some(""),
+                _ => return Err(format!("unknown flag {word}: `help tools` lists the flags")),
+            };
+            let value = value.ok_or_else(|| format!("{word} needs a value"))?;
+            line.flags.push((name.to_owned(), value.to_owned()));
+        }
+        if tool == Tool::Ls && !line.words.is_empty() {
+            return Err("ls lists saved snapshots; `get / --prefix --keys-only` lists keys".into());
+        }
+        Ok(line)
+    }
+
+    pub(super) fn first(&self) -> Result<&str, String> {
+        let what = if self.tool == Tool::Restore { "a file: `ls`" } else { "a name: `ps`" };
+        let first = self.words.first().map(String::as_str);
+        first.ok_or_else(|| format!("this command needs {what} lists them"))
+    }
+
+    /// The value of a flag; an empty one for a flag that takes none.
+    pub(super) fn flag(&self, name: &str) -> Option<&str> {
+        self.flags.iter().rfind(|(flag, _)| flag == name).map(|(_, value)| value.as_str())
+    }
+
+    pub(super) fn number(&self, name: &str) -> Result<Option<i64>, String> {
+        let parse = |value: &str| {
+            let number = value.parse().ok().filter(|number| *number > 0);
+            number.ok_or_else(|| format!("--{name} needs a positive number, not {value}"))
+        };
+        self.flag(name).map(parse).transpose()
+    }
+
+    /// The nodes in a flag's list, in order and without repetitions.
+    pub(super) fn nodes(&self, name: &str) -> Result<Option<Vec<NodeNumber>>, String> {
+        let Some(list) = self.flag(name) else { return Ok(None) };
+        let mut nodes = Vec::new();
+        for word in list.split(',') {
+            let unknown = || format!("--{name} needs names from node1 to node9, not {word}");
+            nodes.push(node_named(word).ok_or_else(unknown)?);
+        }
+        nodes.sort_unstable();
+        nodes.dedup();
+        Ok(Some(nodes))
+    }
+}
+
+/// The node in `node2`, `2`, `node2:2379`, `http://node2:2379` or `node2=http://node2:2380`.
+pub(super) fn node_named(word: &str) -> Option<NodeNumber> {
+    let host = word.strip_prefix("http://").unwrap_or(word).split([':', '=']).next()?;
+    let number = host.strip_prefix("node").unwrap_or(host).parse().ok()?;
+    (1..=MAX_NODES).contains(&number).then_some(number)
+}

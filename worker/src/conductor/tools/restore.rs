@@ -1,0 +1,82 @@
+//! `etcdutl snapshot restore`: imports a saved snapshot as the data of a new cluster's members.
+
+use std::error::Error;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coracle_bolt::Database;
+use coracle_core::platform::{Disk, MemoryDisk};
+use coracle_core::snapshot::{Import, NewCluster};
+
+use super::Printed;
+use super::line::Line;
+use crate::conductor::{Conductor, DiskImage};
+use crate::node::{member_url, node_name};
+
+impl Conductor {
+    pub(super) fn restore(&mut self, line: &Line) -> Printed {
+        let name = line.first()?;
+        if let Some(word) = line.words.get(1) {
+            return Err(format!("restore takes one file, not {word}: see `help tools`"));
+        }
+        let file = self.client.files().get(name);
+        let file = file.ok_or_else(|| format!("there is no file {name}: `ls` lists them"))?;
+        let bump = line.number("bump-revision")?.map(i64::unsigned_abs);
+        if bump.is_some() != line.flag("mark-compacted").is_some() {
+            return Err("--bump-revision and --mark-compacted need each other".to_owned());
+        }
+        let members = line.nodes("initial-cluster")?.unwrap_or_else(|| self.initial.clone());
+        let restored = line.nodes("name")?.unwrap_or_else(|| members.clone());
+        if let Some(node) = restored.iter().find(|node| !self.is_empty(**node)) {
+            let node = node_name(*node);
+            return Err(format!("the data-dir of {node} is not empty: stop and wipe it first"));
+        }
+        let initial: Vec<_> = members.iter().map(|it| (node_name(*it), member_url(*it))).collect();
+        let token = line.flag("initial-cluster-token").unwrap_or("etcd-cluster");
+        let image = |node| {
+            let mut cluster =
+                NewCluster::new(&initial, token, &node_name(node), &[member_url(node)])?;
+            cluster.bump_revision = bump;
+            cluster.id_from_data = true;
+            import(file.clone(), &cluster)
+        };
+        let images: Result<Vec<_>, _> = restored.iter().copied().map(image).collect();
+        let images = images.map_err(|error| error.to_string())?;
+        self.begin_new_cluster(&members);
+        let mut printed = String::new();
+        for (node, image) in restored.into_iter().zip(images) {
+            self.add_machine(node);
+            let state = self.node(node);
+            state.image = Some(image);
+            state.existing = true;
+            printed += &format!("restored {name} as the data of {}\n", node_name(node));
+        }
+        // Nodes of the former cluster that still run have another history.
+        if self.nodes.values().any(|node| node.has_process() && node.is_superseded) {
+            self.checker.give_up();
+        }
+        Ok(printed)
+    }
+}
+
+/// The files of a member of `cluster` with the state in `file`.
+fn import(file: Bytes, cluster: &NewCluster) -> Result<DiskImage, Box<dyn Error>> {
+    let (database, disk) = (Database::open(file)?, MemoryDisk::default());
+    let mut import = Import::create(Arc::new(disk.clone()))?;
+    for bucket in database.buckets() {
+        let name = String::from_utf8_lossy(bucket.name());
+        let mut entries = database.entries(bucket)?;
+        while let Some(entry) = entries.next()? {
+            import.entry(&name, entry.key, entry.value)?;
+        }
+    }
+    import.finish(cluster)?;
+    let mut image = DiskImage::new();
+    for name in disk.list()? {
+        let file = disk.open(&name, false)?;
+        let mut bytes = vec![0; usize::try_from(file.len()?)?];
+        file.read_exact_at(0, &mut bytes)?;
+        image.insert(name, bytes);
+    }
+    Ok(image)
+}

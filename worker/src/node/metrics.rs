@@ -1,0 +1,33 @@
+//! The metrics that an operator looks at first, with etcd's names, in Prometheus' text format.
+
+use super::LabNode;
+
+pub(super) fn text(node: &LabNode) -> String {
+    let info = node.info();
+    let unsigned = |number: i64| u64::try_from(number).unwrap_or(0);
+    let numbers = [
+        ("server_has_leader", u64::from(info.leader != 0)),
+        ("server_is_leader", u64::from(info.is_leader)),
+        ("server_is_learner", u64::from(info.is_learner)),
+        ("server_leader_changes_seen_total", info.leader_changes_seen),
+        ("server_proposals_committed_total", info.committed),
+        ("server_proposals_applied_total", info.applied),
+        ("server_proposals_pending", info.proposals_pending),
+        ("server_proposals_failed_total", info.proposals_failed),
+        ("server_quota_backend_bytes", unsigned(info.db_quota)),
+        ("mvcc_db_total_size_in_bytes", info.db_size),
+        ("mvcc_db_total_size_in_use_in_bytes", info.db_size_in_use),
+        ("debugging_mvcc_keys_total", info.keys),
+        ("debugging_mvcc_current_revision", unsigned(info.revision)),
+        ("debugging_mvcc_compact_revision", unsigned(info.compact_revision)),
+        ("debugging_mvcc_watcher_total", info.watchers),
+        ("disk_wal_fsync_duration_seconds_count", info.wal_fsync.count),
+    ];
+    let mut text: String = numbers.map(|(name, value)| format!("etcd_{name} {value}\n")).concat();
+    text += &format!("etcd_disk_wal_fsync_duration_seconds_sum {:.3}\n", info.wal_fsync.sum);
+    for id in node.others() {
+        let failures = node.meters().peer(id).send_failures.get();
+        text += &format!("etcd_network_peer_sent_failures_total{{To=\"{id:x}\"}} {failures}\n");
+    }
+    text
+}
