@@ -139,6 +139,8 @@ struct Tuning {
     lease_reads: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     loses_unsynced: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    low_limits: Option<bool>,
 }
 
 fn setup(mut value: Value) -> Result<String, String> {
