@@ -121,6 +121,7 @@ impl Pace {
         let arrival = self.slow.arrival(now).filter(|_| is_slow);
         self.real = self.real.max(arrival.unwrap_or(0));
         self.settled = self.settled.max(arrival.unwrap_or(0));
+        self.slow.is_skipped |= arrival.is_some();
         arrival.is_some()
     }
 

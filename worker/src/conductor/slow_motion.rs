@@ -5,6 +5,8 @@ use crate::protocol::{MILLISECOND, MessageKind, Method, Nanos, SlowMotion};
 
 /// The real time that a message takes in slow motion.
 const HOP: Nanos = 480 * MILLISECOND;
+/// The same for a read, which has no entry to follow.
+const READ_HOP: Nanos = 240 * MILLISECOND;
 /// The real time that an election timeout takes after the leader has failed.
 const TIMEOUT: Nanos = 1_500 * MILLISECOND;
 /// The real time in slow motion after one action of the visitor. Nodes without a majority ask for
@@ -41,6 +43,8 @@ pub(super) struct Slowdown {
     chain_until: Nanos,
     /// Whether the command is a read, for which the leader asks the others with heartbeats.
     is_read: bool,
+    /// Whether the visitor has entered the next command without waiting for slow motion to end.
+    pub(super) is_skipped: bool,
 }
 
 impl Slowdown {
@@ -63,9 +67,13 @@ impl Slowdown {
         self.budget = if self.mode == SlowMotion::Off { 0 } else { BUDGET };
     }
 
-    /// A command begins or gets input, and may send a request at once.
+    /// A command begins or gets input, and may send a request at once. It is not slowed down for a
+    /// visitor who did not wait for the one before.
     pub(super) fn expect_request(&mut self, now: Nanos) {
         self.acted();
+        if std::mem::take(&mut self.is_skipped) {
+            self.budget = 0;
+        }
         if self.budget > 0 && self.arrival(now).is_none() {
             (self.until, self.rate, self.follows_message) = (now + GAP, FIRST_RATE, false);
         }
@@ -83,12 +91,12 @@ impl Slowdown {
     pub(super) fn follow(&mut self, message: &Transit) {
         let Transit { sent, arrives, .. } = *message;
         let delay = arrives - sent;
-        if self.budget == 0 || delay == 0 || delay >= HOP || !self.is_notable(message) {
+        if self.budget == 0 || delay == 0 || delay >= READ_HOP || !self.is_notable(message) {
             return;
         }
         let begin = self.arrival(sent).unwrap_or(sent);
         let until = begin.max(arrives + GAP);
-        let rate = delay as f64 / HOP as f64;
+        let rate = delay as f64 / if self.is_read { READ_HOP } else { HOP } as f64;
         self.budget = self.budget.saturating_sub(((until - begin) as f64 / rate) as Nanos);
         (self.until, self.rate, self.follows_message) = (until, rate, true);
     }
@@ -142,6 +150,16 @@ mod tests {
         assert!(is_slow_after(&mut slow, &message(32, MessageKind::Append, None)));
         assert!(!is_slow_after(&mut slow, &message(50, MessageKind::Heartbeat, None)));
         assert!(!is_slow_after(&mut slow, &message(900, MessageKind::Append, None)));
+    }
+
+    #[test]
+    fn a_command_that_cuts_slow_motion_short_is_not_slow() {
+        let mut slow = Slowdown { is_skipped: true, ..Slowdown::new(SlowMotion::Writes) };
+        for (sent_ms, is_slow) in [(0, false), (900, true)] {
+            slow.expect_request(sent_ms * MILLISECOND);
+            let put = message(sent_ms, MessageKind::Client, Some(Method::Put));
+            assert_eq!(is_slow_after(&mut slow, &put), is_slow);
+        }
     }
 
     #[test]
