@@ -18,9 +18,7 @@ pub(super) fn of_command(run: &dyn Ran) -> String {
     let transcript = run.transcript();
     let name = run.line().split_whitespace().find(|word| !word.starts_with('-'));
     let command = shown(run.line().as_bytes());
-    if run.code() == Some(INTERRUPTED)
-        || run.code().is_some() && run.printed(true).is_empty() && !transcript.watchers.is_empty()
-    {
+    if run.code() == Some(INTERRUPTED) {
         return format!("You stopped {command}.");
     }
     match (name, transcript.watchers.last(), transcript.calls.last()) {

@@ -196,7 +196,7 @@ fn call(wanted: &Condition, keys: &[String], run: &dyn Ran, call: &Call) -> Chec
 }
 
 fn result(wanted: &Condition, run: &dyn Ran, call: &Call) -> Check {
-    need(!call.is_refused(), || "Choose a node that runs.".into())?;
+    need(!call.is_refused() || wanted.error.is_some(), || "Choose a node that runs.".into())?;
     let has_failed = run.code().is_some_and(|code| code != 0 && code != output::INTERRUPTED);
     let is_right = match (&wanted.error, &call.error) {
         (Some(wanted), Some((_, error))) => error.contains(wanted),

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use coracle_lessons::play::check::Terminal;
 use coracle_lessons::play::goals::Ran;
 use coracle_lessons::play::{Laboratory, Transcript};
-use coracle_lessons::script::Command;
+use coracle_lessons::script::{Command, runs_on};
 use coracle_sim::laboratory;
 use coracle_worker::looks::{Look, Seen};
 use coracle_worker::protocol::{
@@ -162,9 +162,17 @@ impl Terminal for Bench {
 
     fn begin(&self, command: &Command, node: Option<NodeNumber>) {
         let run = Run { id: self.next.get(), line: command.line.clone(), node, ..Run::default() };
-        let request = self.request(command, node, false);
+        let (id, mut request) = (run.id, self.request(command, node, false));
+        // The input of an interactive watch stays open, as it does for a learner who types.
+        let mut lines = Vec::new();
+        if let (Request::Exec { input, .. }, true) = (&mut request, runs_on(&command.line)) {
+            lines = input.take().unwrap_or_default();
+        }
         self.typed.borrow_mut().push(Typed(run.into()));
-        self.with(|it| it.conductor.request(request));
+        let typed = lines.into_iter().map(|line| Request::Input { id, line: Some(line) });
+        self.with(|it| {
+            [request].into_iter().chain(typed).for_each(|next| it.conductor.request(next))
+        });
     }
 
     fn interrupt(&self, id: u64) {
