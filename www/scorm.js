@@ -17,7 +17,9 @@ const { title, steps } = await (await fetch(`lessons/en/${lesson}.json`)).json()
 platform?.LMSInitialize("");
 // What was done in earlier visits.
 const done = new Set(platform?.LMSGetValue("cmi.suspend_data").split(" ").filter(Boolean));
-const next = steps.find(({ id }) => !done.has(id)) ?? steps[0];
+// Steps without a goal are only read, and do not count.
+const tasks = steps.filter(({ task }) => task.goals.length > 0);
+const next = (done.size > 0 && tasks.find(({ id }) => !done.has(id))) || steps[0];
 
 const frame = document.createElement("iframe");
 frame.title = title;
@@ -25,14 +27,18 @@ frame.src = `index.html?embed#lesson=${lesson}&step=${next.id}`;
 document.body.append(frame);
 window.laboratory(frame);
 
+const report = () => {
+  const count = tasks.filter(({ id }) => done.has(id)).length;
+  const share = count === tasks.length ? 1 : count / tasks.length;
+  platform?.LMSSetValue("cmi.suspend_data", [...done].join(" "));
+  platform?.LMSSetValue("cmi.core.score.raw", String(Math.round(100 * share)));
+  platform?.LMSSetValue("cmi.core.lesson_status", share === 1 ? "completed" : "incomplete");
+  platform?.LMSCommit("");
+};
+if (tasks.length === 0) report();
 frame.addEventListener("stepdone", ({ detail }) => {
   done.add(detail.step);
-  const count = steps.filter(({ id }) => done.has(id)).length;
-  const status = count === steps.length ? "completed" : "incomplete";
-  platform?.LMSSetValue("cmi.suspend_data", [...done].join(" "));
-  platform?.LMSSetValue("cmi.core.score.raw", String(Math.round((100 * count) / steps.length)));
-  platform?.LMSSetValue("cmi.core.lesson_status", status);
-  platform?.LMSCommit("");
+  report();
 });
 addEventListener("pagehide", () => platform?.LMSFinish(""));
 

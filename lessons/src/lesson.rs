@@ -43,6 +43,7 @@ pub struct Task {
     pub show: Vec<Picture>,
     pub predict: Option<Prediction>,
     /// The learner reaches them one after the other, except those with [`Goal::any_order`].
+    /// A step that is only read has none, and then no solution and no mistake.
     pub goals: Vec<Goal>,
     /// Conditions with sentences. While the goals are not reached, the page shows the sentence of a
     /// condition that holds.
@@ -109,6 +110,8 @@ pub enum Text {
     Element(String, Vec<Text>),
     /// An address that `read` has accepted, and the text of the link.
     Link(String, Vec<Text>),
+    /// An address that `read` has accepted, and the alternative text of the image.
+    Image(String, String),
     /// Buttons, each with its label and its script.
     Buttons(Vec<(String, Vec<Instruction>)>),
 }
@@ -116,7 +119,7 @@ pub enum Text {
 /// A text without its formatting.
 pub fn plain(texts: &[Text]) -> String {
     let plain = |text: &Text| match text {
-        Text::Plain(text) => text.clone(),
+        Text::Plain(text) | Text::Image(_, text) => text.clone(),
         Text::Element(_, children) | Text::Link(_, children) => plain(children),
         Text::Buttons(_) => String::new(),
     };
@@ -161,19 +164,20 @@ pub struct Entry {
     pub about: String,
     #[serde(default)]
     pub part: String,
-    /// The names and titles of its steps.
+    /// The names and titles of its steps with goals. The lesson is complete when they are solved.
     pub steps: Vec<(String, String)>,
 }
 
 impl Entry {
     pub fn of(id: &str, lesson: &Lesson) -> Entry {
+        let steps = lesson.steps.iter().filter(|step| !step.task.goals.is_empty());
         Entry {
             id: id.to_owned(),
             title: lesson.title.clone(),
             minutes: lesson.minutes,
             about: lesson.about.clone(),
             part: lesson.part.clone(),
-            steps: lesson.steps.iter().map(|it| (it.id.clone(), it.title.clone())).collect(),
+            steps: steps.map(|it| (it.id.clone(), it.title.clone())).collect(),
         }
     }
 }

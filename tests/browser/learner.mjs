@@ -13,12 +13,13 @@ const RUNS_ON = /^(watch|lock|elect|lease keep-alive)/;
 /// The keys of actions on a node (`web/src/state/keys.rs`).
 const KEYS = { crash: "c", restart: "c", isolate: "i", transfer: "l" };
 
-/// The lessons of the site.
+/// The lessons of the site, with the steps that have goals.
 export async function course() {
   const read = async (name) => (await fetch(`${CORACLE_URL}lessons/en/${name}.json`)).json();
-  return Promise.all((await read("index")).map(async ({ id: name }) => ({
-    name, ...(await read(name)),
-  })));
+  return Promise.all((await read("index")).map(async ({ id: name }) => {
+    const lesson = await read(name);
+    return { name, ...lesson, steps: lesson.steps.filter(({ task }) => task.goals.length > 0) };
+  }));
 }
 
 export const state = (page, wanted) =>
@@ -49,6 +50,7 @@ export async function reach(page, name) {
 const focused = (page) => page.evaluate(() => document.activeElement.dataset.testid);
 
 /// Asks for all hints and the solution, and plays it with the buttons that the page offers then.
+/// The step does not count.
 export async function solve(page, { task }) {
   const begun = leader(await lab(page).state())?.id;
   await reach(page, "hint");
@@ -69,10 +71,16 @@ export async function solve(page, { task }) {
   }
 }
 
-/// Does what many learners do instead: types commands, and presses the keys of actions.
-export async function err(page, { task }) {
+/// Does what many learners do instead.
+export const err = (page, { task }) => play(page, task.mistake);
+
+/// Solves a step without asking for its solution, so that it counts.
+export const solveAlone = (page, { task }) => play(page, task.solution);
+
+/// Types the commands of a script, and presses the keys of its actions.
+async function play(page, script) {
   const begun = leader(await lab(page).state())?.id;
-  for (const instruction of task.mistake) {
+  for (const instruction of script) {
     if (instruction.exec) await type(page, instruction.exec, begun);
     if (instruction.act) await act(page, JSON.parse(instruction.act), begun);
     if (instruction.run) await lab(page).run(instruction.run);

@@ -4,7 +4,7 @@ import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { test } from "node:test";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { ELECTION_MS, assert, browser, eventually, lab, open } from "./harness.mjs";
-import { begin, course, prepared, solve, state } from "./learner.mjs";
+import { begin, course, prepared, solve, solveAlone, state } from "./learner.mjs";
 import { PATIENCE, id } from "./visitor.mjs";
 
 const { CORACLE_KEEP_DATA } = process.env;
@@ -47,7 +47,7 @@ if (CORACLE_KEEP_DATA) {
     for (const [name, indexes] of Object.entries(DONE)) {
       for (const step of indexes.map((index) => lesson(name).steps[index])) {
         await begin(page, name, step.id);
-        await solve(page, step);
+        await solveAlone(page, step);
         await state(page, "done").waitFor(PATIENCE);
       }
     }

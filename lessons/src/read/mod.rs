@@ -29,6 +29,7 @@ const LESSON_BYTES_MAX: usize = 256 * 1024;
 const MINUTES_MAX: u64 = 240;
 const FRONT_MATTER: &str = "a lesson begins with `---`, `title: …`, `minutes: 10`, `about: one \
                             sentence`, `---`, each on a line of its own";
+const NAME: &str = "this heading gives no name for links: add a block ```coracle with `#| step: …`";
 
 /// A mistake in a lesson, and its line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,26 +134,33 @@ impl Reader {
         if let Some((id, task)) = task::read(line + 1, code, &mut self.problems) {
             (step.id, step.task) = (id, task);
         }
-        let id = &self.lesson.steps[self.lesson.steps.len() - 1].id;
-        let same = self.lesson.steps.iter().filter(|step| !id.is_empty() && step.id == *id);
-        if same.count() > 1 {
-            let text = format!("there is another step {id}: links need a name for each");
-            self.problems.push(Problem::new(line, text));
-        }
     }
 
-    /// Reports what is missing in the last step.
+    /// Names the last step if it has no block, and reports what is missing in it.
     fn end_step(&mut self) {
-        let (Some((line, has_task)), Some(step)) = (self.step, self.lesson.steps.last()) else {
+        let (Some((line, has_task)), Some((step, earlier))) =
+            (self.step, self.lesson.steps.split_last_mut())
+        else {
             return;
         };
-        let lacking = match () {
-            () if !has_task => "a step has a block ```coracle with `#| step:`, `#| goal:` …",
-            () if step.text.is_empty() => "ask something between the heading and the block",
-            () if step.after.is_empty() => "say behind the block what the learner has seen",
+        if !has_task {
+            (step.id, step.task) = (name_of(&step.title), task::without_options());
+        }
+        let is_read = step.task.goals.is_empty();
+        let problem = match () {
+            () if !has_task && step.id.is_empty() => NAME.to_owned(),
+            () if !step.id.is_empty() && earlier.iter().any(|other| other.id == step.id) => {
+                format!("there is another step {}: links need a name for each", step.id)
+            }
+            () if is_read && step.text.is_empty() && step.after.is_empty() => {
+                "write the text of the step below its heading".to_owned()
+            }
+            () if is_read => return,
+            () if step.text.is_empty() => "ask something between the heading and the block".into(),
+            () if step.after.is_empty() => "say behind the block what the learner has seen".into(),
             () => return,
         };
-        self.problems.push(Problem::new(line, lacking));
+        self.problems.push(Problem::new(line, problem));
     }
 
     fn finish(mut self) -> Result<Lesson, Vec<Problem>> {
@@ -165,6 +173,12 @@ impl Reader {
         self.problems.sort_by_key(|problem| problem.line);
         if self.problems.is_empty() { Ok(self.lesson) } else { Err(self.problems) }
     }
+}
+
+/// The name in links of a step with this heading: `Why etcd?` becomes `why-etcd`.
+fn name_of(title: &str) -> String {
+    let words = title.split(|letter: char| !letter.is_ascii_alphanumeric());
+    words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-").to_ascii_lowercase()
 }
 
 /// The list of lessons in JSON, in the given order. Each lesson has its name.

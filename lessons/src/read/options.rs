@@ -39,6 +39,10 @@ impl Options {
         found.map_or(self.first_line, |(_, line)| *line)
     }
 
+    pub(super) fn has(&self, name: &str) -> bool {
+        self.values.contains_key(name)
+    }
+
     /// Removes and returns a required option. `read` parses its value; its error says what is
     /// right.
     pub(super) fn take<T>(
@@ -47,7 +51,7 @@ impl Options {
         read: impl FnOnce(Value) -> Result<T, String>,
         problems: &mut Vec<Problem>,
     ) -> Option<T> {
-        if !self.values.contains_key(name) {
+        if !self.has(name) {
             problems.push(Problem::new(self.first_line, format!("`{name}` is missing")));
             return None;
         }

@@ -15,6 +15,9 @@ use crate::script::{Instruction, runs_on};
 const MARK: &str = "#|";
 const KNOWN: &str =
     "step, setup, do, show, predict, goal, advice, stuck, wait, hint, solution, mistake";
+/// The options that only a step with a goal can have.
+const OF_GOALS: &[&str] =
+    &["predict", "goal", "advice", "stuck", "wait", "hint", "solution", "mistake"];
 const ID: &str = "a name for links, of small letters, digits and hyphens, for example stale-read";
 const GOAL: &str = "what is to be reached, in words and as a condition, for example \
                     {say: Another node leads, leader: new}";
@@ -37,21 +40,30 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
     let mut options = Options::read(line, &yaml).map_err(|error| problems.push(error)).ok()?;
     let id = options.take("step", step_name, problems);
     let setup = options.take_if_there("setup", setup, problems);
-    let task = Task {
+    let mut task = Task {
         setup: setup.unwrap_or_else(|| json(&Setup::default())),
         scene: options.take_if_there("do", scene, problems).unwrap_or_default(),
         show: options.take_if_there("show", pictures, problems).unwrap_or_default(),
-        predict: options.take_if_there("predict", prediction, problems),
-        goals: options.take("goal", goals, problems).unwrap_or_default(),
-        advice: options.take_if_there("advice", goals, problems).unwrap_or_default(),
-        stuck: options.take_if_there("stuck", goals, problems).unwrap_or_default(),
-        wait: options.take_if_there("wait", conditions, problems).unwrap_or_default(),
-        hints: options.take_if_there("hint", hints, problems).unwrap_or_default(),
-        solution: options.take("solution", script, problems).unwrap_or_default(),
-        mistake: options.take("mistake", script, problems).unwrap_or_default(),
+        ..Task::default()
     };
+    // A step without these options is only read.
+    if OF_GOALS.iter().any(|name| options.has(name)) {
+        task.predict = options.take_if_there("predict", prediction, problems);
+        task.goals = options.take("goal", goals, problems).unwrap_or_default();
+        task.advice = options.take_if_there("advice", goals, problems).unwrap_or_default();
+        task.stuck = options.take_if_there("stuck", goals, problems).unwrap_or_default();
+        task.wait = options.take_if_there("wait", conditions, problems).unwrap_or_default();
+        task.hints = options.take_if_there("hint", hints, problems).unwrap_or_default();
+        task.solution = options.take("solution", script, problems).unwrap_or_default();
+        task.mistake = options.take("mistake", script, problems).unwrap_or_default();
+    }
     options.end(KNOWN, problems);
     Some((id.unwrap_or_default(), task))
+}
+
+/// The task of a step that has no block.
+pub(super) fn without_options() -> Task {
+    Task { setup: json(&Setup::default()), ..Task::default() }
 }
 
 fn step_name(value: Value) -> Result<String, String> {

@@ -130,8 +130,34 @@ fn missing_parts_of_a_lesson_are_reported() {
     assert_eq!(wrong, ["8: say behind the block what the learner has seen"]);
     let wrong = problems(|it| it.replace("minutes: 5", "minutes: five"));
     assert_eq!(wrong, ["3: `minutes` takes a number from 1 to 240, for example 10"]);
-    let wrong = problems(|it| it + "\n## Another\nText.\n");
-    assert!(wrong[0].starts_with("30: a step has a block ```coracle"), "{wrong:?}");
+    let wrong = problems(|it| it + "\n## Flat keys\nText.\n## ?\nText.\n## Empty\n");
+    assert!(wrong[0].starts_with("30: there is another step flat-keys"), "{wrong:?}");
+    assert!(wrong[1].starts_with("32: this heading gives no name"), "{wrong:?}");
+    assert!(wrong[2].starts_with("34: write the text"), "{wrong:?}");
     let nested = problems(|it| it.replace("An intro", &(">".repeat(5_000) + " An intro")));
     assert!(nested[0].contains("nested too deeply"), "{nested:?}");
+}
+
+#[test]
+fn a_step_without_a_goal_has_a_name_and_does_not_count() {
+    let block = "```coracle\n#| step: look\n#| do: put a 1\n```";
+    let lesson = read(&format!("{LESSON}## Why etcd?\nText.\n## Look\nText.\n{block}")).unwrap();
+    assert_eq!([&lesson.steps[1].id, &lesson.steps[2].id], ["why-etcd", "look"]);
+    assert_eq!(lesson.steps[2].task.scene.len(), 1);
+    assert_eq!(Entry::of("keys", &lesson).steps.len(), 1);
+}
+
+#[test]
+fn an_image_has_a_description_and_a_safe_address() {
+    let with = |image: &str| read(&LESSON.replace("An introduction", &format!("{image}\n\nAn")));
+    for address in ["https://a.example/b.png", "../b.svg", "data:image/png;base64,AA=="] {
+        let image = Text::Image(address.into(), "A log".into());
+        let intro = with(&format!("![A *log*]({address})")).unwrap().intro;
+        assert_eq!(intro[0], Text::Element("p".into(), vec![image]));
+    }
+    for address in ["", "http://a.example/b", "javascript:f", "data:text/html,a", "//a", "/\\a"] {
+        let wrong = with(&format!("![A log]({address})")).unwrap_err();
+        assert!(wrong[0].text.starts_with("the address of an image"), "{address}");
+    }
+    assert!(with("![](a.png)").unwrap_err()[0].text.contains("cannot see"));
 }

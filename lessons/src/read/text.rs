@@ -13,6 +13,10 @@ use crate::script::{Command, Instruction, NODES};
 const DEPTH_MAX: usize = 24;
 const ACTION: &str = "a label and an action, for example `Crash the leader: {crash: leader}`";
 const LINKS: &str = "a link leads to https://…, or within the page: #lesson=NAME&step=NAME";
+const IMAGES: &str = "the address of an image is https://…, a path beside the lesson such as \
+                      images/log.png, or data:image/png;base64,…";
+const DESCRIPTION: &str =
+    "an image needs a text for readers who cannot see it: ![what it shows](…)";
 
 /// A part of a lesson at the top level.
 pub(super) enum Block {
@@ -40,6 +44,7 @@ struct Open {
 enum Kind {
     Element(&'static str),
     Link(String),
+    Image(String),
     /// A code block with its language.
     Code(String),
     Title,
@@ -110,9 +115,11 @@ impl Builder<'_> {
             Tag::CodeBlock(CodeBlockKind::Fenced(language)) => Kind::Code(language.into_string()),
             Tag::CodeBlock(CodeBlockKind::Indented) => Kind::Code(String::new()),
             Tag::Link { dest_url, .. } => Kind::Link(self.address(dest_url, line)),
-            Tag::Image { .. } => {
-                self.problem(line, "a lesson has no images: the cluster is the picture");
-                Kind::Element("em")
+            Tag::Image { dest_url, .. } => {
+                if !is_image(&dest_url) {
+                    self.problem(line, IMAGES);
+                }
+                Kind::Image(dest_url.into_string())
             }
             Tag::BlockQuote(_) => Kind::Element("blockquote"),
             Tag::List(None) => Kind::Element("ul"),
@@ -188,6 +195,13 @@ impl Builder<'_> {
         }
         let block = match kind {
             Kind::Link(address) => return self.put(Text::Link(address, children), line),
+            Kind::Image(address) => {
+                let description = plain(&children);
+                if description.trim().is_empty() {
+                    self.problem(line, DESCRIPTION);
+                }
+                return self.put(Text::Image(address, description), line);
+            }
             Kind::Element("thead") => {
                 let row = Text::Element("tr".to_owned(), children);
                 return self.element("thead", vec![row], line);
@@ -256,6 +270,17 @@ pub(super) fn end_parts(input: &mut Vec<String>) {
     while input.iter().filter(|line| line.is_empty()).count() < 3 {
         input.push(String::new());
     }
+}
+
+/// Whether an address is one of an image with HTTPS, on the lesson's own site, or in the lesson.
+fn is_image(address: &str) -> bool {
+    // Browsers read `\` as `/`, and skip blanks, so these could hide the name of another site.
+    let is_hidden = |letter: char| letter == '\\' || letter.is_control();
+    let is_path = !address.is_empty()
+        && !address.contains(':')
+        && !address.trim_start().starts_with("//")
+        && !address.contains(is_hidden);
+    is_path || address.starts_with("https://") || address.starts_with("data:image/")
 }
 
 /// Whether a name can refer to a node.

@@ -5,6 +5,7 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use super::load::link;
+use super::report::{self, OpenedReport};
 use crate::dom;
 use crate::hooks::{use_slice, use_visitor};
 use crate::words::classroom as words;
@@ -15,10 +16,12 @@ pub(super) fn Course() -> Html {
     let (course, done) =
         use_slice((), |state, ()| (state.classroom.course.clone(), state.classroom.done.clone()));
     let entry = |entry: &Entry| {
-        let is_done = |step: &&(String, String)| done.contains(&format!("{}/{}", entry.id, step.0));
+        let is_done = |(step, _): &&(String, String)| {
+            done.iter().any(|solved| solved.lesson_and_step() == (&entry.id, step))
+        };
         let count = entry.steps.iter().filter(is_done).count();
         // Continues with the first step that is not done.
-        let next = entry.steps.iter().find(|step| !is_done(step)).or(entry.steps.first());
+        let next = entry.steps.iter().find(|step| !is_done(step)).filter(|_| count > 0);
         let href = link(&entry.id, next.map_or("", |step| &step.0));
         html! {
             <li key={entry.id.clone()}>
@@ -31,6 +34,21 @@ pub(super) fn Course() -> Html {
             </li>
         }
     };
+    // The lessons are numbered through all parts.
+    let mut before = 0;
+    let part = |name: &str| {
+        let entries: Vec<&Entry> = course.iter().filter(|entry| entry.part == name).collect();
+        let style = format!("counter-reset: lesson {before}");
+        before += entries.len();
+        html! {
+            if !entries.is_empty() {
+                if !name.is_empty() { <h3>{ name }</h3> }
+                <ol class="course" {style}>{ for entries.into_iter().map(entry) }</ol>
+            }
+        }
+    };
+    let parts: Html = parts(&course).into_iter().map(part).collect();
+    let progress = report::buttons(&visitor, !done.is_empty());
     let open = Callback::from(move |event: Event| {
         let visitor = visitor.clone();
         spawn_local(async move {
@@ -44,7 +62,7 @@ pub(super) fn Course() -> Html {
         <>
             <h2>{ words::FRONT_TITLE }</h2>
             <p>{ words::FRONT }</p>
-            <ol class="course" aria-label={words::TITLE}>{ for course.iter().map(entry) }</ol>
+            { parts }
             <p class="actions">
                 <a class="button" href="#compare" title={words::COMPARISON}>
                     { words::COMPARE }
@@ -54,7 +72,20 @@ pub(super) fn Course() -> Html {
                     <input class="hidden" type="file" accept=".md,text/markdown" onchange={open}
                         data-testid="lesson-file" />
                 </label>
+                { progress }
             </p>
+            <OpenedReport />
         </>
     }
+}
+
+/// The names of the parts in their order. Other names than the usual ones follow those.
+fn parts(course: &[Entry]) -> Vec<&str> {
+    let mut names = words::PARTS.to_vec();
+    for entry in course {
+        if !names.contains(&entry.part.as_str()) {
+            names.push(&entry.part);
+        }
+    }
+    names
 }

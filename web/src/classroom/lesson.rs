@@ -6,17 +6,19 @@ use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
 use super::buttons::{Buttons, Props as ButtonsProps};
+use super::check::CHECK;
 use super::goals::goals;
-use super::load::link;
+use super::load::{is_foreign, link};
 use super::pane::{MoreBelow, SAVINGS, use_pane_width, use_savings};
 use super::state::{Cluster, Open};
-use super::text::texts;
+use super::terms::Terms;
+use super::text::{explained, texts};
 use super::verbs::{COMPARED, HEADING, PANE};
 use crate::components::clients::Clients;
 use crate::components::icon::{Icon, icon};
 use crate::dom::{self, layout};
 use crate::hooks::{Visitor, use_slice, use_visitor};
-use crate::words::classroom as words;
+use crate::words::{classroom as words, teachers};
 
 const SOLUTION: &str = "classroom-solution";
 
@@ -43,6 +45,15 @@ pub(super) fn Lesson(props: &Props) -> Html {
             layout::reveal(PANE, newest);
         }
     });
+    let terms = Terms::default();
+    let has_intro = open.step == 0 && !lesson.intro.is_empty();
+    let intro = has_intro.then(|| intro(open, savings == SAVINGS.len(), &terms));
+    let [question_text, experiment_text] =
+        [question, experiment].map(|it| explained(it, open, &terms));
+    let end = match is_done || !open.has_goals() {
+        true => after(&visitor, open, &terms),
+        false => html! { <>{ hints(open) }{ no_credit(&visitor, open) }</> },
+    };
     // A pane without controls must take the focus itself, to be scrolled with the keyboard.
     let has_controls = !experiment.is_empty() || open.task().predict.is_some() && !is_done;
     html! {
@@ -52,55 +63,78 @@ pub(super) fn Lesson(props: &Props) -> Html {
             <div id={PANE} class="lesson-pane" tabindex={(!has_controls).then_some("0")}>
                 <p class="lesson-nav">
                     <span>{ &lesson.title }</span>
+                    if is_foreign(&open.name) && !dom::is_embedded() {
+                        <a href={link(&open.name, CHECK)}>{ teachers::CHECK }</a>
+                    }
                     <span class="faint">{ words::step(open.step + 1, lesson.steps.len()) }</span>
                 </p>
-                if open.step == 0 && !lesson.intro.is_empty() {
-                    { intro(open, savings == SAVINGS.len()) }
-                }
+                { intro }
                 <h2 id={HEADING} tabindex="-1">{ &step.title }</h2>
-                <div class="lesson-text">{ texts(question, open) }</div>
+                <div class="lesson-text">{ question_text }</div>
                 if let Some(question) = &open.task().predict {
                     { prediction(&visitor, open, question) }
                 }
-                <div class="lesson-text">{ texts(experiment, open) }</div>
+                <div class="lesson-text">{ experiment_text }</div>
                 // Lessons that choose no pictures may refer to this list.
                 if open.cluster == Cluster::Ready && open.task().show.is_empty() { <Clients /> }
-                { if is_done { after(open) } else { hints(open) } }
+                { end }
+                { terms.key() }
             </div>
             <MoreBelow />
             { cluster(&visitor, open) }
-            { goals(&visitor, open) }
+            if open.has_goals() { { goals(&visitor, open) } }
             <End open={open.clone()} {is_done} />
         </article>
     }
 }
 
-fn intro(open: &Open, is_folded: bool) -> Html {
-    let text = html! {
-        <div class="lesson-text lesson-intro">{ texts(&open.lesson.intro, open) }</div>
-    };
+fn intro(open: &Open, is_folded: bool, terms: &Terms) -> Html {
+    let frame = |text: Html| html! { <div class="lesson-text lesson-intro">{ text }</div> };
+    let intro = &open.lesson.intro;
     html! {
         if open.name == COMPARED && !dom::is_embedded() {
             <p><a href="#compare">{ words::TABLE }</a></p>
         } else if is_folded {
-            <details><summary>{ words::INTRO }</summary>{ text }</details>
+            <details><summary>{ words::INTRO }</summary>{ frame(texts(intro, open)) }</details>
         } else {
-            { text }
+            { frame(explained(intro, open, terms)) }
         }
     }
 }
 
 /// The explanation, after the result of the prediction.
-fn after(open: &Open) -> Html {
+fn after(visitor: &Visitor, open: &Open, terms: &Terms) -> Html {
+    let text = explained(&open.step().after, open, terms);
+    if !open.has_goals() {
+        return html! { <div class="lesson-text">{ text }</div> };
+    }
     let predicted = open.task().predict.as_ref().zip(open.choice);
     html! {
         <div class="lesson-text lesson-after is-revealed" data-testid="lesson-after">
             <h3>{ words::SEEN }</h3>
+            { no_credit(visitor, open) }
             if let Some((question, choice)) = predicted {
                 <p class="verdict-of">{ words::predicted(choice == question.right) }</p>
             }
-            { texts(&open.step().after, open) }
+            { text }
         </div>
+    }
+}
+
+/// If this attempt does not count, says why and offers another one.
+fn no_credit(visitor: &Visitor, open: &Open) -> Html {
+    if open.earns_credit() {
+        return html! {};
+    }
+    // In the explanation, the heading above this text must come into view.
+    let class = classes!("hint", (!open.is_done()).then_some("is-revealed"));
+    let (visitor, step) = (visitor.clone(), open.step);
+    let onclick = Callback::from(move |_| visitor.begin_step(step, None));
+    html! {
+        <p {class} data-testid="no-credit">
+            { if open.is_linked { teachers::LINKED } else { teachers::SHOWN } }{ " " }
+            <button class="link-button" data-testid="alone" {onclick}>{ teachers::ALONE }</button>
+        </p>
     }
 }
 
@@ -167,7 +201,7 @@ fn hints(open: &Open) -> Html {
     html! {
         <div class="hints" role="status">
             { for task.hints.iter().take(open.hints).map(hint) }
-            if open.hints > task.hints.len() { <Solution buttons={lines.collect::<Vec<_>>()} /> }
+            if open.is_solution_shown() { <Solution buttons={lines.collect::<Vec<_>>()} /> }
         </div>
     }
 }
@@ -204,6 +238,7 @@ fn End(props: &EndProps) -> Html {
         let (visitor, step) = (visitor.clone(), open.step);
         Callback::from(move |_| visitor.begin_step(step, None))
     };
+    let is_over = is_done || !open.has_goals();
     let hint = Callback::from(move |_| visitor.hint());
     let (hints, is_last) = (open.task().hints.len(), open.step + 1 == open.lesson.steps.len());
     html! {
@@ -215,14 +250,15 @@ fn End(props: &EndProps) -> Html {
                 <button onclick={again} data-testid="again" title={words::AGAIN}
                     aria-label={words::AGAIN}>{ icon(Icon::Again) }</button>
             }
-            if !is_done && open.hints <= hints {
-                <button data-testid="hint" onclick={hint}>
+            if open.has_goals() && !is_done && open.hints <= hints {
+                <button data-testid="hint" onclick={hint}
+                    title={(open.hints == hints).then_some(teachers::NO_CREDIT)}>
                     { if open.hints < hints { words::HINT } else { words::SOLUTION } }
                 </button>
             }
             // A lesson in a frame belongs to a course with its own list of lessons.
             if !(is_last && dom::is_embedded()) {
-                <button class={classes!("next", is_done.then_some("primary"))}
+                <button class={classes!("next", is_over.then_some("primary"))}
                     onclick={go(open.step + 1)} data-testid="next">
                     { if is_last { words::FINISH } else { words::NEXT } }
                 </button>

@@ -1,4 +1,4 @@
-//! Loads lessons, and stores in the browser which steps are done.
+//! The addresses of lessons, and their loading.
 
 use coracle_lessons::Lesson;
 use coracle_lessons::lesson::Entry;
@@ -9,7 +9,6 @@ use crate::words::classroom as text;
 
 /// The lessons of this site, in the language of the page.
 const FOLDER: &str = "lessons/en";
-const DONE: &str = "coracle-lessons";
 
 /// The part of the page that the address selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +64,22 @@ impl Place {
 
 /// The address of a step.
 pub(super) fn link(lesson: &str, step: &str) -> String {
-    format!("#lesson={lesson}&step={step}")
+    // The address of a lesson can contain the signs that separate the parts of a link.
+    let escaped = |text: &str| text.replace('%', "%25").replace('&', "%26").replace('#', "%23");
+    format!("#lesson={}&step={}", escaped(lesson), escaped(step))
+}
+
+/// Whether a lesson comes from a file or an address, and not from this site.
+pub(super) fn is_foreign(name: &str) -> bool {
+    name.is_empty() || name.contains("://")
+}
+
+/// The address of an image in a lesson. A relative one needs a lesson that has an address itself.
+pub(super) fn image(lesson: &str, address: &str) -> Option<String> {
+    match address.contains(':') {
+        true => Some(address.to_owned()),
+        false => dom::address::resolve(address, lesson),
+    }
 }
 
 pub(super) async fn course() -> Result<Vec<Entry>, String> {
@@ -105,16 +119,6 @@ pub(super) async fn read(markdown: &str) -> Result<Lesson, Vec<String>> {
         Ok(Answer::Problems(problems)) => Err(problems),
         Err(_) => Err(vec![text::OTHER_BUILD.to_owned()]),
     }
-}
-
-/// The steps that were done in this browser.
-pub(super) fn done() -> Vec<String> {
-    let text = dom::stored(DONE).unwrap_or_default();
-    text.lines().map(str::to_owned).collect()
-}
-
-pub(super) fn remember(done: &[String]) {
-    dom::store(DONE, &done.join("\n"));
 }
 
 #[cfg(test)]

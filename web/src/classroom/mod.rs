@@ -4,7 +4,9 @@
 //! |---|---|
 //! | [`state`] | the open lesson, and the learner's progress |
 //! | [`verbs`] | the learner's actions |
-//! | [`load`] | loads lessons, and stores the progress in the browser |
+//! | [`load`] | loads lessons |
+//! | [`record`], [`report`] | the solved steps in the browser and in a file; an opened file |
+//! | [`check`] | plays an author's solutions and mistakes |
 //! | [`laboratory`], [`typed`] | the engine and the terminal, for steps and goals |
 //! | [`ways`] | the three choices in the head of the page |
 //! | [`tour`] | the tour on the front page |
@@ -14,8 +16,10 @@
 //! | [`lesson`], [`pane`] | an open lesson, and the room for its text |
 //! | [`goals`] | the goals of a step, and the answer to an attempt |
 //! | [`text`], [`buttons`] | a lesson's text, and its buttons |
+//! | [`terms`] | the glossary in a step's text |
 
 mod buttons;
+mod check;
 mod comparison;
 mod course;
 mod goals;
@@ -23,8 +27,11 @@ mod laboratory;
 mod lesson;
 mod load;
 mod pane;
+mod record;
+mod report;
 mod server;
 pub(crate) mod state;
+mod terms;
 mod text;
 pub(crate) mod tour;
 mod typed;
@@ -33,6 +40,7 @@ pub(crate) mod ways;
 
 use yew::prelude::*;
 
+use self::check::Results;
 use self::comparison::Comparison;
 use self::course::Course;
 use self::lesson::Lesson;
@@ -59,6 +67,7 @@ pub(crate) fn Classroom() -> Html {
         View::Server => html! { <Server /> },
         View::Loading => html! { <p class="faint" role="status">{ words::LOADING }</p> },
         View::Lesson(open) => html! { <Lesson key={attempt} open={(**open).clone()} /> },
+        View::Check(check) => html! { <Results check={(**check).clone()} /> },
         View::Trouble(problems) => trouble(problems),
     };
     html! { <section class="classroom" aria-label={words::TITLE}>{ content }</section> }

@@ -8,6 +8,9 @@ use coracle_lessons::play::goals::Progress;
 use coracle_lessons::play::{Facts, Player};
 use coracle_worker::protocol::{Lab, LessonMode, Nanos};
 
+use super::check::Check;
+use super::record::Solved;
+use super::report::Report;
 use super::tour::Tour;
 use super::typed::typed;
 use super::ways::Way;
@@ -30,6 +33,8 @@ pub(crate) enum View {
     /// A lesson is being loaded.
     Loading,
     Lesson(Box<Open>),
+    /// The results of "Check this lesson".
+    Check(Box<Check>),
     /// A lesson cannot be shown. Contains the reasons.
     Trouble(Vec<String>),
 }
@@ -42,8 +47,10 @@ pub(crate) struct Classroom {
     pub(crate) file: Option<Result<Rc<Lesson>, Vec<String>>>,
     /// The lessons of this site, after they are loaded.
     pub(crate) course: Rc<Vec<Entry>>,
-    /// Steps whose goals were reached, as `LESSON/STEP`.
-    pub(crate) done: Vec<String>,
+    /// The visitor's own progress.
+    pub(crate) done: Rc<Vec<Solved>>,
+    /// The file of progress that the visitor has opened.
+    pub(crate) report: Option<Rc<Report>>,
     /// The number of prepared clusters. It distinguishes late answers about earlier ones.
     pub(crate) attempt: u32,
     /// Whether the cluster belongs to a lesson, and not to the visitor.
@@ -72,6 +79,8 @@ pub(crate) struct Open {
     pub(crate) choice: Option<usize>,
     /// The number of visible hints. The solution follows after the last one.
     pub(crate) hints: usize,
+    /// Whether the step began with the run of a link.
+    pub(crate) is_linked: bool,
 }
 
 /// The cluster of a step.
@@ -92,7 +101,8 @@ pub(crate) enum Change {
     /// The cluster of the last step is given up.
     Left,
     Course(Vec<Entry>),
-    Done(Vec<String>),
+    Done(Vec<Solved>),
+    Report(Option<Report>),
     /// The cluster belongs to a lesson from now on.
     Borrowed,
     /// The learner begins another step of the open lesson, or the same one again.
@@ -114,6 +124,8 @@ pub(crate) enum Change {
     Hurry,
     Predict(usize),
     Hint,
+    /// The step continues the run of a link.
+    Linked,
 }
 
 impl Classroom {
@@ -124,7 +136,8 @@ impl Classroom {
             Change::File(file) => self.file = Some(file),
             Change::Left => self.attempt += 1,
             Change::Course(course) => self.course = Rc::new(course),
-            Change::Done(done) => self.done = done,
+            Change::Done(done) => self.done = Rc::new(done),
+            Change::Report(report) => self.report = report.map(Rc::new),
             Change::Borrowed => self.is_borrowed = true,
             Change::Step(step) => {
                 self.attempt += 1;
@@ -155,9 +168,6 @@ impl Classroom {
                     self.asked.0 = 0;
                 }
                 open.progress = *progress;
-                if open.is_done() && !self.done.contains(&open.place()) {
-                    self.done.push(open.place());
-                }
             }
             Change::Hurry => self.open(|open| {
                 if open.progress.waits {
@@ -166,6 +176,7 @@ impl Classroom {
             }),
             Change::Predict(choice) => self.open(|open| open.choice = Some(choice)),
             Change::Hint => self.open(|open| open.hints += 1),
+            Change::Linked => self.open(|open| open.is_linked = true),
         }
     }
 
@@ -181,7 +192,9 @@ impl Classroom {
             View::Closed => &[],
             View::Tour => &["has-classroom", "has-tour"],
             View::Course | View::Server | View::Trouble(_) => &["has-classroom", "has-article"],
-            View::Comparison(_) => &["has-classroom", "has-article", "has-comparison"],
+            View::Comparison(_) | View::Check(_) => {
+                &["has-classroom", "has-article", "has-comparison"]
+            }
             View::Loading | View::Lesson(_) => &["has-classroom", "has-lesson"],
         }
     }
@@ -211,6 +224,7 @@ impl Classroom {
         match self.lesson() {
             Some(open) if open.waits() => LessonMode::Waiting,
             Some(_) => LessonMode::Running,
+            None if matches!(self.view, View::Check(_)) => LessonMode::Running,
             None => LessonMode::Off,
         }
     }
@@ -240,6 +254,7 @@ impl Open {
             hurried: Vec::new(),
             choice: None,
             hints: 0,
+            is_linked: false,
         }
     }
 
@@ -268,8 +283,22 @@ impl Open {
         format!("{}/{}", self.name, self.step().id)
     }
 
+    /// Whether the goals are reached. A step without goals is never done.
     pub(crate) fn is_done(&self) -> bool {
-        self.progress.is_done(self.task())
+        self.has_goals() && self.progress.is_done(self.task())
+    }
+
+    pub(crate) fn has_goals(&self) -> bool {
+        !self.task().goals.is_empty()
+    }
+
+    pub(crate) fn is_solution_shown(&self) -> bool {
+        self.hints > self.task().hints.len()
+    }
+
+    /// Whether this attempt counts for the learner's progress.
+    pub(crate) fn earns_credit(&self) -> bool {
+        !self.is_solution_shown() && !self.is_linked
     }
 
     /// Whether time waits for the learner.
@@ -280,7 +309,8 @@ impl Open {
     /// Whether the last frame shows the cluster as the learner got it. An earlier frame may still
     /// show its preparation.
     fn is_shown(&self, lab: &Lab) -> bool {
-        self.cluster == Cluster::Ready && lab.time > self.player.ready_at && !self.is_done()
+        let is_open = self.has_goals() && !self.is_done();
+        self.cluster == Cluster::Ready && lab.time > self.player.ready_at && is_open
     }
 
     /// Returns the change in the learner's progress that the cluster and the commands cause, if
@@ -320,11 +350,13 @@ mod tests {
     }
 
     #[test]
-    fn a_finished_step_is_stored_once() {
+    fn a_shown_solution_or_a_link_earns_no_credit_until_the_step_begins_again() {
         let mut classroom = classroom();
-        for _ in 0..2 {
-            classroom.change(Change::Progress(Box::default()), 0);
+        for change in [Change::Hint, Change::Linked] {
+            classroom.change(change, 0);
+            assert!(!classroom.lesson().unwrap().earns_credit());
+            classroom.change(Change::Step(0), 0);
+            assert!(classroom.lesson().unwrap().earns_credit());
         }
-        assert_eq!(classroom.done, ["keys/one"]);
     }
 }

@@ -5,20 +5,36 @@ use coracle_lessons::lesson::{ELEMENTS, Text};
 use yew::prelude::*;
 
 use super::buttons::Buttons;
+use super::load;
 use super::state::Open;
+use super::terms::Terms;
+use crate::words::teachers as words;
 
 /// Converts formatted text. Names of nodes in braces are replaced by their numbers.
 pub(super) fn texts(texts: &[Text], open: &Open) -> Html {
-    texts.iter().map(|it| text(it, open)).collect()
+    convert(texts, open, None)
 }
 
-fn text(text: &Text, open: &Open) -> Html {
+/// The same, and marks the first occurrence of each term of the glossary.
+pub(super) fn explained(texts: &[Text], open: &Open, terms: &Terms) -> Html {
+    convert(texts, open, Some(terms))
+}
+
+fn convert(texts: &[Text], open: &Open, terms: Option<&Terms>) -> Html {
+    texts.iter().map(|it| text(it, open, terms)).collect()
+}
+
+fn text(text: &Text, open: &Open, terms: Option<&Terms>) -> Html {
     match text {
-        Text::Plain(text) => with_numbers(text, open).into(),
+        Text::Plain(text) => match (with_numbers(text, open), terms) {
+            (text, Some(terms)) => terms.marked(&text),
+            (text, None) => text.into(),
+        },
         Text::Element(name, children) => {
             let known = ELEMENTS.iter().find(|known| *known == name).copied().unwrap_or("span");
             let is_empty = children.is_empty();
-            let children = texts(children, open);
+            let terms = terms.filter(|_| !matches!(known, "code" | "pre"));
+            let children = convert(children, open, terms);
             match known {
                 // A wide table can be scrolled. It must be focusable for scrolling with the
                 // keyboard.
@@ -38,6 +54,13 @@ fn text(text: &Text, open: &Open) -> Html {
             let rel = (!is_here).then_some("noopener noreferrer");
             html! { <a href={address.clone()} {target} {rel}>{ texts(children, open) }</a> }
         }
+        // An `img` runs no script, not even one in an SVG.
+        Text::Image(address, description) => match load::image(&open.name, address) {
+            Some(src) => {
+                html! { <img {src} alt={description.clone()} referrerpolicy="no-referrer" /> }
+            }
+            None => html! { <em>{ words::image_of_file(description) }</em> },
+        },
         Text::Buttons(buttons) => html! { <Buttons buttons={buttons.clone()} /> },
     }
 }

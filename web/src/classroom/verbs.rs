@@ -8,8 +8,10 @@ use coracle_lessons::script::Instruction;
 use coracle_worker::protocol::{Answer, Lab, Request, Settings, Speed, StorageKind};
 use yew::platform::spawn_local;
 
+use super::check::CHECK;
 use super::laboratory::StepCluster;
 use super::load::{self, Place};
+use super::record::{self, Solved};
 use super::state::{Change, Open, View};
 use super::typed::typed;
 use crate::dom;
@@ -28,7 +30,7 @@ pub(super) const PANE: &str = "lesson-pane";
 impl Visitor {
     /// Shows the content that the page's address selects, now and after each change.
     pub(crate) fn follow_address(&self) -> dom::Listener {
-        self.change(Change::Done(load::done()));
+        self.change(Change::Done(record::stored()));
         let place = Place::now();
         if matches!(place, Place::Lesson { .. }) {
             // In this case, the page has not opened the visitor's own disks (`www/boot.js`).
@@ -39,7 +41,7 @@ impl Visitor {
         dom::address::on_fragment(move || visitor.go(Place::now()))
     }
 
-    fn change(&self, change: Change) {
+    pub(super) fn change(&self, change: Change) {
         self.dispatch(Msg::Classroom(change));
     }
 
@@ -82,8 +84,8 @@ impl Visitor {
     }
 
     /// Replaces the cluster of a lesson, which may be broken on purpose, with a new one.
-    fn leave_lesson(&self) {
-        if self.store.read().classroom.lesson().is_none() {
+    pub(super) fn leave_lesson(&self) {
+        if !matches!(self.store.read().classroom.view, View::Lesson(_) | View::Check(_)) {
             return;
         }
         self.change(Change::Left);
@@ -158,6 +160,9 @@ impl Visitor {
     }
 
     fn show(&self, name: String, lesson: Rc<coracle_lessons::Lesson>, step: &str) {
+        if step == CHECK {
+            return self.check_lesson(name, lesson);
+        }
         let step = lesson.steps.iter().position(|it| it.id == step).unwrap_or(0);
         self.change(Change::View(View::Lesson(Open::new(name, lesson, step).into())));
         let fragment = dom::address::fragment();
@@ -175,6 +180,9 @@ impl Visitor {
         // What the commands of another step printed is not true here.
         self.dispatch(Msg::ClearRuns);
         self.change(Change::Step(step));
+        if run.is_some() {
+            self.change(Change::Linked);
+        }
         let (attempt, task) = {
             let state = self.store.read();
             let Some(open) = state.classroom.lesson() else { return };
@@ -237,11 +245,22 @@ impl Visitor {
         };
         let Some(change) = change else { return };
         self.change(change);
-        let state = self.store.read();
-        if let Some(open) = state.classroom.lesson().filter(|open| open.is_done()) {
-            load::remember(&state.classroom.done);
-            dom::tell_frame(&open.name, &open.step().id);
+        let open = self.store.read().classroom.lesson().cloned();
+        if let Some(open) = open.filter(|open| open.is_done() && open.earns_credit()) {
+            self.credit(&open);
         }
+    }
+
+    /// Records a solved step at once, and its run as soon as the engine has answered.
+    fn credit(&self, open: &Open) {
+        let (visitor, place) = (self.clone(), open.place());
+        self.keep(vec![Solved::new(&place, "")]);
+        dom::tell_frame(&open.name, &open.step().id);
+        spawn_local(async move {
+            if let Ok(link) = visitor.engine().link(None).await {
+                visitor.keep(vec![Solved::new(&place, &link)]);
+            }
+        });
     }
 
     /// Asks the nodes about the conditions of the next goal on keys, leases and watches.

@@ -24,7 +24,12 @@ pub(crate) fn explained(text: &str) -> Html {
 
 /// The same without the Tab key, for pages with many texts.
 pub(crate) fn marked(text: &str) -> Html {
-    pieces(text, |word| html! { <span data-word={word.to_owned()}>{ word }</span> })
+    pieces(text, mark)
+}
+
+/// One word that a pointer or a finger can select.
+pub(crate) fn mark(word: &str) -> Html {
+    html! { <span data-word={word.to_owned()}>{ word }</span> }
 }
 
 fn pieces(text: &str, word: impl Fn(&str) -> Html) -> Html {

@@ -2,6 +2,7 @@
 
 use wasm_bindgen::JsValue;
 use wasm_bindgen_futures::JsFuture;
+use web_sys::Url;
 
 use super::{Listener, window};
 
@@ -18,6 +19,11 @@ pub(crate) fn go(fragment: &str) {
 /// Decodes the `%` escapes in a part of an address. A part that is not valid stays as it is.
 pub(crate) fn decode(part: &str) -> String {
     js_sys::decode_uri_component(part).map_or_else(|_| part.to_owned(), String::from)
+}
+
+/// The address that `relative` means in the file at `base`, if that is a complete address.
+pub(crate) fn resolve(relative: &str, base: &str) -> Option<String> {
+    Url::new_with_base(relative, base).ok().map(|url| url.href())
 }
 
 /// The address of this page with another fragment.

@@ -272,6 +272,13 @@ pub(crate) fn download(name: &str, data: &[u8]) -> Result<(), JsValue> {
     Url::revoke_object_url(&url)
 }
 
+/// The name of the selected file, and its size in bytes.
+pub(crate) fn chosen_name_and_size(event: &Event) -> Option<(String, usize)> {
+    let field: HtmlInputElement = event.target()?.dyn_into().ok()?;
+    let file = field.files()?.get(0)?;
+    Some((file.name(), file.size() as usize))
+}
+
 /// The text of the selected file.
 pub(crate) async fn chosen_file(event: Event) -> Option<String> {
     let field: HtmlInputElement = event.target()?.dyn_into().ok()?;

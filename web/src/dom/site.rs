@@ -57,12 +57,10 @@ pub(crate) fn stored(name: &str) -> Option<String> {
     window().local_storage().ok()??.get_item(name).ok()?
 }
 
-/// Stores a text in the browser. If that is not permitted, the text is lost when the page is
-/// closed.
-pub(crate) fn store(name: &str, text: &str) {
-    if let Ok(Some(storage)) = window().local_storage() {
-        let _ = storage.set_item(name, text);
-    }
+/// Stores a text in the browser. Returns whether that is permitted and there is room for it.
+pub(crate) fn store(name: &str, text: &str) -> bool {
+    let storage = window().local_storage().ok().flatten();
+    storage.is_some_and(|storage| storage.set_item(name, text).is_ok())
 }
 
 /// Reports a finished step to the page around this one, if that page has access.

@@ -120,6 +120,7 @@ impl State {
             _ if !self.wants_slow_motion || !is_visible => SlowMotion::Off,
             Some(Cluster::Ready) => SlowMotion::All,
             Some(_) => SlowMotion::Off,
+            None if matches!(self.classroom.view, View::Check(_)) => SlowMotion::Off,
             None => SlowMotion::Writes,
         }
     }

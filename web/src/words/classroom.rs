@@ -14,6 +14,8 @@ pub(crate) const OTHER_BUILD: &str =
 
 pub(crate) const FRONT_TITLE: &str = "Learn etcd on a real cluster";
 pub(crate) const FRONT: &str = "Each step asks a question, and you find the answer on the cluster.";
+/// The parts of the course, as the front matter of lessons names them.
+pub(crate) const PARTS: [&str; 3] = ["Use it", "How it works", "Run it"];
 pub(crate) const WAYS: &str = "What to do here";
 /// The three choices: their names and descriptions.
 pub(crate) const LEARN: (&str, &str) = ("Learn", "Lessons that are done on the cluster");

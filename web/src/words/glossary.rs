@@ -201,8 +201,13 @@ pub(crate) fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
 
 /// The meaning of a word in any of its forms.
 pub(crate) fn meaning(word: &str) -> Option<&'static str> {
+    entry(word).map(|(_, meaning)| meaning)
+}
+
+/// The first form and the meaning of a word in any of its forms.
+pub(crate) fn entry(word: &str) -> Option<(&'static str, &'static str)> {
     let has = |forms: &[&str]| forms.iter().any(|form| form.eq_ignore_ascii_case(word));
-    WORDS.iter().find(|(forms, _)| has(forms)).map(|(_, meaning)| *meaning)
+    WORDS.iter().find(|(forms, _)| has(forms)).map(|(forms, meaning)| (forms[0], *meaning))
 }
 
 /// A piece of a text.

@@ -7,6 +7,7 @@
 //! | [`raft`] | labels in the picture of the cluster |
 //! | [`pictures`] | captions and labels of the other pictures |
 //! | [`tour`] | the tour on the front page |
+//! | [`teachers`] | credit, files of progress, the check of a lesson |
 //! | [`glossary`] | the words with explanations |
 //! | [`logs`] | the comparison of the logs |
 //! | [`moments`] | links to a moment |
@@ -39,6 +40,7 @@ pub(crate) mod scenarios;
 pub(crate) mod situation;
 pub(crate) mod steps;
 pub(crate) mod stores;
+pub(crate) mod teachers;
 pub(crate) mod timeline;
 pub(crate) mod tour;
 pub(crate) mod trace;
