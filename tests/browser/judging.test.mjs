@@ -41,7 +41,7 @@ test("an attempt that misses gets a sentence, and another spelling passes", asyn
 
   await begin(page, "elections", "old-leader", { pause: false });
   await lab(page).act({ crash: 2 });
-  await says(page, /Node 2 has crashed\. Node \d still has a link that works/);
+  await says(page, /Node 2 has crashed\. This goal needs node \d to be cut off/);
 });
 
 test("a step that can no longer be solved says so, and leads back", async (t) => {

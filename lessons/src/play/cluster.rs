@@ -38,11 +38,11 @@ pub(super) fn holds(wanted: &Condition, lab: &Lab, beginning: Beginning) -> Chec
 
 /// Checks the parts that name a node.
 fn nodes(wanted: &Condition, lab: &Lab, beginning: Beginning) -> Check {
-    let is = |name: &Option<String>, otherwise: &str, test: &dyn Fn(&NodeView) -> bool| {
+    let is = |name: &Option<String>, wanted: &str, test: &dyn Fn(&NodeView) -> bool| {
         let Some(name) = name else { return Ok(()) };
         let is_so = lab.nodes.iter().any(|it| is_called(it.id, name, lab, beginning) && test(it));
         need(is_so, || match node(name, lab, beginning) {
-            Some(number) => format!("Node {number} {otherwise}."),
+            Some(number) => format!("This goal needs node {number} {wanted}."),
             None => format!("There is no {name} now."),
         })
     };
@@ -50,13 +50,11 @@ fn nodes(wanted: &Condition, lab: &Lab, beginning: Beginning) -> Check {
         let mut others = members(lab).map(|other| other.id).filter(|other| *other != node.id);
         others.all(|other| is_cut(lab, node.id, other) && is_cut(lab, other, node.id))
     };
-    is(&wanted.down, "still runs", &|node| node.condition != State::Up)?;
-    is(&wanted.stopped, "has not stopped by itself", &|node| {
-        matches!(node.condition, State::Stopped(_))
-    })?;
-    is(&wanted.cut, "still has a link that works", &is_alone)?;
-    is(&wanted.uncommitted, "has no uncommitted entry", &|node| node.last_index > node.commit)?;
-    is(&wanted.follows, "does not follow a leader", &|node| {
+    is(&wanted.down, "to be down", &|node| node.condition != State::Up)?;
+    is(&wanted.stopped, "to stop by itself", &|node| matches!(node.condition, State::Stopped(_)))?;
+    is(&wanted.cut, "to be cut off from all others", &is_alone)?;
+    is(&wanted.uncommitted, "to have an uncommitted entry", &|node| node.last_index > node.commit)?;
+    is(&wanted.follows, "to follow the leader", &|node| {
         is_called(node.id, "follower", lab, beginning)
     })
 }
@@ -126,7 +124,10 @@ fn leadership(wanted: &Condition, lab: &Lab, beginning: Beginning) -> Check {
         (Some(name), Some(node)) => is_called(node, name, lab, beginning),
     };
     need(leads, || match leader {
-        Some(node) => format!("Node {node} leads, and has a majority."),
+        Some(node) if wanted.leader.as_deref() == Some("none") => {
+            format!("Node {node} still leads a majority.")
+        }
+        Some(node) => format!("Node {node} leads; this goal needs another leader."),
         None => "No node leads a majority at the moment.".into(),
     })?;
     let candidates = up(lab).filter(|node| node.role == Role::Candidate).count();

@@ -8,7 +8,7 @@ use coracle_worker::protocol::{Condition, Lab, Method, NodeView};
 use super::goals::Ran;
 use super::miss::{counted, shown};
 use super::nodes::leader;
-use super::output::INTERRUPTED;
+use super::output::{INTERRUPTED, is_queued};
 use super::transcript::{Call, Watcher};
 
 /// So many keys of an answer are named.
@@ -16,13 +16,13 @@ const NAMED_KEYS: usize = 2;
 
 pub(super) fn of_command(run: &dyn Ran) -> String {
     let transcript = run.transcript();
-    let name = run.line().split_whitespace().find(|word| !word.starts_with('-'));
     let command = shown(run.line().as_bytes());
     if run.code() == Some(INTERRUPTED) {
         return format!("You stopped {command}.");
     }
-    match (name, transcript.watchers.last(), transcript.calls.last()) {
-        (Some("lock" | "elect"), ..) if run.code().is_none() => format!("{command} runs."),
+    match (is_queued(run), transcript.watchers.last(), transcript.calls.last()) {
+        (true, ..) if run.code().is_none() => format!("{command} runs."),
+        (true, ..) if run.code() == Some(0) => format!("{command} has ended."),
         (_, Some(watcher), _) if watcher.start > 0 || watcher.is_compacted => of_watcher(watcher),
         (.., Some(call)) => {
             // A timeout can cut the last of several refused connections short.

@@ -119,7 +119,11 @@ impl<'a> Judge<'a> {
 
     fn fits(&self, wanted: &Condition, keys: &[String], attempt: &Attempt<'_>) -> Check {
         let Attempt { run, moments } = *attempt;
-        if wanted.exec.as_ref().is_some_and(|words| !output::fits(words, run.line())) {
+        let is_meant = match &wanted.exec {
+            Some(words) => output::fits(words, run.line()),
+            None => wanted.read.is_none() && wanted.watch.is_none() || !output::is_queued(run),
+        };
+        if !is_meant {
             return Err(Miss::Goal);
         }
         if !wanted.has_request() {
@@ -171,7 +175,10 @@ impl<'a> Judge<'a> {
             let ttl = (granted.ttl as Nanos).saturating_mul(1_000 * MILLISECOND);
             let is_over = |since: Nanos| self.lab.time > since.saturating_add(ttl);
             let has_key = calls().flat_map(|it| it.puts(true)).any(|put| put.lease == granted.id);
-            let is_alive = leases().any(|lease| lease.id == granted.id && !is_over(lease.at));
+            // Clients renew a lease after each third of its time.
+            let is_renewed =
+                |at: Nanos| at.saturating_sub(granted.at) >= ttl / 3 * 2 && !is_over(at);
+            let is_alive = leases().any(|lease| lease.id == granted.id && is_renewed(lease.at));
             has_key && is_over(granted.at) && is_alive
         })
     }

@@ -9,6 +9,11 @@ use crate::condition::Condition;
 /// The exit code of a command that was interrupted.
 pub(super) const INTERRUPTED: i32 = 130;
 
+/// Whether it is `lock` or `elect`, which read and watch keys without showing them.
+pub(super) fn is_queued(run: &dyn Ran) -> bool {
+    fits("lock", run.line()) || fits("elect", run.line())
+}
+
 /// Whether the command has had the wanted result.
 pub(super) fn ended_as(wanted: &Condition, run: &dyn Ran) -> bool {
     let code = run.code();

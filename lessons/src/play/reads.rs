@@ -126,10 +126,12 @@ pub(super) fn watch(wanted: &Watch, watcher: &Watcher, all: &[&Transcript]) -> C
         true => "This goal needs a watch from a revision that is compacted.".into(),
         false => "A watch must begin at a revision that the store still has.".into(),
     })?;
-    need(watcher.start > 0 || watcher.is_compacted, || "No node has accepted it yet.".into())?;
+    need(watcher.start > 0 || watcher.is_compacted, || {
+        "No node has accepted the watch yet.".into()
+    })?;
     match wanted.from.map(|bounds| bounds.place(watcher.start)) {
-        Some(Ordering::Less) => need(false, || "It begins too early.".into())?,
-        Some(Ordering::Greater) => need(false, || "It begins too late.".into())?,
+        Some(Ordering::Less) => need(false, || "The watch begins too early.".into())?,
+        Some(Ordering::Greater) => need(false, || "The watch begins too late.".into())?,
         _ => {}
     }
     if wanted.resumes {
@@ -142,7 +144,7 @@ pub(super) fn watch(wanted: &Watch, watcher: &Watcher, all: &[&Transcript]) -> C
             })
         };
         need(all.iter().flat_map(|it| &it.calls).any(lists), || {
-            "With --rev, it must begin directly after the revision of your list.".into()
+            "With --rev, the watch must begin directly after the revision of your list.".into()
         })?;
     }
     told(wanted, watcher)
@@ -158,7 +160,7 @@ fn told(wanted: &Watch, watcher: &Watcher) -> Check {
         need(events.any(fits), || {
             let kind = if pattern.starts_with("del") { "a deletion" } else { "a write" };
             let key = pattern.split(' ').nth(1).unwrap_or_default().replace('*', "…");
-            format!("The goal still waits for {kind} of {key} in its output.")
+            format!("The goal still waits for {kind} of {key} in the watch's output.")
         })?;
     }
     need(!wanted.only || watcher.count == wanted.events.len(), || {
@@ -167,6 +169,6 @@ fn told(wanted: &Watch, watcher: &Watcher) -> Check {
     let is_told =
         |bounds: crate::condition::Bounds| watcher.progress.is_some_and(|at| bounds.contains(at));
     need(wanted.progress.is_none_or(is_told), || {
-        "It has not received the progress notice that the goal needs.".into()
+        "The watch has not received the progress notice that the goal needs.".into()
     })
 }

@@ -65,7 +65,15 @@ fn instructions(step: &Step, lines: &[Value]) -> Result<Vec<Instruction>, String
         if let Some(number) = line.get("button").and_then(Value::as_u64) {
             let button =
                 buttons.clone().nth(number as usize - 1).ok_or("there is no such button")?;
-            all.extend(button.1.clone());
+            // The page carries out all actions of a button at the same moment.
+            let action = |instruction: &Instruction| match instruction {
+                Instruction::Act(action) => Some(action.clone()),
+                _ => None,
+            };
+            match button.1.iter().map(action).collect() {
+                Some(actions) => all.push(Instruction::Acts(actions)),
+                None => all.extend(button.1.clone()),
+            }
             continue;
         }
         for instruction in script(Value::Sequence(vec![line.clone()]))? {

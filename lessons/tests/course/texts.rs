@@ -11,7 +11,7 @@ fn links(texts: &[Text]) -> Vec<&str> {
         match text {
             Text::Link(address, _) => found.push(address.as_str()),
             Text::Element(_, children) => found.extend(links(children)),
-            Text::Plain(_) | Text::Buttons(_) => {}
+            Text::Plain(_) | Text::Image(..) | Text::Buttons(_) => {}
         }
     }
     found
