@@ -79,7 +79,7 @@ pub(crate) struct Open {
     pub(crate) choice: Option<usize>,
     /// The number of visible hints. The solution follows after the last one.
     pub(crate) hints: usize,
-    /// Whether the step began with the run of a link.
+    /// Whether the step continues the run of a link or of a saved experiment.
     pub(crate) is_linked: bool,
 }
 
@@ -124,7 +124,7 @@ pub(crate) enum Change {
     Hurry,
     Predict(usize),
     Hint,
-    /// The step continues the run of a link.
+    /// The step continues the run of a link or of a saved experiment.
     Linked,
 }
 

@@ -11,6 +11,7 @@ use coracle_worker::protocol::{
 use yew::platform::spawn_local;
 
 use super::store::Store;
+use crate::classroom::state::Change;
 use crate::client::Engine;
 use crate::components::popover::{self, POPOVER};
 use crate::components::terminal;
@@ -292,6 +293,7 @@ impl Visitor {
         dom::close_details();
         self.dispatch(Msg::Restarted);
         self.dispatch(Msg::Speed(Speed::Paused));
+        self.dispatch(Msg::Classroom(Change::Linked));
         let (visitor, attempt) = (self.clone(), self.store.read().attempt);
         spawn_local(async move {
             // The page shows the error.

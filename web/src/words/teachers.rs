@@ -2,8 +2,8 @@
 
 pub(crate) const SHOWN: &str = "The solution was shown, so this attempt does not count. The step \
                                 counts when you begin it again and do it alone.";
-pub(crate) const LINKED: &str = "This run comes from a link, so it does not count. The step counts \
-                                 when you begin it again and do it alone.";
+pub(crate) const LINKED: &str = "This run comes from a link or a file, so it does not count. The \
+                                 step counts when you begin it again and do it alone.";
 pub(crate) const ALONE: &str = "Do it alone";
 pub(crate) const NO_CREDIT: &str = "Shows the solution. This attempt then does not count.";
 

@@ -2,17 +2,19 @@
 
 use super::COMMANDS_MAX;
 
-pub(super) const PIPE: &str = "this terminal has no pipes (|). Run the command of etcdctl alone. If the | is a part of a \
-     value, put the value in single quotes.";
+pub(super) const PIPE: &str = "this terminal has no pipes (|). Run the command of etcdctl alone. \
+                               If the | is a part of a value, put the value in single quotes.";
 pub(super) const OR: &str = "this terminal has no ||. Run the commands one at a time.";
-pub(super) const REDIRECTION: &str = "this terminal has no files to redirect to or from (> and <). Remove the redirection. If \
-     the sign is a part of a value, put the value in single quotes.";
-pub(super) const SUBSTITUTION: &str = "this terminal cannot insert the output of a command, as $(…) and `…` do. Run the inner \
-     command first, and copy its result.";
-pub(super) const OLD_API: &str = "ETCDCTL_API=2 selects etcd's old API, which is not available. Use the commands of version \
-     3, such as put and get.";
-pub(super) const CUT_OFF: &str = "the transaction ends after its comparisons. Paste it together with its requests, or type \
-     txn alone and then its lines.";
+pub(super) const REDIRECTION: &str = "this terminal has no files to redirect to or from (> and <). \
+                                      Remove the redirection. If the sign is a part of a value, \
+                                      put the value in single quotes.";
+pub(super) const SUBSTITUTION: &str = "this terminal cannot insert the output of a command, as \
+                                       $(…) and `…` do. Run the inner command first, and copy its \
+                                       result.";
+pub(super) const OLD_API: &str = "ETCDCTL_API=2 selects etcd's old API, which is not available. \
+                                  Use the commands of version 3, such as put and get.";
+pub(super) const CUT_OFF: &str = "the transaction ends after its comparisons. Paste it together \
+                                  with its requests, or type txn alone and then its lines.";
 pub(super) const TOO_LONG: &str = "this text is too long for the terminal. Paste it in parts.";
 
 pub(super) fn too_many() -> String {
