@@ -31,7 +31,7 @@ test("an attempt that misses gets a sentence, and another spelling passes", asyn
   const page = await open(await browser(t), "#course");
   await begin(page, "revisions", "the-past", { pause: false });
   await type(page, "put <b>k</b> 1");
-  await says(page, "You wrote <b>k</b> = 1. Still to do: The value before the last change");
+  await says(page, "You wrote <b>k</b> = 1. This goal is still open: The value before");
   await type(page, "get /config/limit");
   await says(page, /found \/config\/limit = 80\. This is not the value/);
   await type(page, "gte /config/limit");

@@ -56,9 +56,8 @@ pub struct Progress {
     commands: BTreeMap<u64, Observed>,
     /// The latest attempt that has reached no goal.
     latest: Option<Latest>,
-    /// The cluster after the latest change, and the latest leader.
+    /// The cluster after the latest change.
     cluster: Option<Moment>,
-    leader: Option<NodeNumber>,
     /// The keys of the writes that have reached goals.
     written: Vec<String>,
 }
@@ -148,7 +147,7 @@ impl Progress {
         if latest.is_some() || is_elected {
             *before = now();
         }
-        self.leader = leader(lab).or(self.leader);
+        self.beginning.latest_leader = leader(lab).or(self.beginning.latest_leader);
         self.commands.retain(|id, _| runs.iter().any(|run| run.id() == *id));
         for run in runs {
             let new = || Observed { begun: now(), ended: None, is_streaming: false };
@@ -260,7 +259,7 @@ impl Progress {
             Some((moment, id)) => (moment.0.time.max(self.stage.0), id),
             None => (lab.time, self.stage.1),
         };
-        self.beginning.leader_at_goal = self.leader;
+        self.beginning.leader_at_goal = self.beginning.latest_leader;
     }
 
     /// Updates what the page says while no goal is reached.

@@ -10,6 +10,8 @@ pub struct Beginning {
     pub term: u64,
     /// The latest leader when the previous goal was reached.
     pub(super) leader_at_goal: Option<NodeNumber>,
+    /// The latest leader, which `leader` names in a goal while no node leads.
+    pub(super) latest_leader: Option<NodeNumber>,
     /// Whether the learner found a majority of the disks lost.
     pub(super) has_lost_disks: bool,
 }
@@ -75,6 +77,7 @@ pub(super) fn is_called(number: NodeNumber, name: &str, lab: &Lab, beginning: Be
         ("follower" | "other-follower", Some(leader)) => {
             number != leader && followers(lab, leader).any(|node| node.id == number)
         }
+        ("leader", None) => beginning.latest_leader == Some(number),
         (name, _) => node(name, lab, beginning) == Some(number),
     }
 }
