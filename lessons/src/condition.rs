@@ -89,6 +89,24 @@ pub struct Condition {
     pub holds: Option<String>,
     /// A guarantee of Raft or etcd was violated.
     pub violation: bool,
+    pub applications: Option<Applications>,
+    /// The cluster has at least this number of voters, and all of them follow its leader and
+    /// accept writes.
+    pub healthy: Option<u8>,
+}
+
+/// The state of the clients that check whether the cluster serves them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Applications {
+    /// All of them run and are served.
+    Served,
+    /// One of them gets errors.
+    Failing,
+    /// One of them misses a confirmed write.
+    Lost,
+    /// One of them has an old copy of the data.
+    Stale,
 }
 
 /// A range of numbers, including both ends.

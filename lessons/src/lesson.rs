@@ -1,5 +1,7 @@
 //! A lesson in the form that the page loads: JSON, written by the build or by `read`.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::condition::Condition;
@@ -36,6 +38,10 @@ pub struct Step {
 pub struct Task {
     /// The settings of its cluster: the argument of `window.coracle.start`, in JSON.
     pub setup: String,
+    /// If the cause of the trouble is hidden: names of details, each with the texts of which the
+    /// seed chooses one.
+    #[serde(default)]
+    pub incident: Option<BTreeMap<String, Vec<String>>>,
     /// The script that prepares the cluster for the learner.
     pub scene: Vec<Instruction>,
     /// The pictures that the author has chosen. It is empty if the page chooses them.

@@ -11,6 +11,10 @@ use crate::condition::Condition;
 /// the step, a running node that does not lead, and another such node.
 pub const NODES: [&str; 4] = ["leader", "old-leader", "follower", "other-follower"];
 
+/// The names of nodes in an incident: the first leader, and the others in an order that depends on
+/// the seed.
+pub const VARIED_NODES: [&str; 5] = ["{a}", "{b}", "{c}", "{d}", "{e}"];
+
 /// An instruction of a script.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -764,7 +764,7 @@ pub struct NodeView {
     /// HashKV at its revision. Only the answer to [`Request::State`] contains it.
     pub store_hash: Option<u32>,
     pub log: LogView,
-    /// The labels of the last [`TAIL`] entries of its log. Only a [`Frame`] contains them.
+    /// The labels of the last [`TAIL`] entries of its log. Only reports for a page have them.
     pub tail: Vec<String>,
 }
 
@@ -933,7 +933,7 @@ pub struct NodeSetup {
     pub tamper: Option<Tamper>,
     /// The same as `--force-new-cluster`.
     pub force_new_cluster: bool,
-    /// Whether a command has replaced its data. It then asks the others if it has run before.
+    /// Whether a command has deleted its data. It then asks the others if it has run before.
     pub is_wiped: bool,
 }
 

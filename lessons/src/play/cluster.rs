@@ -23,6 +23,7 @@ fn is_cut(lab: &Lab, from: NodeNumber, to: NodeNumber) -> bool {
 
 /// Checks the parts of a condition that the state of the nodes and links decides.
 pub(super) fn holds(wanted: &Condition, lab: &Lab, beginning: Beginning) -> Check {
+    super::service::holds(wanted, lab)?;
     nodes(wanted, lab, beginning)?;
     counts(wanted, lab)?;
     network(wanted, lab)?;

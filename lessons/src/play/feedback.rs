@@ -3,6 +3,7 @@
 use coracle_core::api::etcdserverpb::request_op::Request as Operation;
 use coracle_core::api::etcdserverpb::response_op::Response as Outcome;
 use coracle_core::api::etcdserverpb::{RangeRequest, RangeResponse};
+use coracle_worker::conductor::is_tool;
 use coracle_worker::protocol::{Condition, Lab, Method, NodeView};
 
 use super::goals::Ran;
@@ -21,6 +22,8 @@ pub(super) fn of_command(run: &dyn Ran) -> String {
         return format!("You stopped {command}.");
     }
     match (is_queued(run), transcript.watchers.last(), transcript.calls.last()) {
+        _ if is_tool(run.line()) && run.code() == Some(0) => format!("You ran {command}."),
+        _ if is_tool(run.line()) => "The command failed; the terminal says why.".to_owned(),
         (true, ..) if run.code().is_none() => format!("{command} runs."),
         (true, ..) if run.code() == Some(0) => format!("{command} has ended."),
         (_, Some(watcher), _) if watcher.start > 0 || watcher.is_compacted => of_watcher(watcher),

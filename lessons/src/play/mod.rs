@@ -13,6 +13,8 @@
 //! | [`reads`], [`writes`] | conditions about requests |
 //! | [`output`] | conditions about a command's words and output |
 //! | [`cluster`] | conditions about nodes and links |
+//! | [`service`] | conditions about applications and the health of the cluster |
+//! | [`variant`] | the details of an incident |
 //! | [`facts`] | conditions that only the nodes can check: keys, leases, watches |
 //! | [`feedback`] | what an attempt did, in words |
 //! | [`check`] | plays a script as a learner, to check a lesson |
@@ -27,7 +29,9 @@ mod miss;
 mod nodes;
 mod output;
 mod reads;
+mod service;
 mod transcript;
+mod variant;
 mod writes;
 
 use coracle_worker::looks::{Look, Seen};
@@ -38,6 +42,7 @@ use self::goals::Ran;
 use self::judge::Judge;
 pub use self::nodes::{Beginning, leader, node};
 pub use self::transcript::Transcript;
+pub use self::variant::{Details, VARIANTS, with_seed};
 use crate::condition::Condition;
 use crate::lesson::Task;
 use crate::script::{Command, Instruction, NODES};
@@ -89,7 +94,8 @@ pub async fn prepare(laboratory: &impl Laboratory, task: &Task) -> Result<Player
     let mut player = Player::default();
     player.wait(laboratory, &any).await?;
     laboratory.run(PUBLISHED_MS).await?;
-    player.beginning = Beginning::of(&laboratory.state().await?);
+    let lab = laboratory.state().await?;
+    (player.beginning, player.details) = (Beginning::of(&lab), Details::of(task, &lab));
     for instruction in &task.scene {
         player.play(laboratory, instruction).await?;
     }
@@ -103,6 +109,11 @@ pub struct Player {
     pub beginning: Beginning,
     /// The time at which the cluster was ready.
     pub ready_at: Nanos,
+    pub details: Details,
+    /// The member that was added last.
+    member: String,
+    /// The lease in the first key of the list of a lock that was printed last.
+    holder: String,
     /// The lease that was granted last.
     lease: String,
     /// The revision that was printed last.
@@ -149,12 +160,14 @@ impl Player {
         }
     }
 
-    /// Replaces `{lease}` and `{revision}` in a command line.
+    /// Replaces the names in braces in a command line.
     pub fn line(&self, line: &str) -> String {
+        let line = self.details.fill(line);
+        let line = line.replace("{member}", &self.member).replace("{holder}", &self.holder);
         line.replace("{lease}", &self.lease).replace("{revision}", &self.revision)
     }
 
-    /// Stores the lease and the revision in a command's output, if there are any.
+    /// Stores the IDs and the revision in a command's output, if there are any.
     pub fn hear(&mut self, printed: &str) {
         let between = |start: &str, end: &str| {
             let (_, rest) = printed.split_once(start)?;
@@ -162,6 +175,13 @@ impl Player {
         };
         if let Some(lease) = between("lease ", " granted") {
             self.lease = lease;
+        }
+        if let Some(member) = between("Member ", " added") {
+            self.member = member.trim().to_owned();
+        }
+        let key = printed.lines().next().and_then(|key| key.rsplit_once('/'));
+        if let Some((_, lease)) = key.filter(|(_, id)| u64::from_str_radix(id, 16).is_ok()) {
+            self.holder = lease.to_owned();
         }
         if let Some(revision) = between("\"Revision\" : ", "\n") {
             self.revision = revision;
@@ -173,7 +193,8 @@ impl Player {
     /// # Errors
     /// Returns a sentence if there is none.
     pub fn find(&self, lab: &Lab, name: &str) -> Result<NodeNumber, String> {
-        node(name, lab, self.beginning).ok_or_else(|| format!("there is no {name} now"))
+        node(&self.details.fill(name), lab, self.beginning)
+            .ok_or_else(|| format!("there is no {name} now"))
     }
 
     /// Replaces the names of nodes in an action by their current numbers.
@@ -181,11 +202,11 @@ impl Player {
     /// # Errors
     /// Returns a sentence if a node does not exist.
     pub fn action(&self, lab: &Lab, text: &str) -> Result<Action, String> {
+        let mut text = self.details.fill(text);
         // It contains texts of its own, and no names of nodes.
         if text.starts_with("{\"add_client\"") {
-            return serde_json::from_str(text).map_err(|error| error.to_string());
+            return serde_json::from_str(&text).map_err(|error| error.to_string());
         }
-        let mut text = text.to_owned();
         for number in (1..=9).chain(11..=15) {
             text = text.replace(&format!("\"{number}\""), &number.to_string());
         }

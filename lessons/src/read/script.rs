@@ -6,7 +6,7 @@ use super::condition::condition;
 use super::json;
 use super::options::{list, text};
 use super::text::{end_parts, is_client, is_node, nodes};
-use crate::script::{Command, Instruction};
+use crate::script::{Command, Instruction, VARIED_NODES};
 
 /// The maximum time that one instruction can advance.
 const RUN_MS_MAX: u64 = 600_000;
@@ -122,7 +122,12 @@ fn command(line: &str, mut parts: Mapping) -> Result<Command, String> {
 }
 
 fn node(value: Value) -> Result<String, String> {
-    text(value).ok().filter(|name| is_node(name)).ok_or_else(|| format!("a node: {}", nodes()))
+    text(value).ok().filter(|name| is_in_script(name)).ok_or_else(|| format!("a node: {}", nodes()))
+}
+
+/// Whether a name can refer to a node in a script.
+fn is_in_script(name: &str) -> bool {
+    is_node(name) || VARIED_NODES.contains(&name)
 }
 
 /// Converts an action to JSON that contains the names of nodes.
@@ -150,7 +155,7 @@ fn part_of_action(value: Value, shape: char) -> Option<Value> {
         names.into_iter().map(|name| part_of_action(name, 'N')).collect::<Option<Vec<_>>>()
     };
     match shape {
-        'N' => text(value).ok().filter(|it| is_node(it) || is_client(it)).map(Value::String),
+        'N' => text(value).ok().filter(|it| is_in_script(it) || is_client(it)).map(Value::String),
         'F' => value.as_f64().is_some().then_some(value),
         'B' => value.is_bool().then_some(value),
         'T' => (value == Value::Bool(true)).then_some(value),

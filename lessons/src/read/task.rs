@@ -1,5 +1,7 @@
 //! Parses the block `coracle`.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_yaml_ng::Value;
 
@@ -14,7 +16,7 @@ use crate::script::{Instruction, runs_on};
 
 const MARK: &str = "#|";
 const KNOWN: &str =
-    "step, setup, do, show, predict, goal, advice, stuck, wait, hint, solution, mistake";
+    "step, setup, incident, do, show, predict, goal, advice, stuck, wait, hint, solution, mistake";
 /// The options that only a step with a goal can have.
 const OF_GOALS: &[&str] =
     &["predict", "goal", "advice", "stuck", "wait", "hint", "solution", "mistake"];
@@ -42,6 +44,7 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
     let setup = options.take_if_there("setup", setup, problems);
     let mut task = Task {
         setup: setup.unwrap_or_else(|| json(&Setup::default())),
+        incident: options.take_if_there("incident", incident, problems),
         scene: options.take_if_there("do", scene, problems).unwrap_or_default(),
         show: options.take_if_there("show", pictures, problems).unwrap_or_default(),
         ..Task::default()
@@ -70,6 +73,16 @@ fn step_name(value: Value) -> Result<String, String> {
     let is_of_name =
         |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-';
     text(value).ok().filter(|name| name.chars().all(is_of_name)).ok_or_else(|| ID.to_owned())
+}
+
+fn incident(value: Value) -> Result<BTreeMap<String, Vec<String>>, String> {
+    let wanted = || "{}, or details with their choices: {key: [/a, /b]}".to_owned();
+    let Value::Mapping(details) = value else { return Err(wanted()) };
+    let detail = |(name, choices)| {
+        let choices: Vec<String> = list(choices).into_iter().map(text).collect::<Result<_, _>>()?;
+        if choices.is_empty() { Err(wanted()) } else { Ok((text(name)?, choices)) }
+    };
+    details.into_iter().map(detail).collect()
 }
 
 fn pictures(value: Value) -> Result<Vec<Picture>, String> {

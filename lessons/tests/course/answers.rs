@@ -28,7 +28,7 @@ const ANSWERS: &str = "tests/answers";
 /// Each step has at least this number of right answers, and of wrong ones.
 const ANSWERS_MIN: usize = 3;
 /// The pause of a quick learner before each action.
-const QUICK_MS: u32 = 400;
+pub(crate) const QUICK_MS: u32 = 400;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -86,6 +86,12 @@ fn instructions(step: &Step, lines: &[Value]) -> Result<Vec<Instruction>, String
         }
     }
     Ok(all)
+}
+
+/// The right answers for a step.
+pub(crate) fn right_scripts(file: &str, step: &Step) -> Vec<Vec<Instruction>> {
+    let right = answers(file, &step.id).right;
+    right.iter().map(|lines| instructions(step, lines).expect("a script")).collect()
 }
 
 /// The commands in a pasted text. The terminal runs none of a text that it rejects.

@@ -5,6 +5,7 @@
 
 mod answers;
 mod bench;
+mod incidents;
 mod texts;
 
 use std::path::PathBuf;

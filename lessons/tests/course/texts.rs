@@ -30,7 +30,10 @@ fn links_lead_to_lessons_and_every_step_names_a_source() {
         for link in links(&lesson.intro).iter().filter(|link| link.starts_with('#')) {
             assert!(targets.iter().any(|it| it == link), "{name} links to {link}");
         }
-        assert!((8..=15).contains(&lesson.minutes), "{name} takes {} minutes", lesson.minutes);
+        // Each incident is a task of its own, of up to 10 minutes.
+        let incidents = lesson.steps.iter().filter(|step| step.task.incident.is_some()).count();
+        let most = 15.max(10 * incidents as u32);
+        assert!((8..=most).contains(&lesson.minutes), "{name} takes {} minutes", lesson.minutes);
         for step in &lesson.steps {
             let place = format!("{name}/{}", step.id);
             assert!(links(&step.after).iter().any(|link| link.starts_with("https://")), "{place}");

@@ -8,6 +8,7 @@ use yew::prelude::*;
 use super::buttons::{Buttons, Props as ButtonsProps};
 use super::check::CHECK;
 use super::goals::goals;
+use super::incident::Variant;
 use super::load::{is_foreign, link};
 use super::pane::{MoreBelow, SAVINGS, use_pane_width, use_savings};
 use super::state::{Cluster, Open};
@@ -66,6 +67,7 @@ pub(super) fn Lesson(props: &Props) -> Html {
                     if is_foreign(&open.name) && !dom::is_embedded() {
                         <a href={link(&open.name, CHECK)}>{ teachers::CHECK }</a>
                     }
+                    <Variant />
                     <span class="faint">{ words::step(open.step + 1, lesson.steps.len()) }</span>
                 </p>
                 { intro }
@@ -195,7 +197,8 @@ fn prediction(visitor: &Visitor, open: &Open, question: &Prediction) -> Html {
 fn hints(open: &Open) -> Html {
     let task = open.task();
     let hint = |hint: &Vec<_>| html! { <p class="hint is-revealed">{ texts(hint, open) }</p> };
-    let lines = task.solution.iter().map(|it| (words::instruction(it), vec![it.clone()]));
+    let label = |it| open.player.details.fill(&words::instruction(it));
+    let lines = task.solution.iter().map(|it| (label(it), vec![it.clone()]));
     // An instruction that only waits needs no button.
     let lines = lines.filter(|(_, it)| !matches!(it[..], [Instruction::Until(_)]));
     html! {

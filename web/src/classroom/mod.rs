@@ -9,6 +9,7 @@
 //! | [`check`] | plays an author's solutions and mistakes |
 //! | [`laboratory`], [`typed`] | the engine and the terminal, for steps and goals |
 //! | [`ways`] | the three choices in the head of the page |
+//! | [`incident`] | steps whose cause is hidden |
 //! | [`tour`] | the tour on the front page |
 //! | [`course`] | the list of lessons |
 //! | [`comparison`] | compares etcd with ZooKeeper and Consul |
@@ -23,6 +24,7 @@ mod check;
 mod comparison;
 mod course;
 mod goals;
+pub(crate) mod incident;
 mod laboratory;
 mod lesson;
 mod load;

@@ -229,6 +229,11 @@ impl Classroom {
         }
     }
 
+    /// Whether the commands are those of a preparation or a check, and not the learner's.
+    pub(crate) fn plays_script(&self) -> bool {
+        self.is_preparing() || matches!(self.view, View::Check(_))
+    }
+
     pub(crate) fn is_preparing(&self) -> bool {
         self.lesson().is_some_and(|open| open.cluster == Cluster::Preparing)
     }

@@ -65,9 +65,10 @@ fn text(text: &Text, open: &Open, terms: Option<&Terms>) -> Html {
     }
 }
 
-/// Replaces `{old-leader}` by the number of the node. Other names can refer to different nodes
-/// during a step.
+/// Replaces `{old-leader}` by the number of the node, and the details of an incident. Other names
+/// can refer to different nodes during a step.
 fn with_numbers(text: &str, open: &Open) -> String {
+    let text = open.player.details.fill(text);
     match open.player.beginning.leader {
         Some(leader) => text.replace("{old-leader}", &leader.to_string()),
         None => text.replace("{old-leader}", "…"),

@@ -3,12 +3,13 @@
 use std::rc::Rc;
 
 use coracle_lessons::play::goals::Ran;
-use coracle_lessons::play::{self, Facts, Player};
+use coracle_lessons::play::{self, Facts, Laboratory, Player};
 use coracle_lessons::script::Instruction;
 use coracle_worker::protocol::{Answer, Lab, Request, Settings, Speed, StorageKind};
 use yew::platform::spawn_local;
 
 use super::check::CHECK;
+use super::incident;
 use super::laboratory::StepCluster;
 use super::load::{self, Place};
 use super::record::{self, Solved};
@@ -186,7 +187,11 @@ impl Visitor {
         let (attempt, task) = {
             let state = self.store.read();
             let Some(open) = state.classroom.lesson() else { return };
-            (state.classroom.attempt, open.task().clone())
+            let task = match open.task().incident {
+                Some(_) => play::with_seed(open.task(), incident::seed(run.as_deref())),
+                None => open.task().clone(),
+            };
+            (state.classroom.attempt, task)
         };
         dom::after(DRAWN_MS, || {
             dom::focus(HEADING);
@@ -196,6 +201,10 @@ impl Visitor {
         let cluster = StepCluster { visitor: self.clone(), attempt };
         spawn_local(async move {
             let mut result = play::prepare(&cluster, &task).await;
+            let found = match task.incident {
+                Some(_) => cluster.state().await.ok().map(incident::as_found),
+                None => None,
+            };
             let is_linked = run.is_some();
             if let (Some(experiment), Ok(engine)) = (run, cluster.engine()) {
                 let loaded = engine.ask(|id| Request::Load { id, experiment }).await;
@@ -211,6 +220,7 @@ impl Visitor {
                 visitor.dispatch(Msg::ForgetRuns(prepared.count()));
             }
             visitor.speed(if is_linked { Speed::Paused } else { Speed::Rate(1.0) });
+            visitor.dispatch(Msg::Found(found));
             visitor.change(Change::Prepared { attempt, result });
             visitor.engine().end_replay();
         });
@@ -246,8 +256,11 @@ impl Visitor {
         let Some(change) = change else { return };
         self.change(change);
         let open = self.store.read().classroom.lesson().cloned();
-        if let Some(open) = open.filter(|open| open.is_done() && open.earns_credit()) {
-            self.credit(&open);
+        if let Some(open) = open.filter(Open::is_done) {
+            if open.earns_credit() {
+                self.credit(&open);
+            }
+            self.dispatch(Msg::Reveal);
         }
     }
 

@@ -21,6 +21,7 @@ pub(crate) fn Header() -> Html {
         let view = &state.classroom.view;
         (state.is_focused(), *view == View::Closed, matches!(view, View::Lesson(_) | View::Loading))
     });
+    let is_concealed = use_slice((), |state, ()| state.is_concealed());
     use_effect_with(theme, |theme| dom::apply_theme(*theme));
     use_effect_with(is_projected, |is_projected| dom::project(*is_projected));
     let project = {
@@ -54,7 +55,7 @@ pub(crate) fn Header() -> Html {
                 <button class="quiet" data-testid="help-button" onclick={help}
                     title={text::HELP_HINT} aria-label={text::HELP}>{ "?" }</button>
             }
-            if !is_laboratory { { tools_button(&visitor, !is_focused) } }
+            if !is_laboratory && !is_concealed { { tools_button(&visitor, !is_focused) } }
         </header>
     }
 }

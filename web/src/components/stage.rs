@@ -13,6 +13,7 @@ use super::messages::Messages;
 use super::ring::RingArea;
 use super::slider::Slider;
 use super::time_bar::SmallTimeBar;
+use crate::classroom::incident::{Applications, Reveal};
 use crate::hooks::{use_slice, use_visitor};
 use crate::pictures::Ideas;
 use crate::state::{Msg, State, logs};
@@ -32,6 +33,15 @@ pub(crate) fn Stage() -> Html {
         visitor.engine().send(Request::Lesson(*lesson));
     });
     let is_racing = use_slice((), |state, ()| state.lab.speed == Speed::Full);
+    let (is_concealed, is_revealed) =
+        use_slice((), |state, ()| (state.is_concealed(), state.found.is_some()));
+    if is_concealed {
+        return html! {
+            <section class="stage is-concealed" aria-label={text::TITLE}>
+                <Applications /><StepControls />
+            </section>
+        };
+    }
     let has_ring = pictures.contains(&Picture::Cluster);
     let has_ideas = pictures != [Picture::Cluster];
     let class = classes!("cluster", if has_ring { "is-ring" } else { "is-row" });
@@ -49,7 +59,9 @@ pub(crate) fn Stage() -> Html {
                     <RingArea />
                 </div>
             </div>
-            if is_focused {
+            if is_focused && is_revealed {
+                <Reveal />
+            } else if is_focused {
                 <StepControls />
             } else {
                 <footer class="stage-foot"><Legend /><Messages /></footer>

@@ -42,7 +42,9 @@ pub(crate) fn Terminal() -> Html {
     let size: usize = runs.iter().flat_map(|run| &run.output).map(|(_, data)| data.len()).sum();
     let ended = runs.iter().filter(|run| !run.is_running()).count();
     // The browser resets the position of a hidden list.
-    let view = use_slice((), |state, ()| (state.tab, state.display.clone(), state.is_focused()));
+    let view = use_slice((), |state, ()| {
+        (state.tab, state.display.clone(), state.is_focused(), state.is_concealed())
+    });
     let (is_large, is_focused) = (view.1.is_terminal_large, view.2);
     let visitor = use_visitor();
     let waiting = use_state_eq(|| 0);

@@ -56,8 +56,7 @@ impl Visitor {
             let before = reported.read().notices.last().map(|notice| notice.number);
             for report in &reports {
                 if let Report::File { name, data, .. } = report
-                    // The learner has not asked for the files of a step's preparation.
-                    && !reported.read().classroom.is_preparing()
+                    && !reported.read().classroom.plays_script()
                     && dom::download(name, data).is_err()
                 {
                     reported.dispatch(Msg::Notice(NO_DOWNLOAD.into()));
@@ -90,7 +89,11 @@ impl Visitor {
     }
 
     /// Returns whether an earlier moment is shown. It cannot be changed, which a notice explains.
+    /// The picture of an incident's cause gives way to the present instead.
     pub(crate) fn refuses_in_past(&self) -> bool {
+        if self.store.read().is_revealing() {
+            self.dispatch(Msg::LookBack(None));
+        }
         let is_past = self.store.read().is_looking_back();
         if is_past {
             self.notice(timeline::CHOOSE);
@@ -419,7 +422,10 @@ impl Visitor {
                 Some(Selection::Node(node)) if state.is_keyed => state.node(node),
                 _ => None,
             };
-            crate::state::keys::command(key, node)
+            match state.is_concealed() {
+                true => crate::state::keys::concealed(key),
+                false => crate::state::keys::command(key, node),
+            }
         };
         let Some(command) = command else { return false };
         // The browser inserts the letter into the field that has the focus by then.

@@ -76,7 +76,14 @@ fn pictures_of(task: &Task) -> Vec<Picture> {
 impl State {
     /// Whether the page shows only what the lesson or the tour needs.
     pub(crate) fn is_focused(&self) -> bool {
-        self.classroom.view != View::Closed && !self.display.has_tools
+        self.classroom.view != View::Closed && !self.display.has_tools || self.is_concealed()
+    }
+
+    /// Whether the page hides the cluster, because the learner has to find what is wrong with it.
+    pub(crate) fn is_concealed(&self) -> bool {
+        self.classroom
+            .lesson()
+            .is_some_and(|open| open.task().incident.is_some() && !open.is_done())
     }
 
     pub(crate) fn pictures(&self) -> Vec<Picture> {
@@ -108,6 +115,10 @@ impl State {
             view => (Controls::default(), *view != View::Loading),
         };
         controls.terminal |= self.display.has_terminal || self.runs.newest() > 0;
+        // The controls must not depend on the solution of an incident.
+        if self.is_concealed() {
+            controls = Controls { terminal: true, time: true, ..Controls::default() };
+        }
         // Keys, scripts and a click on a message can also change the speed.
         controls.time |= is_ready && self.speed != Speed::Rate(1.0);
         controls
@@ -115,7 +126,7 @@ impl State {
 
     /// Time slows down only if the messages are visible.
     pub(crate) fn slow_motion(&self) -> SlowMotion {
-        let is_visible = !self.geometry.plan.is_row && self.guide.is_none();
+        let is_visible = !self.geometry.plan.is_row && self.guide.is_none() && !self.is_concealed();
         match self.classroom.lesson().map(|open| &open.cluster) {
             _ if !self.wants_slow_motion || !is_visible => SlowMotion::Off,
             Some(Cluster::Ready) => SlowMotion::All,

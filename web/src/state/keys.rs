@@ -58,6 +58,14 @@ pub(crate) fn command(key: &str, node: Option<&NodeView>) -> Option<Command> {
     })
 }
 
+/// The same while the cluster is hidden: no key shows or changes it.
+pub(crate) fn concealed(key: &str) -> Option<Command> {
+    match key {
+        " " | "+" | "=" | "-" | "x" | "Escape" => command(key, None),
+        _ => on_node(key, None).filter(|command| *command == Command::Type),
+    }
+}
+
 fn on_node(key: &str, node: Option<&NodeView>) -> Option<Command> {
     let is_letter = key.len() == 1 && key.bytes().all(|byte| byte.is_ascii_alphabetic());
     let act = |make: fn(&NodeView) -> Action| match node {

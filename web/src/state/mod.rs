@@ -197,6 +197,8 @@ pub(crate) struct State {
     pub(crate) is_keyed: bool,
     pub(crate) popover: Popover,
     pub(crate) display: Display,
+    /// The cluster as the learner found it, in an incident.
+    pub(crate) found: Option<Rc<Lab>>,
     pub(crate) contents: Rc<Contents>,
     /// It follows from the other fields, and is stored because the layout is costly to compute.
     pub(crate) geometry: Rc<Geometry>,
@@ -251,6 +253,7 @@ impl Default for State {
             is_keyed: false,
             popover: Popover::Closed,
             display: Display::default(),
+            found: None,
             contents: Rc::default(),
             geometry: Rc::default(),
             tab: Tab::default(),
@@ -330,6 +333,10 @@ pub(crate) enum Msg {
     Classroom(Change),
     /// A new experiment was requested, so the data of the current one is not needed.
     Restarted,
+    /// The cluster at the beginning of an incident.
+    Found(Option<Rc<Lab>>),
+    /// Shows that cluster, if there is one, like an earlier moment.
+    Reveal,
     /// A run from a link begins.
     Linked,
     Notice(String),
@@ -396,6 +403,8 @@ impl State {
             Msg::Phase(phase) => self.guide_to(phase),
             Msg::Classroom(change) => self.change_classroom(change),
             Msg::Restarted => self.begin_anew(),
+            Msg::Found(found) => self.found = found,
+            Msg::Reveal => self.reveal(),
             Msg::Linked => self.is_linked = true,
             Msg::Notice(text) => self.notice(text, true),
             Msg::Unnotice(number) => self.notices.retain(|notice| notice.number != number),
@@ -527,6 +536,7 @@ impl State {
     fn begin_anew(&mut self) {
         self.runs.abandon();
         self.forget();
+        self.found = None;
         self.selection = None;
         self.playing = None;
         self.guide = None;
@@ -573,9 +583,23 @@ impl State {
         }
     }
 
+    /// Whether the picture shows the cause of an incident that is solved.
+    pub(crate) fn is_revealing(&self) -> bool {
+        self.is_looking_back() && self.found.is_some() && self.is_focused()
+    }
+
+    fn reveal(&mut self) {
+        if let Some(found) = &self.found {
+            let lab = mem::replace(&mut self.lab, Lab::clone(found));
+            let flights = mem::replace(&mut self.flights, Flights::still(&[]));
+            self.present.get_or_insert((lab, flights));
+        }
+    }
+
     /// The commands in the terminal, at the moment that is shown.
     pub(crate) fn shown_runs(&self) -> Vec<Rc<Run>> {
-        match self.is_looking_back() {
+        // The repair of an incident remains visible beside its cause.
+        match self.is_looking_back() && !self.is_revealing() {
             true => self.runs.at(self.lab.time),
             false => self.runs.all(),
         }

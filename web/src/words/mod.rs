@@ -21,6 +21,7 @@
 //! | [`situation`] | the sentence above the cluster |
 //! | [`engine`] | the place of the data, and the end of the engine |
 //! | [`classroom`] | the texts around lessons |
+//! | [`incident`] | the texts around incidents |
 //! | this file | names of nodes, roles and messages |
 //!
 //! `www/index.html` contains the texts that are visible before this program runs.
@@ -29,6 +30,7 @@ pub(crate) mod actions;
 pub(crate) mod classroom;
 pub(crate) mod engine;
 pub(crate) mod glossary;
+pub(crate) mod incident;
 pub(crate) mod labels;
 pub(crate) mod logs;
 pub(crate) mod moments;

@@ -214,6 +214,7 @@ impl Conductor {
         state.disk_lost = true;
         state.tamper = None;
         state.image = None;
+        state.is_wiped = false;
         state.is_superseded = false;
         self.logs.lost(node);
         self.tasks.push_back(Task::Discard { node });

@@ -60,7 +60,7 @@ use self::replay::Replay;
 use self::requests::Requests;
 use self::round::Parcel;
 use self::slow_motion::Slowdown;
-pub use self::tools::{TOOLS, TOOLS_HELP};
+pub use self::tools::{TOOLS, TOOLS_HELP, is_tool};
 use self::trace::Trace;
 use crate::client::{ClientProcess, Operation};
 use crate::looks::Look;
@@ -496,7 +496,6 @@ impl Conductor {
 
     /// Starts the node's process.
     fn spawn(&mut self, node: NodeNumber, image: Option<DiskImage>) {
-        let is_wiped = self.node(node).image.is_some();
         let image = image.or(self.node(node).image.take());
         self.tasks.push_back(Task::Spawn { node, image });
         if self.node(node).is_superseded {
@@ -525,7 +524,7 @@ impl Conductor {
             disk: state.disk,
             tamper: state.tamper.take(),
             force_new_cluster: std::mem::take(&mut state.is_forced),
-            is_wiped,
+            is_wiped: state.is_wiped,
         };
         let permille = state.clock_permille;
         state.inputs.push((now, Input::Start(Box::new(setup))));

@@ -22,6 +22,8 @@ pub(super) struct NodeState {
     pub(super) tamper: Option<Tamper>,
     /// The content of its disk at the next start, after `wipe` or a restore.
     pub(super) image: Option<DiskImage>,
+    /// Whether its disk was wiped, and no start has succeeded since.
+    pub(super) is_wiped: bool,
     /// Whether its next start is with `--force-new-cluster`.
     pub(super) is_forced: bool,
     /// Its own quota, in place of that in the settings.
@@ -55,6 +57,7 @@ impl NodeState {
             clock_permille: TRUE_RATE,
             tamper: None,
             image: None,
+            is_wiped: false,
             is_forced: false,
             quota_bytes: None,
             is_superseded: false,
@@ -112,6 +115,7 @@ impl NodeState {
                 self.condition = Condition::Up;
             }
             self.status = status;
+            self.is_wiped = false;
         }
         stopped
     }

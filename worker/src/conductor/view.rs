@@ -13,14 +13,8 @@ impl Conductor {
         let mut reports = std::mem::take(&mut self.reports);
         if frame {
             let (records, omitted) = self.trace.take();
-            let mut lab = self.lab();
-            if let Some(recorder) = &self.recorder {
-                for node in &mut lab.nodes {
-                    node.tail = recorder.entries.tail(node.id, &node.log);
-                }
-            }
             let frame = Frame {
-                lab,
+                lab: self.labelled_lab(),
                 slow_rate: self.pace.slow_rate(self.now),
                 is_waiting: self.standstill() == Some(self.now),
                 sent: std::mem::take(&mut self.sent).into(),
@@ -59,6 +53,17 @@ impl Conductor {
         }
     }
 
+    /// The same with the labels of the latest entries, if a page shows the experiment.
+    fn labelled_lab(&self) -> Lab {
+        let mut lab = self.lab();
+        if let Some(recorder) = &self.recorder {
+            for node in &mut lab.nodes {
+                node.tail = recorder.entries.tail(node.id, &node.log);
+            }
+        }
+        lab
+    }
+
     /// The node that considers itself the leader, in the newest term.
     pub(super) fn leader(&self) -> Option<NodeNumber> {
         let leaders = self
@@ -87,7 +92,7 @@ impl Conductor {
         if !self.hashes.is_empty() || self.hash_requests.is_empty() {
             return;
         }
-        let lab = self.lab();
+        let lab = self.labelled_lab();
         for id in std::mem::take(&mut self.hash_requests) {
             self.answer(id, Ok(Answer::State(Box::new(lab.clone()))));
         }

@@ -19,6 +19,7 @@ mod tests;
 pub use self::input::{TRANSACTION_PARTS, take_transaction};
 use self::scan::{Input, Scanned, is_blank};
 use self::settings::{Variables, is_assignment};
+use crate::conductor::TOOLS;
 use crate::split_words;
 
 /// The maximum number of commands in a text.
@@ -28,8 +29,8 @@ const TEXT_BYTES_MAX: usize = 4 * 1024 * 1024;
 const LINES_MAX: usize = 5_000;
 /// Programs that manuals use beside etcdctl. Any other unknown word may be a mistyped command, for
 /// which etcdctl suggests the right one.
-const OTHER_PROGRAMS: &str = "awk base64 bash cat cd coracle curl cut docker echo etcd etcdutl for \
-                              grep head jq kubectl ls printf sed sh sleep sort ssh systemctl tail \
+const OTHER_PROGRAMS: &str = "awk base64 bash cat cd coracle curl cut docker echo etcd for \
+                              grep head jq kubectl printf sed sh sleep sort ssh systemctl tail \
                               wc wget while xargs";
 
 /// A command of etcdctl.
@@ -191,7 +192,10 @@ impl<'a> Reader<'a> {
         } else if is_other_program(name) || !self.is_one_line && !begins_command(&first) {
             return Err(refusal::program(name));
         }
-        let words = settings::with_nodes([variables.flags(), words].concat())?;
+        // Variables of etcdctl do not apply to the operator's tools.
+        if !words.first().is_some_and(|word| TOOLS.contains(&word.as_str())) {
+            words = settings::with_nodes([variables.flags(), words].concat())?;
+        }
         words.iter().try_for_each(|word| variables.check(word))?;
         let line = if words.is_empty() { "help".into() } else { words.join(" ") };
         split_words(&line)?;
@@ -296,5 +300,6 @@ fn begins_command(word: &str) -> bool {
         || is_setting(word)
         || word.starts_with('-') && is_flag
         || word == "clear"
+        || TOOLS.contains(&word)
         || coracle_ctl::command_names(&[word.to_owned()]) == [word]
 }

@@ -22,6 +22,11 @@ use crate::protocol::{Condition, NodeNumber};
 /// What a command prints, or the sentence with which it fails.
 type Printed = Result<String, String>;
 
+/// Whether a command line is for one of the tools, and not for etcdctl.
+pub fn is_tool(line: &str) -> bool {
+    Line::parse(line).is_some()
+}
+
 impl Conductor {
     /// Runs a command line if it is one of the tools. Returns whether it is.
     pub(super) fn use_tool(&mut self, id: u64, line: &str) -> bool {

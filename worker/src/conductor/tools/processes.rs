@@ -79,6 +79,7 @@ impl Conductor {
     fn wipe(&mut self, node: NodeNumber) {
         let Some(state) = self.nodes.get_mut(&node) else { return };
         state.image = Some(DiskImage::new());
+        state.is_wiped = true;
         state.tamper = None;
         state.is_superseded = false;
         state.status = NodeStatus { member: state.status.member, ..NodeStatus::default() };
@@ -89,8 +90,7 @@ impl Conductor {
 
     /// Whether the node's disk is known to be empty.
     pub(super) fn is_empty(&self, node: NodeNumber) -> bool {
-        let is_wiped = |state: &NodeState| state.image.as_ref().is_some_and(DiskImage::is_empty);
-        self.nodes.get(&node).is_none_or(is_wiped)
+        self.nodes.get(&node).is_none_or(|state| state.is_wiped && !state.has_process())
     }
 
     fn start_node(&mut self, node: NodeNumber, line: &Line) -> Result<(), String> {
@@ -140,6 +140,7 @@ impl Conductor {
             let starts = self.former_starts.get(&node).copied().unwrap_or(0);
             let state = self.node(node);
             state.incarnation = starts;
+            state.is_wiped = true;
             state.image = Some(DiskImage::new());
         }
     }

@@ -48,6 +48,7 @@ impl Conductor {
             self.add_machine(node);
             let state = self.node(node);
             state.image = Some(image);
+            state.is_wiped = false;
             state.existing = true;
             printed += &format!("restored {name} as the data of {}\n", node_name(node));
         }

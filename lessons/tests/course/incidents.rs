@@ -1,0 +1,46 @@
+//! Plays incidents with other seeds than the default one.
+
+use std::env;
+
+use coracle_lessons::play::check::play;
+use coracle_lessons::play::goals::Stuck;
+use coracle_lessons::play::{VARIANTS, with_seed};
+use futures_util::FutureExt;
+
+use crate::answers::{QUICK_MS, right_scripts};
+use crate::bench::Bench;
+use crate::for_each_step;
+
+/// `CORACLE_LONG` selects all variants.
+const SEEDS: [u64; 2] = [2, 3];
+
+#[test]
+fn each_variant_is_solved_in_several_ways_and_the_mistake_is_explained() {
+    let is_long = env::var_os("CORACLE_LONG").is_some();
+    let seeds: Vec<u64> = if is_long { (1..=VARIANTS).collect() } else { SEEDS.into() };
+    for_each_step(|file, step| {
+        let mut faults = Vec::new();
+        for seed in seeds.iter().filter(|_| step.task.incident.is_some()) {
+            let task = with_seed(&step.task, *seed);
+            let verdict = |script| {
+                play(&Bench::new(), &task, script, QUICK_MS).now_or_never().expect("nothing waits")
+            };
+            let answers = right_scripts(file, step);
+            for (number, script) in [&task.solution].into_iter().chain(&answers).enumerate() {
+                let fault = match verdict(script) {
+                    Ok(verdict) if verdict.is_done => verdict.violations.first().cloned(),
+                    Ok(verdict) => Some(format!("is refused: {:?}", verdict.progress.missing)),
+                    Err(reason) => Some(reason),
+                };
+                faults.extend(fault.map(|it| format!("seed {seed}, right answer {number}: {it}")));
+            }
+            let is_explained = verdict(&task.mistake).is_ok_and(|it| {
+                matches!(it.progress.stuck, Some(Stuck::Author(_))) || it.progress.advice.is_some()
+            });
+            if !is_explained {
+                faults.push(format!("seed {seed}: the mistake gets no explanation"));
+            }
+        }
+        faults
+    });
+}

@@ -1,0 +1,98 @@
+//! A step whose cause is hidden: the applications in place of the cluster, the seed of the attempt,
+//! and afterwards the cluster as the learner found it.
+
+use std::rc::Rc;
+
+use coracle_lessons::play::VARIANTS;
+use coracle_worker::protocol::{ClientStatus, ClientView, Condition, Lab};
+use yew::prelude::*;
+
+use super::load::link;
+use crate::dom;
+use crate::hooks::{use_slice, use_visitor};
+use crate::state::Msg;
+use crate::words::{classroom, incident as words, pictures};
+
+/// The number of an application's latest lines that are shown, and of their characters.
+const LINES: usize = 3;
+const LINE_MAX: usize = 120;
+
+/// The seed of an attempt: that of a linked run, that in the address, or a random one.
+pub(super) fn seed(run: Option<&str>) -> u64 {
+    if let Some(run) = run {
+        let run: serde_json::Value = serde_json::from_str(run).unwrap_or_default();
+        // A link omits the default seed.
+        return run["settings"]["seed"].as_str().and_then(|seed| seed.parse().ok()).unwrap_or(1);
+    }
+    let fragment = dom::address::fragment();
+    let given = fragment.split('&').find_map(|part| part.strip_prefix("seed=")?.parse().ok());
+    given.unwrap_or_else(|| 1 + (js_sys::Math::random() * VARIANTS as f64) as u64)
+}
+
+/// What an operator sees first: whether the applications work, and their latest output.
+#[component]
+pub(crate) fn Applications() -> Html {
+    let clients = use_slice((), |state, ()| {
+        let is_shown =
+            |it: &&ClientView| it.does.is_application() && !state.classroom.is_preparing();
+        state.lab.clients.iter().filter(is_shown).cloned().collect::<Vec<_>>()
+    });
+    let card = |client: &ClientView| {
+        let is_good = client.status == ClientStatus::Served && client.condition == Condition::Up;
+        let lines = client.lines.iter().skip(client.lines.len().saturating_sub(LINES));
+        html! {
+            <div class={classes!("card", "application", (!is_good).then_some("is-bad"))}
+                data-testid="application">
+                <p aria-live="polite">
+                    <b>{ pictures::short(client.name.as_bytes()) }</b>
+                    { " " }{ classroom::doing(client) }
+                </p>
+                { for lines.map(|line| html! { <code>{ pictures::clipped(line, LINE_MAX) }</code> }) }
+            </div>
+        }
+    };
+    html! {
+        <div class="applications">
+            { for clients.iter().map(card) }
+            <p class="faint">{ words::HIDDEN }</p>
+        </div>
+    }
+}
+
+/// A link to the open incident with its seed.
+#[component]
+pub(super) fn Variant() -> Html {
+    let place = use_slice((), |state, ()| {
+        let (open, found) = state.classroom.lesson().zip(state.found.as_ref())?;
+        Some((link(&open.name, &open.step().id), found.seed))
+    });
+    let Some((address, seed)) = place else { return html! {} };
+    html! {
+        <a href={format!("{address}&seed={seed}")} title={words::VARIANT_HINT}
+            data-testid="variant">{ words::variant(seed) }</a>
+    }
+}
+
+/// Prepares the state at the beginning of an incident for the picture.
+pub(super) fn as_found(mut lab: Lab) -> Rc<Lab> {
+    for node in lab.nodes.iter_mut().filter(|node| node.condition != Condition::Up) {
+        node.disk_lost |= node.log.next() == 0;
+    }
+    Rc::new(lab)
+}
+
+/// After the repair: switches between the cluster as the learner found it and the present one.
+#[component]
+pub(crate) fn Reveal() -> Html {
+    let visitor = use_visitor();
+    let is_past = use_slice((), |state, ()| state.is_looking_back());
+    let onclick = Callback::from(move |_| {
+        visitor.dispatch(if is_past { Msg::LookBack(None) } else { Msg::Reveal });
+    });
+    let (sentence, label) = if is_past { words::FOUND } else { words::REPAIRED };
+    html! {
+        <p class="reveal" data-testid="reveal">
+            { sentence }<button {onclick}>{ label }</button>
+        </p>
+    }
+}
