@@ -40,6 +40,7 @@ pub(crate) fn Applications() -> Html {
     let card = |client: &ClientView| {
         let is_good = client.status == ClientStatus::Served && client.condition == Condition::Up;
         let lines = client.lines.iter().skip(client.lines.len().saturating_sub(LINES));
+        let lines = lines.map(|line| pictures::clipped(line, LINE_MAX));
         html! {
             <div class={classes!("card", "application", (!is_good).then_some("is-bad"))}
                 data-testid="application">
@@ -47,7 +48,7 @@ pub(crate) fn Applications() -> Html {
                     <b>{ pictures::short(client.name.as_bytes()) }</b>
                     { " " }{ classroom::doing(client) }
                 </p>
-                { for lines.map(|line| html! { <code>{ pictures::clipped(line, LINE_MAX) }</code> }) }
+                { for lines.map(|line| html! { <code>{ line }</code> }) }
             </div>
         }
     };
