@@ -1,6 +1,6 @@
-//! Plays the answers in `tests/answers`, which are model-written and model-labelled from the text
-//! that a learner sees. Each folder has a file for each lesson, with `right` and `wrong` scripts
-//! for each step.
+//! Plays the answers in `tests/answers`, which are model-written and model-labelled. Those in
+//! `first` and `second` were written without the conditions of the goals. Each folder has a file
+//! for each lesson, with `right` and `wrong` scripts for each step.
 //!
 //! Besides the lines of a lesson's scripts, an answer may have `{button: 2}`, which presses the
 //! second button in the step's text. Commands are treated like text pasted into the terminal.
@@ -38,13 +38,13 @@ struct Answers {
 }
 
 fn folders() -> Vec<PathBuf> {
-    let all = || fs::read_dir(ANSWERS).unwrap().map(|it| it.unwrap().path()).collect();
+    let all = || fs::read_dir(ANSWERS).expect("answers").flatten().map(|it| it.path()).collect();
     env::var_os("ANSWERS").map_or_else(all, |folder| vec![folder.into()])
 }
 
-fn answers(file: &str, step: &str) -> Answers {
+fn answers(folders: &[PathBuf], file: &str, step: &str) -> Answers {
     let mut all = Answers::default();
-    for path in folders().iter().map(|folder| folder.join(format!("{file}.yaml"))) {
+    for path in folders.iter().map(|folder| folder.join(format!("{file}.yaml"))) {
         let Ok(text) = fs::read_to_string(&path) else { continue };
         let mut steps: BTreeMap<String, Answers> = serde_yaml_ng::from_str(&text)
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
@@ -88,9 +88,9 @@ fn instructions(step: &Step, lines: &[Value]) -> Result<Vec<Instruction>, String
     Ok(all)
 }
 
-/// The right answers for a step.
+/// The right answers that fit each variant of an incident.
 pub(crate) fn right_scripts(file: &str, step: &Step) -> Vec<Vec<Instruction>> {
-    let right = answers(file, &step.id).right;
+    let right = answers(&[PathBuf::from(ANSWERS).join("incidents")], file, &step.id).right;
     right.iter().map(|lines| instructions(step, lines).expect("a script")).collect()
 }
 
@@ -149,7 +149,7 @@ fn play_all(pause_ms: u32) {
     let played = AtomicUsize::new(0);
     let is_complete = env::var_os("ANSWERS").is_none();
     for_each_step(|file, step| {
-        let Answers { right, mut wrong } = answers(file, &step.id);
+        let Answers { right, mut wrong } = answers(&folders(), file, &step.id);
         let mut faults = Vec::new();
         if is_complete && right.len().min(wrong.len()) < ANSWERS_MIN {
             faults.push(format!("has fewer than {ANSWERS_MIN} right and wrong answers"));

@@ -57,25 +57,26 @@ fn for_each_step(check: impl Fn(&str, &Step) -> Vec<String> + Sync) {
     let steps: Vec<_> = steps.filter(is_selected).collect();
     assert!(!steps.is_empty(), "no step of this name");
     let (steps, faults) = (Mutex::new(steps.into_iter()), Mutex::new(Vec::new()));
-    let threads = if is_verbose() { 1 } else { thread::available_parallelism().unwrap().get() };
+    let threads =
+        if is_verbose() { 1 } else { thread::available_parallelism().map_or(1, usize::from) };
     thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {
                 loop {
-                    let Some((file, step)) = steps.lock().unwrap().next() else { break };
+                    let Some((file, step)) = steps.lock().expect("no panic").next() else { break };
                     if is_verbose() {
                         println!("{file}/{}", step.id);
                     }
                     let found = check(file, step).into_iter();
                     faults
                         .lock()
-                        .unwrap()
+                        .expect("no panic")
                         .extend(found.map(|it| format!("{file}/{}: {it}", step.id)));
                 }
             });
         }
     });
-    let faults = faults.into_inner().unwrap();
+    let faults = faults.into_inner().expect("no panic");
     assert!(faults.is_empty(), "{} faults:\n{}", faults.len(), faults.join("\n"));
 }
 
