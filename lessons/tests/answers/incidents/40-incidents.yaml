@@ -30,7 +30,8 @@ third:
     - [stop node1 node2 node3, wipe node1 node2 node3, etcdutl snapshot restore nightly.db, start node1 node2 node3]
 fourth:
   right:
-    - - "member remove {id-c}"
+    - - {exec: "member remove {id-c}", node: "{a}"}
+      - {run: 3000}
       - member add node4 --peer-urls=http://node4:2380
       - start node4
     - - member add node4 --peer-urls=http://node4:2380
