@@ -93,6 +93,9 @@ fn logs_and_metrics_show_what_a_node_experiences() {
     assert!(logs(&mut lab, leader).contains(&format!("no answer from http://node{deaf}")));
     let metrics = run(&mut lab, &[&format!("metrics node{deaf} has_leader")]);
     assert_eq!(metrics, "etcd_server_has_leader 0\n");
+    let sum = run(&mut lab, &[&format!("metrics node{slow} fsync_duration_seconds_sum")]);
+    let seconds: f64 = sum.split_whitespace().last().unwrap().parse().unwrap();
+    assert!(seconds >= 0.4, "{sum}");
     let rules = run(&mut lab, &[&format!("firewall node{deaf} --flush")]);
     assert_eq!(rules, format!("removed: drop all packets from node{leader}\n"));
     until(&mut lab, ClientStatus::Served);

@@ -1,8 +1,10 @@
 //! The metrics that an operator looks at first, with etcd's names, in Prometheus' text format.
 
+use std::time::Duration;
+
 use super::LabNode;
 
-pub(super) fn text(node: &LabNode) -> String {
+pub(super) fn text(node: &LabNode, sync_time: Duration) -> String {
     let info = node.info();
     let unsigned = |number: i64| u64::try_from(number).unwrap_or(0);
     let numbers = [
@@ -24,7 +26,8 @@ pub(super) fn text(node: &LabNode) -> String {
         ("disk_wal_fsync_duration_seconds_count", info.wal_fsync.count),
     ];
     let mut text: String = numbers.map(|(name, value)| format!("etcd_{name} {value}\n")).concat();
-    text += &format!("etcd_disk_wal_fsync_duration_seconds_sum {:.3}\n", info.wal_fsync.sum);
+    let seconds = sync_time.as_secs_f64();
+    text += &format!("etcd_disk_wal_fsync_duration_seconds_sum {seconds:.3}\n");
     for id in node.others() {
         let failures = node.meters().peer(id).send_failures.get();
         text += &format!("etcd_network_peer_sent_failures_total{{To=\"{id:x}\"}} {failures}\n");

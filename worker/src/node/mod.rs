@@ -102,6 +102,9 @@ pub(crate) struct State {
     pub(crate) unsynced: Unsynced,
     /// When the latest sync of the log ends, on the node's clock.
     pub(crate) sync_ends: Duration,
+    /// The sum of all syncs' latencies. The node cannot measure them, because a job of the disk
+    /// waits for its latency before it begins.
+    pub(crate) sync_time: Duration,
     /// Calls to other members that wait for an answer.
     pub(crate) waiting: BTreeMap<u64, oneshot::Sender<PeerResponse>>,
     pub(crate) next_call: u64,

@@ -90,6 +90,7 @@ impl Platform for Lab {
                 let (now, mut state) = (executor.now(), shared.lock());
                 let latency = Duration::from_micros(state.disk.latency_us.into());
                 state.sync_ends = now + latency;
+                state.sync_time += latency;
                 if latency >= SLOW_SYNC {
                     state.warn(&format!("slow fdatasync: took {} ms", latency.as_millis()));
                 }

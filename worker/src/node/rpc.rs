@@ -219,7 +219,10 @@ async fn serve(
         Method::RoleGrantPermission => unary!(role_grant_permission),
         Method::RoleRevokePermission => unary!(role_revoke_permission),
         Method::Snapshot => snapshot(node, by, data, replies).await?,
-        Method::Metrics => replies.send(&super::metrics::text(&node)),
+        Method::Metrics => {
+            let sync_time = replies.shared.lock().sync_time;
+            replies.send(&super::metrics::text(&node, sync_time));
+        }
         // Handled above.
         Method::Watch | Method::LeaseKeepAlive => {}
     }
