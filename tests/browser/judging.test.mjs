@@ -88,3 +88,16 @@ test("time waits between the buttons of a write whose leader hears nothing", asy
   await press(3);
   await state(page, "done").waitFor(PATIENCE);
 });
+
+test("a write that follows a mistyped condition does not run alone", async (t) => {
+  const page = await open(await browser(t), "#course");
+  await begin(page, "transactions", "compare-and-swap", { pause: false });
+  await type(page, "txn");
+  await id(page, "terminal-input").fill('value("/seats") == "2"');
+  await id(page, "terminal-input").press("Enter");
+  await id(page, "terminal-input").press("Enter");
+  await page.locator("[data-testid=run][data-state=ended]").waitFor(PATIENCE);
+  await type(page, "put /seats 1");
+  await id(page, "run").filter({ hasText: "would run without its conditions" }).waitFor(PATIENCE);
+  assert.equal((await lab(page).keys({ key: "/seats" })).keys[0].value, "2");
+});

@@ -31,8 +31,14 @@ fn button(visitor: &Visitor, label: &str, instructions: &[Instruction], disabled
             reveal_next(&event);
         })
     };
+    let fill = |name: &str| match visitor.store.read().classroom.lesson() {
+        Some(open) => open.player.details.fill(name),
+        None => name.to_owned(),
+    };
     let (node, input) = match instructions {
-        [Instruction::Exec(command)] => (command.node.clone(), command.input.join("\n")),
+        [Instruction::Exec(command)] => {
+            (command.node.as_deref().map(fill), command.input.join("\n"))
+        }
         _ => Default::default(),
     };
     let is_command = matches!(instructions, [Instruction::Exec(_)]);

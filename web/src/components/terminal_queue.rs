@@ -35,15 +35,31 @@ pub(super) struct Reader {
 pub(super) fn reader(runs: &[Rc<Run>]) -> Option<Reader> {
     let reads = |run: &Rc<Run>| match Kind::of(&run.line) {
         Kind::Transaction => {
-            let typed = run.output.iter().filter(|(source, _)| *source == Source::Typed);
-            let lines = typed.flat_map(|(_, data)| data.split_inclusive(|byte| *byte == b'\n'));
-            let parts = lines.filter(|line| line.trim_ascii().is_empty()).count();
+            let parts = complete_parts(run);
             (parts < TRANSACTION_PARTS).then_some(Reader { id: run.id, parts: Some(parts) })
         }
         Kind::InteractiveWatch => Some(Reader { id: run.id, parts: None }),
         Kind::Endless | Kind::Other => None,
     };
     runs.iter().rev().filter(|run| run.is_running()).find_map(reads)
+}
+
+/// The number of a transaction's parts that an empty line has ended.
+fn complete_parts(run: &Run) -> usize {
+    let typed = run.output.iter().filter(|(source, _)| *source == Source::Typed);
+    let lines = typed.flat_map(|(_, data)| data.split_inclusive(|byte| *byte == b'\n'));
+    lines.filter(|line| line.trim_ascii().is_empty()).count()
+}
+
+/// Whether a line is a write that was meant for a transaction which has failed while it was typed.
+fn is_stray_write(runs: &[Rc<Run>], line: &str) -> bool {
+    let has_failed = |run: &Rc<Run>| {
+        matches!(Kind::of(&run.line), Kind::Transaction)
+            && run.code.is_some_and(|code| code != 0 && code != INTERRUPTED)
+            && complete_parts(run) < TRANSACTION_PARTS
+    };
+    matches!(line.split_whitespace().next(), Some("put" | "del"))
+        && runs.last().is_some_and(has_failed)
 }
 
 struct Waiting {
@@ -92,6 +108,10 @@ impl Queue {
             input.into_iter().for_each(|line| self.visitor.input(id, Some(line)));
         }
         let rest = rest.strip_suffix('\n').unwrap_or(rest);
+        let runs = self.visitor.store.read().runs.all();
+        if is_stray_write(&runs, rest) {
+            return self.answer(rest, &text::refused(text::STRAY_WRITE), REFUSED);
+        }
         match shell::split_script(rest) {
             Ok(script) if script.is_empty() => {
                 if reader.is_none() && !rest.trim().is_empty() {
