@@ -26,6 +26,7 @@ pub(super) fn of_command(run: &dyn Ran) -> String {
         _ if is_tool(run.line()) => "The command failed; the terminal says why.".to_owned(),
         (true, ..) if run.code().is_none() => format!("{command} runs."),
         (true, ..) if run.code() == Some(0) => format!("{command} has ended."),
+        (true, ..) => format!("{command} has failed; the terminal says why."),
         (_, Some(watcher), _) if watcher.start > 0 || watcher.is_compacted => of_watcher(watcher),
         (.., Some(call)) => {
             // A timeout can cut the last of several refused connections short.

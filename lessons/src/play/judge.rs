@@ -138,7 +138,9 @@ impl<'a> Judge<'a> {
         if let Some(watch) = &wanted.watch {
             let watchers = run.transcript().watchers.iter().rev();
             let check = |it| reads::watch(watch, it, self.transcripts).map(|()| it.node);
-            node = Some(first(watchers.map(check))?);
+            // The learner does not see the watch of a command such as `lock`.
+            let visible = |miss| if wanted.exec.is_some() { Miss::Goal } else { miss };
+            node = Some(first(watchers.map(check)).map_err(visible)?);
         }
         if (Condition { watch: None, ..wanted.clone() }).has_request() {
             let calls = run.transcript().calls.iter().rev();

@@ -1,0 +1,3 @@
+second:
+  wrong:
+    - ["stop mailer search {job}", {run: 15000}]
