@@ -43,7 +43,7 @@ test("in each layout, actions open beside nodes, links, clients and messages", a
     await action(page, body(page, 4), promote);
     await page.keyboard.press("Escape");
 
-    await id(page, "run-button").first().focus();
+    await id(page, "hint").focus();
     await page.keyboard.type("put a 1\n");
     await coracle.run(5);
     await (await action(page, page.locator(".tag", { hasText: "put a=1" }), "Drop it")).click();

@@ -104,11 +104,11 @@ async function named(page, { text, task }) {
       .filter((it) => keys.includes(it) || clients.some(({ name }) => name === it))
       // The picture of Kubernetes shows the prefix of the pods once, above their names.
       .flatMap((it) => (task.show.includes("kubernetes") && POD.exec(it)?.slice(1)) || it),
-    actors: [...clients.map((it) => `client-${it.id}`), "node-1", "node-2", "node-3"],
+    actors: [...clients.map((it) => `client-${it.id}`), "node-1", "node-2", "node-3", "link-2-3"],
   };
 }
 
-/// The labels that are neither beside the picture nor among the actions of a node or a client.
+/// The labels that are neither beside the picture nor among the actions of an element in it.
 async function missingLabels(page, { labels, actors }) {
   let missing = await hidden(
     page,

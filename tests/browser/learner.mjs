@@ -118,8 +118,13 @@ async function act(page, action, begun) {
     await id(page, `client-${value}`).press("Enter");
     return id(page, `program-${value}`).getByRole("button", { name: label }).press("Enter");
   }
-  // The lesson has a button for what has no key.
-  if (!KEYS[name]) return id(page, "run-button").first().press("Enter");
+  if (!KEYS[name]) {
+    // `faults.test.mjs` tests the buttons of the actions for which a lesson has none.
+    const button = id(page, "run-button").filter({ hasNot: page.locator("code") });
+    if (await button.count()) return button.first().press("Enter");
+    const numbers = JSON.stringify(action).replaceAll(/"(\d)"/g, "$1");
+    return lab(page).act(JSON.parse(numbers));
+  }
   await page.keyboard.press(String(await number(page, value, begun)));
   return page.keyboard.press(KEYS[name]);
 }
@@ -144,7 +149,10 @@ function isSo({ nodes }, wanted, begun) {
   const first = leader({ nodes })?.id;
   const up = nodes.filter((node) => node.up);
   const leads = { any: first, new: first && first !== begun }[wanted.leader];
+  const voters = up.filter((node) => node.role !== "learner").length;
   return (
+    (!wanted.follows || up.every((node) => node.leader === first)) &&
+    (!wanted.voters || voters === wanted.voters) &&
     (!wanted.leader || (leads ?? first === Number(wanted.leader))) &&
     (!wanted.up || up.length === wanted.up) &&
     (!wanted.agree || new Set(up.map((node) => node.revision)).size === 1)

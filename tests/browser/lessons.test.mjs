@@ -97,7 +97,7 @@ test("a lesson file without `show` gets pictures, and can be left in each way", 
     () => page.getByRole("link", { name: "All lessons" }).click(),
     () => page.goBack(),
     async () => {
-      for (const step of ["resume", "compacted", "failover"]) {
+      for (const step of ["resume", "compacted", "failover", "progress", "filters"]) {
         await id(page, "next").click();
         await page.locator(`[data-step=${step}]`).waitFor();
       }
