@@ -58,8 +58,8 @@ impl Visit {
             .current_dir(paths::root())
             // The test in Firefox needs a WebSocket, which Node has without this since version 22.
             .env("NODE_OPTIONS", "--experimental-websocket")
-            // Only one browser runs at a time, because a cluster in a page uses all cores.
-            .args(["--test", "--test-concurrency=1", "--test-reporter=spec"]);
+            // One browser leaves a core idle much of the time, and many tests wait for timeouts.
+            .args(["--test", "--test-concurrency=2", "--test-reporter=spec"]);
         if let Some(pattern) = pattern {
             command.arg(format!("--test-name-pattern={pattern}"));
         }
