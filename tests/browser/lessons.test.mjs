@@ -37,11 +37,18 @@ test("steps are done by keys, their likely mistakes do not pass, and axe-core is
     const chosen = (steps) => (process.env.CORACLE_LONG ? steps : steps.slice(-1));
     const steps = lessons.flatMap(({ name, steps }) => chosen(steps).map((step) => [name, step]));
     assert.ok(steps.length > 0, "the site has no lessons");
+    const failures = [];
     const learner = async () => {
       const page = await open(await browser(t, { viewport: LAYOUTS.laptop }), "#course");
-      for (let next = steps.shift(); next; next = steps.shift()) await learn(page, ...next);
+      for (let next = steps.shift(); next; next = steps.shift()) {
+        const [lesson, step] = next;
+        await learn(page, lesson, step).catch((error) => {
+          failures.push(`${lesson}/${step.id}: ${error.message}`);
+        });
+      }
     };
     await Promise.all(Array.from({ length: LEARNERS }, learner));
+    assert.equal(failures.length, 0, failures.join("\n"));
   });
 
 test("a step is done after advice, and remembered", async (t) => {

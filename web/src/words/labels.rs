@@ -274,8 +274,9 @@ pub(crate) mod terminal {
     pub(crate) const NO_COMMAND: &str = "Nothing was run: this is not a command of etcdctl. The \
                                          terminal does not keep variables, and does not need \
                                          ETCDCTL_API or ENDPOINTS.";
-    pub(crate) const STRAY_WRITE: &str = "the transaction above has ended with an error, so this write would run without its \
-         conditions. Type txn to begin again, or repeat the line to run it alone";
+    pub(crate) const STRAY_WRITE: &str = "the transaction above has ended with an error, so this \
+                                          write would run without its conditions. Type txn to \
+                                          begin again, or repeat the line to run it alone";
     pub(crate) const QUEUE_FULL: &str =
         "Error: too many commands are waiting. Paste these again later, or press Ctrl-C.";
     pub(crate) const NOT_CONTINUED: &str =

@@ -119,7 +119,9 @@ pub(crate) fn link_label(
     back: LinkView,
     quality: Option<&str>,
 ) -> String {
-    format!("Link between nodes {a} and {b}, {}", quality.unwrap_or(link_condition(there, back)))
+    // The label must contain the text that the picture shows on the link.
+    let shown = quality.or((there.cut != back.cut).then_some(super::raft::ONE_WAY));
+    format!("Link between nodes {a} and {b}, {}", shown.unwrap_or(link_condition(there, back)))
 }
 
 pub(crate) fn cut_one_way(from: NodeNumber, to: NodeNumber) -> String {
