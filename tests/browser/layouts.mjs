@@ -116,7 +116,9 @@ async function missingLabels(page, { labels, actors }) {
   );
   for (const actor of actors) {
     if (!missing.length) break;
-    await id(page, actor).click();
+    // Playwright regards a horizontal link as invisible, because its box has no height.
+    if (actor.startsWith("link")) await id(page, actor).press("Enter");
+    else await id(page, actor).click();
     await drawn(page);
     missing = await hidden(
       page,
