@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
+use crate::backlog::Backlog;
 use crate::cancellations::Cancellations;
 use crate::error::Reason;
 use crate::frame::{self, put};
@@ -12,7 +13,8 @@ use crate::hpack::Decoder;
 use crate::nuisances::Nuisances;
 use crate::outgoing::{DEFAULT_WINDOW, Outgoing};
 use crate::receive::{Incoming, Recent};
-use crate::streams::{StreamKey, Streams, wake};
+use crate::scheduler::Scheduler;
+use crate::streams::{StreamKey, Streams};
 
 /// How many streams that the server has reset are remembered, so that frames which the client sent
 /// before it knew are ignored.
@@ -60,17 +62,15 @@ pub struct Connection {
     pub(crate) decoder: Decoder,
     pub(crate) recent: Recent,
     pub(crate) streams: Streams,
-    /// Requests that the host has not taken.
+    /// Requests that the host has not taken, in the order of their streams.
     pub(crate) requests: VecDeque<Request>,
     /// The highest number of a client's stream.
     pub(crate) last_stream: u32,
     /// The streams that the server has reset most recently.
     pub(crate) reset: VecDeque<u32>,
     pub(crate) outgoing: Outgoing,
-    /// Streams that wait for the connection's window.
-    pub(crate) blocked: VecDeque<StreamKey>,
-    /// Streams whose writers wait until the host has written more.
-    pub(crate) crowded: Vec<StreamKey>,
+    pub(crate) scheduler: Scheduler,
+    pub(crate) backlog: Backlog,
     /// How much data the client may still send, and how much it may send again once it is told so.
     pub(crate) receive_window: i64,
     pub(crate) credit: i64,
@@ -98,8 +98,8 @@ impl Connection {
             last_stream: 0,
             reset: VecDeque::new(),
             outgoing: Outgoing::new(),
-            blocked: VecDeque::new(),
-            crowded: Vec::new(),
+            scheduler: Scheduler::default(),
+            backlog: Backlog::default(),
             receive_window: i64::from(config.connection_window.max(DEFAULT_WINDOW)),
             credit: 0,
             nuisances: Nuisances::new(now),
@@ -134,36 +134,36 @@ impl Connection {
         }
     }
 
-    /// The next request.
+    /// The next request. Requests are held back while many responses wait for the client, so a
+    /// request can also become available through [`Connection::output`].
     pub fn accept(&mut self) -> Option<Request> {
-        loop {
-            let request = self.requests.pop_front()?;
-            // The client may have reset it since.
-            if self.streams.get(request.stream).is_some() {
-                return Some(request);
-            }
-        }
+        if self.has_request() { self.requests.pop_front() } else { None }
     }
 
-    /// The bytes to write to the client.
-    pub fn output(&self) -> &[u8] {
+    /// Whether [`Connection::accept`] would return a request.
+    pub fn has_request(&self) -> bool {
+        !self.requests.is_empty() && !self.backlog.holds_requests()
+    }
+
+    /// The next bytes to write to the client; empty if nothing can be sent now. If few bytes are
+    /// left, it first adds data from the queues of the streams.
+    pub fn output(&mut self) -> &[u8] {
+        if self.scheduler.len() > 0 && self.failure.is_none() && self.outgoing.begin_refill() {
+            self.send_queued();
+        }
         self.outgoing.unwritten()
     }
 
     /// Tells that the first `count` bytes of the output are written.
     pub fn wrote(&mut self, count: usize) {
         self.outgoing.wrote(count);
-        if self.outgoing.has_room() {
-            for key in std::mem::take(&mut self.crowded) {
-                if let Some(stream) = self.streams.get(key) {
-                    stream.is_crowded = false;
-                    wake(&mut stream.writer);
-                }
-            }
+        if self.backlog.streams() == 0 {
+            self.outgoing.shrink();
         }
     }
 
-    /// Whether the output is short enough to read further requests.
+    /// Whether the output is short enough to read further frames. Large responses do not make it
+    /// false, only many heads and control frames that the client does not read.
     pub fn has_room(&self) -> bool {
         self.outgoing.has_room()
     }
@@ -255,7 +255,11 @@ impl Connection {
         if let Some(mut stream) = self.streams.remove(key) {
             stream.wake();
             self.head_excess -= stream.head_excess;
-            self.give_credit(stream.unread.len());
+            self.backlog.update(stream.queue.len(), 0);
+            self.give_credit(stream.unread.take().1);
+            if let Ok(place) = self.requests.binary_search_by_key(&key.id, |held| held.stream.id) {
+                self.requests.remove(place);
+            }
         }
     }
 

@@ -19,10 +19,7 @@ impl Connection {
             return match increment {
                 0 => Err(Reason::ProtocolError),
                 _ if self.outgoing.window > MAX_WINDOW => Err(Reason::FlowControlError),
-                _ => {
-                    self.send_blocked();
-                    Ok(())
-                }
+                _ => Ok(()),
             };
         }
         self.check_used(head.stream)?;
@@ -36,7 +33,7 @@ impl Connection {
         if stream.send_window > MAX_WINDOW {
             return self.stream_error(head.stream, Reason::FlowControlError);
         }
-        self.send_waiting(key);
+        self.schedule(key);
         Ok(())
     }
 
@@ -84,7 +81,7 @@ impl Connection {
                     return Err(Reason::FlowControlError);
                 }
             }
-            self.send_waiting(key);
+            self.schedule(key);
         }
         Ok(())
     }

@@ -11,13 +11,17 @@
 //! ```
 //!
 //! It is made for many small requests with nearly equal heads: a header block that was seen before
-//! is not decoded again, and a response is written directly into the output.
+//! is not decoded again, and a small response is written directly into the output.
+//!
+//! Other data waits in a queue of its stream, and moves to the output as the host writes it. The
+//! output therefore stays short, and streams take turns in it frame by frame.
 //!
 //! Everything that a client can make the server keep has a limit ([`Config`]), and so have frames
-//! without any progress. Not limited are responses that the host has written and the client does
-//! not accept: the host should wait for [`Connection::poll_ready`], and read the socket only while
-//! [`Connection::has_room`].
+//! without any progress. For this the host must read the socket only while
+//! [`Connection::has_room`], and wait for [`Connection::poll_ready`] between the parts of a
+//! response.
 
+mod backlog;
 mod cancellations;
 mod connection;
 mod control;
@@ -27,9 +31,12 @@ mod head;
 mod hpack;
 mod nuisances;
 mod outgoing;
+mod queue;
 mod receive;
 mod respond;
+mod scheduler;
 mod streams;
+mod unread;
 
 pub use self::connection::{Config, Connection, Request};
 pub use self::error::{Gone, Reason};

@@ -3,9 +3,14 @@
 use crate::frame::{self, put, put_head};
 use crate::hpack::Block;
 
-/// Above this number of unwritten bytes, streams wait.
-const HIGH_WATER: usize = 256 * 1024;
-/// An empty buffer larger than this is freed.
+/// Data is added to the output up to this number of unwritten bytes. More would delay the messages
+/// of other streams, and less would need more system calls.
+const DATA_BYTES: usize = 128 * 1024;
+/// The largest frame of data, whatever the client accepts: a stream sends one in its turn.
+pub(crate) const DATA_FRAME: usize = DEFAULT_FRAME as usize;
+/// From this number of unwritten bytes on, the host does not read. Data alone never reaches it.
+const HIGH_WATER: usize = 2 * DATA_BYTES;
+/// An empty buffer larger than this is freed, unless data waits.
 const KEEP_BYTES: usize = 64 * 1024;
 /// The initial flow-control window, and the smallest value of the largest frame (RFC 9113, 6.5.2).
 pub(crate) const DEFAULT_WINDOW: u32 = 65_535;
@@ -50,20 +55,36 @@ impl Outgoing {
         self.bytes.len() - self.written < HIGH_WATER
     }
 
+    pub(crate) fn has_room_for_data(&self) -> bool {
+        self.bytes.len() - self.written < DATA_BYTES
+    }
+
+    /// Whether most of the output is written. If so, the rest is moved to the buffer's beginning.
+    pub(crate) fn begin_refill(&mut self) -> bool {
+        let is_low = self.bytes.len() - self.written < DATA_BYTES / 4;
+        if is_low {
+            self.discard_written();
+        }
+        is_low
+    }
+
     /// The host has written `count` bytes more.
     pub(crate) fn wrote(&mut self, count: usize) {
         self.written = (self.written + count).min(self.bytes.len());
-        if self.written < self.bytes.len() {
-            // Otherwise a client that reads slowly would make the buffer grow without end.
-            if self.written > HIGH_WATER {
-                self.bytes.drain(..self.written);
-                self.written = 0;
-            }
-            return;
+        // Without the second case, a client that reads slowly would make the buffer grow.
+        if self.written == self.bytes.len() || self.written > HIGH_WATER {
+            self.discard_written();
         }
+    }
+
+    fn discard_written(&mut self) {
+        self.bytes.drain(..self.written);
         self.written = 0;
-        self.bytes.clear();
-        if self.bytes.capacity() > KEEP_BYTES {
+    }
+
+    /// Frees the buffer if it is large and empty.
+    pub(crate) fn shrink(&mut self) {
+        if self.bytes.is_empty() && self.bytes.capacity() > KEEP_BYTES {
             self.bytes = Vec::new();
         }
     }
@@ -98,6 +119,10 @@ impl Outgoing {
     pub(crate) fn put_data_head(&mut self, stream: u32, length: usize, ends: bool) {
         self.has_answered = true;
         self.window -= length as i64;
+        // Grows to the full size in one step, because each step copies the buffer.
+        if self.bytes.len() + length > self.bytes.capacity().max(KEEP_BYTES / 2) {
+            self.bytes.reserve((DATA_BYTES + 2 * DATA_FRAME).saturating_sub(self.bytes.len()));
+        }
         let end = if ends { frame::END_STREAM } else { 0 };
         put_head(&mut self.bytes, frame::DATA, end, stream, length);
     }

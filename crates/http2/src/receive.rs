@@ -46,6 +46,18 @@ pub(crate) struct Incoming {
     partial: Vec<u8>,
     /// A header block that continues in the next frame.
     block: Option<Fragments>,
+    /// A DATA frame whose data has not arrived completely. The data goes directly to its stream,
+    /// because collecting the frame first would copy large requests once more.
+    data: Option<OpenData>,
+}
+
+#[derive(Clone, Copy)]
+struct OpenData {
+    /// `None` if the frame was rejected.
+    stream: Option<StreamKey>,
+    /// Bytes that have not arrived.
+    left: usize,
+    ends: bool,
 }
 
 struct Fragments {
@@ -106,6 +118,12 @@ impl Connection {
             }
         }
         while !input.is_empty() {
+            if let Some(frame) = self.incoming.data.take() {
+                let (data, rest) = input.split_at(frame.left.min(input.len()));
+                self.data_arrived(frame, data);
+                input = rest;
+                continue;
+            }
             let length = self.unit_length(input)?;
             let Some((unit, rest)) = input.split_at_checked(length) else { break };
             self.unit(unit)?;
@@ -115,20 +133,22 @@ impl Connection {
         Ok(())
     }
 
-    /// The length of the frame or preface that begins with `bytes`, as far as it is known.
+    /// The length of the frame or preface that begins with `bytes`, as far as it is known. Of a
+    /// DATA frame without padding, only the header counts.
     fn unit_length(&self, bytes: &[u8]) -> Result<usize, Reason> {
         if self.incoming.stage == Stage::Preface {
             return Ok(PREFACE.len());
         }
         let Some(head) = bytes.first_chunk::<HEADER>() else { return Ok(HEADER) };
-        let length = FrameHead::parse(*head).length;
-        if length > self.config.max_frame as usize {
+        let head = FrameHead::parse(*head);
+        if head.length > self.config.max_frame as usize {
             return Err(Reason::FrameSizeError);
         }
-        Ok(HEADER + length)
+        let is_plain_data = head.kind == frame::DATA && !head.has(frame::PADDED);
+        Ok(if is_plain_data { HEADER } else { HEADER + head.length })
     }
 
-    /// Handles the preface or a whole frame.
+    /// Handles the preface or a frame, with the length from [`Connection::unit_length`].
     fn unit(&mut self, bytes: &[u8]) -> Result<(), Reason> {
         let Some((head, payload)) = bytes.split_first_chunk::<HEADER>() else { return Ok(()) };
         let head = FrameHead::parse(*head);
@@ -300,23 +320,40 @@ impl Connection {
         Ok(())
     }
 
+    /// Handles a DATA frame with padding, or the header of one without.
     fn data(&mut self, head: FrameHead, payload: &[u8]) -> Result<(), Reason> {
         self.check_used(head.stream)?;
         // Padding counts as well, and so does data for streams that have ended (RFC 9113, 6.9.1).
-        self.receive_window -= payload.len() as i64;
+        self.receive_window -= head.length as i64;
         if self.receive_window < 0 {
             return Err(Reason::FlowControlError);
         }
         let data = unpadded(head, payload)?;
-        let Some(key) = self.streams.find(head.stream) else {
-            self.give_credit(payload.len());
-            return self.late(head.stream);
+        let length = head.length - (payload.len() - data.len());
+        let stream = self.admit_data(head, length)?;
+        match stream {
+            Some(key) => self.took(key, head.length - length),
+            None => self.give_credit(head.length),
+        }
+        let frame = OpenData { stream, left: length, ends: head.has(frame::END_STREAM) };
+        if data.len() == length {
+            self.data_arrived(frame, data);
+        } else {
+            self.incoming.data = Some(frame);
+        }
+        Ok(())
+    }
+
+    /// Checks a frame with `length` bytes of data; returns its stream, unless it is rejected.
+    fn admit_data(&mut self, head: FrameHead, length: usize) -> Result<Option<StreamKey>, Reason> {
+        let key = self.streams.find(head.stream);
+        let Some(stream) = key.and_then(|key| self.streams.get(key)) else {
+            return self.late(head.stream).map(|()| None);
         };
-        let Some(stream) = self.streams.get(key) else { return Ok(()) };
         let ends = head.has(frame::END_STREAM);
-        stream.receive_window -= payload.len() as i64;
+        stream.receive_window -= head.length as i64;
         let left = match stream.content_left {
-            Some(left) => left.checked_sub(data.len() as u64),
+            Some(left) => left.checked_sub(length as u64),
             None => Some(0),
         };
         let error = if stream.has_request_ended {
@@ -329,18 +366,32 @@ impl Connection {
             None
         };
         if let Some(error) = error {
-            self.give_credit(payload.len());
-            return self.stream_error(head.stream, error);
+            return self.stream_error(head.stream, error).map(|()| None);
         }
         stream.content_left = stream.content_left.and(left);
-        let taken = if stream.is_ignored { payload.len() } else { payload.len() - data.len() };
-        if !stream.is_ignored {
-            stream.unread.extend_from_slice(data);
+        if length == 0 && !ends {
+            self.nuisances.add(1)?;
         }
-        stream.has_request_ended |= ends;
-        wake(&mut stream.reader);
+        Ok(key)
+    }
+
+    /// Passes the next `data` of a frame to its stream.
+    fn data_arrived(&mut self, frame: OpenData, data: &[u8]) {
+        let left = frame.left - data.len();
+        self.incoming.data = (left > 0).then_some(OpenData { left, ..frame });
+        let Some(key) = frame.stream else { return };
+        // The host may have ended the stream since the frame began.
+        let Some(stream) = self.streams.get(key) else { return self.give_credit(data.len()) };
+        stream.has_request_ended |= frame.ends && left == 0;
+        let mut taken = data.len();
+        if !stream.is_ignored {
+            stream.unread.append(data, left);
+            taken = stream.unread.release();
+        }
+        if stream.has_request_ended || (left == 0 && stream.unread.is_enough()) {
+            wake(&mut stream.reader);
+        }
         self.took(key, taken);
-        if data.is_empty() && !ends { self.nuisances.add(1) } else { Ok(()) }
     }
 
     fn request_ended(&mut self, key: StreamKey) -> Result<(), Reason> {

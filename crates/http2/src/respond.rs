@@ -8,10 +8,13 @@ use bytes::Bytes;
 use crate::connection::Connection;
 use crate::error::{Gone, Reason};
 use crate::hpack::Block;
+use crate::outgoing::DATA_FRAME;
 use crate::streams::{End, StreamKey, remember, wake};
 
 /// A frame of at least this size counts as progress, also if the client's window has cut it.
 const WORTHWHILE: usize = 256;
+/// How many ended streams the scheduler may contain, besides one for each stream with data.
+const ENDED_IN_SCHEDULER: usize = 64;
 
 impl Connection {
     /// The data that has arrived, cut anywhere; `None` at the end of the request. Taking data lets
@@ -22,9 +25,9 @@ impl Connection {
         cx: &Context<'_>,
     ) -> Poll<Option<Result<Bytes, Gone>>> {
         let Some(stream) = self.streams.get(key) else { return Poll::Ready(Some(Err(Gone))) };
-        if !stream.unread.is_empty() {
-            let data = mem::take(&mut stream.unread);
-            self.took(key, data.len());
+        if stream.unread.is_enough() || (stream.has_request_ended && !stream.unread.is_empty()) {
+            let (data, held) = stream.unread.take();
+            self.took(key, held);
             return Poll::Ready(Some(Ok(data.into())));
         }
         if stream.has_request_ended {
@@ -34,12 +37,28 @@ impl Connection {
         Poll::Pending
     }
 
+    /// Takes `data` back, which is the end of what [`Connection::poll_data`] has returned, because
+    /// the host needs `wanted` bytes in one piece. Further data is appended to it as it arrives,
+    /// and `poll_data` returns it when it is that long or the request has ended. Leaves `data` with
+    /// the host if nothing can follow it.
+    ///
+    /// The windows do not limit these bytes, so the host must limit `wanted`.
+    pub fn put_back(&mut self, key: StreamKey, data: &mut Bytes, wanted: usize) {
+        let Some(stream) = self.streams.get(key) else { return };
+        if stream.has_request_ended && stream.unread.is_empty() {
+            return;
+        }
+        stream.unread.put_back(mem::take(data).into(), wanted);
+        let released = stream.unread.release();
+        self.took(key, released);
+    }
+
     /// Discards the rest of the request's body, so that the client can go on sending.
     pub fn ignore_rest(&mut self, key: StreamKey) {
         let Some(stream) = self.streams.get(key) else { return };
         stream.is_ignored = true;
-        let unread = mem::take(&mut stream.unread).len();
-        self.took(key, unread);
+        let (_, held) = stream.unread.take();
+        self.took(key, held);
     }
 
     /// The host has taken `count` bytes of the body.
@@ -64,27 +83,22 @@ impl Connection {
         Poll::Pending
     }
 
-    /// Ready when the client has accepted all earlier data of the stream. The task is also woken if
-    /// the stream ends later.
+    /// Ready when all earlier data of the stream is in the output. The task is also woken if the
+    /// stream ends later.
     pub fn poll_ready(&mut self, key: StreamKey, cx: &Context<'_>) -> Poll<Result<(), Gone>> {
         let Some(stream) = self.streams.get(key) else { return Poll::Ready(Err(Gone)) };
         remember(&mut stream.writer, cx);
-        if stream.waiting.is_empty() && self.outgoing.has_room() {
-            return Poll::Ready(Ok(()));
-        }
-        if stream.waiting.is_empty() && !mem::replace(&mut stream.is_crowded, true) {
-            self.crowded.push(key);
-        }
-        Poll::Pending
+        if stream.queue.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
-    /// Bytes of the response that the client does not accept yet.
+    /// Bytes of the response that are not in the output yet.
     pub fn waiting(&mut self, key: StreamKey) -> usize {
-        self.streams.get(key).map_or(0, |stream| stream.waiting.len())
+        self.streams.get(key).map_or(0, |stream| stream.queue.len())
     }
 
     /// Sends a whole response: its head, `length` bytes of data, which `write` appends, and
-    /// trailers. Does nothing if the stream has ended.
+    /// trailers. Does nothing if the stream has ended, and resets it if far too many responses wait
+    /// for the client.
     pub fn reply(
         &mut self,
         key: StreamKey,
@@ -93,10 +107,13 @@ impl Connection {
         write: impl FnOnce(&mut Vec<u8>),
         trailers: &Block,
     ) {
+        if self.backlog.drops_responses() {
+            return self.reset(key, Reason::EnhanceYourCalm);
+        }
         let Some(stream) = self.streams.get(key) else { return };
+        stream.has_response_begun = true;
         self.outgoing.put_block(key.id, head.bytes(), false);
-        let fits = stream.send_window.min(self.outgoing.window) >= length as i64;
-        if fits && length <= self.outgoing.max_frame {
+        if self.can_skip_queue(key, length) {
             self.outgoing.put_data_head(key.id, length, false);
             let end = self.outgoing.bytes.len() + length;
             write(&mut self.outgoing.bytes);
@@ -108,9 +125,8 @@ impl Connection {
         }
         let mut data = Vec::with_capacity(length);
         write(&mut data);
-        stream.waiting.extend_from_slice(&data);
-        stream.end = End::Trailers(trailers.bytes().to_vec());
-        self.send_waiting(key);
+        self.send_bytes(key, data.into());
+        self.send_trailers(key, trailers);
     }
 
     /// Sends the head of a response; with `ends`, it is the whole response.
@@ -124,29 +140,38 @@ impl Connection {
         }
     }
 
-    /// Sends data, or keeps it until the client accepts it; see [`Connection::poll_ready`].
+    /// Sends a copy of `data`; with `ends`, it is the end of the response. See
+    /// [`Connection::poll_ready`].
     pub fn send_data(&mut self, key: StreamKey, data: &[u8], ends: bool) {
-        let Some(stream) = self.streams.get(key) else { return };
-        let window = stream.send_window.min(self.outgoing.window).max(0) as usize;
-        let fits = data.len() <= window.min(self.outgoing.max_frame);
-        if fits && stream.waiting.is_empty() && !data.is_empty() && !ends {
+        if !data.is_empty()
+            && !ends
+            && self.can_skip_queue(key, data.len())
+            && let Some(stream) = self.streams.get(key)
+        {
             self.outgoing.put_data_head(key.id, data.len(), false);
             self.outgoing.bytes.extend_from_slice(data);
             stream.send_window -= data.len() as i64;
             return self.nuisances.progress();
         }
-        stream.waiting.extend_from_slice(data);
+        self.send_bytes(key, Bytes::copy_from_slice(data));
         if ends {
-            stream.end = End::Data;
+            self.end(key, End::Data);
         }
-        self.send_waiting(key);
+    }
+
+    /// Adds `data` to the stream's queue without copying it. It is dropped when its last byte is in
+    /// the output, or when the stream ends. Small pieces share frames. See
+    /// [`Connection::poll_ready`].
+    pub fn send_bytes(&mut self, key: StreamKey, data: Bytes) {
+        let Some(stream) = self.streams.get(key) else { return };
+        self.backlog.update(stream.queue.len(), stream.queue.len() + data.len());
+        stream.queue.push(data);
+        self.schedule(key);
     }
 
     /// Ends the response with trailers.
     pub fn send_trailers(&mut self, key: StreamKey, trailers: &Block) {
-        let Some(stream) = self.streams.get(key) else { return };
-        stream.end = End::Trailers(trailers.bytes().to_vec());
-        self.send_waiting(key);
+        self.end(key, End::Trailers(trailers.bytes().to_vec()));
     }
 
     /// Ends the stream without a complete response, if it has not ended.
@@ -160,7 +185,7 @@ impl Connection {
     /// `trailers`. If data still waits for the client, the stream is reset instead.
     pub fn abort(&mut self, key: StreamKey, head: &Block, trailers: &Block) {
         let Some(stream) = self.streams.get(key) else { return };
-        if !stream.waiting.is_empty() {
+        if !stream.queue.is_empty() {
             self.reset(key, Reason::Cancel);
         } else if stream.has_response_begun {
             self.send_trailers(key, trailers);
@@ -169,45 +194,83 @@ impl Connection {
         }
     }
 
-    /// Sends as much of the response as the client accepts.
-    pub(crate) fn send_waiting(&mut self, key: StreamKey) {
+    /// Whether `length` bytes can go into the output now, as one frame and before no other data.
+    fn can_skip_queue(&mut self, key: StreamKey, length: usize) -> bool {
+        let Some(stream) = self.streams.get(key) else { return false };
+        stream.queue.is_empty()
+            && length <= DATA_FRAME
+            && length as i64 <= stream.send_window.min(self.outgoing.window)
+            && self.scheduler.len() == 0
+            && self.outgoing.has_room_for_data()
+    }
+
+    /// Ends the response after the data in its queue.
+    fn end(&mut self, key: StreamKey, end: End) {
         let Some(stream) = self.streams.get(key) else { return };
-        let mut has_ended = false;
-        while !stream.waiting.is_empty() {
-            let window = stream.send_window.min(self.outgoing.window).max(0) as usize;
-            let length = stream.waiting.len().min(window).min(self.outgoing.max_frame);
-            if length == 0 {
-                if stream.send_window > 0 && !mem::replace(&mut stream.is_blocked, true) {
-                    self.blocked.push_back(key);
-                }
-                return;
-            }
-            let is_last = length == stream.waiting.len();
-            has_ended = is_last && matches!(stream.end, End::Data);
-            self.outgoing.put_data_head(key.id, length, has_ended);
-            self.outgoing.bytes.extend_from_slice(&stream.waiting.split_to(length));
-            stream.send_window -= length as i64;
-            if is_last || length >= WORTHWHILE {
-                self.nuisances.progress();
-            }
+        if !stream.queue.is_empty() {
+            stream.end = end;
+            return;
         }
-        wake(&mut stream.writer);
-        match mem::take(&mut stream.end) {
+        match end {
             End::Open => return,
-            End::Data if has_ended => {}
             End::Data => self.outgoing.put_data_head(key.id, 0, true),
             End::Trailers(block) => self.outgoing.put_block(key.id, &block, true),
         }
         self.finish(key);
     }
 
-    /// Sends data of streams that waited for the connection's window, in turn.
-    pub(crate) fn send_blocked(&mut self) {
-        for key in mem::take(&mut self.blocked) {
-            if let Some(stream) = self.streams.get(key) {
-                stream.is_blocked = false;
-                self.send_waiting(key);
-            }
+    /// Lets the stream wait for its turn, if it has data and its window is open.
+    pub(crate) fn schedule(&mut self, key: StreamKey) {
+        let Some(stream) = self.streams.get(key) else { return };
+        if stream.is_scheduled || stream.queue.is_empty() || stream.send_window <= 0 {
+            return;
+        }
+        stream.is_scheduled = true;
+        self.scheduler.push(key, stream.queue.len());
+        // While the connection's window is closed, no turn removes the streams that have ended.
+        if self.scheduler.len() > 2 * self.backlog.streams() + ENDED_IN_SCHEDULER {
+            self.scheduler.retain(|key| self.streams.get(*key).is_some());
+        }
+    }
+
+    /// Moves data to the output until it is full, or the connection's window is used up.
+    pub(crate) fn send_queued(&mut self) {
+        while self.outgoing.has_room_for_data()
+            && self.outgoing.window > 0
+            && let Some(key) = self.scheduler.pop()
+        {
+            self.send_frame(key);
+        }
+    }
+
+    /// Gives a stream its turn.
+    fn send_frame(&mut self, key: StreamKey) {
+        let Some(stream) = self.streams.get(key) else { return };
+        stream.is_scheduled = false;
+        // New settings may have closed the stream's window while it waited.
+        let window = stream.send_window.min(self.outgoing.window).max(0) as usize;
+        let queued = stream.queue.len();
+        let length = queued.min(window).min(DATA_FRAME);
+        if length == 0 {
+            return;
+        }
+        let is_last = length == queued;
+        let ends = is_last && matches!(stream.end, End::Data);
+        self.outgoing.put_data_head(key.id, length, ends);
+        stream.queue.move_to(&mut self.outgoing.bytes, length);
+        stream.send_window -= length as i64;
+        self.backlog.update(queued, queued - length);
+        if is_last || length >= WORTHWHILE {
+            self.nuisances.progress();
+        }
+        if ends {
+            self.finish(key);
+        } else if is_last {
+            wake(&mut stream.writer);
+            let end = mem::take(&mut stream.end);
+            self.end(key, end);
+        } else {
+            self.schedule(key);
         }
     }
 

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::mem;
 use std::task::{Context, Waker};
 
-use bytes::BytesMut;
+use crate::queue::Queue;
+use crate::unread::Unread;
 
 /// Names a stream. After the stream has ended, the name finds nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,8 +37,7 @@ pub(crate) struct Stream {
     pub(crate) has_request_ended: bool,
     /// Whether the host reads no further data of the request.
     pub(crate) is_ignored: bool,
-    /// Data that the host has not taken.
-    pub(crate) unread: Vec<u8>,
+    pub(crate) unread: Unread,
     /// How much data the request still has, if it has announced it.
     pub(crate) content_left: Option<u64>,
     /// How much the client may still send.
@@ -46,13 +46,10 @@ pub(crate) struct Stream {
     pub(crate) credit: i64,
     /// How much the client still accepts. Negative after it has reduced the initial window.
     pub(crate) send_window: i64,
-    /// Data of the response that the client does not accept yet.
-    pub(crate) waiting: BytesMut,
+    pub(crate) queue: Queue,
     pub(crate) end: End,
-    /// Whether the stream waits for the connection's window.
-    pub(crate) is_blocked: bool,
-    /// Whether the writer waits until the host has written more.
-    pub(crate) is_crowded: bool,
+    /// Whether the stream is in the scheduler.
+    pub(crate) is_scheduled: bool,
     pub(crate) reader: Option<Waker>,
     pub(crate) writer: Option<Waker>,
 }

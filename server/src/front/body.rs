@@ -140,13 +140,11 @@ impl Rest {
 /// early and drops the body.
 pub(super) async fn send(stream: ResponseStream, body: ResponseBody) {
     let mut body = pin!(body);
-    while let Some(mut piece) = poll_fn(|cx| next_piece(&stream, body.as_mut(), cx)).await {
-        while !piece.is_empty() {
-            if !poll_fn(|cx| stream.poll_ready(cx)).await {
-                return;
-            }
-            stream.send_data(&piece.split_to(piece.len().min(limits::SEND_PIECE)));
+    while let Some(piece) = poll_fn(|cx| next_piece(&stream, body.as_mut(), cx)).await {
+        if !poll_fn(|cx| stream.poll_ready(cx)).await {
+            return;
         }
+        stream.send_bytes(piece);
     }
     // Has no effect if the client is gone.
     stream.end(None);

@@ -4,13 +4,17 @@
 //! node's thread would wake this thread again. Here the calls are a [`FuturesUnordered`] within the
 //! connection's future: however many become ready at the same time, the connection is woken once,
 //! and writes all their frames at once.
+//!
+//! Reading and writing alternate, so that a large response does not delay the requests of its own
+//! connection, and a [`Turn`] limits both, so that it does not delay other connections.
 
+use std::cell::RefCell;
 use std::future::{Future, poll_fn};
 use std::io;
-use std::mem::MaybeUninit;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Wake, Waker, ready};
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -24,6 +28,7 @@ use http::{HeaderName, HeaderValue, Method, Uri, Version};
 use hyper::body::Body;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::sync::Semaphore;
+use tokio::task::yield_now;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
@@ -37,6 +42,11 @@ use super::{Handler, Plain, Settings, body, deadline, headers, limits, report_di
 use crate::net::{Remote, Stream};
 
 type Calls = FuturesUnordered<BoxFuture<'static, ()>>;
+
+thread_local! {
+    /// The buffer for reading. It is empty between reads, so all connections of a thread share it.
+    static INPUT: RefCell<Box<[u8]>> = RefCell::new(vec![0; limits::READ_BYTES].into());
+}
 
 /// Serves a connection until it ends. After `stopping` it ends with its last call. `replay` was
 /// read from the stream before.
@@ -56,6 +66,7 @@ pub(super) async fn serve<H: Handler>(
         connection: Shared::new(Connection::new(config(&settings), Instant::now())),
         calls: Calls::new(),
         reads: 0,
+        turn: Turn::default(),
         strikes: limits_pings.then(|| Strikes::new(&settings.keepalive)),
         decompressed: Arc::new(Semaphore::new(limits::DECOMPRESSED)),
         pinger: Pinger::new(settings.keepalive),
@@ -103,6 +114,52 @@ enum End {
     SentAway,
 }
 
+/// Makes a task yield after [`limits::TURN_BYTES`], until the runtime has run its other tasks and
+/// has polled the sockets. Before that, tokio does not know that further requests have arrived.
+#[derive(Default)]
+pub(super) struct Turn {
+    /// Bytes since the task last yielded, in however many polls.
+    bytes: usize,
+    yielded: Option<Arc<Resume>>,
+}
+
+/// The waker for [`yield_now`]. The calls of a connection wake its task too, and earlier.
+struct Resume {
+    is_due: AtomicBool,
+    task: Waker,
+}
+
+impl Wake for Resume {
+    fn wake(self: Arc<Self>) {
+        self.is_due.store(true, Ordering::Release);
+        self.task.wake_by_ref();
+    }
+}
+
+impl Turn {
+    pub(super) fn count(&mut self, bytes: usize) {
+        self.bytes += bytes;
+    }
+
+    /// Ready while the task may go on.
+    pub(super) fn poll_proceed(&mut self, cx: &Context<'_>) -> Poll<()> {
+        if self.bytes < limits::TURN_BYTES {
+            return Poll::Ready(());
+        }
+        let resume = self.yielded.get_or_insert_with(|| {
+            let resume = Arc::new(Resume { is_due: false.into(), task: cx.waker().clone() });
+            // The first poll passes the waker to the runtime.
+            _ = pin!(yield_now()).poll(&mut Context::from_waker(&resume.clone().into()));
+            resume
+        });
+        if !resume.is_due.load(Ordering::Acquire) {
+            return Poll::Pending;
+        }
+        *self = Turn::default();
+        Poll::Ready(())
+    }
+}
+
 struct Driver<H> {
     stream: Stream,
     /// Bytes to handle before those of the stream.
@@ -111,6 +168,7 @@ struct Driver<H> {
     calls: Calls,
     /// How many reads have returned data; while it grows, the client is alive.
     reads: u64,
+    turn: Turn,
     strikes: Option<Strikes>,
     /// The memory for decompressed messages; see [`Gzip`].
     decompressed: Arc<Semaphore>,
@@ -121,7 +179,7 @@ struct Driver<H> {
 }
 
 impl<H: Handler> Driver<H> {
-    /// Does everything that can be done, and then writes once; ready when the connection has ended.
+    /// Reads, runs the calls and writes, in turn; ready when the connection has ended.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         if self.pinger.poll(cx, &mut self.connection.lock(), self.reads).is_ready() {
             let reason = "it did not answer a ping within --grpc-keepalive-timeout";
@@ -129,51 +187,87 @@ impl<H: Handler> Driver<H> {
             return Poll::Ready(End::Closed);
         }
         loop {
-            while let Poll::Ready(Some(())) = self.calls.poll_next_unpin(cx) {}
-            // A client that does not read its responses cannot send further requests.
-            let reads = self.connection.lock().has_room();
-            if reads {
-                match self.poll_read(cx) {
-                    Poll::Ready(Ok(true)) => continue,
-                    Poll::Ready(Ok(false)) => return Poll::Ready(End::SentAway),
-                    Poll::Ready(Err(_)) => {
-                        // The client may have closed only its own direction.
-                        _ = self.poll_write(cx);
-                        return Poll::Ready(End::Closed);
-                    }
-                    Poll::Pending => {}
+            ready!(self.turn.poll_proceed(cx));
+            self.run_calls(cx);
+            let read = self.poll_read(cx);
+            if let Poll::Ready(Err(end)) = read {
+                if matches!(end, End::Closed) {
+                    // The client may have closed only its own direction.
+                    _ = self.poll_write_all(cx);
                 }
+                return Poll::Ready(end);
             }
             let written = self.poll_write(cx);
             let connection = self.connection.lock();
+            let can_read = read.is_ready() && connection.has_room();
             match written {
                 Poll::Ready(Err(_)) => return Poll::Ready(End::Closed),
-                Poll::Ready(Ok(())) if connection.is_finished() => return Poll::Ready(End::Closed),
-                _ if reads || !connection.has_room() => return Poll::Pending,
-                _ => {}
+                Poll::Ready(Ok(false)) => {}
+                Poll::Ready(Ok(true)) if connection.is_finished() => {
+                    return Poll::Ready(End::Closed);
+                }
+                _ if can_read || connection.has_request() => {}
+                _ => return Poll::Pending,
             }
         }
     }
 
-    /// Reads once, and begins the calls that have arrived. Returns false if the client has broken a
-    /// rule.
-    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
-        if !self.replay.is_empty() {
-            let replay = std::mem::take(&mut self.replay);
-            return Poll::Ready(Ok(self.received(&replay)));
-        }
-        let mut space = [const { MaybeUninit::uninit() }; limits::READ_PIECE];
-        let mut piece = ReadBuf::uninit(&mut space);
-        ready!(Pin::new(&mut self.stream).poll_read(cx, &mut piece))?;
-        match piece.filled() {
-            [] => Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
-            bytes => Poll::Ready(Ok(self.received(bytes))),
+    /// Polls the calls that were woken, and begins those that have arrived.
+    fn run_calls(&mut self, cx: &mut Context<'_>) {
+        loop {
+            let mut now = None;
+            for _ in 0..limits::CALLS_AT_ONCE {
+                // Not locked while the call begins, because it may be answered at once.
+                let request = self.connection.lock().accept();
+                let Some(request) = request else { break };
+                self.begin(request, *now.get_or_insert_with(Instant::now));
+            }
+            while let Poll::Ready(Some(())) = self.calls.poll_next_unpin(cx) {}
+            if !self.connection.lock().has_request() {
+                return;
+            }
         }
     }
 
-    fn received(&mut self, bytes: &[u8]) -> bool {
+    /// Reads and handles what has arrived. Ready if it stops earlier, so that the output is written
+    /// first, or if the connection ends.
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), End>> {
+        if !self.replay.is_empty() {
+            let replay = std::mem::take(&mut self.replay);
+            self.handle(&replay, cx)?;
+        }
+        INPUT.with_borrow_mut(|space| {
+            let mut count = 0;
+            // A client that does not read its responses cannot send further requests.
+            while count < limits::READ_BYTES && self.connection.lock().has_room() {
+                let mut input = ReadBuf::new(space);
+                let result = ready!(Pin::new(&mut self.stream).poll_read(cx, &mut input));
+                if result.is_err() || input.filled().is_empty() {
+                    return Poll::Ready(Err(End::Closed));
+                }
+                count += input.filled().len();
+                self.handle(input.filled(), cx)?;
+            }
+            Poll::Ready(Ok(()))
+        })
+    }
+
+    /// Passes the bytes of one read to the connection, and runs the calls.
+    fn handle(&mut self, bytes: &[u8], cx: &mut Context<'_>) -> Result<(), End> {
         self.reads += 1;
+        self.turn.count(bytes.len());
         let now = Instant::now();
+        for piece in bytes.chunks(limits::READ_PIECE) {
+            if !self.receive(piece, now) {
+                return Err(End::SentAway);
+            }
+            self.run_calls(cx);
+        }
+        Ok(())
+    }
+
+    /// Returns false if the client has broken a rule.
+    fn receive(&mut self, bytes: &[u8], now: Instant) -> bool {
         let mut connection = self.connection.lock();
         if let Err(reason) = connection.receive(bytes, now) {
             let text = match reason {
@@ -197,33 +291,37 @@ impl<H: Handler> Driver<H> {
                 return false;
             }
         }
-        drop(connection);
-        loop {
-            // Not locked while the call begins, because it may be answered at once.
-            let request = self.connection.lock().accept();
-            let Some(request) = request else { return true };
-            self.begin(request, now);
-        }
+        true
     }
 
-    /// Writes all output.
-    fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    /// Writes once; returns whether everything is written that can be sent now.
+    fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         let mut connection = self.connection.lock();
-        while !connection.output().is_empty() {
-            let count = ready!(Pin::new(&mut self.stream).poll_write(cx, connection.output()))?;
+        let output = connection.output();
+        if !output.is_empty() {
+            let count = ready!(Pin::new(&mut self.stream).poll_write(cx, output))?;
             if count == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
             connection.wrote(count);
+            self.turn.count(count);
+            if !connection.output().is_empty() {
+                return Poll::Ready(Ok(false));
+            }
         }
         // TLS streams have a buffer of their own; for others this does nothing.
-        Pin::new(&mut self.stream).poll_flush(cx)
+        Pin::new(&mut self.stream).poll_flush(cx).map_ok(|()| true)
+    }
+
+    fn poll_write_all(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while !ready!(self.poll_write(cx))? {}
+        Poll::Ready(Ok(()))
     }
 
     /// Closes the connection so that the client can read the last bytes: closing a socket with
     /// unread data discards what is still being sent.
     async fn hang_up(&mut self) -> io::Result<()> {
-        poll_fn(|cx| self.poll_write(cx)).await?;
+        poll_fn(|cx| self.poll_write_all(cx)).await?;
         self.stream.shutdown().await?;
         let mut space = [0; 4096];
         while self.stream.read(&mut space).await? > 0 {}

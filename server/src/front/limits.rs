@@ -12,9 +12,15 @@ pub(super) const MAX_HEADER_LIST: u32 = 1024 * 1024;
 /// Decompressed messages that the calls of one connection may hold.
 pub(super) const DECOMPRESSED: usize = 256 * 1024 * 1024;
 /// How much an HTTP/2 connection reads at once.
+pub(super) const READ_BYTES: usize = 128 * 1024;
+/// How much of that it handles before its calls run. A call thus learns the length of a large
+/// message before much of it is in a buffer that is too small.
 pub(super) const READ_PIECE: usize = 16 * 1024;
-/// How much of a plain HTTP body is buffered for an HTTP/2 stream.
-pub(super) const SEND_PIECE: usize = 64 * 1024;
+/// How much an HTTP/2 connection reads and writes before the thread's other connections run.
+pub(super) const TURN_BYTES: usize = 512 * 1024;
+/// How many calls begin before those that have begun are polled. Their responses can then hold back
+/// further requests.
+pub(super) const CALLS_AT_ONCE: usize = 64;
 /// Time limit for the TLS handshake and the first bytes of a connection.
 pub(super) const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(10);
 /// Time limit for the header of an HTTP/1 request, and so for an idle connection.

@@ -30,10 +30,15 @@ impl Messages {
         cx: &mut Context<'_>,
     ) -> Poll<Result<Option<Bytes>, Status>> {
         loop {
-            if let Some(length) = check_length(&self.buffer, self.limit)?
-                && self.buffer.len() >= FRAME_HEADER + length
-            {
-                return self.poll_take(cx, FRAME_HEADER + length).map_ok(Some);
+            if let Some(length) = check_length(&self.buffer, self.limit)? {
+                let end = FRAME_HEADER + length;
+                if self.buffer.len() >= end {
+                    return self.poll_take(cx, end).map_ok(Some);
+                }
+                // The connection collects the message, so that its bytes are copied only once.
+                if let Inbound::Http2(stream) = &mut self.body {
+                    stream.put_back(&mut self.buffer, end);
+                }
             }
             match ready!(self.body.poll_chunk(cx))? {
                 // Usually the chunk is a whole message, and is not copied.

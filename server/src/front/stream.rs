@@ -45,6 +45,11 @@ impl RequestStream {
         self.has_ended = matches!(piece, Poll::Ready(None | Some(Err(_))));
         piece
     }
+
+    /// Gives `data` back until `wanted` bytes have arrived; see [`Connection::put_back`].
+    pub(super) fn put_back(&mut self, data: &mut Bytes, wanted: usize) {
+        self.connection.lock().put_back(self.key, data, wanted);
+    }
 }
 
 impl Drop for RequestStream {
@@ -72,7 +77,7 @@ impl ResponseStream {
         self.connection.lock().poll_gone(self.key, cx)
     }
 
-    /// Waits until the client has taken the earlier data. Returns false if the client is gone.
+    /// Waits until the earlier data has left the queue. Returns false if the client is gone.
     pub(super) fn poll_ready(&self, cx: &Context<'_>) -> Poll<bool> {
         self.connection.lock().poll_ready(self.key, cx).map(|ready| ready.is_ok())
     }
@@ -101,6 +106,11 @@ impl ResponseStream {
 
     pub(super) fn send_data(&self, data: &[u8]) {
         self.connection.lock().send_data(self.key, data, false);
+    }
+
+    /// Queues `data` without copying it; see [`Connection::send_bytes`].
+    pub(super) fn send_bytes(&self, data: Bytes) {
+        self.connection.lock().send_bytes(self.key, data);
     }
 
     /// Completes the response, with trailers if there are any.

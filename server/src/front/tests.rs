@@ -1,6 +1,7 @@
 //! The front with real clients on the loopback interface: a tonic client and plain sockets.
 
 mod protocol;
+mod sizes;
 
 use std::io::{Read, Write};
 use std::net;
@@ -75,6 +76,14 @@ fn start_with(tls: Option<Acceptor>) -> (Front, SocketAddr) {
 }
 
 fn serve(tls: Option<Acceptor>, handler: impl Handler) -> (Front, SocketAddr) {
+    serve_up_to(2048, tls, handler)
+}
+
+fn serve_up_to(
+    max_message_bytes: usize,
+    tls: Option<Acceptor>,
+    handler: impl Handler,
+) -> (Front, SocketAddr) {
     let address = Address::Tcp { host: "127.0.0.1".to_owned(), port: 0 };
     let listener = Listener::bind(&address, SocketOptions::default()).unwrap();
     let Listener::Tcp(tcp) = &listener else { unreachable!("a TCP address was bound") };
@@ -84,7 +93,7 @@ fn serve(tls: Option<Acceptor>, handler: impl Handler) -> (Front, SocketAddr) {
         tls: tls.map(Arc::new),
         grpc: true,
         http: Plain::Client,
-        max_message_bytes: 2048,
+        max_message_bytes,
         max_concurrent_streams: 100,
         keepalive: KEEPALIVE,
     };

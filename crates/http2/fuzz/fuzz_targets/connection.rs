@@ -32,6 +32,7 @@ fuzz_target!(|input: &[u8]| {
             let write = |output: &mut Vec<u8>| output.extend_from_slice(&[0; 5000]);
             server.reply(request.stream, &head, 5000, write, &Block::new().with("a", b"b"));
         }
-        server.wrote(server.output().len() / 2);
+        let length = server.output().len();
+        server.wrote(length / 2);
     }
 });

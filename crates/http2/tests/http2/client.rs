@@ -58,6 +58,9 @@ async fn serve(mut io: DuplexStream) {
             return;
         }
         server.wrote(output.len());
+        if !output.is_empty() {
+            continue;
+        }
         let count = io.read(&mut space).await.unwrap_or(0);
         if count == 0 {
             return;

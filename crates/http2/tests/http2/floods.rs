@@ -158,10 +158,10 @@ fn w_04_a_client_that_does_not_read_is_not_read_either() {
         pair.send(PING, 0, 0, &[0; 8]).unwrap();
         assert!(pair.server.has_room(), "after {number} pings");
     }
-    pair.send(WINDOW_UPDATE, 0, 0, &[0, 16, 0, 0]).unwrap();
-    pair.send(SETTINGS, 0, 0, &[0, 4, 0, 16, 0, 0]).unwrap();
-    let stream = pair.request(1, WHOLE);
-    pair.respond(stream, &[0; 500_000]);
+    for number in 0..9_000 {
+        let stream = pair.request(2 * number + 1, WHOLE);
+        pair.server.send_head(stream, &Block::of_status(200).with("a", b"reason"), true);
+    }
     assert!(!pair.server.has_room());
     pair.frames();
     assert!(pair.server.has_room());

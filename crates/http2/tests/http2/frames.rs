@@ -132,8 +132,14 @@ impl Pair {
         stream
     }
 
-    /// What the server has sent.
+    /// All that the server can send.
     pub(crate) fn frames(&mut self) -> Vec<Frame> {
+        let writes = std::iter::repeat_with(|| self.write());
+        writes.take_while(|frames| !frames.is_empty()).flatten().collect()
+    }
+
+    /// What the server sends in one write.
+    pub(crate) fn write(&mut self) -> Vec<Frame> {
         let output = self.server.output().to_vec();
         self.server.wrote(output.len());
         Frame::parse(&output)

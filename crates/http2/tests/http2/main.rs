@@ -14,3 +14,5 @@ mod frames;
 mod random;
 #[cfg(test)]
 mod rules;
+#[cfg(test)]
+mod sizes;

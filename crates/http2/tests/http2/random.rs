@@ -120,11 +120,12 @@ fn a_host_that_answers_random_requests_sends_whole_frames() {
             }
             assert!(server.open_streams() <= CONFIG.max_concurrent_streams as usize);
             act(&mut server, &mut streams, &mut random);
-            Frame::parse(server.output());
+            let output = server.output().to_vec();
+            Frame::parse(&output);
             if result.is_err() {
                 break;
             }
-            server.wrote(server.output().len());
+            server.wrote(output.len());
         }
     }
     assert!(served > RUNS / 2, "much input contains requests: {served}");

@@ -1,0 +1,241 @@
+//! Large requests and responses: how they share a connection, and what they make the server keep.
+
+use std::task::Poll;
+
+use bytes::Bytes;
+use coracle_http2::{Block, Config, Reason, StreamKey};
+
+use crate::frames::*;
+
+const MIB: usize = 1024 * 1024;
+/// The most that one write contains.
+const OUTPUT: usize = 150 * 1024;
+
+/// A connection on which the client accepts this much on each stream, and this much more than the
+/// default in all.
+fn with_windows(stream: u32, connection: u32) -> Pair {
+    let mut pair = Pair::with(Config { max_concurrent_streams: 1000, ..CONFIG });
+    pair.send(SETTINGS, 0, 0, &[&[0, 4][..], &stream.to_be_bytes()].concat()).unwrap();
+    if connection > 0 {
+        pair.send(WINDOW_UPDATE, 0, 0, &connection.to_be_bytes()).unwrap();
+    }
+    pair.frames();
+    pair
+}
+
+/// Begins a request and its response.
+fn begin(pair: &mut Pair, number: u32, data: &Bytes) -> StreamKey {
+    let stream = pair.request(number, WHOLE);
+    pair.server.send_head(stream, &Block::of_status(200), false);
+    pair.server.send_bytes(stream, data.clone());
+    stream
+}
+
+fn zeroes(length: usize) -> Bytes {
+    vec![0; length].into()
+}
+
+/// The stream of each frame of data.
+fn senders(frames: &[Frame]) -> Vec<u32> {
+    frames.iter().filter(|frame| frame.kind == DATA).map(|frame| frame.stream).collect()
+}
+
+#[test]
+fn a_large_response_is_not_copied_before_the_host_writes_it() {
+    let mut pair = with_windows(1 << 30, 1 << 30);
+    let data: Bytes = (0..2 * MIB).map(|index| (index % 251) as u8).collect();
+    let stream = begin(&mut pair, 1, &data);
+    let mut written = Vec::new();
+    while pair.server.poll_ready(stream, &context()).is_pending() {
+        assert!(!data.is_unique(), "the queue refers to the host's bytes");
+        let output = pair.server.output();
+        assert!(output.len() <= OUTPUT);
+        let count = output.len().min(50_000);
+        written.extend_from_slice(&output[..count]);
+        assert!(pair.server.has_room(), "the host goes on reading");
+        pair.server.wrote(count);
+    }
+    assert!(data.is_unique());
+    written.extend_from_slice(pair.server.output());
+    let frames = Frame::parse(&written);
+    assert!(frames[1..].iter().flat_map(|frame| &frame.payload).eq(&data));
+}
+
+#[test]
+fn the_output_buffer_is_reused_while_data_waits() {
+    let mut pair = with_windows(1 << 30, 1 << 30);
+    begin(&mut pair, 1, &zeroes(MIB));
+    let buffer = pair.server.output().as_ptr();
+    let mut others = Vec::new();
+    for _ in 0..5 {
+        let length = pair.server.output().len();
+        pair.server.wrote(length);
+        // Would take the buffer's place if it had been freed.
+        others.push(Vec::<u8>::with_capacity(160 * 1024));
+        assert_eq!(pair.server.output().as_ptr(), buffer);
+    }
+}
+
+#[test]
+fn small_pieces_share_frames() {
+    let mut pair = Pair::new();
+    let stream = begin(&mut pair, 1, &Bytes::new());
+    for _ in 0..2_000 {
+        pair.server.send_bytes(stream, Bytes::from_static(b"ten bytes."));
+    }
+    pair.server.send_data(stream, &[], true);
+    let frames = pair.frames();
+    let sent: Vec<_> = frames[1..].iter().map(|frame| (frame.payload.len(), frame.flags)).collect();
+    assert_eq!(sent, [(16_384, 0), (3_616, END_STREAM)]);
+}
+
+#[test]
+fn streams_take_turns_in_the_output_and_for_the_connections_window() {
+    let mut pair = with_windows(1 << 30, 0);
+    for number in [1, 3, 5] {
+        begin(&mut pair, number, &zeroes(MIB));
+    }
+    assert_eq!(senders(&pair.frames()), [1, 3, 5, 1]);
+    for next in [3, 5, 1, 3, 5] {
+        pair.send(WINDOW_UPDATE, 0, 0, &10_000_u32.to_be_bytes()).unwrap();
+        assert_eq!(senders(&pair.frames()), [next]);
+    }
+    pair.send(WINDOW_UPDATE, 0, 0, &(30 * 16_384_u32).to_be_bytes()).unwrap();
+    assert_eq!(senders(&pair.frames()), [1, 3, 5].repeat(10));
+}
+
+#[test]
+fn a_small_response_waits_only_for_the_output() {
+    let mut pair = with_windows(1 << 30, 1 << 30);
+    let data = zeroes(MIB);
+    for number in 0..50 {
+        begin(&mut pair, 2 * number + 1, &data);
+    }
+    assert!(pair.server.output().len() <= OUTPUT);
+    let small = pair.request(101, WHOLE);
+    pair.respond(small, b"renewed");
+    pair.write();
+    assert_eq!(senders(&pair.write())[0], 101);
+}
+
+#[test]
+fn small_responses_do_not_stop_a_large_one() {
+    let mut pair = with_windows(1 << 30, 1 << 30);
+    begin(&mut pair, 1, &zeroes(MIB));
+    for number in 1..500 {
+        begin(&mut pair, 2 * number + 1, &zeroes(1_000));
+    }
+    assert!(senders(&pair.write()).contains(&1));
+}
+
+#[test]
+fn a_few_responses_of_any_size_do_not_hold_back_requests() {
+    let mut pair = with_windows(0, 0);
+    let data = zeroes(100 * MIB);
+    for number in 0..10 {
+        begin(&mut pair, 2 * number + 1, &data);
+    }
+    let small = pair.request(21, WHOLE);
+    pair.respond(small, b"small");
+    pair.send(WINDOW_UPDATE, 0, 21, &[0, 0, 0, 5]).unwrap();
+    assert_eq!(senders(&pair.frames()), [21]);
+}
+
+#[test]
+fn requests_wait_while_the_client_accepts_none_of_many_responses() {
+    let mut pair = with_windows(0, 1 << 30);
+    let renewals = pair.request(1, END_HEADERS);
+    let data = zeroes(MIB);
+    for number in 1..=64 {
+        begin(&mut pair, 2 * number + 1, &data);
+    }
+    for number in [201, 203] {
+        pair.send(HEADERS, WHOLE, number, HEAD).unwrap();
+    }
+    assert!(pair.server.accept().is_none());
+    // The frames of other streams are still handled.
+    assert!(pair.server.has_room());
+    pair.send(DATA, 0, 1, b"renew").unwrap();
+    assert_eq!(pair.read(renewals).unwrap(), b"renew");
+    pair.send(RST_STREAM, 0, 201, &[0, 0, 0, 8]).unwrap();
+    pair.send(WINDOW_UPDATE, 0, 3, &[0, 0, 1, 0]).unwrap();
+    pair.frames();
+    let held = pair.server.accept().unwrap().stream;
+    pair.server.send_head(held, &Block::of_status(200), true);
+    assert_eq!(pair.frames()[0].stream, 203);
+    assert!(pair.server.accept().is_none());
+}
+
+#[test]
+fn responses_of_requests_that_began_together_are_limited_too() {
+    let mut pair = with_windows(0, 0);
+    let streams: Vec<_> = (0..513).map(|number| pair.request(2 * number + 1, WHOLE)).collect();
+    let data = zeroes(MIB);
+    for stream in &streams[1..] {
+        pair.server.send_bytes(*stream, data.clone());
+    }
+    pair.respond(streams[0], b"too much");
+    let reason = (Reason::EnhanceYourCalm as u32).to_be_bytes();
+    assert_eq!(pair.frames(), [Frame::new(RST_STREAM, 0, 1, &reason)]);
+}
+
+#[test]
+fn no_data_follows_the_reason_for_a_failure() {
+    let mut pair = with_windows(1 << 30, 1 << 30);
+    begin(&mut pair, 1, &zeroes(MIB));
+    pair.send(DATA, 0, 0, &[]).unwrap_err();
+    assert_eq!(pair.frames().last().unwrap().kind, GOAWAY);
+}
+
+/// The host takes the first bytes of a request, and puts them back until it has `wanted` bytes.
+fn want(pair: &mut Pair, wanted: usize) -> StreamKey {
+    let stream = pair.request(1, END_HEADERS);
+    pair.send(DATA, 0, 1, b"first").unwrap();
+    let mut first = Bytes::from(pair.read(stream).unwrap());
+    pair.server.put_back(stream, &mut first, wanted);
+    assert!(first.is_empty());
+    stream
+}
+
+#[test]
+fn a_message_larger_than_the_windows_arrives_in_one_piece() {
+    let mut pair = Pair::new();
+    let stream = want(&mut pair, 5 + 1_000_000);
+    for _ in 0..50 {
+        assert!(pair.server.poll_data(stream, &context()).is_pending());
+        pair.send(DATA, 0, 1, &[7; 20_000]).unwrap();
+    }
+    let Poll::Ready(Some(Ok(message))) = pair.server.poll_data(stream, &context()) else {
+        panic!("the message is complete")
+    };
+    assert!(message == [&b"first"[..], &vec![7; 1_000_000]].concat());
+    // The window applies again to what the host has not asked for.
+    pair.frames();
+    for _ in 0..6 {
+        pair.send(DATA, 0, 1, &[7; 20_000]).unwrap();
+    }
+    assert_eq!(pair.read(stream), Err(coracle_http2::Gone));
+}
+
+#[test]
+fn a_request_that_ends_early_returns_what_was_put_back() {
+    let mut pair = Pair::new();
+    let stream = want(&mut pair, 1_000);
+    pair.send(DATA, END_STREAM, 1, b" and last").unwrap();
+    let mut all = Bytes::from(pair.read(stream).unwrap());
+    pair.server.put_back(stream, &mut all, 1_000);
+    assert_eq!(all, "first and last");
+    assert_eq!(pair.server.poll_data(stream, &context()), Poll::Ready(None));
+}
+
+#[test]
+fn a_stream_that_ends_within_a_frame_does_not_use_up_the_connections_window() {
+    let mut pair = Pair::new();
+    for number in 0..100 {
+        let stream = pair.request(2 * number + 1, END_HEADERS);
+        let frame = Frame::new(DATA, 0, 2 * number + 1, &[1; 20_000]).bytes();
+        pair.server.receive(&frame[..10_000], pair.now).unwrap();
+        pair.respond(stream, b"");
+        pair.server.receive(&frame[10_000..], pair.now).unwrap();
+    }
+}
