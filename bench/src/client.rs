@@ -10,12 +10,14 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::{BufMut, Bytes, BytesMut};
 use h2::client::SendRequest;
 use h2::{RecvStream, SendStream};
-use http::{HeaderMap, Method, Request, Uri};
+use http::{HeaderMap, HeaderValue, Method, Request, Uri};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 
 /// Flow-control windows per stream and per connection, large enough that they never slow a load.
 const STREAM_WINDOW: u32 = 1 << 20;
@@ -23,6 +25,8 @@ const CONNECTION_WINDOW: u32 = 16 << 20;
 /// A server under test accepts a connection within milliseconds; after this time it is taken for
 /// broken.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+/// No call of a benchmark takes this long unless the server hangs.
+pub(crate) const CALL_LIMIT: Duration = Duration::from_secs(600);
 /// The length of gRPC's prefix: one byte for "compressed", four for the message's length.
 const PREFIX: usize = 5;
 
@@ -31,8 +35,23 @@ const PREFIX: usize = 5;
 pub(crate) enum Rpc {
     Put,
     Range,
+    Txn,
+    DeleteRange,
+    Compact,
     Watch,
     LeaseGrant,
+    LeaseKeepAlive,
+    Status,
+    HashKv,
+    Defragment,
+    Snapshot,
+    MemberAdd,
+    UserAdd,
+    UserGrantRole,
+    RoleAdd,
+    RoleGrantPermission,
+    AuthEnable,
+    Authenticate,
 }
 
 impl Rpc {
@@ -40,8 +59,23 @@ impl Rpc {
         match self {
             Rpc::Put => "/etcdserverpb.KV/Put",
             Rpc::Range => "/etcdserverpb.KV/Range",
+            Rpc::Txn => "/etcdserverpb.KV/Txn",
+            Rpc::DeleteRange => "/etcdserverpb.KV/DeleteRange",
+            Rpc::Compact => "/etcdserverpb.KV/Compact",
             Rpc::Watch => "/etcdserverpb.Watch/Watch",
             Rpc::LeaseGrant => "/etcdserverpb.Lease/LeaseGrant",
+            Rpc::LeaseKeepAlive => "/etcdserverpb.Lease/LeaseKeepAlive",
+            Rpc::Status => "/etcdserverpb.Maintenance/Status",
+            Rpc::HashKv => "/etcdserverpb.Maintenance/HashKV",
+            Rpc::Defragment => "/etcdserverpb.Maintenance/Defragment",
+            Rpc::Snapshot => "/etcdserverpb.Maintenance/Snapshot",
+            Rpc::MemberAdd => "/etcdserverpb.Cluster/MemberAdd",
+            Rpc::UserAdd => "/etcdserverpb.Auth/UserAdd",
+            Rpc::UserGrantRole => "/etcdserverpb.Auth/UserGrantRole",
+            Rpc::RoleAdd => "/etcdserverpb.Auth/RoleAdd",
+            Rpc::RoleGrantPermission => "/etcdserverpb.Auth/RoleGrantPermission",
+            Rpc::AuthEnable => "/etcdserverpb.Auth/AuthEnable",
+            Rpc::Authenticate => "/etcdserverpb.Auth/Authenticate",
         }
     }
 }
@@ -61,16 +95,28 @@ pub(crate) fn framed(message: &impl prost::Message) -> Bytes {
 pub(crate) struct Connection {
     sender: SendRequest<Bytes>,
     origin: String,
+    token: Option<HeaderValue>,
 }
 
 impl Connection {
     /// Connects; fails after [`CONNECT_LIMIT`].
     pub(crate) async fn open(endpoint: SocketAddr) -> Result<Connection> {
-        let stream = tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(endpoint))
+        Connection::over(dial(endpoint).await?, format!("http://{endpoint}")).await
+    }
+
+    /// Connects with TLS; the server's certificate must name the endpoint's address.
+    pub(crate) async fn open_tls(endpoint: SocketAddr, tls: &TlsConnector) -> Result<Connection> {
+        let handshake = tls.connect(endpoint.ip().into(), dial(endpoint).await?);
+        let stream = tokio::time::timeout(CONNECT_LIMIT, handshake)
             .await
-            .with_context(|| format!("{endpoint} does not answer"))?
-            .with_context(|| format!("cannot connect to {endpoint}"))?;
-        stream.set_nodelay(true)?;
+            .with_context(|| format!("{endpoint} does not finish the TLS handshake"))??;
+        Connection::over(stream, format!("https://{endpoint}")).await
+    }
+
+    async fn over<S>(stream: S, origin: String) -> Result<Connection>
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
         let (sender, connection) = h2::client::Builder::new()
             .initial_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
@@ -79,22 +125,43 @@ impl Connection {
             .await?;
         // An error of the connection also fails each call on it, which reports it.
         tokio::spawn(async move { drop(connection.await) });
-        Ok(Connection { sender, origin: format!("http://{endpoint}") })
+        Ok(Connection { sender, origin, token: None })
+    }
+
+    /// The same connection, whose calls carry the token of a user.
+    pub(crate) fn with_token(self, token: &str) -> Result<Connection> {
+        Ok(Connection { token: Some(token.parse()?), ..self })
     }
 
     fn request(&self, rpc: Rpc) -> Result<Request<()>> {
         let uri: Uri = format!("{}{}", self.origin, rpc.path()).parse()?;
-        Ok(Request::builder()
+        let mut request = Request::builder()
             .method(Method::POST)
             .uri(uri)
             .header("content-type", "application/grpc")
             .header("te", "trailers")
-            .body(())?)
+            .body(())?;
+        if let Some(token) = &self.token {
+            request.headers_mut().insert("token", token.clone());
+        }
+        Ok(request)
     }
 
     /// Builds the request's headers once, so that each call only adds its message.
     pub(crate) fn caller(&self, rpc: Rpc) -> Result<Caller> {
         Ok(Caller { sender: self.sender.clone(), request: self.request(rpc)? })
+    }
+
+    /// Makes one unary call and decodes its response; fails after [`CALL_LIMIT`].
+    pub(crate) async fn ask<R>(&self, rpc: Rpc, request: &impl prost::Message) -> Result<R>
+    where
+        R: prost::Message + Default,
+    {
+        let mut caller = self.caller(rpc)?;
+        let answer = tokio::time::timeout(CALL_LIMIT, caller.call_for(framed(request)))
+            .await
+            .with_context(|| format!("no answer to {rpc:?}"))?;
+        Ok(R::decode(answer.with_context(|| format!("{rpc:?} failed"))?)?)
     }
 
     /// Opens a call that streams both ways.
@@ -126,6 +193,16 @@ impl Caller {
 
     /// Sends one framed message; returns the response's message.
     pub(crate) async fn call_for(&mut self, frame: Bytes) -> Result<Bytes> {
+        let mut messages = self.send(frame).await?;
+        let message = messages.next().await?.context("an answer without a message")?;
+        if messages.next().await?.is_some() {
+            bail!("more than one message answers a unary call");
+        }
+        Ok(message)
+    }
+
+    /// Sends one framed message; returns when the response begins.
+    pub(crate) async fn send(&mut self, frame: Bytes) -> Result<Messages> {
         std::future::poll_fn(|context| self.sender.poll_ready(context)).await?;
         let mut request = Request::new(());
         *request.method_mut() = Method::POST;
@@ -135,12 +212,7 @@ impl Caller {
         stream.send_data(frame, true)?;
         let response = response.await?;
         check_status(response.headers())?;
-        let mut messages = Messages { body: response.into_body(), pending: BytesMut::new() };
-        let message = messages.next().await?.context("an answer without a message")?;
-        if messages.next().await?.is_some() {
-            bail!("more than one message answers a unary call");
-        }
-        Ok(message)
+        Ok(Messages { body: response.into_body(), pending: BytesMut::new() })
     }
 }
 
@@ -172,6 +244,19 @@ impl Messages {
         }
     }
 
+    /// Receives a response of one message without keeping it; returns the message's length.
+    pub(crate) async fn discard(mut self) -> Result<usize> {
+        let mut received = 0;
+        while let Some(data) = self.body.data().await {
+            let data = data?;
+            self.body.flow_control().release_capacity(data.len())?;
+            received += data.len();
+        }
+        check_status(&self.body.trailers().await?.context("no gRPC trailers")?)?;
+        ensure!(received >= PREFIX, "an answer without a message");
+        Ok(received - PREFIX)
+    }
+
     fn take(&mut self) -> Result<Option<Bytes>> {
         let Some(prefix) = self.pending.first_chunk::<PREFIX>() else {
             return Ok(None);
@@ -181,11 +266,21 @@ impl Messages {
         }
         let length = u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;
         if self.pending.len() < PREFIX + length {
+            self.pending.reserve(PREFIX + length - self.pending.len());
             return Ok(None);
         }
         let mut frame = self.pending.split_to(PREFIX + length);
         Ok(Some(frame.split_off(PREFIX).freeze()))
     }
+}
+
+async fn dial(endpoint: SocketAddr) -> Result<TcpStream> {
+    let stream = tokio::time::timeout(CONNECT_LIMIT, TcpStream::connect(endpoint))
+        .await
+        .with_context(|| format!("{endpoint} does not answer"))?
+        .with_context(|| format!("cannot connect to {endpoint}"))?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
 }
 
 /// Fails if these headers or trailers carry a `grpc-status` other than 0.

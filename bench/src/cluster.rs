@@ -7,6 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -17,9 +18,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::client::{Connection, Rpc, framed};
 use crate::load::block_on;
 
-const START_LIMIT: Duration = Duration::from_secs(60);
+const START_LIMIT: Duration = Duration::from_secs(300);
 /// A backend quota that no benchmark reaches; the two servers' defaults may differ.
-const QUOTA: u64 = 8 << 30;
+pub(crate) const QUOTA: u64 = 8 << 30;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum System {
@@ -69,6 +70,19 @@ impl Programs {
         &self.folder
     }
 
+    /// The program that works on the files of this system: `etcdutl`, from etcd's folder, or
+    /// `coracle utl`.
+    pub(crate) fn utility(&self, system: System) -> Command {
+        match system {
+            System::Etcd => Command::new(self.etcd.with_file_name("etcdutl")),
+            System::Coracle => {
+                let mut command = Command::new(&self.coracle);
+                command.arg("utl");
+                command
+            }
+        }
+    }
+
     fn command(&self, system: System, cores: Cores) -> Command {
         let program = match system {
             System::Etcd => &self.etcd,
@@ -97,10 +111,40 @@ pub(crate) enum Cores {
     First,
 }
 
+/// How all members of a cluster are started.
+#[derive(Clone)]
+pub(crate) struct Setup {
+    pub(crate) cores: Cores,
+    /// The backend quota in bytes.
+    pub(crate) quota: u64,
+    /// Whether each member also listens for clients with TLS; `flags` then names the certificate.
+    pub(crate) tls: bool,
+    pub(crate) flags: Vec<String>,
+}
+
+/// The identifiers of running processes, for a thread that observes them while others are started.
+#[derive(Clone, Default)]
+pub(crate) struct Roster(Arc<Mutex<Vec<u32>>>);
+
+impl Roster {
+    pub(crate) fn get(&self) -> Vec<u32> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn set(&self, processes: Vec<u32>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = processes;
+    }
+}
+
 /// The running members of one system. Dropping it kills them and deletes their data.
 pub(crate) struct Cluster {
+    programs: Programs,
     system: System,
+    setup: Setup,
+    /// The peer addresses of all members, by their numbers.
+    peers: Vec<SocketAddr>,
     members: Vec<Member>,
+    roster: Roster,
 }
 
 struct Member {
@@ -108,6 +152,8 @@ struct Member {
     command: Command,
     process: Child,
     client: SocketAddr,
+    /// The address for clients with TLS.
+    secure: Option<SocketAddr>,
     data: PathBuf,
     log: PathBuf,
 }
@@ -120,57 +166,146 @@ impl Cluster {
         size: usize,
         cores: Cores,
     ) -> Result<Cluster> {
-        let mut cluster = Cluster { system, members: Vec::new() };
-        let ports = free_ports(size * 2)?;
-        let (clients, peers) = ports.split_at(size);
-        let initial: Vec<String> = (0..size)
-            .map(|number| format!("m{number}=http://127.0.0.1:{}", peers[number]))
-            .collect();
-        for number in 0..size {
-            let label = format!("{system:?}-{size}-{number}").to_lowercase();
-            let data = programs.folder.join(&label);
-            let log = programs.folder.join(format!("{label}.log"));
-            let output = File::create(&log)?;
-            let client = format!("http://127.0.0.1:{}", clients[number]);
-            let peer = format!("http://127.0.0.1:{}", peers[number]);
-            let mut command = programs.command(system, cores);
-            command
-                .arg(format!("--name=m{number}"))
-                .arg(format!("--data-dir={}", data.display()))
-                .arg(format!("--listen-client-urls={client}"))
-                .arg(format!("--advertise-client-urls={client}"))
-                .arg(format!("--listen-peer-urls={peer}"))
-                .arg(format!("--initial-advertise-peer-urls={peer}"))
-                .arg(format!("--initial-cluster={}", initial.join(",")))
-                .arg(format!("--quota-backend-bytes={QUOTA}"))
-                .stdin(Stdio::null())
-                .stdout(output.try_clone()?)
-                .stderr(output);
-            let process = spawn(&mut command, system)?;
-            let client = (Ipv4Addr::LOCALHOST, clients[number]).into();
-            cluster.members.push(Member { command, process, client, data, log });
+        let setup = Setup { cores, quota: QUOTA, tls: false, flags: Vec::new() };
+        Cluster::start_with(programs, system, size, setup)
+    }
+
+    /// Like [`Cluster::start`], with further settings.
+    pub(crate) fn start_with(
+        programs: &Programs,
+        system: System,
+        size: usize,
+        setup: Setup,
+    ) -> Result<Cluster> {
+        let addresses = free_addresses(size * 3)?;
+        let (peers, clients) = addresses.split_at(size);
+        let mut cluster = Cluster {
+            programs: programs.clone(),
+            system,
+            setup,
+            peers: peers.to_vec(),
+            members: Vec::new(),
+            roster: Roster::default(),
+        };
+        for pair in clients.chunks(2) {
+            cluster.start_member(pair[0], pair[1], "new")?;
         }
         cluster.wait_until_ready()?;
         Ok(cluster)
     }
 
+    /// Starts one more member, after `announce` has told the cluster its peer URL. Returns its
+    /// endpoint without waiting for it.
+    pub(crate) fn add(
+        &mut self,
+        announce: impl FnOnce(String) -> Result<()>,
+    ) -> Result<SocketAddr> {
+        let addresses = free_addresses(3)?;
+        announce(format!("http://{}", addresses[0]))?;
+        self.peers.push(addresses[0]);
+        self.start_member(addresses[1], addresses[2], "existing")?;
+        Ok(addresses[1])
+    }
+
+    /// Starts the first member of `peers` that has no process yet.
+    fn start_member(&mut self, client: SocketAddr, secure: SocketAddr, state: &str) -> Result<()> {
+        let number = self.members.len();
+        let label = format!("{:?}-{}-{number}", self.system, self.peers.len()).to_lowercase();
+        let data = self.programs.folder.join(&label);
+        let log = self.programs.folder.join(format!("{label}.log"));
+        let output = File::create(&log)?;
+        let secure = self.setup.tls.then_some(secure);
+        let clients = match secure {
+            Some(secure) => format!("http://{client},https://{secure}"),
+            None => format!("http://{client}"),
+        };
+        let peer = format!("http://{}", self.peers[number]);
+        let initial: Vec<String> = self
+            .peers
+            .iter()
+            .enumerate()
+            .map(|(at, peer)| format!("m{at}=http://{peer}"))
+            .collect();
+        let mut command = self.programs.command(self.system, self.setup.cores);
+        command
+            .arg(format!("--name=m{number}"))
+            .arg(format!("--data-dir={}", data.display()))
+            .arg(format!("--listen-client-urls={clients}"))
+            .arg(format!("--advertise-client-urls={clients}"))
+            .arg(format!("--listen-peer-urls={peer}"))
+            .arg(format!("--initial-advertise-peer-urls={peer}"))
+            .arg(format!("--initial-cluster={}", initial.join(",")))
+            .arg(format!("--initial-cluster-state={state}"))
+            .arg(format!("--quota-backend-bytes={}", self.setup.quota))
+            .args(&self.setup.flags)
+            .stdin(Stdio::null())
+            .stdout(output.try_clone()?)
+            .stderr(output);
+        let process = spawn(&mut command, self.system)?;
+        self.members.push(Member { command, process, client, secure, data, log });
+        self.roster.set(self.processes());
+        Ok(())
+    }
+
     /// Stops all members in order, starts them again on their data, and returns how long it took
     /// until each answered a linearizable read.
     pub(crate) fn restart(&mut self) -> Result<Duration> {
-        for member in &mut self.members {
-            stop(&mut member.process)?;
-        }
+        self.end(Signal::TERM)?;
         let start = Instant::now();
+        self.resume()?;
+        Ok(start.elapsed())
+    }
+
+    /// Ends all members with this signal, and keeps their data.
+    pub(crate) fn end(&mut self, signal: Signal) -> Result<()> {
+        self.check_running()?;
+        self.roster.set(Vec::new());
+        for member in &mut self.members {
+            kill_process(Pid::from_child(&member.process), signal)?;
+            member.process.wait()?;
+        }
+        Ok(())
+    }
+
+    /// Starts the members after [`Cluster::end`], and waits until each answers a linearizable read.
+    pub(crate) fn resume(&mut self) -> Result<()> {
         for member in &mut self.members {
             member.process = spawn(&mut member.command, self.system)?;
         }
-        self.wait_until_ready()?;
-        Ok(start.elapsed())
+        self.roster.set(self.processes());
+        self.wait_until_ready()
+    }
+
+    /// Fails if the process of a member has ended.
+    pub(crate) fn check_running(&mut self) -> Result<()> {
+        for member in &mut self.members {
+            if let Some(status) = member.process.try_wait()? {
+                bail!("{} has ended ({status}); see {}", self.system, member.log.display());
+            }
+        }
+        Ok(())
     }
 
     /// The bytes that the members' files take on the disk.
     pub(crate) fn disk(&self) -> Result<u64> {
         self.members.iter().map(|member| taken(&member.data)).sum()
+    }
+
+    pub(crate) fn system(&self) -> System {
+        self.system
+    }
+
+    pub(crate) fn programs(&self) -> &Programs {
+        &self.programs
+    }
+
+    pub(crate) fn roster(&self) -> Roster {
+        self.roster.clone()
+    }
+
+    /// The first member's address for clients with TLS, if it has one.
+    pub(crate) fn secure_endpoint(&self) -> Option<SocketAddr> {
+        self.members.first()?.secure
     }
 
     pub(crate) fn endpoints(&self) -> Vec<SocketAddr> {
@@ -184,11 +319,10 @@ impl Cluster {
     fn wait_until_ready(&mut self) -> Result<()> {
         let start = Instant::now();
         let system = self.system;
-        for member in &mut self.members {
+        for number in 0..self.members.len() {
             loop {
-                if let Some(status) = member.process.try_wait()? {
-                    bail!("{system} has ended ({status}); see {}", member.log.display());
-                }
+                self.check_running()?;
+                let member = &self.members[number];
                 let Err(error) = revision(member.client) else { break };
                 if start.elapsed() > START_LIMIT {
                     let log = member.log.display();
@@ -217,19 +351,13 @@ fn spawn(command: &mut Command, system: System) -> Result<Child> {
     command.spawn().with_context(|| format!("{system} does not start"))
 }
 
-/// Ends a server as an operator does, with `SIGTERM`.
-fn stop(process: &mut Child) -> Result<()> {
-    kill_process(Pid::from_child(process), Signal::TERM)?;
-    process.wait()?;
-    Ok(())
-}
-
-/// The bytes that a folder and all files in it take on the disk.
-fn taken(folder: &Path) -> Result<u64> {
+/// The bytes that a folder and all files in it take on the disk. A file that a running member
+/// deletes meanwhile counts as empty.
+pub(crate) fn taken(folder: &Path) -> Result<u64> {
     let mut bytes = 0;
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
-        let about = entry.metadata()?;
+        let Ok(about) = entry.metadata() else { continue };
         bytes += about.blocks() * 512;
         if about.is_dir() {
             bytes += taken(&entry.path())?;
@@ -253,13 +381,11 @@ pub(crate) fn revision(endpoint: SocketAddr) -> Result<i64> {
     })
 }
 
-/// Free ports. All of them are held at once, so that they differ, and then released.
-fn free_ports(number: usize) -> Result<Vec<u16>> {
+/// Loopback addresses with free ports. All of them are held at once, so that they differ, and then
+/// released.
+fn free_addresses(number: usize) -> Result<Vec<SocketAddr>> {
     let listeners: Vec<TcpListener> = (0..number)
         .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))
         .collect::<std::io::Result<_>>()?;
-    Ok(listeners
-        .iter()
-        .map(|one| one.local_addr().map(|at| at.port()))
-        .collect::<Result<_, _>>()?)
+    Ok(listeners.iter().map(TcpListener::local_addr).collect::<Result<_, _>>()?)
 }

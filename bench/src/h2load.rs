@@ -193,7 +193,7 @@ fn run(
 }
 
 /// Requests per second from h2load's report, which must say that all of them succeeded.
-fn speed(report: &str, requests: u64) -> Result<f64> {
+pub(crate) fn speed(report: &str, requests: u64) -> Result<f64> {
     if !report.contains(&format!("{requests} succeeded, 0 failed, 0 errored, 0 timeout")) {
         bail!("not all requests succeeded: {report}");
     }

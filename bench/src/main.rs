@@ -2,7 +2,9 @@
 //!
 //! | command | does |
 //! |---|---|
-//! | `coracle-bench summary` | runs `h2load`, `large` and `compare`, and writes the report |
+//! | `coracle-bench summary` | runs `kubernetes`, `h2load`, `large` and `compare` |
+//! | `coracle-bench kubernetes` | measures both with objects of 2 to 20 kB, and their fairness |
+//! | `coracle-bench growth` | measures Coracle with stores of several gigabytes |
 //! | `coracle-bench load` | runs one load against the endpoints of any server |
 //! | `coracle-bench compare` | starts both servers, runs the same loads on both, writes a report |
 //! | `coracle-bench h2load` | measures both servers' CPU per operation under nghttp2's h2load |
@@ -29,9 +31,11 @@ mod client;
 mod cluster;
 mod compare;
 mod h2load;
+mod kubernetes;
 mod large;
 mod load;
 mod machine;
+mod meter;
 mod process;
 mod report;
 mod scale;
@@ -54,6 +58,10 @@ struct Arguments {
 enum Command {
     /// Measure everything and write the report.
     Summary(summary::Options),
+    /// Measure Coracle and etcd with objects of Kubernetes' sizes.
+    Kubernetes(kubernetes::Options),
+    /// Measure one member of Coracle with stores of several gigabytes.
+    Growth(kubernetes::growth::Options),
     /// Run one load against running members.
     Load(load::Options),
     /// Run the same loads on Coracle and etcd and write a report.
@@ -69,6 +77,8 @@ enum Command {
 fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Command::Summary(options) => summary::main(&options),
+        Command::Kubernetes(options) => kubernetes::main(&options),
+        Command::Growth(options) => kubernetes::growth::main(&options),
         Command::Load(options) => load::main(&options),
         Command::Compare(options) => compare::main(&options).map(drop),
         Command::H2load(options) => h2load::main(&options),

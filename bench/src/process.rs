@@ -1,42 +1,49 @@
-//! The CPU time and memory that a server process has used, from `/proc` (Linux).
+//! The CPU time and memory that a server process has used, and the bytes it has written (Linux).
 
 use std::fs;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
-/// The unit of the times in `/proc/PID/stat`, `USER_HZ`: 100 per second on all Linux systems that
-/// Coracle supports. The kernel measures run time precisely and only rounds it to this unit when
-/// the file is read.
-const TICKS_PER_SECOND: u64 = 100;
-
-/// CPU time that these processes have used so far, in user and system mode, over all threads.
+/// CPU time that these processes have used so far, in user and system mode, over all threads,
+/// including those that have ended. A process that has ended has its clock until it is waited for.
 pub(crate) fn cpu(processes: &[u32]) -> Result<Duration> {
-    let mut ticks = 0;
+    let mut sum = Duration::ZERO;
     for process in processes {
-        let text = fs::read_to_string(format!("/proc/{process}/stat"))
-            .with_context(|| format!("process {process} is gone"))?;
-        // The second field is the program's name in parentheses; it may itself contain spaces and
-        // parentheses.
-        let (_, fields) = text.rsplit_once(')').context("an unknown form of /proc/PID/stat")?;
-        let mut times = fields.split_whitespace().skip(11).take(2).map(str::parse::<u64>);
-        let user = times.next().context("no user time")??;
-        let system = times.next().context("no system time")??;
-        ticks += user + system;
+        let id = libc::pid_t::try_from(*process)?;
+        let (mut clock, mut time) = (0, libc::timespec::default());
+        // SAFETY: each call writes only to the local variable that it is given.
+        let is_read = unsafe {
+            libc::clock_getcpuclockid(id, &mut clock) == 0
+                && libc::clock_gettime(clock, &mut time) == 0
+        };
+        ensure!(is_read, "process {process} is gone");
+        sum += Duration::new(time.tv_sec.try_into()?, time.tv_nsec.try_into()?);
     }
-    Ok(Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND))
+    Ok(sum)
 }
 
 /// Resident memory of these processes together, in bytes, including the resident pages of mapped
 /// files.
 pub(crate) fn memory(processes: &[u32]) -> Result<u64> {
-    let mut kibibytes = 0;
-    for process in processes {
-        let text = fs::read_to_string(format!("/proc/{process}/status"))
-            .with_context(|| format!("process {process} is gone"))?;
-        let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-        let number = line.and_then(|line| line.split_whitespace().next());
-        kibibytes += number.context("no VmRSS in /proc/PID/status")?.parse::<u64>()?;
-    }
-    Ok(kibibytes * 1024)
+    processes.iter().map(|process| Ok(figure(*process, "status", "VmRSS:")? * 1024)).sum()
+}
+
+/// Resident memory without mapped files, in bytes. etcd maps its database, and the kernel can take
+/// those pages back at any time.
+pub(crate) fn anonymous_memory(process: u32) -> Result<u64> {
+    Ok(figure(process, "status", "RssAnon:")? * 1024)
+}
+
+/// The bytes that these processes have passed to `write` and its variants, for files and sockets.
+pub(crate) fn written(processes: &[u32]) -> Result<u64> {
+    processes.iter().map(|process| figure(*process, "io", "wchar:")).sum()
+}
+
+/// The number after `label` in a file of `/proc/PID`.
+fn figure(process: u32, file: &str, label: &str) -> Result<u64> {
+    let text = fs::read_to_string(format!("/proc/{process}/{file}"))
+        .with_context(|| format!("process {process} is gone"))?;
+    let number = text.lines().find_map(|line| line.strip_prefix(label)?.split_whitespace().next());
+    Ok(number.with_context(|| format!("no {label} in /proc/{process}/{file}"))?.parse()?)
 }

@@ -21,6 +21,10 @@ pub(crate) const SUMMARY: &str = "summary";
 pub(crate) const H2LOAD: &str = "h2load";
 /// The part about many keys, leases and watchers.
 pub(crate) const SCALE: &str = "scale";
+/// The part with objects of Kubernetes' sizes.
+pub(crate) const KUBERNETES: &str = "kubernetes";
+/// The part about stores of several gigabytes.
+pub(crate) const GROWTH: &str = "growth";
 
 /// What applies to all figures of a report.
 pub(crate) struct Context {
@@ -118,7 +122,7 @@ pub(crate) enum Unit {
 }
 
 impl Unit {
-    fn show(self, value: f64) -> String {
+    pub(crate) fn show(self, value: f64) -> String {
         match self {
             Unit::Bytes => format!("{:.0} MiB", value / f64::from(1 << 20)),
             Unit::Time if value < 1e-3 => format!("{} µs", milliseconds(value * 1e6)),

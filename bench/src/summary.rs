@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use crate::cluster::Programs;
 use crate::report::{self, Comparison, Figures, Section, Unit};
-use crate::{compare, h2load, large, machine};
+use crate::{compare, h2load, kubernetes, large, machine};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -24,11 +24,12 @@ pub(crate) struct Options {
     output: PathBuf,
 }
 
-/// Measures everything and writes both parts of the report.
+/// Measures everything and writes the parts of the report that compare both systems.
 pub(crate) fn main(options: &Options) -> Result<()> {
     let Options { programs, h2load, patience, output } = options;
     programs.prepare()?;
     machine::wait_until_quiet(Duration::from_secs(60 * patience));
+    kubernetes::main(&kubernetes::Options::all(programs, h2load, output))?;
     let runs = h2load::Runs {
         h2load: h2load.clone(),
         requests: 100_000,

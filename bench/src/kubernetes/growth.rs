@@ -1,0 +1,97 @@
+//! The command `growth`: how Coracle's time, memory and disk grow with the size of the store.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use rustix::process::Signal;
+
+use super::maintenance;
+use super::objects::count_for;
+use super::sides::{AFTER_WRITES, restart};
+use super::store::{Store, Updates, setup};
+use crate::cluster::{self, Programs, Setup, System};
+use crate::machine;
+use crate::meter::{self, Usage};
+use crate::report::{self, Unit};
+
+/// The sizes for which the report is written.
+const DEFAULT: [f64; 2] = [1.0, 10.0];
+/// Two members and the copy on its way between them take this many times the size of the values.
+const DISK_FACTOR: f64 = 3.5;
+
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    programs: Programs,
+    /// The size of all values of each store.
+    #[arg(long, value_delimiter = ',', default_values_t = DEFAULT)]
+    gigabytes: Vec<f64>,
+    /// The file that receives the report if the sizes are the default.
+    #[arg(long, default_value = "docs/benchmarks.md")]
+    output: PathBuf,
+}
+
+/// Does something with a store of so many objects, and measures it.
+type Stage = fn(&mut Store, usize) -> Result<Usage>;
+
+const STAGES: [(&str, Stage); 6] = [
+    ("fill", |store, objects| measured(store, |store| store.fill(objects))),
+    ("list, pages of 500", |store, _| measured(store, |store| store.list(500))),
+    ("update a tenth", |store, objects| {
+        measured(store, |store| store.update(objects.div_ceil(10), Updates::FAST))
+    }),
+    ("compaction", |store, _| measured(store, |store| maintenance::compact(store))),
+    ("restart after kill -9", |store, _| restart(store, Signal::KILL)),
+    ("a second member joins", |store, _| measured(store, maintenance::join)),
+];
+
+fn measured(store: &mut Store, work: impl FnOnce(&mut Store) -> Result<()>) -> Result<Usage> {
+    meter::measure(&store.cluster.roster(), AFTER_WRITES, || work(store))
+}
+
+/// Takes a store of each size through all stages, and prints the table.
+pub(crate) fn main(options: &Options) -> Result<()> {
+    let Options { programs, gigabytes, output } = options;
+    let disk = rustix::fs::statvfs(programs.prepare()?)?;
+    let free = disk.f_bavail as f64 * disk.f_frsize as f64 / 1e9;
+    for size in gigabytes {
+        ensure!(*size > 0.0, "--gigabytes must be more than 0");
+        let needed = size * DISK_FACTOR;
+        ensure!(needed < free, "{size} GB need {needed:.0} GB of disk, and {free:.0} GB are free");
+    }
+    let stores: Vec<Vec<String>> =
+        gigabytes.iter().map(|size| rows(programs, *size)).collect::<Result<_>>()?;
+    let mut text = format!("- Machine: {}.\n\n", machine::description());
+    text += "| stage | store | time | CPU | CPU per GB | memory | disk |\n";
+    text += "|---|--:|--:|--:|--:|--:|--:|\n";
+    for stage in 0..STAGES.len() {
+        text.extend(stores.iter().map(|rows| rows[stage].as_str()));
+    }
+    println!("\n{text}");
+    if *gigabytes != DEFAULT {
+        println!("not written to {}: these are not the default sizes", output.display());
+        return Ok(());
+    }
+    report::write(output, report::GROWTH, &text)
+}
+
+/// One row for each stage.
+fn rows(programs: &Programs, gigabytes: f64) -> Result<Vec<String>> {
+    let quota = cluster::QUOTA.max((gigabytes * DISK_FACTOR * 1e9) as u64);
+    let mut store = Store::start(programs, System::Coracle, 1, Setup { quota, ..setup() })?;
+    let mut rows = Vec::new();
+    for (name, stage) in STAGES {
+        // A sample fails if a member deletes a folder meanwhile; the next one succeeds.
+        let disk = || cluster::taken(programs.folder()).unwrap_or(0);
+        let (disk, usage) = meter::highest(disk, || stage(&mut store, count_for(gigabytes * 1e9)));
+        let usage = usage.with_context(|| format!("{name}, with {gigabytes} GB"))?;
+        let times = [usage.mean_time(), usage.mean_cpu(), usage.mean_cpu() / gigabytes];
+        let times = times.map(|seconds| Unit::Time.show(seconds)).join(" | ");
+        let bytes = [usage.memory, disk].map(|bytes| Unit::Bytes.show(bytes as f64)).join(" | ");
+        let row = format!("| {name} | {gigabytes} GB | {times} | {bytes} |\n");
+        eprint!("{row}");
+        rows.push(row);
+    }
+    maintenance::check_new_member(&store)?;
+    Ok(rows)
+}

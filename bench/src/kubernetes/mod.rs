@@ -1,0 +1,141 @@
+//! The command `kubernetes`: both systems with objects of the sizes that Kubernetes stores.
+//!
+//! A [`store::Store`] is a cluster and a record of what it must contain, against which responses
+//! are checked. [`loads`] and [`front`] list the loads, [`sides`] runs each on etcd and then on
+//! Coracle, and [`table`] shows the figures. [`fairness`] measures small requests beside large
+//! ones. [`growth`] is a command of its own with the same objects.
+
+mod bystanders;
+mod fairness;
+mod front;
+pub(crate) mod growth;
+mod loads;
+mod maintenance;
+mod objects;
+mod sides;
+mod store;
+mod table;
+mod watchers;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use clap::ValueEnum;
+
+use crate::cluster::Programs;
+use crate::{machine, report};
+use table::Table;
+
+/// The sizes for which the report is written.
+const DEFAULT: Sizes = Sizes {
+    objects: 20_000,
+    list_megabytes: 300,
+    list_seconds: 15,
+    cap_megabytes: 1_500,
+    deleted_keys: 1_500_000,
+};
+
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    programs: Programs,
+    /// The h2load binary.
+    #[arg(long, default_value = "h2load")]
+    h2load: PathBuf,
+    /// Run only these groups of loads.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    only: Vec<Group>,
+    #[command(flatten)]
+    sizes: Sizes,
+    /// The file that receives the report if all groups run with the default sizes.
+    #[arg(long, default_value = "docs/benchmarks.md")]
+    output: PathBuf,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::Args)]
+struct Sizes {
+    /// Objects in the store. With fewer than the default, the numbers of requests shrink too.
+    #[arg(long, default_value_t = DEFAULT.objects)]
+    objects: usize,
+    /// Fairness: the size of the values that each client lists.
+    #[arg(long, default_value_t = DEFAULT.list_megabytes)]
+    list_megabytes: u64,
+    /// Fairness: how long the clients begin new lists.
+    #[arg(long, default_value_t = DEFAULT.list_seconds)]
+    list_seconds: u64,
+    /// Fairness: the member that serves the lists is killed when it has more memory than this.
+    #[arg(long, default_value_t = DEFAULT.cap_megabytes)]
+    cap_megabytes: u64,
+    /// Fairness: the keys that one request deletes.
+    #[arg(long, default_value_t = DEFAULT.deleted_keys)]
+    deleted_keys: usize,
+}
+
+impl Sizes {
+    /// A number of requests or objects, reduced in proportion if the store is smaller than usual.
+    fn scaled(&self, number: usize) -> usize {
+        (number * self.objects.min(DEFAULT.objects)).div_ceil(DEFAULT.objects)
+    }
+}
+
+/// Loads that begin with new clusters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Group {
+    /// One member: writes, watches, lists and maintenance.
+    Objects,
+    /// Values of 100 kB and 1 MB.
+    Large,
+    /// Three members.
+    Three,
+    /// JSON, TLS and tokens.
+    Front,
+    /// Small requests beside large lists and a large deletion.
+    Fairness,
+}
+
+impl Options {
+    /// All groups with the default sizes.
+    pub(crate) fn all(programs: &Programs, h2load: &Path, output: &Path) -> Options {
+        Options {
+            programs: programs.clone(),
+            h2load: h2load.into(),
+            only: Vec::new(),
+            sizes: DEFAULT,
+            output: output.into(),
+        }
+    }
+}
+
+/// Measures both systems and prints the tables; writes them if the run was complete.
+pub(crate) fn main(options: &Options) -> Result<()> {
+    let Options { programs, h2load, only, sizes, output } = options;
+    anyhow::ensure!(sizes.objects > 0, "--objects must be at least 1");
+    programs.prepare()?;
+    let load_before = machine::load_average();
+    let (mut table, mut fairness) = (Table::default(), String::new());
+    for group in Group::value_variants() {
+        match group {
+            _ if !only.is_empty() && !only.contains(group) => {}
+            Group::Objects => loads::objects(programs, sizes, &mut table)?,
+            Group::Large => loads::large(programs, sizes, &mut table)?,
+            Group::Three => loads::three(programs, sizes, &mut table)?,
+            Group::Front => {
+                front::json(programs, h2load, sizes, &mut table)?;
+                front::tls(programs, sizes, &mut table)?;
+            }
+            Group::Fairness => fairness = fairness::measure(programs, sizes)?,
+        }
+    }
+    let text = format!(
+        "- Machine: {}; clients and servers share it.\n\
+         - Load average before: {load_before}; after: {}.\n{table}{fairness}",
+        machine::description(),
+        machine::load_average()
+    );
+    println!("\n{text}");
+    if !only.is_empty() || *sizes != DEFAULT {
+        println!("not written to {}: these are not the default loads", output.display());
+        return Ok(());
+    }
+    report::write(output, report::KUBERNETES, &text)
+}

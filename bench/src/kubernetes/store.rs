@@ -1,0 +1,317 @@
+//! A cluster and the objects that it must contain: writes them, reads them and checks each answer.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use bytes::Bytes;
+use coracle_core::api::etcdserverpb::compare::{CompareTarget, TargetUnion};
+use coracle_core::api::etcdserverpb::request_op::Request;
+use coracle_core::api::etcdserverpb::{
+    Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, StatusRequest, StatusResponse,
+    TxnRequest, TxnResponse,
+};
+use coracle_core::api::mvccpb::KeyValue;
+use futures_util::future::{try_join, try_join_all};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use prost::Message;
+use tokio::time::{Instant, sleep_until};
+use tokio_rustls::TlsConnector;
+
+use super::objects::{Generator, PODS, below, pod};
+use super::watchers::{Change, Watcher};
+use crate::client::{Connection, Rpc};
+use crate::cluster::{Cluster, Cores, Programs, QUOTA, Setup, System};
+use crate::load::block_on;
+
+/// Objects that one transaction creates.
+const BATCH: usize = 8;
+
+/// The settings of all members. Kubernetes' installers set this snapshot count.
+pub(super) fn setup() -> Setup {
+    let flags = vec!["--snapshot-count=10000".into()];
+    Setup { cores: Cores::All, quota: QUOTA, tls: false, flags }
+}
+
+/// Where and how a client connects.
+#[derive(Clone)]
+pub(super) struct Target {
+    pub(super) endpoint: SocketAddr,
+    pub(super) tls: Option<TlsConnector>,
+}
+
+impl Target {
+    pub(super) fn plain(endpoint: SocketAddr) -> Target {
+        Target { endpoint, tls: None }
+    }
+
+    pub(super) async fn connect(&self) -> Result<Connection> {
+        match &self.tls {
+            Some(tls) => Connection::open_tls(self.endpoint, tls).await,
+            None => Connection::open(self.endpoint).await,
+        }
+    }
+
+    /// Makes one call on a new connection.
+    pub(super) fn ask<R: Message + Default>(&self, rpc: Rpc, request: &impl Message) -> Result<R> {
+        block_on(async { self.connect().await?.ask(rpc, request).await })
+    }
+
+    pub(super) fn status(&self) -> Result<StatusResponse> {
+        self.ask(Rpc::Status, &StatusRequest {})
+    }
+}
+
+/// How updates are sent.
+#[derive(Clone, Copy)]
+pub(super) struct Updates {
+    /// Bytes per value; `None` gives 2 to 20 kB.
+    pub(super) size: Option<usize>,
+    pub(super) at_once: usize,
+    /// The time from one request to the next, if they follow a timetable.
+    pub(super) interval: Option<Duration>,
+    /// Watchers of all objects, spread over the members.
+    pub(super) watchers: usize,
+}
+
+impl Updates {
+    pub(super) const FAST: Updates =
+        Updates { size: None, at_once: 32, interval: None, watchers: 0 };
+    pub(super) const STEADY: Updates =
+        Updates { at_once: 1, interval: Some(Duration::from_millis(10)), ..Updates::FAST };
+}
+
+pub(super) struct Store {
+    pub(super) cluster: Cluster,
+    /// The member that receives the requests; at first, the first one.
+    pub(super) target: Target,
+    pub(super) generator: Generator,
+    /// The newest version of each object.
+    pub(super) objects: BTreeMap<Bytes, KeyValue>,
+    /// What the last call of [`Store::write`] changed, in the order of revisions.
+    pub(super) changes: Vec<Change>,
+    /// The revision of the last write of an object.
+    pub(super) revision: i64,
+    /// The bytes of all values that were put so far.
+    pub(super) bytes_put: u64,
+}
+
+impl Store {
+    pub(super) fn start(
+        programs: &Programs,
+        system: System,
+        members: usize,
+        setup: Setup,
+    ) -> Result<Store> {
+        let cluster = Cluster::start_with(programs, system, members, setup)?;
+        Ok(Store {
+            target: Target::plain(cluster.endpoints()[0]),
+            cluster,
+            generator: Generator::new(),
+            objects: BTreeMap::new(),
+            changes: Vec::new(),
+            revision: 0,
+            bytes_put: 0,
+        })
+    }
+
+    /// The number of the member that is the leader.
+    pub(super) fn leader(&self) -> Result<usize> {
+        for (number, endpoint) in self.cluster.endpoints().into_iter().enumerate() {
+            let status = Target::plain(endpoint).status()?;
+            if status.header.is_some_and(|header| header.member_id == status.leader) {
+                return Ok(number);
+            }
+        }
+        bail!("no member is the leader")
+    }
+
+    /// The bytes of the objects' newest values.
+    pub(super) fn bytes(&self) -> u64 {
+        self.objects.values().map(|object| object.value.len() as u64).sum()
+    }
+
+    /// Creates the objects with the first `count` numbers.
+    pub(super) fn fill(&mut self, count: usize) -> Result<()> {
+        let objects: Vec<(Bytes, Bytes)> =
+            (0..count).map(|number| (pod(number), self.generator.value(None))).collect();
+        let requests = objects.chunks(BATCH).map(|batch| puts(batch.iter().cloned()));
+        let revisions =
+            block_on(async { transact(&self.target.connect().await?, requests, 8, None).await })?;
+        for (batch, revision) in objects.chunks(BATCH).zip(revisions) {
+            for (key, value) in batch {
+                self.record(key, value, revision);
+            }
+        }
+        Ok(())
+    }
+
+    /// Updates `count` different objects of those that [`Store::fill`] has created.
+    pub(super) fn update(&mut self, count: usize, how: Updates) -> Result<()> {
+        let keys = self.generator.choose(count, self.objects.len());
+        self.write(&keys, how)
+    }
+
+    /// Creates or updates each of these different keys as Kubernetes does, and waits until each
+    /// watcher has received all changes.
+    pub(super) fn write(&mut self, keys: &[Bytes], how: Updates) -> Result<()> {
+        let values: Vec<Bytes> = keys.iter().map(|_| self.generator.value(how.size)).collect();
+        let requests = keys.iter().zip(&values).map(|(key, value)| {
+            guarded_put(key, value, self.objects.get(key).map_or(0, |known| known.mod_revision))
+        });
+        let members = self.cluster.endpoints();
+        let (revisions, watched) = block_on(async {
+            let mut watchers = Vec::new();
+            for endpoint in members.iter().cycle().take(how.watchers) {
+                // A follower may not have applied the last write yet, so the start is explicit.
+                let connection = Connection::open(*endpoint).await?;
+                let watcher = Watcher::open(&connection, PODS, self.revision + 1).await?;
+                watchers.push(watcher.receive(keys.len()));
+            }
+            let connection = self.target.connect().await?;
+            let writes = transact(&connection, requests, how.at_once, how.interval);
+            try_join(writes, try_join_all(watchers)).await
+        })?;
+        self.changes.clear();
+        for ((key, value), revision) in keys.iter().zip(&values).zip(revisions) {
+            let change = self.record(key, value, revision);
+            self.changes.push(change);
+        }
+        self.changes.sort();
+        ensure!(watched.iter().all(|seen| *seen == self.changes), "a watcher got wrong events");
+        Ok(())
+    }
+
+    /// Notes a put that the cluster has confirmed.
+    fn record(&mut self, key: &Bytes, value: &Bytes, revision: i64) -> Change {
+        let previous = self.objects.get(key);
+        let object = KeyValue {
+            key: key.clone(),
+            create_revision: previous.map_or(revision, |previous| previous.create_revision),
+            mod_revision: revision,
+            version: previous.map_or(1, |previous| previous.version + 1),
+            value: value.clone(),
+            lease: 0,
+        };
+        let change = Change::new(&object, previous);
+        self.objects.insert(key.clone(), object);
+        self.revision = self.revision.max(revision);
+        self.bytes_put += value.len() as u64;
+        change
+    }
+
+    /// Reads each of these objects.
+    pub(super) fn get(&self, keys: &[Bytes], at_once: usize) -> Result<()> {
+        block_on(async { self.get_on(&self.target.connect().await?, keys, at_once).await })
+    }
+
+    /// Like [`Store::get`], on the caller's connection.
+    pub(super) async fn get_on(
+        &self,
+        connection: &Connection,
+        keys: &[Bytes],
+        at_once: usize,
+    ) -> Result<()> {
+        let get = async |key: &Bytes| {
+            let request = RangeRequest { key: key.clone(), ..Default::default() };
+            let response: RangeResponse = connection.ask(Rpc::Range, &request).await?;
+            ensure!(response.kvs.iter().eq(self.objects.get(key)), "a wrong object for {key:?}");
+            Ok(())
+        };
+        stream::iter(keys).map(get).buffer_unordered(at_once).try_collect().await
+    }
+
+    /// Counts the objects so many times.
+    pub(super) fn count(&self, times: usize) -> Result<()> {
+        let request = RangeRequest { count_only: true, ..below(PODS) };
+        block_on(async {
+            let connection = self.target.connect().await?;
+            for _ in 0..times {
+                let RangeResponse { count, .. } = connection.ask(Rpc::Range, &request).await?;
+                ensure!(count == self.objects.len() as i64, "{count} objects were counted");
+            }
+            Ok(())
+        })
+    }
+
+    /// Lists all objects at one revision, in pages of `limit`; 0 means one page.
+    pub(super) fn list(&self, limit: i64) -> Result<()> {
+        self.list_at(&self.target, RangeRequest { limit, ..below(PODS) })
+    }
+
+    /// Lists all objects at this member, beginning with this request for the first page.
+    pub(super) fn list_at(&self, target: &Target, mut request: RangeRequest) -> Result<()> {
+        let mut expected = self.objects.values();
+        block_on(async {
+            let connection = target.connect().await?;
+            loop {
+                let page: RangeResponse = connection.ask(Rpc::Range, &request).await?;
+                let left = expected.len();
+                let length = if request.limit == 0 { left } else { left.min(request.limit as _) };
+                let shape = (page.kvs.len(), page.count, page.more);
+                let wanted = (length, left as i64, length < left);
+                ensure!(
+                    shape == wanted,
+                    "a page has (keys, count, more) {shape:?}, not {wanted:?}"
+                );
+                for (listed, known) in page.kvs.iter().zip(&mut expected) {
+                    let is_right = match request.keys_only {
+                        true => *listed == KeyValue { value: Bytes::new(), ..known.clone() },
+                        false => listed == known,
+                    };
+                    ensure!(is_right, "a wrong object was listed in place of {:?}", known.key);
+                }
+                let Some(last) = page.kvs.last().filter(|_| page.more) else { return Ok(()) };
+                request.key = [&last.key[..], b"\0"].concat().into();
+                if request.revision == 0 {
+                    request.revision = page.header.context("a page without header")?.revision;
+                }
+            }
+        })
+    }
+}
+
+/// A transaction that puts these keys and values.
+pub(super) fn puts(pairs: impl IntoIterator<Item = (Bytes, Bytes)>) -> TxnRequest {
+    let put = |(key, value)| RequestOp {
+        request: Some(Request::RequestPut(PutRequest { key, value, ..Default::default() })),
+    };
+    TxnRequest { success: pairs.into_iter().map(put).collect(), ..Default::default() }
+}
+
+/// Kubernetes' write: puts the value if the key has this revision, and else reads the key.
+fn guarded_put(key: &Bytes, value: &Bytes, revision: i64) -> TxnRequest {
+    let unchanged = Compare {
+        target: CompareTarget::Mod.into(),
+        key: key.clone(),
+        target_union: Some(TargetUnion::ModRevision(revision)),
+        ..Default::default()
+    };
+    let get = Request::RequestRange(RangeRequest { key: key.clone(), ..Default::default() });
+    TxnRequest {
+        compare: vec![unchanged],
+        failure: vec![RequestOp { request: Some(get) }],
+        ..puts([(key.clone(), value.clone())])
+    }
+}
+
+/// Sends transactions, of which each must succeed; returns their revisions in the same order.
+pub(super) async fn transact(
+    connection: &Connection,
+    requests: impl Iterator<Item = TxnRequest>,
+    at_once: usize,
+    interval: Option<Duration>,
+) -> Result<Vec<i64>> {
+    let start = Instant::now();
+    let send = |(request, number): (TxnRequest, u32)| async move {
+        if let Some(interval) = interval {
+            sleep_until(start + interval * number).await;
+        }
+        let response: TxnResponse = connection.ask(Rpc::Txn, &request).await?;
+        let is_done = response.succeeded && response.responses.len() == request.success.len();
+        ensure!(is_done, "a transaction did not succeed");
+        Ok(response.header.context("a response without header")?.revision)
+    };
+    stream::iter(requests.zip(0..)).map(send).buffered(at_once).try_collect().await
+}

@@ -1,0 +1,116 @@
+//! The figures of both systems as Markdown tables, in which bold type marks where etcd is better.
+
+use std::fmt;
+
+use crate::cluster::SYSTEMS;
+use crate::meter::Usage;
+use crate::report::Unit;
+
+/// A figure of which less is better, and how it is shown.
+pub(super) struct Figure {
+    pub(super) value: f64,
+    pub(super) text: String,
+}
+
+impl Figure {
+    pub(super) fn new(unit: Unit, value: f64) -> Figure {
+        Figure { value, text: unit.show(value) }
+    }
+}
+
+/// The finished rows. Each is also printed when it is added, to show the progress.
+#[derive(Default)]
+pub(super) struct Table {
+    loads: Vec<String>,
+    /// The loads for which etcd needs less CPU time.
+    behind: Vec<String>,
+    figures: Vec<String>,
+}
+
+impl Table {
+    /// Adds what etcd and Coracle have used for a load.
+    pub(super) fn add_load(&mut self, name: &str, usage: [Usage; 2]) {
+        let cpu = usage.map(|usage| Figure::new(Unit::Time, usage.mean_cpu()));
+        let memory = usage.map(|usage| Figure::new(Unit::Bytes, usage.memory as f64));
+        let time = usage.map(|usage| Figure::new(Unit::Time, usage.mean_time()));
+        if is_behind(&cpu) {
+            self.behind.push(name.into());
+        }
+        let cells = [pair(&cpu), ratio(&cpu), pair(&memory), pair(&time)];
+        let row = format!("| {name} | {} |", cells.join(" | "));
+        eprintln!("{row}");
+        self.loads.push(row);
+    }
+
+    /// Adds any other figure of etcd and Coracle.
+    pub(super) fn add_figure(&mut self, name: String, figures: [Figure; 2]) {
+        let row = format!("| {name} | {} | {} |", pair(&figures), ratio(&figures));
+        eprintln!("{row}");
+        self.figures.push(row);
+    }
+}
+
+fn is_behind([etcd, coracle]: &[Figure; 2]) -> bool {
+    etcd.value < coracle.value
+}
+
+/// Two cells; etcd's is bold if it is visibly better.
+fn pair(figures @ [etcd, coracle]: &[Figure; 2]) -> String {
+    let mark = if is_behind(figures) && etcd.text != coracle.text { "**" } else { "" };
+    format!("{mark}{}{mark} | {}", etcd.text, coracle.text)
+}
+
+fn ratio(figures @ [etcd, coracle]: &[Figure; 2]) -> String {
+    let ratio = etcd.value / coracle.value;
+    match is_behind(figures) {
+        true => format!("**{ratio:.2}, etcd is better**"),
+        false => format!("{ratio:.2}"),
+    }
+}
+
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [etcd, coracle] = SYSTEMS;
+        if !self.loads.is_empty() {
+            let (behind, all) = (self.behind.len(), self.loads.len());
+            write!(f, "- {etcd} needs less CPU time in {behind} of {all} loads")?;
+            if behind > 0 {
+                write!(f, ": {}", self.behind.join("; "))?;
+            }
+            writeln!(f, ".\n- Bold type marks each figure in which etcd is better.\n")?;
+            writeln!(
+                f,
+                "| load | etcd CPU | {coracle} CPU | times better | etcd memory | {coracle} memory \
+                 | etcd time | {coracle} time |\n|---|--:|--:|--:|--:|--:|--:|--:|"
+            )?;
+            writeln!(f, "{}", self.loads.join("\n"))?;
+        }
+        if !self.figures.is_empty() {
+            writeln!(f, "\n| | {etcd} | {coracle} | times better |\n|---|--:|--:|--:|")?;
+            writeln!(f, "{}", self.figures.join("\n"))?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_load_in_which_etcd_is_better_is_named_and_marked() {
+        let usage = |runs, seconds| {
+            let time = Duration::from_secs(seconds);
+            Usage { runs, time, cpu: time, memory: 1 << 20 }
+        };
+        let mut table = Table::default();
+        table.add_load("get", [usage(1, 4), usage(2, 4)]);
+        table.add_load("hash", [usage(1, 1), usage(1, 4)]);
+        let text = table.to_string();
+        assert!(text.contains("less CPU time in 1 of 2 loads: hash."), "{text}");
+        assert!(text.contains("| get | 4.00 s | 2.00 s | 2.00 | 1 MiB | 1 MiB |"), "{text}");
+        assert!(text.contains("| hash | **1.00 s** | 4.00 s | **0.25, etcd is better** |"));
+    }
+}
