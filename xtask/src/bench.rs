@@ -15,18 +15,27 @@ use crate::{paths, setup, www};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
+    /// Compare only the loads with objects of Kubernetes' sizes.
+    #[arg(long, group = "part")]
+    kubernetes: bool,
+    /// Compare only how small requests fare beside large ones, and write nothing.
+    #[arg(long, group = "part")]
+    fairness: bool,
+    /// Measure Coracle with stores of 1 GB and 10 GB instead. It takes 35 GB of disk.
+    #[arg(long, group = "part")]
+    growth: bool,
     /// Compare only the server CPU per operation under h2load, and write nothing.
-    #[arg(long)]
+    #[arg(long, group = "part")]
     h2load: bool,
     /// Measure one member of Coracle with more and more keys, leases and watchers instead, up to
     /// ten million keys. It takes ten minutes and 8 GB of disk.
-    #[arg(long, conflicts_with = "h2load")]
+    #[arg(long, group = "part")]
     scale: bool,
     /// Measure the laboratory in a browser instead, and write docs/laboratory-benchmarks.md.
-    #[arg(long, conflicts_with_all = ["h2load", "scale"])]
+    #[arg(long, group = "part")]
     www: bool,
-    /// Arguments for the comparison under our own loads, which is then the only one; see `cargo
-    /// xtask bench -- --help`.
+    /// Arguments for the chosen part, or else for the comparison under our own loads, which is
+    /// then the only one; see `cargo xtask bench -- --help`.
     #[arg(last = true)]
     rest: Vec<String>,
 }
@@ -40,13 +49,15 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
     let mut steps = Steps::default();
     let etcd = steps.step("tools", "a real etcd to compare with", setup::etcd)?;
     let kind = match options.rest.is_empty() {
+        _ if options.kubernetes || options.fairness => "kubernetes",
+        _ if options.growth => "growth",
         _ if options.h2load => "h2load",
         _ if options.scale => "scale",
         true => "summary",
         false => "compare",
     };
     let h2load = match kind {
-        "compare" | "scale" => None,
+        "compare" | "growth" | "scale" => None,
         _ => Some(steps.step("h2load", "the HTTP/2 load generator", setup::h2load)?),
     };
     steps.step("build", "the release binary and the load generator", || {
@@ -60,6 +71,9 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
     command.arg("--folder").arg(scratch());
     if let Some(program) = h2load {
         command.arg("--h2load").arg(program);
+    }
+    if options.fairness {
+        command.arg("--only=fairness");
     }
     steps.step("measure", "both alternately, because the speed of the disk varies", || {
         run(command.args(&options.rest))
