@@ -4,8 +4,9 @@ use crate::frame::{self, put, put_head};
 use crate::hpack::Block;
 
 /// Data is added to the output up to this number of unwritten bytes. More would delay the messages
-/// of other streams, and less would need more system calls.
-const DATA_BYTES: usize = 128 * 1024;
+/// of other streams, and less would need more system calls. It is one frame less than 256 kB, so
+/// that a write usually fits into four of the kernel's segments of nearly 64 kB.
+const DATA_BYTES: usize = 240 * 1024;
 /// The largest frame of data, whatever the client accepts: a stream sends one in its turn.
 pub(crate) const DATA_FRAME: usize = DEFAULT_FRAME as usize;
 /// From this number of unwritten bytes on, the host does not read. Data alone never reaches it.

@@ -21,6 +21,10 @@ pub(super) const TURN_BYTES: usize = 512 * 1024;
 /// How many calls begin before those that have begun are polled. Their responses can then hold back
 /// further requests.
 pub(super) const CALLS_AT_ONCE: usize = 64;
+/// Unsent data in a socket's buffer. A small message waits behind it, and by default Linux allows
+/// 4 MiB. With 256 kB, large responses need more processor time.
+#[cfg(target_os = "linux")]
+pub(super) const UNSENT_BYTES: u32 = 1024 * 1024;
 /// Time limit for the TLS handshake and the first bytes of a connection.
 pub(super) const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(10);
 /// Time limit for the header of an HTTP/1 request, and so for an idle connection.

@@ -327,10 +327,14 @@ fn report_disconnected(remote: Option<SocketAddr>, reason: &str) {
     tracing::warn!(remote_addr = remote, reason, "disconnected a client");
 }
 
-/// Disables Nagle's delay (up to 40 ms otherwise) and lets TCP notice dead clients.
+/// Disables Nagle's delay (up to 40 ms otherwise), limits the data that waits in the kernel, and
+/// lets TCP notice dead clients.
 fn prepare(stream: &Bare) -> std_io::Result<()> {
     let Some(stream) = stream.tcp() else { return Ok(()) };
     stream.set_nodelay(true)?;
+    // Fails in sandboxes that imitate Linux without this option; the connection works without it.
+    #[cfg(target_os = "linux")]
+    let _ = SockRef::from(stream).set_tcp_notsent_lowat(limits::UNSENT_BYTES);
     let keepalive = TcpKeepalive::new()
         .with_time(limits::KEEPALIVE_IDLE)
         .with_interval(limits::KEEPALIVE_INTERVAL);

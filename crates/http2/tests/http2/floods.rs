@@ -160,7 +160,7 @@ fn w_04_a_client_that_does_not_read_is_not_read_either() {
     }
     for number in 0..9_000 {
         let stream = pair.request(2 * number + 1, WHOLE);
-        pair.server.send_head(stream, &Block::of_status(200).with("a", b"reason"), true);
+        pair.server.send_head(stream, &Block::of_status(200).with("a", &[b'x'; 40]), true);
     }
     assert!(!pair.server.has_room());
     pair.frames();

@@ -9,7 +9,7 @@ use crate::frames::*;
 
 const MIB: usize = 1024 * 1024;
 /// The most that one write contains.
-const OUTPUT: usize = 150 * 1024;
+const OUTPUT: usize = 260 * 1024;
 
 /// A connection on which the client accepts this much on each stream, and this much more than the
 /// default in all.
@@ -64,14 +64,14 @@ fn a_large_response_is_not_copied_before_the_host_writes_it() {
 #[test]
 fn the_output_buffer_is_reused_while_data_waits() {
     let mut pair = with_windows(1 << 30, 1 << 30);
-    begin(&mut pair, 1, &zeroes(MIB));
+    begin(&mut pair, 1, &zeroes(2 * MIB));
     let buffer = pair.server.output().as_ptr();
     let mut others = Vec::new();
     for _ in 0..5 {
         let length = pair.server.output().len();
         pair.server.wrote(length);
         // Would take the buffer's place if it had been freed.
-        others.push(Vec::<u8>::with_capacity(160 * 1024));
+        others.push(Vec::<u8>::with_capacity(272 * 1024));
         assert_eq!(pair.server.output().as_ptr(), buffer);
     }
 }
