@@ -1,0 +1,125 @@
+//! The rules that the client breaks, each with its section of RFC 9113.
+
+use super::servers::LIMITS;
+use super::{head, setting};
+use crate::frames::*;
+
+/// Streams in each state; 0 if the connection has none in it.
+pub(super) struct Streams {
+    /// The next unused number.
+    pub(super) idle: u32,
+    /// The request has not ended.
+    pub(super) open: u32,
+    /// The request has ended, but not the response.
+    pub(super) half_closed: u32,
+    /// Both have ended.
+    pub(super) closed: u32,
+    /// The client has reset it.
+    pub(super) cancelled: u32,
+}
+
+pub(super) type Fault = (&'static str, Vec<Frame>);
+
+/// The faults that are possible with these streams.
+pub(super) fn faults(streams: &Streams) -> Vec<Fault> {
+    let Streams { idle, open, half_closed, closed, cancelled } = *streams;
+    let data = |stream| Frame::new(DATA, 0, stream, b"x");
+    let trailers = |stream, flags| Frame::new(HEADERS, flags, stream, &literals(&[("a", "b")]));
+    let window = |stream, more: u32| Frame::new(WINDOW_UPDATE, 0, stream, &more.to_be_bytes());
+    let of_streams = [
+        ("4.2 a frame is too large", Frame::new(DATA, 0, open, &[0; 20_001])),
+        ("5.1 data after the request's end", data(half_closed)),
+        ("5.1 headers after the request's end", trailers(half_closed, WHOLE)),
+        ("5.1 data on a closed stream", data(closed)),
+        ("5.1 headers on a closed stream", trailers(closed, WHOLE)),
+        ("5.1 data after the client's reset", data(cancelled)),
+        ("6.1 too much padding", Frame::new(DATA, PADDED, open, &[2, 0])),
+        ("6.1 no length of the padding", Frame::new(DATA, PADDED, open, &[])),
+        ("6.3 a priority of another size", Frame::new(PRIORITY, 0, open, &[0; 4])),
+        ("6.4 a reset of another size", Frame::new(RST_STREAM, 0, open, &[0])),
+        ("6.9 an empty increment for a stream", window(open, 0)),
+        ("8.1 trailers without an end", trailers(open, END_HEADERS)),
+        ("8.1 trailers with a method", Frame::new(HEADERS, WHOLE, open, &[0x83])),
+        ("8.4 a push", Frame::new(PUSH_PROMISE, END_HEADERS, open, &[0, 0, 0, 2, 0x82])),
+    ];
+    let of_streams = of_streams.into_iter().filter(|(_, frame)| frame.stream != 0);
+    let request = |stream, flags| Frame::new(HEADERS, flags, stream, &head("/hold", &[]));
+    let others = [
+        ("4.3 an invalid block", Frame::new(HEADERS, WHOLE, idle, &[0x80])),
+        ("5.1 data on an idle stream", data(idle)),
+        ("5.1 a reset of an idle stream", Frame::new(RST_STREAM, 0, idle, &[0; 4])),
+        ("5.1 a window of an idle stream", window(idle, 1)),
+        ("5.1.1 an even number", request(idle + 1, WHOLE)),
+        ("6.1 data on stream 0", data(0)),
+        ("6.2 headers on stream 0", request(0, WHOLE)),
+        ("6.3 a priority of stream 0", Frame::new(PRIORITY, 0, 0, &[0, 0, 0, 1, 0])),
+        ("6.4 a reset of stream 0", Frame::new(RST_STREAM, 0, 0, &[0; 4])),
+        ("6.5 settings of a stream", Frame::new(SETTINGS, 0, 1, &[])),
+        ("6.5 an answer with content", Frame::new(SETTINGS, ACK, 0, &[0; 6])),
+        ("6.5 part of a setting", Frame::new(SETTINGS, 0, 0, &[0; 7])),
+        ("6.5.2 a push that is no yes or no", setting(2, 2)),
+        ("6.5.2 a large window", setting(4, 1 << 31)),
+        ("6.5.2 a large frame", setting(5, 1 << 24)),
+        ("6.7 a ping of a stream", Frame::new(PING, 0, 1, &[0; 8])),
+        ("6.7 a ping of another size", Frame::new(PING, 0, 0, &[0; 7])),
+        ("6.8 a short GOAWAY", Frame::new(GOAWAY, 0, 0, &[0; 7])),
+        ("6.9 an empty increment", window(0, 0)),
+        ("6.9 an increment of another size", Frame::new(WINDOW_UPDATE, 0, 0, &[1])),
+        ("6.10 no block to continue", Frame::new(CONTINUATION, END_HEADERS, idle, &[])),
+    ];
+    let single = of_streams.chain(others).chain(heads(idle));
+    single.map(|(name, frame)| (name, vec![frame])).chain(sequences(idle)).collect()
+}
+
+/// Malformed heads of a new request.
+fn heads(stream: u32) -> Vec<(&'static str, Frame)> {
+    let with = |name, value| head("/0", &[(name, value)]);
+    let blocks = [
+        ("8.1.1 no content", with("content-length", "3")),
+        ("8.1.1 no number", with("content-length", "x")),
+        ("8.2.1 capitals", with("Name", "x")),
+        ("8.2.1 a line end", with("name", "x\ny")),
+        ("8.2.2 a field of HTTP/1", with("connection", "close")),
+        ("8.2.2 te", with("te", "gzip")),
+        ("8.3 a pseudo-header after others", head("/0", &[("a", "b"), (":authority", "c")])),
+        ("8.3 a status", with(":status", "200")),
+        ("8.3 an unknown pseudo-header", with(":other", "x")),
+        ("8.3.1 two paths", with(":path", "/1")),
+        ("8.3.1 no path", vec![0x83, 0x86]),
+        ("8.3.1 no method", vec![0x86, 0x84]),
+        ("8.3.1 no scheme", vec![0x83, 0x84]),
+        ("8.3.1 an empty path", head("", &[])),
+        ("10.5.1 a large head", head("/0", &[("name", "x".repeat(100).as_str()); 40])),
+    ];
+    blocks.map(|(name, block)| (name, Frame::new(HEADERS, WHOLE, stream, &block))).into()
+}
+
+/// Faults that need several frames.
+fn sequences(idle: u32) -> Vec<Fault> {
+    let request = |stream, flags| Frame::new(HEADERS, flags, stream, &head("/hold", &[]));
+    let open = |stream| request(stream, END_HEADERS);
+    let sized = Frame::new(HEADERS, END_HEADERS, idle, &head("/0", &[("content-length", "3")]));
+    let most = |stream| Frame::new(WINDOW_UPDATE, 0, stream, &[127, 255, 255, 255]);
+    let half = |stream| Frame::new(DATA, 0, stream, &[0; LIMITS.stream_window as usize / 2]);
+    let fill = |stream| [open(stream), half(stream), half(stream)];
+    let new = |count: u32| (0..count).map(move |number| idle + 2 * number);
+    vec![
+        ("4.3 a ping within a block", vec![request(idle, 0), Frame::new(PING, 0, 0, &[0; 8])]),
+        ("5.1.1 a lower number", vec![open(idle + 2), open(idle)]),
+        ("5.1.2 too many streams", new(LIMITS.max_concurrent_streams + 1).map(open).collect()),
+        ("6.9.1 the connection's window overflows", vec![most(0), most(0)]),
+        ("6.9.1 a stream's window overflows", vec![open(idle), most(idle), most(idle)]),
+        ("6.9.1 more than the stream's window", [&fill(idle)[..], &[half(idle)]].concat()),
+        ("6.9.1 more than the connection's window", new(4).flat_map(fill).collect()),
+        (
+            "6.9.2 settings make a window overflow",
+            vec![setting(4, 0), open(idle), most(idle), setting(4, 1)],
+        ),
+        (
+            "6.10 another stream's block",
+            vec![request(idle, 0), Frame::new(CONTINUATION, END_HEADERS, idle + 2, &[])],
+        ),
+        ("8.1.1 too much content", vec![sized.clone(), Frame::new(DATA, 0, idle, &[0; 4])]),
+        ("8.1.1 too little content", vec![sized, Frame::new(DATA, END_STREAM, idle, &[0; 2])]),
+    ]
+}

@@ -1,0 +1,339 @@
+//! Sends the same random frames to our server and to that of the crate h2, and compares the
+//! requests that their hosts receive, their responses and their errors.
+//!
+//! Not compared is what RFC 9113 leaves to a server: where it cuts data into frames, when it sends
+//! window updates (5.2.1), how it encodes header blocks (4.3), and which stream gets the
+//! connection's window first (5.3). [`PERMITTED`] lists all other differences.
+
+mod faults;
+mod observer;
+mod servers;
+
+use std::collections::BTreeMap;
+
+use coracle_http2::{PREFACE, Reason};
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom, IteratorRandom};
+use rand::{RngExt, SeedableRng};
+
+use self::faults::{Streams, faults};
+use self::observer::Observer;
+use self::observer::Reaction::{self, Accepts, Closes, Resets};
+use self::servers::{LIMITS, Ours, Theirs};
+use crate::frames::*;
+
+const STEPS: usize = 50;
+
+const PROTOCOL: u32 = Reason::ProtocolError as u32;
+const FLOW_CONTROL: u32 = Reason::FlowControlError as u32;
+const STREAM_CLOSED: u32 = Reason::StreamClosed as u32;
+const FRAME_SIZE: u32 = Reason::FrameSizeError as u32;
+const COMPRESSION: u32 = Reason::CompressionError as u32;
+
+/// A fault, our reaction and that of h2. Each occurs, and ends its run.
+const PERMITTED: &[(&str, Reaction, Reaction)] = &[
+    // The section names our code. h2 uses the general one, which 5.4 allows.
+    ("4.3 an invalid block", Closes(COMPRESSION), Closes(PROTOCOL)),
+    ("6.4 a reset of another size", Closes(FRAME_SIZE), Closes(PROTOCOL)),
+    ("6.5 an answer with content", Closes(FRAME_SIZE), Closes(PROTOCOL)),
+    ("6.5 part of a setting", Closes(FRAME_SIZE), Closes(PROTOCOL)),
+    ("6.5.2 a large window", Closes(FLOW_CONTROL), Closes(PROTOCOL)),
+    ("6.7 a ping of another size", Closes(FRAME_SIZE), Closes(PROTOCOL)),
+    ("6.9 an increment of another size", Closes(FRAME_SIZE), Closes(PROTOCOL)),
+    // The same, by 4.2: the frame is too small for its mandatory fields.
+    ("6.1 no length of the padding", Closes(FRAME_SIZE), Closes(PROTOCOL)),
+    ("6.3 a priority of another size", Closes(FRAME_SIZE), Closes(PROTOCOL)),
+    ("6.8 a short GOAWAY", Closes(FRAME_SIZE), Closes(PROTOCOL)),
+    // These are errors of a stream. h2 ends the connection, which 5.4.1 allows.
+    ("5.1 data after the request's end", Resets(STREAM_CLOSED), Closes(PROTOCOL)),
+    ("5.1 headers after the request's end", Resets(STREAM_CLOSED), Closes(PROTOCOL)),
+    ("6.9 an empty increment for a stream", Resets(PROTOCOL), Closes(PROTOCOL)),
+    ("8.2.1 a line end", Resets(PROTOCOL), Closes(PROTOCOL)),
+    ("8.2.1 capitals", Resets(PROTOCOL), Closes(PROTOCOL)),
+    ("8.3 an unknown pseudo-header", Resets(PROTOCOL), Closes(PROTOCOL)),
+    // These requests are malformed, so 8.1.1 requires the reset. h2 does not notice.
+    ("8.1 trailers with a method", Resets(PROTOCOL), Accepts),
+    ("8.3.1 no path", Resets(PROTOCOL), Accepts),
+];
+
+fn head(path: &str, fields: &[(&str, &str)]) -> Vec<u8> {
+    [vec![0x83, 0x86], literals(&[(":authority", "host"), (":path", path)]), literals(fields)]
+        .concat()
+}
+
+fn setting(name: u16, value: u32) -> Frame {
+    Frame::new(SETTINGS, 0, 0, &[&name.to_be_bytes()[..], &value.to_be_bytes()].concat())
+}
+
+fn window(stream: u32, increment: u32) -> Frame {
+    Frame::new(WINDOW_UPDATE, 0, stream, &increment.to_be_bytes())
+}
+
+/// What the client has done with a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Sending,
+    Sent,
+    Cancelled,
+    /// The server has reset it.
+    Reset,
+}
+
+/// One client with both servers.
+struct Run {
+    seed: u64,
+    random: StdRng,
+    ours: Observer,
+    theirs: Observer,
+    streams: BTreeMap<u32, State>,
+    idle: u32,
+    /// Whether the header table contains a field.
+    has_indexed: bool,
+}
+
+impl Run {
+    fn new(seed: u64) -> Run {
+        let mut ours = Observer::new(Ours::new());
+        let greeting = ours.server.exchange(PREFACE);
+        ours.observe(&greeting);
+        let mut run = Run {
+            seed,
+            random: StdRng::seed_from_u64(seed),
+            ours,
+            theirs: Observer::new(Theirs::new(PREFACE)),
+            streams: BTreeMap::new(),
+            idle: 1,
+            has_indexed: false,
+        };
+        run.send(&[Frame::new(SETTINGS, 0, 0, &[]), Frame::new(SETTINGS, ACK, 0, &[])]);
+        run
+    }
+
+    /// Sends frames to which both servers must react equally.
+    fn send(&mut self, frames: &[Frame]) -> Reaction {
+        let ours = self.ours.send(frames);
+        let heads = frames.iter().map(|frame| (frame.kind, frame.flags, frame.stream));
+        let (seed, heads) = (self.seed, heads.collect::<Vec<_>>());
+        assert_eq!(ours, self.theirs.send(frames), "seed {seed}: {heads:?}");
+        assert!(!matches!(ours, Closes(_)), "seed {seed}: {heads:?}");
+        ours
+    }
+
+    fn is_answered(&self, stream: u32) -> bool {
+        let has_ended = |side: &Observer| side.responses.get(&stream).is_some_and(|r| r.has_ended);
+        has_ended(&self.ours) && has_ended(&self.theirs)
+    }
+
+    /// A random stream in this state, or 0.
+    fn pick(&mut self, state: State, is_answered: bool) -> u32 {
+        let found = self.streams.iter().filter(|(stream, found)| {
+            **found == state && self.is_answered(**stream) == is_answered
+        });
+        let found: Vec<_> = found.map(|(stream, _)| *stream).collect();
+        found.choose(&mut self.random).copied().unwrap_or(0)
+    }
+
+    /// The streams that count towards the limit.
+    fn active(&self) -> Vec<u32> {
+        let is_active = |stream: &u32| {
+            matches!(self.streams[stream], State::Sending | State::Sent)
+                && !self.is_answered(*stream)
+        };
+        self.streams.keys().copied().filter(is_active).collect()
+    }
+
+    /// Sends frames that keep the rules.
+    fn step(&mut self) {
+        let sending = self.pick(State::Sending, false);
+        // Also streams that have ended: the client may not know that yet (5.1).
+        let any = self.streams.keys().copied().choose(&mut self.random).unwrap_or(0);
+        let any = if self.streams.get(&any) == Some(&State::Cancelled) { 0 } else { any };
+        let active = self.active();
+        let amount = *[1, 100, 16_384, 70_000].choose(&mut self.random).unwrap();
+        let frame = match self.random.random_range(0..16) {
+            0..4 if active.len() < LIMITS.max_concurrent_streams as usize / 2 => {
+                return self.request();
+            }
+            0..8 if sending != 0 => return self.data(sending),
+            8 if sending != 0 => {
+                self.streams.insert(sending, State::Sent);
+                Frame::new(HEADERS, WHOLE, sending, &literals(&[("checksum", "1")]))
+            }
+            9 if any != 0 => {
+                self.streams.insert(any, State::Cancelled);
+                Frame::new(RST_STREAM, 0, any, &[0, 0, 0, 8])
+            }
+            10 => setting(4, amount - 1),
+            11 => {
+                let others = [(1, amount), (2, 0), (3, amount), (5, 16_384 + amount), (99, 1)];
+                let (name, value) = *others.choose(&mut self.random).unwrap();
+                setting(name, value)
+            }
+            12 => match self.random.random_range(0..3) {
+                0 => Frame::new(PING, 0, 0, &self.random.random::<[u8; 8]>()),
+                1 => Frame::new(PRIORITY, 0, any | 1, &[0; 5]),
+                _ => Frame::new(0xee, self.random.random(), any, b"unknown"),
+            },
+            13 => window(any, amount),
+            14 => window(0, amount),
+            _ => window(active.choose(&mut self.random).copied().unwrap_or(0), amount),
+        };
+        assert_eq!(self.send(&[frame]), Accepts, "seed {}", self.seed);
+    }
+
+    fn request(&mut self) {
+        let stream = self.idle + 2 * self.random.random_range(0..2);
+        self.idle = stream + 2;
+        let paths = ["/0", "/0", "/300", "/16384", "/40000", "/200000", "/early", "/refuse"];
+        let path = paths.choose(&mut self.random).unwrap();
+        let mut block = head(path, &[("te", "trailers")]);
+        // Adds a field to the header table, or refers to its newest one.
+        match self.random.random_range(0..3) {
+            0 => {
+                block.extend([0x40, 1, b'n', 1, self.random.random_range(b'a'..=b'z')]);
+                self.has_indexed = true;
+            }
+            1 if self.has_indexed => block.push(0xbe),
+            _ => {}
+        }
+        let end = self.random.random_range(0..2) * END_STREAM;
+        let (first, second) = block.split_at(self.random.random_range(0..block.len()));
+        let frames = match self.random.random_range(0..4) {
+            0 => vec![
+                Frame::new(HEADERS, end, stream, first),
+                Frame::new(CONTINUATION, END_HEADERS, stream, second),
+            ],
+            1 => {
+                let padded = [&[3], &block[..], &[0; 3]].concat();
+                vec![Frame::new(HEADERS, end | END_HEADERS | PADDED, stream, &padded)]
+            }
+            _ => vec![Frame::new(HEADERS, end | END_HEADERS, stream, &block)],
+        };
+        let state = match self.send(&frames) {
+            Accepts if end == 0 => State::Sending,
+            Accepts => State::Sent,
+            _ => State::Reset,
+        };
+        self.streams.insert(stream, state);
+        if state == State::Reset && end == 0 {
+            // Data that was on its way is ignored (5.1).
+            assert_eq!(self.send(&[Frame::new(DATA, 0, stream, b"late")]), Accepts);
+        }
+    }
+
+    fn data(&mut self, stream: u32) {
+        let window = self.ours.send_window(stream).min(self.theirs.send_window(stream));
+        assert!(window > 0, "seed {}: the host has read everything", self.seed);
+        let length = *[0, 5, 1_000, 20_000].choose(&mut self.random).unwrap();
+        let mut payload = vec![self.random.random(); length.min(window as usize)];
+        let mut flags = 0;
+        if payload.len() > 3 && self.random.random_ratio(1, 4) {
+            let length = payload.len();
+            payload[0] = 2;
+            payload[length - 2..].fill(0);
+            flags |= PADDED;
+        }
+        if self.random.random_ratio(1, 4) {
+            self.streams.insert(stream, State::Sent);
+            flags |= END_STREAM;
+        }
+        assert_eq!(self.send(&[Frame::new(DATA, flags, stream, &payload)]), Accepts);
+    }
+
+    /// Breaks a rule; returns the fault's name and both reactions.
+    fn fault(&mut self) -> (&'static str, Reaction, Reaction) {
+        let streams = Streams {
+            idle: self.idle,
+            open: self.pick(State::Sending, false),
+            half_closed: self.pick(State::Sent, false),
+            closed: self.pick(State::Sent, true),
+            cancelled: self.pick(State::Cancelled, false),
+        };
+        let (name, frames) = faults(&streams).into_iter().choose(&mut self.random).unwrap();
+        // One at a time, so that both hosts run between them.
+        let mut reactions = (Accepts, Accepts);
+        for frame in frames {
+            if frame.kind == HEADERS && frame.stream >= self.idle {
+                self.idle = frame.stream + 2;
+                self.streams.insert(frame.stream, State::Cancelled);
+            }
+            let frame = [frame];
+            if reactions.0 == Accepts {
+                reactions.0 = self.ours.send(&frame);
+            }
+            if reactions.1 == Accepts {
+                reactions.1 = self.theirs.send(&frame);
+            }
+            if let (Resets(_), Resets(_)) = reactions {
+                self.streams.insert(frame[0].stream, State::Reset);
+                break;
+            }
+        }
+        (name, reactions.0, reactions.1)
+    }
+
+    fn compare_requests(&self) {
+        let seed = self.seed;
+        assert!(self.ours.server.delivered() == self.theirs.server.delivered(), "seed {seed}");
+        assert_eq!(self.ours.acknowledged, self.theirs.acknowledged, "seed {seed}");
+    }
+
+    fn compare_responses(&self) {
+        assert!(self.ours.responses == self.theirs.responses, "seed {}", self.seed);
+    }
+}
+
+fn runs(ordinary: u64) -> u64 {
+    if std::env::var_os("CORACLE_LONG").is_some() { 20 * ordinary } else { ordinary }
+}
+
+/// The connection's window is large, so both servers must have sent the same after each frame.
+#[test]
+fn h2_reacts_equally_to_valid_and_invalid_frames() {
+    let mut differences = BTreeMap::new();
+    for seed in 0..runs(1_000) {
+        let mut run = Run::new(seed);
+        run.send(&[window(0, 1 << 30)]);
+        for _ in 0..STEPS {
+            if run.random.random_ratio(1, 15) {
+                let (name, ours, theirs) = run.fault();
+                if ours != theirs {
+                    differences.entry((name, ours, theirs)).or_insert(seed);
+                }
+                // After the last of these faults, no further stream can be opened.
+                if ours != theirs || matches!(ours, Closes(_)) || name.starts_with("5.1.2") {
+                    break;
+                }
+            } else {
+                run.step();
+            }
+            run.compare_requests();
+            run.compare_responses();
+        }
+    }
+    for permitted in PERMITTED {
+        assert!(differences.remove(permitted).is_some(), "no longer differs: {permitted:?}");
+    }
+    assert!(differences.is_empty(), "differences, with their seeds: {differences:?}");
+}
+
+/// Streams compete for the connection's window, so the responses are equal only in the end.
+#[test]
+fn h2_sends_the_same_responses_through_a_small_window() {
+    for seed in 0..runs(200) {
+        let mut run = Run::new(seed);
+        for _ in 0..2 * STEPS {
+            run.step();
+        }
+        run.send(&[window(0, 1 << 30), setting(4, 1 << 30)]);
+        run.compare_requests();
+        for (stream, state) in &run.streams {
+            assert!(*state != State::Sent || run.is_answered(*stream), "seed {seed}");
+            if *state == State::Cancelled {
+                run.ours.responses.remove(stream);
+                run.theirs.responses.remove(stream);
+            }
+        }
+        run.compare_responses();
+    }
+}
