@@ -27,7 +27,7 @@ use serde_json::Value;
 use crate::browser::Visit;
 use crate::run::{Beside, Steps, capture, cargo, run};
 use crate::wasm::Build;
-use crate::{build, dist, edge, paths, released, scripts, setup, sim, www};
+use crate::{build, dist, edge, fuzz, paths, released, scripts, setup, sim, www};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -57,6 +57,8 @@ enum Part {
     Browser,
     /// A hundred simulated clusters with faults
     Sim,
+    /// A minute of fuzzing the HTTP/2 server; only by name or with --long
+    Fuzz,
     /// Real members of Coracle and etcd under lasting faults; only by name or with --long
     Lasting,
     /// Patroni and Kubernetes through a move from etcd and back; only by name or with --long
@@ -65,6 +67,8 @@ enum Part {
     Dist,
 }
 
+/// The parts that run only by name or with `--long`.
+const LONG_PARTS: [Part; 4] = [Part::Fuzz, Part::Lasting, Part::Applications, Part::Dist];
 /// Test binaries that have their own command below. The part `native` runs all others.
 const SEPARATE_TESTS: [&str; 6] = ["source", "processes", "long", "rolling", "edge", "page"];
 /// The modules of the test binary `long` that are parts of their own.
@@ -76,7 +80,7 @@ const TESTS_PER_CORE: usize = 3;
 /// Runs the parts; prints their durations and what did not run, also after a failure.
 pub(crate) fn test(options: &Options) -> Result<()> {
     let is_wanted = |part: &Part| match options.parts.is_empty() {
-        true => options.long || ![Part::Lasting, Part::Applications, Part::Dist].contains(part),
+        true => options.long || !LONG_PARTS.contains(part),
         false => options.parts.contains(part),
     };
     let (mut steps, mut outcome, mut not_run) = (Steps::default(), Ok(()), Vec::new());
@@ -146,6 +150,7 @@ impl Part {
                 visit.set_environment(&mut tests);
                 run(tests.args(["--test", "page", "--", "--include-ignored"]))
             }
+            Part::Fuzz => fuzz::fuzz(&fuzz::Options::default()),
             Part::Lasting => {
                 run(tests_with_processes("long", is_long)?.args([LASTING, "--nocapture"]))
             }

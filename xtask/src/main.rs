@@ -5,6 +5,7 @@
 //! | `cargo xtask demo` | serves the laboratory and runs three members, until Ctrl-C |
 //! | `cargo xtask test` | runs all checks and tests, and installs what they need |
 //! | `cargo xtask sim` | tests whole clusters with faults from a seed, in virtual time |
+//! | `cargo xtask fuzz` | searches for input that breaks the HTTP/2 server |
 //! | `cargo xtask bench` | compares the speed of Coracle and etcd |
 //! | `cargo xtask www` | builds the laboratory's page in `www/dist`, for any web server |
 //! | `cargo xtask edge` | runs a store in a Durable Object with `workerd`, until Ctrl-C |
@@ -23,6 +24,7 @@ mod check;
 mod demo;
 mod dist;
 mod edge;
+mod fuzz;
 mod health;
 mod lessons;
 mod offline;
@@ -58,6 +60,8 @@ enum Command {
     Test(check::Options),
     /// Test whole clusters with faults from a seed, in virtual time.
     Sim(sim::Options),
+    /// Search for input that breaks the HTTP/2 server.
+    Fuzz(fuzz::Options),
     /// Compare the speed of Coracle and etcd, and write docs/benchmarks.md.
     Bench(bench::Options),
     /// Build the laboratory's page in www/dist, for any web server.
@@ -85,6 +89,7 @@ fn execute(command: Command) -> Result<()> {
         Command::Demo(options) => demo::demo(&options),
         Command::Test(options) => check::test(&options),
         Command::Sim(options) => sim::sim(&options),
+        Command::Fuzz(options) => fuzz::fuzz(&options),
         Command::Bench(options) => bench::bench(&options),
         Command::Www(options) => www::www(&options),
         Command::Edge(options) => edge::edge(&options),

@@ -167,7 +167,7 @@ fn located(name: &str) -> Result<PathBuf> {
 }
 
 /// Installs the packages of those programs that are not on `PATH`.
-fn programs(wanted: &[(&str, &str)]) -> Result<()> {
+pub(crate) fn programs(wanted: &[(&str, &str)]) -> Result<()> {
     let mut missing: Vec<&str> = wanted
         .iter()
         .filter(|(program, _)| paths::program(program).is_none())

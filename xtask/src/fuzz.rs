@@ -1,0 +1,61 @@
+//! `cargo xtask fuzz`: runs the fuzz target of the HTTP/2 server with libFuzzer.
+//!
+//! The stable compiler can measure coverage, so neither a nightly compiler nor cargo-fuzz is
+//! needed. These would add AddressSanitizer, but `crates/http2` has no unsafe code.
+
+use std::fs;
+use std::path::PathBuf;
+
+use anyhow::Result;
+
+use crate::run::{cargo, run};
+use crate::{paths, setup};
+
+/// The flags with which cargo-fuzz measures coverage, and the checks of a debug build.
+const FLAGS: [&str; 7] = [
+    "-Cpasses=sancov-module",
+    "-Cllvm-args=-sanitizer-coverage-level=4",
+    "-Cllvm-args=-sanitizer-coverage-inline-8bit-counters",
+    "-Cllvm-args=-sanitizer-coverage-pc-table",
+    "-Cllvm-args=-sanitizer-coverage-trace-compares",
+    "-Cdebug-assertions",
+    "-Ccodegen-units=1",
+];
+const SECONDS: u32 = 60;
+
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// How long to search for a failure.
+    #[arg(long, default_value_t = SECONDS, value_parser = clap::value_parser!(u32).range(1..))]
+    seconds: u32,
+    /// Run only the input in this file, which an earlier failure has written.
+    #[arg(long, value_name = "FILE", conflicts_with = "seconds")]
+    input: Option<PathBuf>,
+}
+
+impl Default for Options {
+    fn default() -> Options {
+        Options { seconds: SECONDS, input: None }
+    }
+}
+
+/// Builds the target and runs it. It continues with the inputs that earlier runs have found.
+pub(crate) fn fuzz(options: &Options) -> Result<()> {
+    // libFuzzer is written in C++.
+    setup::programs(&[("c++", "g++")])?;
+    let folder = paths::target().join("fuzz");
+    let corpus = folder.join("corpus");
+    fs::create_dir_all(&corpus)?;
+    let mut command = cargo();
+    command.env("RUSTFLAGS", FLAGS.join(" "));
+    command.args(["run", "--release", "--locked", "--manifest-path=crates/http2/fuzz/Cargo.toml"]);
+    // With an explicit target, the flags do not apply to build scripts, which have no libFuzzer.
+    command.args(["--target=host-tuple", "--target-dir"]).arg(&folder);
+    command.args(["--", "-timeout=10", "-verbosity=0", "-print_final_stats=1"]);
+    command.arg(format!("-artifact_prefix={}/", folder.display()));
+    match &options.input {
+        Some(input) => command.arg(std::path::absolute(input)?),
+        None => command.arg(format!("-max_total_time={}", options.seconds)).arg(corpus),
+    };
+    run(&mut command)
+}
