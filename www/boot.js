@@ -93,7 +93,8 @@ const engine = (script) => {
   try {
     // Frames, lessons and scenarios do not use the disks of the visitor's own cluster.
     const hasOwnCluster = isEmbedded || /lesson=|scenario=/.test(location.hash);
-    const name = hasOwnCluster ? "conductor-in-memory" : "conductor";
+    const usual = hasOwnCluster ? "conductor-in-memory" : "conductor";
+    const name = /lesson=/.test(location.hash) ? "conductor-for-lesson" : usual;
     const worker = new Worker(script, { type: "module", name });
     worker.onmessage = ({ data }) => early.push(data);
     // The event has no message if the script cannot be loaded, for example in browsers without

@@ -29,6 +29,8 @@ const BREATH_MS: f64 = 8.0;
 /// At full speed, the loop waits this long after a command has ended, so that a script can react at
 /// almost the same virtual time.
 const REPLY_MS: f64 = 10.0;
+/// If a lesson has not started its cluster after this many milliseconds, the usual one starts.
+const START_WAIT_MS: f64 = 2_000.0;
 /// The time limit of a wait that only a request ends.
 const FOREVER_MS: f64 = 1e9;
 
@@ -72,8 +74,9 @@ impl Inbox {
     }
 }
 
-/// Starts the loop. `disks` is where the disks are stored, if the browser permits it.
-pub(super) fn main(disks: StorageKind) {
+/// Starts the loop. `disks` is where the disks are stored, if the browser permits it. With
+/// `expects_start`, the page will replace the first cluster at once.
+pub(super) fn main(disks: StorageKind, expects_start: bool) {
     scope::on_panic(|panic| {
         tell(vec![Report::Fatal(End::Broken(panic))]);
     });
@@ -86,6 +89,9 @@ pub(super) fn main(disks: StorageKind) {
     spawn_local(async move {
         let settings = Settings { storage: disks, ..Settings::default() };
         let mut host = Host::start(inbox, false, settings).await;
+        if expects_start {
+            host.await_start().await;
+        }
         while host.turn().await {}
     });
 }
@@ -153,6 +159,18 @@ impl Host {
             breathed: scope::now(),
             settled: false,
             answered: false,
+        }
+    }
+
+    /// Waits for the page's own cluster, because loading the nodes of one that it replaces would
+    /// delay it.
+    async fn await_start(&mut self) {
+        let end = scope::now() + START_WAIT_MS;
+        while scope::now() < end && !self.conductor.skip_to_start() {
+            self.inbox.wait(end - scope::now()).await;
+            for request in self.inbox.requests.take() {
+                self.request(request).await;
+            }
         }
     }
 

@@ -28,12 +28,15 @@ use crate::protocol::StorageKind;
 /// The names of the conductor's worker: with disks in the browser's file system, and without.
 pub const CONDUCTOR: &str = "conductor";
 pub const CONDUCTOR_IN_MEMORY: &str = "conductor-in-memory";
+/// The same for a page that opens with a lesson, which starts a cluster of its own.
+pub const CONDUCTOR_FOR_LESSON: &str = "conductor-for-lesson";
 
 /// The start of every worker.
 pub fn main() {
     match scope::worker().name().as_str() {
-        CONDUCTOR => conductor::main(StorageKind::Browser),
-        CONDUCTOR_IN_MEMORY => conductor::main(StorageKind::Memory),
+        CONDUCTOR => conductor::main(StorageKind::Browser, false),
+        CONDUCTOR_IN_MEMORY => conductor::main(StorageKind::Memory, false),
+        CONDUCTOR_FOR_LESSON => conductor::main(StorageKind::Memory, true),
         _ => node::main(),
     }
 }

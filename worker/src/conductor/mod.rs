@@ -245,6 +245,18 @@ impl Conductor {
         conductor
     }
 
+    /// Carries out a queued [`Request::Start`] at once; returns false if there is none. Only before
+    /// the first tasks, whose nodes are then never started.
+    pub fn skip_to_start(&mut self) -> bool {
+        let place = self.requests.iter().position(|it| matches!(it, Request::Start { .. }));
+        let Some(Request::Start { settings }) = place.and_then(|at| self.requests.remove(at))
+        else {
+            return false;
+        };
+        self.start_over(Boot { settings, ..Boot::default() }, self.pace.speed);
+        true
+    }
+
     /// Queues a request of the page. The conductor carries it out between two rounds.
     pub fn request(&mut self, request: Request) {
         self.requests.push_back(request);
