@@ -21,7 +21,8 @@
 //!   the log's content is unknown, so all further writes are refused: the member must stop and read
 //!   the log again. (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020.)
 //! * After the last record there are only zeroes, which are written ahead in steps. So a sync need
-//!   not change the file's length and extents, and recovery can tell the end from damage.
+//!   not change the file's length and extents, and recovery can tell the end from damage. After
+//!   large records the zeroes are a hole in the file.
 //! * A segment is begun only when all earlier ones are durable, and its `Start` is durable before
 //!   the next record is written. So only the newest segment can have a torn tail.
 //! * Opening the log removes a torn tail durably, and writes the last unconfirmed records again
@@ -52,6 +53,9 @@ const FORMAT: u32 = 1;
 const START_BYTES: usize = 8;
 /// Zeroes are written in pieces of at most this many bytes.
 const ZERO_PIECE: u64 = 256 * 1024;
+/// After a record of this many bytes, no zeroes are written ahead: for such records, writing every
+/// byte twice costs more than the syncs that allocate blocks.
+const LARGE_RECORD: usize = 2_000;
 
 /// Sizes, in bytes.
 #[derive(Clone, Debug)]
@@ -227,16 +231,21 @@ impl Wal {
         let written = self.file.write_at(start, bytes);
         written.map_err(|error| io_error("write", self.newest, error))?;
         if end > self.zeroed_to {
-            self.zero_ahead(end)?;
+            self.zero_ahead(end, batch.largest_record() >= LARGE_RECORD)?;
         }
         self.end = end;
         Ok(())
     }
 
-    /// Writes zeroes from `from` to the next step, but not beyond the segment's size limit.
-    fn zero_ahead(&mut self, from: u64) -> Result<(), Fatal> {
+    /// Writes zeroes from `from` to the next step, but not beyond the segment's size limit. With
+    /// `sparse`, it only extends the file, which also reads as zeroes.
+    fn zero_ahead(&mut self, from: u64, sparse: bool) -> Result<(), Fatal> {
         let step = self.options.preallocate_bytes.max(1);
         let to = from.next_multiple_of(step).min(self.options.segment_bytes).max(from);
+        self.zeroed_to = to;
+        if sparse {
+            return self.file.set_len(to).map_err(|error| io_error("write", self.newest, error));
+        }
         let zeroes = vec![0; (to - from).min(ZERO_PIECE) as usize];
         let mut at = from;
         while at < to {
@@ -245,7 +254,6 @@ impl Wal {
             written.map_err(|error| io_error("write", self.newest, error))?;
             at += piece.len() as u64;
         }
-        self.zeroed_to = to;
         Ok(())
     }
 

@@ -154,6 +154,16 @@ impl Batch {
         self.records.is_empty()
     }
 
+    /// Makes room for `bytes` more.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.bytes.reserve(bytes);
+    }
+
+    /// The length of the longest payload, in bytes.
+    pub(super) fn largest_record(&self) -> usize {
+        self.records.iter().map(|record| record.length).max().unwrap_or(0)
+    }
+
     /// Removes all records; keeps at most `keep` bytes of the buffer.
     pub fn clear(&mut self, keep: usize) {
         self.bytes.clear();

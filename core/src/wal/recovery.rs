@@ -60,11 +60,13 @@ pub(super) fn recover(
 ) -> Result<Option<NewestSegment>, Fatal> {
     let numbers = segment_numbers(disk)?;
     let mut last: Option<Opened> = None;
+    // One buffer for all segments, because new memory costs more than reading into it.
+    let mut bytes = Vec::new();
     for (at, number) in numbers.iter().enumerate() {
         if let Some(last) = last.as_ref().filter(|last| last.number + 1 != *number) {
             return Err(corrupt(last.number + 1, 0u64, "the segment is missing"));
         }
-        let (file, bytes) = read_segment(disk, *number)?;
+        let file = read_segment(disk, *number, &mut bytes)?;
         let mut scanner = Scanner::new(&bytes, *number);
         let Some(start) = scanner.next() else {
             let newest = at + 1 == numbers.len();

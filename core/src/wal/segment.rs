@@ -113,17 +113,21 @@ pub(super) fn remove_segment(disk: &dyn Disk, number: u64) -> Result<(), Fatal> 
     disk.remove(&segment_name(number)).map_err(|error| io_error("remove", number, error))
 }
 
-/// Opens an existing segment and reads all of it.
+/// Opens an existing segment and replaces `bytes` by all of it.
 pub(super) fn read_segment(
     disk: &dyn Disk,
     number: u64,
-) -> Result<(Arc<dyn File>, Vec<u8>), Fatal> {
-    let read = || {
+    bytes: &mut Vec<u8>,
+) -> Result<Arc<dyn File>, Fatal> {
+    let mut read = || {
         let file = disk.open(&segment_name(number), false)?;
         let length = usize::try_from(file.len()?).map_err(io::Error::other)?;
-        let mut bytes = vec![0; length];
-        file.read_exact_at(0, &mut bytes)?;
-        Ok((file, bytes))
+        match length <= bytes.capacity() {
+            true => bytes.resize(length, 0),
+            false => *bytes = vec![0; length],
+        }
+        file.read_exact_at(0, bytes)?;
+        Ok(file)
     };
     read().map_err(|error| io_error("read", number, error))
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::super::types::{Entry, LogId, Vote};
 use super::metrics::Counters;
 use super::record::{
-    Change, LogBase, push_committed, push_entry, push_purge, push_truncate, push_vote,
+    Change, LogBase, entry_bytes, push_committed, push_entry, push_purge, push_truncate, push_vote,
 };
 use crate::bugs::{Bug, is_on};
 use crate::error::Fatal;
@@ -52,7 +52,7 @@ impl Writer {
     /// entries.
     pub(super) fn write<'a>(
         &mut self,
-        requests: impl Iterator<Item = &'a Request>,
+        requests: impl Iterator<Item = &'a Request> + Clone,
         committed: Option<LogId>,
         clock: &dyn Fn() -> Duration,
         counters: &Counters,
@@ -62,6 +62,12 @@ impl Writer {
         let mut ids = Vec::new();
         let mut count = 0;
         self.batch.clear(KEPT_BUFFER_BYTES);
+        // Otherwise a growing buffer would copy large entries several times.
+        let entries = requests.clone().flat_map(|request| match request {
+            Request::Append(entries) => &entries[..],
+            _ => &[],
+        });
+        self.batch.reserve(entries.map(entry_bytes).sum());
         for request in requests {
             self.push(request, &mut ids);
             count += 1;
