@@ -10,16 +10,19 @@
 //!   node then finds all proposals of a turn together, and writes and syncs them together.
 //! - An announcement wakes one task of the other thread, which wakes all tasks in the inbox.
 //!
+//! A task that does long work in steps wakes itself after each. tokio would run 61 such steps
+//! before it looks at its sockets, so the task is deferred until it has done that.
+//!
 //! Threads without turns, such as those of disks, announce at once.
 
 use std::cell::RefCell;
 use std::future::{Future, poll_fn};
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::task::AtomicWaker;
 use tokio::runtime::{Builder, Runtime};
@@ -32,6 +35,9 @@ const MOST_WAKES: usize = 64;
 const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 /// A turn announces its wakes after so many polls of its tasks, because it may go on for long.
 const MOST_POLLS: usize = 32;
+
+/// A poll of this length, after which the task is ready again, counts as a step of long work.
+const LONG_POLL: Duration = Duration::from_micros(100);
 
 /// Tasks of one thread that other threads have woken.
 #[derive(Default)]
@@ -172,6 +178,8 @@ struct InTurns<F> {
     task: Arc<Task>,
     /// A waker of `task`.
     waker: Waker,
+    /// Whether the last poll was a step of long work.
+    has_stepped: bool,
 }
 
 struct Task {
@@ -179,14 +187,17 @@ struct Task {
     /// tokio's waker of the task.
     waker: AtomicWaker,
     is_in_inbox: AtomicBool,
+    /// Whether its own thread has woken it since its last poll began.
+    is_woken_here: AtomicBool,
 }
 
 impl<F> InTurns<F> {
     fn new(future: F, inbox: Arc<Inbox>) -> InTurns<F> {
         let waker = AtomicWaker::new();
-        let task = Arc::new(Task { inbox, waker, is_in_inbox: AtomicBool::new(false) });
+        let (is_in_inbox, is_woken_here) = Default::default();
+        let task = Arc::new(Task { inbox, waker, is_in_inbox, is_woken_here });
         let waker = Waker::from(task.clone());
-        InTurns { future: Box::pin(future), task, waker }
+        InTurns { future: Box::pin(future), task, waker, has_stepped: false }
     }
 }
 
@@ -195,8 +206,18 @@ impl<F: Future> Future for InTurns<F> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         self.task.waker.register(cx.waker());
-        let InTurns { future, waker, .. } = &mut *self;
+        let InTurns { future, waker, task, has_stepped } = &mut *self;
+        if std::mem::take(has_stepped) {
+            announce();
+            // Its first poll defers the waker.
+            if pin!(tokio::task::yield_now()).poll(cx).is_pending() {
+                return Poll::Pending;
+            }
+        }
+        task.is_woken_here.store(false, Ordering::Relaxed);
+        let begin = Instant::now();
         let output = future.as_mut().poll(&mut Context::from_waker(waker));
+        *has_stepped = task.is_woken_here.load(Ordering::Relaxed) && begin.elapsed() >= LONG_POLL;
         let is_long = TURN.with_borrow_mut(|turn| {
             turn.as_mut().is_some_and(|turn| {
                 turn.polls += usize::from(!turn.filled.is_empty());
@@ -227,7 +248,10 @@ impl Wake for Task {
         // An error means that this thread is ending.
         let woken = TURN.try_with(|turn| turn.borrow_mut().as_mut().map(|turn| turn.wake(self)));
         match woken.ok().flatten() {
-            Some(Woken::Here) => self.waker.wake(),
+            Some(Woken::Here) => {
+                self.is_woken_here.store(true, Ordering::Relaxed);
+                self.waker.wake();
+            }
             Some(Woken::Later) => {}
             Some(Woken::Now) => announce(),
             None => {
