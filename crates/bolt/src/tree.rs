@@ -120,6 +120,15 @@ impl Tree {
         self.leaf.push(u64::from(flags), key, value);
     }
 
+    /// As [`Tree::put`] with a value of `length` zeroes.
+    pub(crate) fn measure(&mut self, key: &[u8], length: usize, pages: &mut Pages) {
+        if self.leaf.is_full_for(key.len() + length, 1) {
+            self.close_leaf(pages);
+        }
+        self.leaf.push(0, key, &[]);
+        self.leaf.data.resize(self.leaf.data.len() + length, 0);
+    }
+
     fn close_leaf(&mut self, pages: &mut Pages) {
         let child = pages.add(LEAF, &self.leaf);
         let first = self.leaf.first_key().to_vec();

@@ -109,21 +109,34 @@ impl Writer {
 
     /// Adds an entry to the open bucket.
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> Result<(), WriteError> {
+        self.accept(key, value.len())?;
+        self.tree.put(0, key, value, &mut self.pages);
+        Ok(())
+    }
+
+    /// Adds an entry whose value has `length` bytes, for a writer that only measures.
+    pub fn measure(&mut self, key: &[u8], length: usize) -> Result<(), WriteError> {
+        self.accept(key, length)?;
+        self.tree.measure(key, length, &mut self.pages);
+        Ok(())
+    }
+
+    /// Checks the next entry, whose value has `length` bytes.
+    fn accept(&mut self, key: &[u8], length: usize) -> Result<(), WriteError> {
         if self.bucket.is_none() {
             return Err(WriteError::NoBucket);
         }
         if key.is_empty() || key.len() > LONGEST_KEY {
             return Err(WriteError::Key(key.len()));
         }
-        if value.len() > LONGEST_VALUE {
-            return Err(WriteError::Value(value.len()));
+        if length > LONGEST_VALUE {
+            return Err(WriteError::Value(length));
         }
         if key <= self.last_key.as_slice() {
             return Err(WriteError::Order("keys"));
         }
         self.last_key.clear();
         self.last_key.extend_from_slice(key);
-        self.tree.put(0, key, value, &mut self.pages);
         Ok(())
     }
 
