@@ -176,6 +176,15 @@ impl Code {
     }
 }
 
+impl Error {
+    /// The error for a response that was ended to free memory or space on the disk.
+    pub(crate) fn read_too_slowly() -> Error {
+        let text = "etcdserver: the response was ended because the client read it too slowly, and \
+                    the server needs its memory or disk space; try again";
+        Error::Other(Code::ResourceExhausted, text.to_owned())
+    }
+}
+
 impl std::fmt::Display for Error {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.message())

@@ -20,6 +20,14 @@ pub enum KeyRange<K> {
 pub(crate) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 impl<K: AsRef<[u8]>> KeyRange<K> {
+    pub fn borrowed(&self) -> KeyRange<&[u8]> {
+        match self {
+            KeyRange::Key(key) => KeyRange::Key(key.as_ref()),
+            KeyRange::Between(from, end) => KeyRange::Between(from.as_ref(), end.as_ref()),
+            KeyRange::From(from) => KeyRange::From(from.as_ref()),
+        }
+    }
+
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {
             KeyRange::Key(only) => key == only.as_ref(),

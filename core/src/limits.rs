@@ -29,6 +29,32 @@ pub const MAX_LEASE_CHECKPOINT_BATCH: usize = 1_000;
 pub const RANGE_SLICE_KEYS: usize = 1_000;
 /// Values that a range reads under one lock of the backend.
 pub const RANGE_SLICE_VALUES: usize = 128;
+/// How often a read of the newest state starts again because a compaction overtook it.
+pub const READ_ATTEMPTS: usize = 8;
+/// Bytes of values that a range reads before it lets other requests run, and the size of the pieces
+/// in which a long response is sent.
+pub const RANGE_STEP_BYTES: usize = 256 * 1024;
+/// The memory for all long responses together, in bytes. One response may exceed it.
+pub const RESPONSE_BUDGET_BYTES: usize = 256 * 1024 * 1024;
+/// A response that needs no more memory than this does not wait for the budget, in bytes.
+pub const UNBUDGETED_BYTES: usize = 1024 * 1024;
+/// How long a response waits for the budget before it is refused.
+pub const RESPONSE_BUDGET_WAIT: Duration = Duration::from_secs(60);
+/// A response of which the client takes nothing for this long is ended if others wait for its
+/// memory.
+pub const RESPONSE_STALL: Duration = Duration::from_secs(5);
+/// So is a response that its client has not read completely after this time.
+pub const RESPONSE_TURN: Duration = Duration::from_secs(20);
+/// A stored key-value of this many bytes is kept in the backend's file of values.
+pub const LARGE_VALUE_BYTES: usize = 1_500;
+/// An entry that takes as long as deleting this many keys is not applied on the thread that sends
+/// heartbeats. A shorter one stays there, because the other thread may be in a flush.
+pub const LONG_APPLY_KEYS: usize = 4_096;
+/// The changes of one revision whose events are kept while it is written. The events of a larger
+/// revision are made only if a watcher needs them.
+pub const KEPT_EVENTS: usize = 16 * 1024;
+/// Keys and changes that a catch-up visits in the index before it reads the history in order.
+pub const WATCH_INDEX_LOOKS: usize = 32 * 1024;
 /// Key-values in the first message of a streamed range.
 pub const RANGE_STREAM_FIRST: usize = 10;
 /// Values that a streamed range reads at once while it does not know their size yet.
@@ -63,7 +89,7 @@ pub const MAX_PASSWORD_BYTES: usize = 72;
 /// Revisions that the watch hub keeps in memory.
 pub const WATCH_RING_REVISIONS: usize = 4_096;
 /// Bytes of events that the watch hub keeps in memory.
-pub const WATCH_RING_BYTES: usize = 16 * 1024 * 1024;
+pub const WATCH_RING_BYTES: usize = 8 * 1024 * 1024;
 /// Bytes of events that a watch stream processes at once; a single revision may exceed this.
 pub const WATCH_BATCH_BYTES: usize = 2 * 1024 * 1024;
 /// The same for watchers that accept fragments, because a batch becomes one response.

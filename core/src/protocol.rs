@@ -15,7 +15,7 @@
 //! After this entry, members cannot return to an older release. If a member is replaced by an older
 //! release while the protocol changes, it stops at `ProtocolSet`, whose kind or number it does not
 //! know, before it can misread later entries. It also cannot open a state that was written after
-//! the entry, because the protocol's number is the format of the backend's file. Its peers refuse
+//! the entry, because the protocol determines the format of the backend's file. Its peers refuse
 //! its connection, so that it receives no Raft snapshot.
 
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub const OLDEST: u32 = 1;
 /// This release of Coracle, which members tell each other.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// The key in [`Bucket::Cluster`] under which a newer protocol than [`OLDEST`] is stored: 8 bytes,
-/// little-endian, like the format in the backend's file.
+/// little-endian.
 pub(crate) const KEY: &[u8] = b"protocol";
 
 /// The protocol that a member's cluster uses, according to the entries that the member has applied.
@@ -139,8 +139,8 @@ mod tests {
         let Err(refused) = open(&disk) else { panic!("it would be read by halves") };
         assert_eq!(
             refused.to_string(),
-            "db-0000000000000001 was written by a newer release of Coracle (format 2; this one \
-             knows 1): start that release again, or restore a snapshot"
+            "db-0000000000000001 was written by a newer release of Coracle (format 3; this one \
+             knows 2): start that release again, or restore a snapshot"
         );
     }
 
@@ -156,6 +156,6 @@ mod tests {
             restorer.write_chunk(&chunk.unwrap()).unwrap();
         }
         restorer.finish().unwrap();
-        assert!(matches!(open(&received), Err(Fatal::Newer { format: 2, known: 1, .. })));
+        assert!(matches!(open(&received), Err(Fatal::Newer { format: 3, known: 2, .. })));
     }
 }

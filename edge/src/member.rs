@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_core::cluster::MemberIdentity;
-use coracle_core::node::{Node, NodeConfig, StopReason};
+use coracle_core::node::{Limits, Node, NodeConfig, StopReason};
 use coracle_core::platform::step::{Executor, Tag};
 use coracle_core::wal::WalOptions;
 use coracle_gateway::health::HealthCounters;
@@ -31,6 +31,8 @@ pub(crate) const TAG: Tag = 1;
 
 /// Small files, because a start reads the files that are still needed.
 const WAL: WalOptions = WalOptions { segment_bytes: 1024 * 1024, preallocate_bytes: 64 * 1024 };
+/// All values stay in one file, because each further file adds a written row to each flush.
+pub(crate) const LARGE_VALUE_BYTES: usize = usize::MAX;
 /// Log entries between two snapshots, and entries that remain for members that lag behind.
 const SNAPSHOT_ENTRIES: u64 = 2_000;
 const CATCHUP_ENTRIES: u64 = 500;
@@ -338,6 +340,7 @@ pub(crate) fn config(settings: &Settings) -> NodeConfig {
         backend_batch_interval: STATE_INTERVAL,
         wal: WAL,
         backend_cache_bytes: CACHE_BYTES,
+        limits: Limits { large_value_bytes: LARGE_VALUE_BYTES, ..Limits::DEFAULT },
         ..NodeConfig::single(&name(settings.number), &peer_url(settings.number))
     };
     match settings.members {

@@ -346,7 +346,7 @@ fn import(staging: &Staging, config: &NodeConfig) -> Result<(), Error> {
     let database = Database::open(Pages(file)).map_err(refused)?;
     let cluster = cluster(config)?;
     let disk = Arc::new(Staging(staging.0.clone()));
-    let mut import = Import::create(disk).map_err(refused)?;
+    let mut import = Import::create(disk, member::LARGE_VALUE_BYTES).map_err(refused)?;
     let mut count = 0;
     for_each(&database, |bucket, key, value| {
         count += 1;

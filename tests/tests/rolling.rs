@@ -9,14 +9,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use coracle_core::api::etcdserverpb::{
-    AuthUserAddRequest, AuthUserListRequest, MemberAddRequest, MemberListRequest,
-    MemberRemoveRequest, MoveLeaderRequest, StatusRequest,
+    AuthUserAddRequest, AuthUserListRequest, DefragmentRequest, MemberAddRequest,
+    MemberListRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest, RangeRequest,
+    StatusRequest,
 };
 use coracle_core::platform::Disk;
 use coracle_tests::chaos::{Load, LoadOptions};
 use coracle_tests::check::check;
 use coracle_tests::cluster::{Cluster, Kind, http_get};
-use coracle_tests::grpc::{AuthClient, ClusterClient, MaintenanceClient};
+use coracle_tests::grpc::{AuthClient, ClusterClient, KvClient, MaintenanceClient};
 use coracle_tests::local_cluster::{self, LocalCluster};
 use coracle_tests::picture::{Member, Picture};
 use coracle_tests::programs;
@@ -142,15 +143,60 @@ fn the_released_version_does_not_misread_a_newer_protocol() -> Result<()> {
         copy_files(&cluster, "db-", &after.join("member/snap"))
     })?;
     // The texts of commit 0040950, and of later releases.
-    let newer = "was written by a newer release of Coracle (format 2; this one knows 1)";
+    let newer = |format| format!("newer release of Coracle (format {format}; this one knows 1)");
     for (folder, expected) in [
-        (before, ["a committed command of unknown kind", newer]),
-        (after, ["its format is 2, this program knows 1", newer]),
+        (before, ["a committed command of unknown kind", &newer(2)]),
+        (after, ["its format is 3, this program knows 1", &newer(3)]),
     ] {
         let log = log_of_released(folder)?;
         ensure!(expected.iter().any(|text| log.contains(text)), "none of {expected:?}:\n{log}");
     }
     Ok(())
+}
+
+/// A member can return to the release that created its database, also after large values, until it
+/// is defragmented. That release then refuses the database, and leaves it intact.
+#[test]
+#[ignore = "needs a released binary: cargo xtask test upgrade"]
+fn large_values_change_the_format_only_with_a_defragmentation() -> Result<()> {
+    let (mut cluster, runtime) = (Cluster::start(Kind::Released, 1)?, Runtime::new()?);
+    let mut stored = Vec::new();
+    let mut add_value = |cluster: &Cluster, defragments: bool| {
+        runtime.block_on(async {
+            let mut kv = KvClient::connect(cluster.endpoint(0)).await?;
+            let (key, value) = (format!("k{}", stored.len()), vec![stored.len() as u8; 33_000]);
+            stored.push(value.clone());
+            kv.put(PutRequest { key: key.into(), value: value.into(), ..<_>::default() }).await?;
+            if defragments {
+                let mut maintenance = MaintenanceClient::connect(cluster.endpoint(0)).await?;
+                maintenance.defragment(DefragmentRequest {}).await?;
+            }
+            let all = RangeRequest { key: "k".into(), range_end: "l".into(), ..<_>::default() };
+            let found = kv.range(all).await?.into_inner().kvs;
+            ensure!(found.iter().map(|kv| &kv.value).eq(&stored), "a value differs");
+            Ok(())
+        })
+    };
+    let restart_as = |cluster: &mut Cluster, kind| {
+        cluster.replace_program(0, kind);
+        cluster.restart(0).and_then(|()| cluster.wait_healthy())
+    };
+    add_value(&cluster, false)?;
+    for (kind, defragments) in
+        [(Kind::Coracle, false), (Kind::Released, false), (Kind::Coracle, true)]
+    {
+        cluster.stop(0)?;
+        restart_as(&mut cluster, kind)?;
+        add_value(&cluster, defragments)?;
+    }
+    cluster.stop(0)?;
+    let log = log_of_released(&cluster.data_dir(0))?;
+    ensure!(
+        log.contains("its format is 2") || log.contains("(format 2; this one knows 1)"),
+        "{log}"
+    );
+    restart_as(&mut cluster, Kind::Coracle)?;
+    add_value(&cluster, false)
 }
 
 /// Copies the files of node 1 whose names begin with `prefix` into `folder`.

@@ -3,8 +3,6 @@
 
 use std::sync::Arc;
 
-use prost::Message;
-
 use super::*;
 use crate::api::authpb::{Permission, UserAddOptions};
 use crate::api::coraclepb::AuthCommand;
@@ -49,7 +47,7 @@ impl Member {
     fn apply(&mut self, who: &Identity, request: Request) -> Outcome {
         self.index += 1;
         let command = Command { id: self.index, request: Some(request), asker: who.to_asker() };
-        self.applier.apply(self.index, command.encode_to_vec().into()).unwrap().2
+        self.applier.apply(self.index, Ok(command)).unwrap().2
     }
 
     fn change(&mut self, request: AuthRequest) {

@@ -38,9 +38,9 @@ pub(super) fn delete_range_in(
         };
     }
     let deleted = txn.delete_range(&KeyRange::new(&request.key, &request.range_end));
-    for victim in deleted.iter().filter(|victim| victim.lease != 0) {
-        context.leases.detach(victim.lease, &victim.key);
+    for (lease, key) in &deleted.leased {
+        context.leases.detach(*lease, key);
     }
     let header = header(txn.revision());
-    Ok(Ok(DeleteRangeResponse { header, deleted: deleted.len() as i64, prev_kvs }))
+    Ok(Ok(DeleteRangeResponse { header, deleted: deleted.count as i64, prev_kvs }))
 }

@@ -1,11 +1,14 @@
 //! Connects modules of the state that do not know each other: implements the traits of one for the
 //! types of another.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use super::LeaseKeeper;
 use crate::api::mvccpb::KeyValue;
-use crate::error::{Error, Fatal};
+use crate::error::{Answer, Error, Fatal};
+use crate::key_range::KeyRange;
 use crate::lease::Lessor;
 use crate::mvcc::Store;
 use crate::watch::{History, RevisionEvents};
@@ -43,6 +46,16 @@ impl History for Store {
         max_revisions: usize,
     ) -> Result<Result<Vec<RevisionEvents>, Error>, Fatal> {
         Store::events(self, from, max_revisions)
+    }
+
+    fn events_in(
+        &self,
+        ranges: &[KeyRange<&[u8]>],
+        revisions: Range<i64>,
+        max_revisions: usize,
+        max_bytes: usize,
+    ) -> Answer<Option<(Vec<RevisionEvents>, i64)>> {
+        Store::events_in(self, ranges, revisions, max_revisions, max_bytes)
     }
 
     fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {

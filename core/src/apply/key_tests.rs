@@ -90,7 +90,7 @@ impl Lab {
     fn holds(&self, compare: Vec<Compare>) -> bool {
         let request = TxnRequest { compare, ..default() };
         let written = self.txn(request.clone()).unwrap().succeeded;
-        let read = read_only_txn(&self.store, &request).unwrap().unwrap().succeeded;
+        let read = choose_reads(&self.store, self.store.view(), &request).unwrap().unwrap().0;
         assert_eq!(written, read);
         written
     }
@@ -331,9 +331,10 @@ fn txn_10_which_transactions_only_read() {
     lab.set("a", "1");
     let reads = TxnRequest { failure: vec![put_op("a", "2")], ..only(vec![range_op("a", 0)]) };
     assert!(!is_read_only(&reads), "whichever way it goes");
-    let response = read_only_txn(&lab.store, &only(vec![range_op("a", 0)])).unwrap().unwrap();
-    let Some(Response::ResponseRange(range)) = &response.responses[0].response else { panic!() };
-    assert_eq!((range.count, response.header.unwrap().revision), (1, 2));
+    let (request, view) = (only(vec![range_op("a", 0)]), lab.store.view());
+    let (_, ranges) = choose_reads(&lab.store, view, &request).unwrap().unwrap();
+    let range = view.range(ranges[0]).unwrap().unwrap();
+    assert_eq!((range.count, range.header.unwrap().revision), (1, 2));
 }
 
 #[test]

@@ -11,6 +11,7 @@ mod auth;
 mod auth_tests;
 mod compact;
 mod context;
+mod cost;
 mod delete_range;
 mod glue;
 #[cfg(test)]
@@ -27,7 +28,7 @@ pub use context::{ApplyContext, LeaseKeeper};
 pub use delete_range::delete_range;
 pub use permit::Permit;
 pub use put::put;
-pub use txn::{is_read_only, read_only_txn, txn};
+pub use txn::{choose_reads, is_read_only, txn};
 
 use std::fmt;
 use std::sync::Arc;
@@ -45,9 +46,9 @@ use crate::auth::{AuthStore, Identity, LoadedAuth};
 use crate::backend::Backend;
 use crate::bugs::{Bug, is_on};
 use crate::cluster::{Alarms, ClusterVersion, Members, NoVersion};
-use crate::error::{Code, Error, Fatal};
+use crate::error::{Answer, Code, Error, Fatal};
 use crate::lease::Lessor;
-use crate::mvcc::{Committed, Loaded, Store};
+use crate::mvcc::{Changes, Committed, Loaded, Store};
 use crate::quota::Quota;
 use crate::watch::{Hub, RevisionEvents, WatchOptions};
 
@@ -149,17 +150,31 @@ impl Applier {
         Ok(())
     }
 
-    /// Applies the encoded command of entry `index`; returns its identifier, its operation's name
-    /// and its outcome.
-    pub fn apply(&self, index: u64, encoded: Bytes) -> Result<(u64, &'static str, Outcome), Fatal> {
+    /// Applies the command of entry `index`, as [`decode`] has returned it; returns its identifier,
+    /// its operation's name and its outcome.
+    pub fn apply(
+        &self,
+        index: u64,
+        decoded: Result<Command, Error>,
+    ) -> Result<(u64, &'static str, Outcome), Fatal> {
+        self.apply_for(index, decoded, true)
+    }
+
+    /// As [`Applier::apply`]. Unless `is_awaited`, the outcome may lack its key-values.
+    pub fn apply_for(
+        &self,
+        index: u64,
+        decoded: Result<Command, Error>,
+        is_awaited: bool,
+    ) -> Result<(u64, &'static str, Outcome), Fatal> {
         // Every member rejects the same bytes, and so does a member that replays them after a
         // restart.
-        let command = match decode(encoded) {
+        let command = match decoded {
             Ok(command) => command,
             Err(refused) => return Ok((0, UNDECODABLE, Err(refused))),
         };
         let id = command.id;
-        let Some(request) = command.request else {
+        let Some(mut request) = command.request else {
             return Err(unknown_kind());
         };
         let operation = name(&request);
@@ -167,6 +182,10 @@ impl Applier {
         let permit = Permit { auth: &self.auth, leases: &*self.lessor, who: &who };
         if let Err(refused) = permit.command(&request) {
             return Ok((id, operation, Err(refused)));
+        }
+        // After the check of permissions, which depends on what the request reads.
+        if !is_awaited {
+            cost::omit_response(&mut request);
         }
         Ok((id, operation, self.carry_out(index, request)?))
     }
@@ -178,15 +197,15 @@ impl Applier {
         self.quota.judge_applied(self.backend.size(), &request);
         let context = ApplyContext { store: &self.store, leases: &*self.lessor };
         Ok(match request {
-            Request::Put(request) => self.publish(put(&context, &request)?).map(Reply::Put),
+            Request::Put(request) => self.publish(put(&context, &request)?)?.map(Reply::Put),
             Request::DeleteRange(request) => {
-                self.publish(delete_range(&context, &request)?).map(Reply::DeleteRange)
+                self.publish(delete_range(&context, &request)?)?.map(Reply::DeleteRange)
             }
-            Request::Txn(request) => self.publish(txn(&context, &request)?).map(Reply::Txn),
+            Request::Txn(request) => self.publish(txn(&context, &request)?)?.map(Reply::Txn),
             Request::Compaction(request) => compact(&context, &request).map(Reply::Compaction),
             Request::LeaseGrant(request) => self.lease_grant(&request),
             Request::LeaseRevoke(request) => {
-                self.publish(self.lease_revoke(&request)?).map(Reply::LeaseRevoke)
+                self.publish(self.lease_revoke(&request)?)?.map(Reply::LeaseRevoke)
             }
             Request::LeaseCheckpoint(request) => self.lease_checkpoint(&request),
             Request::Alarm(request) => {
@@ -222,13 +241,23 @@ impl Applier {
     }
 
     /// Passes the events of a new revision to the watchers.
-    fn publish<T>(&self, result: Result<(T, Committed), Error>) -> Result<T, Error> {
-        let (response, committed) = result?;
-        if !committed.events.is_empty() {
-            self.hub
-                .publish(RevisionEvents { revision: committed.revision, events: committed.events });
+    fn publish<T>(&self, result: Result<(T, Committed), Error>) -> Answer<T> {
+        let (response, Committed { revision, changes }) = match result {
+            Ok(result) => result,
+            Err(error) => return Ok(Err(error)),
+        };
+        match changes {
+            Changes::Events(events) if events.is_empty() => {}
+            Changes::Events(events) => self.hub.publish(RevisionEvents { revision, events }),
+            Changes::Keys(keys) if self.hub.skip_if_unwatched(revision, &keys) => {}
+            Changes::Keys(keys) => {
+                drop(keys);
+                let events = self.store.events(revision, 1)?.ok().and_then(|mut read| read.pop());
+                let missing = || Fatal::Invariant(format!("revision {revision} has no events"));
+                self.hub.publish(events.ok_or_else(missing)?);
+            }
         }
-        Ok(response)
+        Ok(Ok(response))
     }
 
     /// Rejects what a raised alarm forbids. It is checked here because all members see the same

@@ -17,7 +17,7 @@ fn applier() -> Applier {
 
 fn applier_on(disk: Arc<dyn Disk>) -> Applier {
     // Caches too small to matter: reads go to the disk.
-    let options = BackendOptions { cache_bytes: 64 << 10, recent_bytes: 0 };
+    let options = BackendOptions { cache_bytes: 64 << 10, recent_bytes: 0, ..Default::default() };
     let backend = Arc::new(Backend::open(disk, options).unwrap());
     let members = Arc::new(Members::open(backend.clone()).unwrap());
     Applier::open(backend, members, Quota::new(0), WatchOptions::default()).unwrap()
@@ -38,7 +38,8 @@ fn too_deep() -> Bytes {
 fn txn_04_every_member_rejects_a_committed_command_that_cannot_be_decoded() {
     for encoded in [too_deep(), Bytes::from_static(b"\xffgarbage")] {
         let outcomes = [applier(), applier()].map(|applier| {
-            let applied = applier.apply(1, encoded.clone()).expect("it does not stop the member");
+            let applied =
+                applier.apply(1, decode(encoded.clone())).expect("it does not stop the member");
             assert_eq!(applier.store.current_revision(), 1);
             applied.2
         });
@@ -114,7 +115,7 @@ fn put_all(applier: &Applier, from: u64, value: &str) {
         let (key, value) = (format!("k{n:03}"), value.repeat(1_000));
         let request = pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
         let command = Command { id: n, request: Some(Request::Put(request)), asker: None };
-        applier.apply(from + n, command.encode_to_vec().into()).unwrap().2.unwrap();
+        applier.apply(from + n, Ok(command)).unwrap().2.unwrap();
     }
 }
 
@@ -166,7 +167,7 @@ fn a_member_stops_at_a_protocol_that_it_does_not_know() {
     let set = |protocol| {
         let request = Some(Request::ProtocolSet(ProtocolSet { protocol }));
         let encoded = Command { id: 7, request, asker: None }.encode_to_vec();
-        applier.apply(1, encoded.into())
+        applier.apply(1, decode(encoded.into()))
     };
     assert_eq!(set(1).expect("every release knows it").2, Ok(Reply::ClusterVersion));
     let Err(fatal) = set(2) else { panic!("what follows would be misread") };

@@ -26,9 +26,6 @@ use crate::error::{Answer, Error, Fatal};
 use crate::key_range::{KeyRange, KeySet};
 use crate::mvcc::{Committed, Store, View, WriteTxn};
 
-/// How often a read-only transaction starts again because a compaction overtook it.
-const READ_ATTEMPTS: usize = 8;
-
 /// Applies a validated transaction.
 pub fn txn(context: &ApplyContext<'_>, request: &TxnRequest) -> Answer<(TxnResponse, Committed)> {
     let mut txn = context.store.write();
@@ -50,51 +47,30 @@ pub fn txn(context: &ApplyContext<'_>, request: &TxnRequest) -> Answer<(TxnRespo
     Ok(Ok((response, txn.commit())))
 }
 
-/// Answers a transaction that only reads, at the newest revision (TXN-10).
-///
-/// The request must be [`is_read_only`].
-pub fn read_only_txn(store: &Store, request: &TxnRequest) -> Answer<TxnResponse> {
-    for _ in 1..READ_ATTEMPTS {
-        match read_only_at(store, request)? {
-            Err(Error::Compacted) if !names_revision(request) => continue,
-            answer => return Ok(answer),
-        }
-    }
-    read_only_at(store, request)
+/// Evaluates the compares of a transaction that [`is_read_only`] (TXN-10). Returns whether they
+/// hold, and the ranges to read at `view`.
+pub fn choose_reads<'a>(
+    store: &Store,
+    view: View<'_>,
+    request: &'a TxnRequest,
+) -> Answer<(bool, Vec<&'a RangeRequest>)> {
+    let path = match choose(&view, request)? {
+        Ok(path) => path,
+        Err(error) => return Ok(Err(error)),
+    };
+    store.count_ranges(path.reads() + path.ops.len() as u64);
+    let ranges = path.ops.iter().map(|op| match &op.request {
+        Some(Request::RequestRange(range)) => Ok(range),
+        _ => Err(Fatal::Invariant("a read-only transaction that writes".into())),
+    });
+    let ranges = ranges.collect::<Result<_, _>>()?;
+    Ok(check_ranges(&view, &path).map(|()| (path.succeeded, ranges)))
 }
 
 /// Whether a transaction only reads, whichever branch it takes. A nested one counts as a write.
 pub fn is_read_only(request: &TxnRequest) -> bool {
     let reads = |op: &RequestOp| matches!(op.request, Some(Request::RequestRange(_)));
     request.success.iter().chain(&request.failure).all(reads)
-}
-
-fn read_only_at(store: &Store, request: &TxnRequest) -> Answer<TxnResponse> {
-    let view = &store.view();
-    let path = match choose(view, request)? {
-        Ok(path) => path,
-        Err(error) => return Ok(Err(error)),
-    };
-    store.count_ranges(path.reads() + path.ops.len() as u64);
-    if let Err(error) = check_ranges(view, &path) {
-        return Ok(Err(error));
-    }
-    let responses = execute(&path, &mut |op| match op {
-        Request::RequestRange(range) => Ok(view.range(range)?.map(Response::ResponseRange)),
-        _ => Err(Fatal::Invariant("a read-only transaction that writes".into())),
-    })?;
-    Ok(responses.map(|responses| TxnResponse {
-        header: header(view.revision()),
-        succeeded: path.succeeded,
-        responses,
-    }))
-}
-
-fn names_revision(request: &TxnRequest) -> bool {
-    request.success.iter().chain(&request.failure).any(|op| match &op.request {
-        Some(Request::RequestRange(range)) => range.revision != 0,
-        _ => false,
-    })
 }
 
 fn unchecked(error: Error) -> Fatal {

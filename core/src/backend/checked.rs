@@ -86,6 +86,10 @@ impl File for CheckedFile {
         self.file.len()
     }
 
+    fn allocated(&self) -> Option<u64> {
+        self.file.allocated()
+    }
+
     fn sync(&self) -> io::Result<()> {
         self.file.sync()
     }

@@ -1,4 +1,4 @@
-//! One database file: redb over the platform's files, with a checksum for every value.
+//! One database: a redb file with a checksum for every value, and the file of its large values.
 
 use std::fmt;
 use std::io;
@@ -9,29 +9,36 @@ use redb::{ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition};
 
 use super::checked::CheckedFile;
 use super::layer::Layer;
+use super::record::{CHECKSUM, LOCATOR_MARK, Record, checksum, stored_locator};
 use super::size::Size;
-use super::{Bucket, Entries, Visit, closed, files};
+use super::values::{self, Epoch, Locator, Stored, ValueFile};
+use super::{BackendOptions, Bucket, Entries, PAGE_ENTRIES, Visit, closed, files};
 use crate::error::{Fatal, hex};
 use crate::platform::{Disk, File};
 use crate::protocol;
 
 type Definition = TableDefinition<'static, &'static [u8], &'static [u8]>;
 type Table = ReadOnlyTable<&'static [u8], &'static [u8]>;
+type VisitRecord<'a> = dyn FnMut(&[u8], Record<'_>) -> Result<(), Fatal> + 'a;
 
 /// Information about the file itself: its format and size. The values are numbers in little-endian
 /// bytes, in a table of the same type as all others, because each type of table adds much of redb's
 /// code.
 const ABOUT: Definition = TableDefinition::new("coracle");
 const FORMAT: &[u8] = b"format";
-/// The format of a new file. It changes to the cluster's [`protocol`] in the commit that stores the
-/// protocol.
+/// The format of a new file, which has all values in itself.
 const FIRST_FORMAT: u64 = 1;
+/// The format from the commit on that stores the first [`Locator`].
+const VALUE_FILE_FORMAT: u64 = 2;
+/// Set from that commit on, because a later format does not tell whether there is such a file.
+const HAS_VALUE_FILE: &[u8] = b"value file";
+/// Set in a database that may get such a file. One that an earlier release has created gets none,
+/// so that a member can return to that release. A defragmentation creates a new database.
+const ALLOWS_VALUE_FILE: &[u8] = b"allows value file";
 /// The bytes of all entries, which releases without [`SIZE`] read and update.
 const LIVE_BYTES: &[u8] = b"live bytes";
 /// The record of the file's [`Size`].
 const SIZE: &[u8] = b"size";
-/// The length of the checksum after each value, in bytes.
-pub(super) const CHECKSUM: usize = 4;
 /// If a database has no record of its size, it is computed as if commits of so many entries, or
 /// about so many bytes, had written it.
 const COUNTED_AT_ONCE: usize = 10_000;
@@ -44,13 +51,24 @@ pub(super) struct Database {
     tables: [Table; Bucket::ALL.len()],
     file: Arc<DatabaseFile>,
     size: Size,
+    /// What both files take on the disk.
+    disk_bytes: u64,
+    epoch: Epoch,
 }
 
 struct DatabaseFile {
     redb: redb::Database,
     file: Arc<CheckedFile>,
+    values: ValueFile,
+    large_value_bytes: usize,
     name: String,
     number: u64,
+}
+
+/// The format of a file whose cluster uses `protocol`, if that is newer than the oldest. A release
+/// knows the formats up to that of its newest protocol.
+fn format_of(protocol: u64) -> u64 {
+    protocol + VALUE_FILE_FORMAT - u64::from(protocol::OLDEST)
 }
 
 fn definition(bucket: Bucket) -> Definition {
@@ -66,8 +84,12 @@ fn make_tables(write: &redb::WriteTransaction) -> Result<(), redb::Error> {
 
 impl Database {
     /// Creates file `number` with empty tables, and makes it durable.
-    pub(super) fn create(disk: &dyn Disk, number: u64, cache: usize) -> Result<Database, Fatal> {
-        let file = DatabaseFile::open(disk, number, true, cache)?;
+    pub(super) fn create(
+        disk: Arc<dyn Disk>,
+        number: u64,
+        options: BackendOptions,
+    ) -> Result<Database, Fatal> {
+        let file = DatabaseFile::open(disk, number, true, options)?;
         let mut size = Size::default();
         size.commit(true);
         let created = file.redb.begin_write().map_err(redb::Error::from).and_then(|mut write| {
@@ -75,6 +97,9 @@ impl Database {
             make_tables(&write)?;
             let mut about = write.open_table(ABOUT)?;
             about.insert(FORMAT, &FIRST_FORMAT.to_le_bytes()[..])?;
+            if options.large_value_bytes != usize::MAX {
+                about.insert(ALLOWS_VALUE_FILE, &1_u64.to_le_bytes()[..])?;
+            }
             drop(about);
             write_size(&write, &size)?;
             Ok(write.commit()?)
@@ -84,9 +109,22 @@ impl Database {
     }
 
     /// Opens the complete file `number`.
-    pub(super) fn open(disk: &dyn Disk, number: u64, cache: usize) -> Result<Database, Fatal> {
-        let file = DatabaseFile::open(disk, number, false, cache)?;
+    pub(super) fn open(
+        disk: Arc<dyn Disk>,
+        number: u64,
+        options: BackendOptions,
+    ) -> Result<Database, Fatal> {
+        let mut file = DatabaseFile::open(disk, number, false, options)?;
         file.check_format()?;
+        if file.about(ALLOWS_VALUE_FILE)? == 0 {
+            file.large_value_bytes = usize::MAX;
+        }
+        if file.about(HAS_VALUE_FILE)? != 0 {
+            file.values.open()?;
+            // If only the process crashed, the last commit may be in the page cache alone. The
+            // values that it removed must not be overwritten before it is durable.
+            file.file.sync().map_err(|error| files::failed("syncing", &file.name, error))?;
+        }
         file.complete_tables().map_err(|error| file.failed(error))?;
         let recorded = file.recorded_size().map_err(|error| file.failed(error))?;
         let mut database = Database::read(Arc::new(file), Size::default())?;
@@ -108,7 +146,9 @@ impl Database {
         let Ok(tables) = opened.try_into() else {
             return Err(Fatal::Invariant("a table for each bucket".into()));
         };
-        Ok(Database { tables, file, size })
+        let taken = |file: &dyn File| file.allocated().or_else(|| file.len().ok()).unwrap_or(0);
+        let disk_bytes = taken(&*file.file) + file.values.file().map_or(0, taken);
+        Ok(Database { tables, file, size, disk_bytes, epoch: Epoch::default() })
     }
 
     /// Computes the size, as if everything stored had just been written.
@@ -117,11 +157,11 @@ impl Database {
         for bucket in Bucket::ALL {
             let mut from = Vec::new();
             loop {
-                let page = self.scan(bucket, &from, COUNTED_AT_ONCE, COUNTED_BYTES)?;
+                let page = self.scan_stored(bucket, &from, COUNTED_AT_ONCE, COUNTED_BYTES)?;
                 let Some((last, _)) = page.last() else { break };
                 from = [last, &[0][..]].concat();
                 for (key, value) in &page {
-                    size.add(bucket, key, value.len());
+                    size.add(bucket, key, value.length());
                 }
                 size.commit(true);
             }
@@ -166,6 +206,26 @@ impl Database {
         &self.size
     }
 
+    /// The bytes that the files take on the disk.
+    pub(super) fn disk_bytes(&self) -> u64 {
+        self.disk_bytes
+    }
+
+    /// The size from which this database puts a value into the file of values.
+    pub(super) fn large_value_bytes(&self) -> usize {
+        self.file.large_value_bytes
+    }
+
+    /// The file from which the locators of this commit are read.
+    pub(super) fn values(&self) -> &ValueFile {
+        &self.file.values
+    }
+
+    #[cfg(test)]
+    pub(super) fn format(&self) -> u64 {
+        self.file.about(FORMAT).unwrap()
+    }
+
     /// Commits like releases without [`SIZE`], in a file with or without such a record.
     #[cfg(test)]
     pub(super) fn write_as_before_sizes(&self, recorded: bool) {
@@ -180,12 +240,14 @@ impl Database {
     }
 
     pub(super) fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>, Fatal> {
+        self.find(bucket, key)?.map(|stored| self.file.values.read(stored)).transpose()
+    }
+
+    /// As [`Database::get`], without reading a large value.
+    pub(super) fn find(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Stored>, Fatal> {
         let stored = self.tables[bucket as usize].get(key);
         match stored.map_err(|error| self.file.failed(error.into()))? {
-            Some(stored) => {
-                let value = self.file.verified(bucket, key, stored.value())?;
-                Ok(Some(Bytes::copy_from_slice(value)))
-            }
+            Some(stored) => Ok(Some(self.file.verified(bucket, key, stored.value())?.into())),
             None => Ok(None),
         }
     }
@@ -199,27 +261,79 @@ impl Database {
         limit: usize,
         bytes: usize,
     ) -> Result<Entries, Fatal> {
+        self.file.values.read_all(self.scan_stored(bucket, from, limit, bytes)?)
+    }
+
+    /// As [`Database::scan`], without reading large values.
+    pub(super) fn scan_stored(
+        &self,
+        bucket: Bucket,
+        from: &[u8],
+        limit: usize,
+        bytes: usize,
+    ) -> Result<Vec<(Bytes, Stored)>, Fatal> {
         let entries = self.tables[bucket as usize].range(from..);
         let mut entries = entries.map_err(|error| self.file.failed(error.into()))?;
-        let (mut page, mut read) = (Entries::new(), 0);
+        let (mut page, mut read) = (Vec::new(), 0);
         while page.len() < limit && (page.is_empty() || read < bytes) {
             let Some(entry) = entries.next() else { break };
             let (key, value) = entry.map_err(|error| self.file.failed(error.into()))?;
-            let value = self.file.verified(bucket, key.value(), value.value())?;
-            read += key.value().len() + value.len();
-            page.push((Bytes::copy_from_slice(key.value()), Bytes::copy_from_slice(value)));
+            let value = Stored::from(self.file.verified(bucket, key.value(), value.value())?);
+            read += key.value().len() + value.length();
+            page.push((Bytes::copy_from_slice(key.value()), value));
         }
         Ok(page)
     }
 
     /// Calls `visit` for all entries of a bucket, in key order, until it fails.
     pub(super) fn visit(&self, bucket: Bucket, visit: &mut Visit<'_>) -> Result<(), Fatal> {
+        // Consecutive large values wait here, so that adjacent ones are read together.
+        let (mut waiting, mut buffer) = (Vec::new(), Vec::new());
+        let mut read = |waiting: &mut Vec<(Bytes, Stored)>, visit: &mut Visit<'_>| {
+            let visit = |index: usize, value: &[u8]| visit(&waiting[index].0, value);
+            self.file.values.visit(&values::locators(waiting), &mut buffer, visit)?;
+            waiting.clear();
+            Ok::<_, Fatal>(())
+        };
+        self.visit_records(bucket, &mut |key, record| {
+            if let Record::Locator(locator) = record {
+                waiting.push((Bytes::copy_from_slice(key), Stored::Located(locator)));
+                if waiting.len() < PAGE_ENTRIES {
+                    return Ok(());
+                }
+            }
+            if !waiting.is_empty() {
+                read(&mut waiting, visit)?;
+            }
+            match record {
+                Record::Value(value) => visit(key, value),
+                Record::Locator(_) => Ok(()),
+            }
+        })?;
+        read(&mut waiting, visit)
+    }
+
+    fn visit_records(&self, bucket: Bucket, visit: &mut VisitRecord<'_>) -> Result<(), Fatal> {
         let entries = self.tables[bucket as usize].range::<&[u8]>(..);
         for entry in entries.map_err(|error| self.file.failed(error.into()))? {
             let (key, stored) = entry.map_err(|error| self.file.failed(error.into()))?;
             visit(key.value(), self.file.verified(bucket, key.value(), stored.value())?)?;
         }
         Ok(())
+    }
+
+    /// The locators of all large values.
+    fn locators(&self) -> Result<Vec<Locator>, Fatal> {
+        let mut locators = Vec::new();
+        if self.file.values.file().is_some() {
+            self.visit_records(Bucket::Key, &mut |_, record| {
+                if let Record::Locator(locator) = record {
+                    locators.push(locator);
+                }
+                Ok(())
+            })?;
+        }
+        Ok(locators)
     }
 
     /// Writes `layer` in one durable transaction; returns the database after it.
@@ -249,63 +363,40 @@ impl Database {
         durability: redb::Durability,
     ) -> Result<Database, Fatal> {
         let (file, mut size) = (&self.file, self.size.clone());
+        let is_first_value = file.values.file().is_none();
+        let large = layer.entries(Bucket::Key).values().flatten();
+        let large: Vec<_> = large.filter(|value| value.len() >= file.large_value_bytes).collect();
+        file.values.reclaim();
+        let added = file.values.write(&large, || self.locators())?;
+        let mut removed = Vec::new();
+        if file.file.allocated().is_some() {
+            size.cover(self.disk_bytes);
+        }
         let committed = file.redb.begin_write().map_err(redb::Error::from).and_then(|mut write| {
             // Without two phases, redb could return to an older commit if a page of the newest one
             // is damaged.
             write.set_two_phase_commit(matches!(durability, redb::Durability::Immediate));
             write.set_durability(durability)?;
-            write_layer(&write, layer, &mut size)?;
+            if is_first_value && !added.is_empty() {
+                write.open_table(ABOUT)?.insert(HAS_VALUE_FILE, &1_u64.to_le_bytes()[..])?;
+                raise_format(&write, VALUE_FILE_FORMAT)?;
+            }
+            removed = file.write_layer(&write, layer, added, &mut size)?;
             size.commit(packed);
             write_size(&write, &size)?;
             Ok(write.commit()?)
         });
         committed.map_err(|error| file.failed(error))?;
+        file.values.retire(&self.epoch, removed);
         Database::read(file.clone(), size)
     }
 }
 
-/// The number that the file stores about itself under `name`; 0 if there is none.
-fn about(read: &redb::ReadTransaction, name: &[u8]) -> Result<u64, redb::Error> {
-    Ok(number(read.open_table(ABOUT)?.get(name)?))
-}
-
-/// Writes `layer` into the tables of `write`, and updates `size`.
-fn write_layer(
-    write: &redb::WriteTransaction,
-    layer: &Layer,
-    size: &mut Size,
-) -> Result<(), redb::Error> {
-    let length = |stored: Option<redb::AccessGuard<'_, &[u8]>>| {
-        stored.map(|stored| stored.value().len().saturating_sub(CHECKSUM))
-    };
-    for bucket in Bucket::ALL {
-        if layer.entries(bucket).is_empty() {
-            continue;
-        }
-        let mut table = write.open_table(definition(bucket))?;
-        for (key, value) in layer.entries(bucket) {
-            let Some(value) = value else {
-                if let Some(old) = length(table.remove(&key[..])?) {
-                    size.remove(bucket, key, old);
-                }
-                continue;
-            };
-            // A revision is written only once; in other buckets a write may replace a value.
-            if bucket != Bucket::Key
-                && let Some(old) = length(table.get(&key[..])?)
-            {
-                size.remove(bucket, key, old);
-            }
-            let mut stored = table.insert_reserve(&key[..], value.len() + CHECKSUM)?;
-            stored.as_mut()[..value.len()].copy_from_slice(value);
-            let checksum = checksum(bucket, key, value).to_le_bytes();
-            stored.as_mut()[value.len()..].copy_from_slice(&checksum);
-            size.add(bucket, key, value.len());
-        }
-    }
-    if let Some(Some(protocol)) = layer.entries(Bucket::Cluster).get(protocol::KEY) {
-        write.open_table(ABOUT)?.insert(FORMAT, &protocol[..])?;
-    }
+/// Sets the file's format to `format`, unless it has a later one.
+fn raise_format(write: &redb::WriteTransaction, format: u64) -> Result<(), redb::Error> {
+    let mut about = write.open_table(ABOUT)?;
+    let format = format.max(number(about.get(FORMAT)?));
+    about.insert(FORMAT, &format.to_le_bytes()[..])?;
     Ok(())
 }
 
@@ -322,15 +413,13 @@ fn number(stored: Option<redb::AccessGuard<'_, &'static [u8]>>) -> u64 {
     bytes.map_or(0, u64::from_le_bytes)
 }
 
-/// The checksum of a value. It includes bucket and key, so that a value in the wrong place is
-/// noticed.
-pub(super) fn checksum(bucket: Bucket, key: &[u8], value: &[u8]) -> u32 {
-    let of_place = crc32c::crc32c_append(crc32c::crc32c(&[bucket as u8]), key);
-    crc32c::crc32c_append(of_place, value)
-}
-
 impl DatabaseFile {
-    fn open(disk: &dyn Disk, number: u64, create: bool, cache: usize) -> Result<Self, Fatal> {
+    fn open(
+        disk: Arc<dyn Disk>,
+        number: u64,
+        create: bool,
+        options: BackendOptions,
+    ) -> Result<Self, Fatal> {
         let name = files::name(number);
         let file =
             disk.open(&name, create).map_err(|error| files::failed("opening", &name, error))?;
@@ -344,19 +433,75 @@ impl DatabaseFile {
         let mut builder = redb::Builder::new();
         // Checks every page, unless the file is what a clean stop left. Otherwise redb would trust
         // the pages, and could panic later.
-        let is_unchanged = !create && closed::is_unchanged(disk, number, &file)?;
-        builder.set_cache_size(cache).set_check_integrity_on_open(!is_unchanged);
+        let is_unchanged = !create && closed::is_unchanged(&*disk, number, &file)?;
+        builder.set_cache_size(options.cache_bytes).set_check_integrity_on_open(!is_unchanged);
         let opened = builder.create_with_backend(storage);
         let redb = opened.map_err(|error| redb_failed(&name, error.into()))?;
-        Ok(DatabaseFile { redb, file, name, number })
+        let (values, large_value_bytes) = (ValueFile::new(disk, number), options.large_value_bytes);
+        Ok(DatabaseFile { redb, file, values, large_value_bytes, name, number })
+    }
+
+    /// The number that the file stores about itself under `name`; 0 if there is none.
+    fn about(&self, name: &[u8]) -> Result<u64, Fatal> {
+        let read = || Ok(number(self.redb.begin_read()?.open_table(ABOUT)?.get(name)?));
+        read().map_err(|error| self.failed(error))
+    }
+
+    /// Writes `layer` into the tables of `write`, with the locators `added` in place of its large
+    /// values, and updates `size`. Returns the locators that it has removed.
+    fn write_layer(
+        &self,
+        write: &redb::WriteTransaction,
+        layer: &Layer,
+        added: Vec<Locator>,
+        size: &mut Size,
+    ) -> Result<Vec<Locator>, redb::Error> {
+        let (mut added, mut removed) = (added.into_iter(), Vec::new());
+        for bucket in Bucket::ALL {
+            if layer.entries(bucket).is_empty() {
+                continue;
+            }
+            let mut table = write.open_table(definition(bucket))?;
+            for (key, value) in layer.entries(bucket) {
+                let old = match value {
+                    None => table.remove(&key[..])?,
+                    // A revision is written only once; in other buckets a write may replace a
+                    // value.
+                    Some(_) if bucket == Bucket::Key => None,
+                    Some(_) => table.get(&key[..])?,
+                };
+                if let Some(old) = &old {
+                    let locator = stored_locator(bucket, key, old.value());
+                    let inline = old.value().len().saturating_sub(CHECKSUM);
+                    size.remove(bucket, key, locator.map_or(inline, |locator| locator.length()));
+                    removed.extend(locator);
+                }
+                drop(old);
+                let Some(value) = value else { continue };
+                let is_large = bucket == Bucket::Key && value.len() >= self.large_value_bytes;
+                let locator = is_large.then(|| added.next()).flatten().map(|at| at.encode());
+                let (mark, record) = match &locator {
+                    Some(locator) => (LOCATOR_MARK, &locator[..]),
+                    None => (0, &value[..]),
+                };
+                let mut stored = table.insert_reserve(&key[..], record.len() + CHECKSUM)?;
+                stored.as_mut()[..record.len()].copy_from_slice(record);
+                let checksum = checksum(bucket as u8 + mark, key, record).to_le_bytes();
+                stored.as_mut()[record.len()..].copy_from_slice(&checksum);
+                size.add(bucket, key, value.len());
+            }
+        }
+        if let Some(Some(protocol)) = layer.entries(Bucket::Cluster).get(protocol::KEY) {
+            let protocol = protocol[..].try_into().map_or(0, u64::from_le_bytes);
+            raise_format(write, format_of(protocol))?;
+        }
+        Ok(removed)
     }
 
     /// Fails for a file of a newer release, before it is read or changed.
     fn check_format(&self) -> Result<(), Fatal> {
-        let read = self.redb.begin_read().map_err(redb::Error::from);
-        let format = read.and_then(|read| about(&read, FORMAT));
-        let known = u64::from(protocol::NEWEST);
-        match format.map_err(|error| self.failed(error))? {
+        let known = format_of(protocol::NEWEST.into());
+        match self.about(FORMAT)? {
             0 => Err(self.corrupt("it has no format number".to_owned())),
             format if format > known => {
                 Err(Fatal::Newer { file: self.name.clone(), format, known })
@@ -387,17 +532,15 @@ impl DatabaseFile {
         Ok(size.filter(|size| size.entries() == live_bytes))
     }
 
-    /// The value in `stored`, if its checksum is correct.
+    /// The record in `stored`, if its checksum is correct.
     fn verified<'a>(
         &self,
         bucket: Bucket,
         key: &[u8],
         stored: &'a [u8],
-    ) -> Result<&'a [u8], Fatal> {
-        if let Some((value, sum)) = stored.split_last_chunk::<CHECKSUM>()
-            && u32::from_le_bytes(*sum) == checksum(bucket, key, value)
-        {
-            return Ok(value);
+    ) -> Result<Record<'a>, Fatal> {
+        if let Some(record) = Record::verified(bucket, key, stored) {
+            return Ok(record);
         }
         let (key, bucket) = (hex(key), bucket.name());
         let detail = format!("the value at {key} in '{bucket}' fails its checksum");

@@ -101,13 +101,13 @@ impl Backend {
         }
         let name = files::name(database.number());
         let disk = ReservingDisk::new(self.disk.clone(), &name, database.size().entries())?;
-        Restorer::create(Arc::new(disk)).map(Some)
+        Restorer::create(Arc::new(disk), self.options.large_value_bytes).map(Some)
     }
 
     /// Completes the copy and opens it, or else removes it.
     fn finish_copy(&self, restorer: Restorer) -> Result<Database, DefragmentError> {
         let number = restorer.number();
-        let open = |()| Database::open(&*self.disk, number, self.options.cache_bytes);
+        let open = |()| Database::open(self.disk.clone(), number, self.options);
         restorer.complete().and_then(open).or_else(|cause| {
             // The next start would use a complete copy, which lacks all later flushes.
             files::remove_database(&*self.disk, number).inspect_err(|_| self.fail())?;

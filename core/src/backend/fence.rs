@@ -23,6 +23,7 @@ struct Fence {
     up: RwLock<bool>,
     /// The number of finished reads and changes.
     operations: AtomicU64,
+    written_bytes: AtomicU64,
 }
 
 impl FencedDisk {
@@ -38,6 +39,11 @@ impl FencedDisk {
     /// The number of finished reads and changes.
     pub(super) fn operations(&self) -> u64 {
         self.fence.operations.load(Ordering::Relaxed)
+    }
+
+    /// The bytes of all writes so far.
+    pub(super) fn written_bytes(&self) -> u64 {
+        self.fence.written_bytes.load(Ordering::Relaxed)
     }
 }
 
@@ -89,6 +95,7 @@ impl File for FencedFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.fence.written_bytes.fetch_add(data.len() as u64, Ordering::Relaxed);
         self.fence.pass(|| self.file.write_at(offset, data))
     }
 
@@ -98,6 +105,10 @@ impl File for FencedFile {
 
     fn len(&self) -> io::Result<u64> {
         self.file.len()
+    }
+
+    fn allocated(&self) -> Option<u64> {
+        self.file.allocated()
     }
 
     fn sync(&self) -> io::Result<()> {

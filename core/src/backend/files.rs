@@ -4,6 +4,9 @@
 //! digits>.complete` exists. This mark is created after the database is durable, and removed before
 //! the database, so that after a crash at any moment exactly the marked files are complete.
 //!
+//! `values-<16 hex digits>` has the database's large [values](super::values). It is removed before
+//! the database.
+//!
 //! `closed-<16 hex digits>` is what a clean stop records of the database; see
 //! [`closed`](super::closed). Its name does not begin like the others, because the manual lets
 //! operators find the database as `db-*`.
@@ -15,11 +18,17 @@ use crate::platform::Disk;
 
 const COMPLETE: &str = ".complete";
 const DATABASE: &str = "db-";
+const VALUES: &str = "values-";
 const CLOSED: &str = "closed-";
 
 /// The name of database file `number`.
 pub(super) fn name(number: u64) -> String {
     format!("{DATABASE}{number:016x}")
+}
+
+/// The name of the file with the large values of database file `number`.
+pub(super) fn values(number: u64) -> String {
+    format!("{VALUES}{number:016x}")
 }
 
 /// The name of the record that a clean stop makes of database file `number`.
@@ -66,8 +75,8 @@ pub(super) fn remove_incomplete(disk: &dyn Disk) -> Result<(), Fatal> {
     let names = list(disk)?;
     let complete =
         |name: &str| names.iter().any(|other| other.strip_suffix(COMPLETE) == Some(name));
-    for name in names.iter().filter(|name| number(name).is_some() && !complete(name)) {
-        remove(disk, name)?;
+    for number in names.iter().filter(|name| !complete(name)).filter_map(|name| number(name)) {
+        remove_database(disk, number)?;
     }
     Ok(())
 }
@@ -85,6 +94,7 @@ pub(super) fn remove_below(disk: &dyn Disk, kept: u64) -> Result<(), Fatal> {
 /// Removes database file `number`, complete or not.
 pub(super) fn remove_database(disk: &dyn Disk, number: u64) -> Result<(), Fatal> {
     remove(disk, &(name(number) + COMPLETE))?;
+    remove(disk, &values(number))?;
     remove(disk, &name(number))
 }
 
@@ -94,9 +104,10 @@ fn remove_all(disk: &dyn Disk, is_stale: impl Fn(u64) -> bool) -> Result<(), Fat
     for mark in names.iter().filter(|name| name.strip_suffix(COMPLETE).is_some_and(stale)) {
         remove(disk, mark)?;
     }
-    let is_stale_record = |name: &str| number_after(CLOSED, name).is_some_and(&is_stale);
-    for name in names.iter().filter(|name| stale(name) || is_stale_record(name)) {
-        remove(disk, name)?;
+    for prefix in [CLOSED, VALUES, DATABASE] {
+        for name in names.iter().filter(|name| number_after(prefix, name).is_some_and(&is_stale)) {
+            remove(disk, name)?;
+        }
     }
     Ok(())
 }

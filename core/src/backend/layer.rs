@@ -128,11 +128,11 @@ impl Overlay {
 
     /// Merges the overlay with `stored`, up to the last key that it covers, into at most `limit`
     /// entries of `page`.
-    pub(super) fn merge(
+    pub(super) fn merge<V: From<Bytes>>(
         self,
-        stored: Vec<(Bytes, Bytes)>,
+        stored: Vec<(Bytes, V)>,
         limit: usize,
-        page: &mut Vec<(Bytes, Bytes)>,
+        page: &mut Vec<(Bytes, V)>,
     ) {
         let within = |key: &Bytes| self.horizon.as_ref().is_none_or(|horizon| key <= horizon);
         let mut newer = self.entries.into_iter().take_while(|(key, _)| within(key)).peekable();
@@ -153,7 +153,7 @@ impl Overlay {
             };
             if newer_first {
                 if let Some((key, Some(value))) = newer.next() {
-                    page.push((key, value));
+                    page.push((key, value.into()));
                 }
             } else {
                 page.extend(older.next());

@@ -1,4 +1,4 @@
-//! The backend: the state machine's durable state, in one file that is written in the background.
+//! The backend: the state machine's durable state, in files that are written in the background.
 //!
 //! The WAL makes replies durable, so the backend only needs to contain *some* earlier state,
 //! complete. A put therefore only inserts into a map in memory. From time to time a flush moves
@@ -17,19 +17,21 @@
 //!   read most often.
 //! - Every stored value ends with a CRC-32C over bucket, key and value, because redb does not
 //!   promise to notice damaged pages. A damaged value is a [`Fatal`], never an answer.
-//! - A member's state is one file, `db-<16 hex digits>`. It is complete once an empty file with the
-//!   same name and `.complete` exists, because creating a file is the only atomic step of a
-//!   [`Disk`]. A raft snapshot or a defragmentation writes a new file with a higher number, and a
-//!   crash in between leaves the old one.
+//! - Large values of keys are in a second file, `values-<16 hex digits>`; redb has their places.
+//! - A member's state is one database, `db-<16 hex digits>`. It is complete once an empty file with
+//!   the same name and `.complete` exists, because creating a file is the only atomic step of a
+//!   [`Disk`]. A raft snapshot or a defragmentation writes a new database with a higher number, and
+//!   a crash in between leaves the old one.
 //!
 //! After a failed write the backend refuses further flushes: the file's content is then unknown
 //! until a restart reads it again.
 //!
-//! Opening a file verifies the checksum of every page or, after a clean stop, of the whole file, so
-//! damage that happened while the member was down stops it at start. If a page is damaged while the
-//! member runs, this is noticed when the page is read from the disk, or else at the next start.
+//! Opening a file verifies the checksum of every page or, after a clean stop, of the whole file,
+//! and the store then reads every large value. So damage that happened while the member was down
+//! stops it at start. Later damage is noticed when it is read from the disk, or at the next start.
 
 mod checked;
+mod client_views;
 mod closed;
 mod database;
 mod defragment;
@@ -38,14 +40,19 @@ mod files;
 mod layer;
 pub mod own;
 mod recent;
+mod record;
 mod replace;
 mod reserve;
 mod restore;
 pub mod salvage;
 mod size;
 mod snapshot;
+mod space;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod value_tests;
+mod values;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -53,8 +60,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Rw
 use bytes::Bytes;
 
 use crate::error::Fatal;
+use crate::limits::LARGE_VALUE_BYTES;
 use crate::platform::Disk;
 
+use client_views::ClientViews;
 use database::Database;
 pub use defragment::DefragmentError;
 use defragment::{FileCopy, Writing};
@@ -64,6 +73,7 @@ use recent::Recent;
 pub use replace::{Replaced, Restored};
 pub use restore::Restorer;
 pub use snapshot::{BackendView, Chunks};
+pub use values::{Locator, Stored};
 
 /// A part of the state; the names on disk are etcd's bucket names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -124,18 +134,28 @@ impl Bucket {
     }
 }
 
-/// Memory limits of the backend, besides the writes that wait for a flush.
+/// The backend's limits.
 #[derive(Clone, Copy, Debug)]
 pub struct BackendOptions {
     /// redb's page cache, in bytes.
     pub cache_bytes: usize,
     /// Flushed values of keys that stay in memory, in bytes.
     pub recent_bytes: usize,
+    /// A stored key-value of this many bytes is written to the file of values. With `usize::MAX`,
+    /// a database stays one file in format 1.
+    pub large_value_bytes: usize,
+    /// The quota, by which [`Backend::client_view`] limits the views of clients.
+    pub quota_bytes: Option<u64>,
 }
 
 impl Default for BackendOptions {
     fn default() -> Self {
-        BackendOptions { cache_bytes: 64 << 20, recent_bytes: 8 << 20 }
+        BackendOptions {
+            cache_bytes: 64 << 20,
+            recent_bytes: 8 << 20,
+            large_value_bytes: LARGE_VALUE_BYTES,
+            quota_bytes: None,
+        }
     }
 }
 
@@ -158,6 +178,7 @@ pub struct Backend {
     /// Locked while a new file gets its number, because several new files may be started at the
     /// same time.
     numbering: Mutex<()>,
+    client_views: Mutex<ClientViews>,
     /// Set once the file may differ from what this process assumes.
     failed: AtomicBool,
 }
@@ -246,31 +267,9 @@ impl Contents for Backend {
         limit: usize,
         bytes: usize,
     ) -> Result<Entries, Fatal> {
-        let mut page = Vec::new();
-        let mut from = Bytes::copy_from_slice(from);
-        while page.len() < limit {
-            let (mut overlay, database) = {
-                let state = self.state();
-                let newest_first = [Some(&state.pending), state.flushing.as_deref()];
-                let layers = newest_first.into_iter().flatten();
-                (Overlay::new(layers, bucket, &from, limit), state.database.clone())
-            };
-            let wanted = (limit - page.len()).saturating_add(overlay.removals());
-            let stored = database.scan(bucket, &from, wanted, bytes)?;
-            let read: usize = stored.iter().map(|(key, value)| key.len() + value.len()).sum();
-            if let Some((last, _)) = stored.last().filter(|_| read >= bytes) {
-                overlay.end_at(last);
-            }
-            let horizon = overlay.horizon();
-            overlay.merge(stored, limit, &mut page);
-            match horizon {
-                Some(horizon) if page.is_empty() || read < bytes => {
-                    from = [&horizon, &[0][..]].concat().into();
-                }
-                _ => break,
-            }
-        }
-        Ok(page)
+        self.scan_with(bucket, from, limit, bytes, |database, stored| {
+            database.values().read_all(stored)
+        })
     }
 
     fn visit(&self, bucket: Bucket, visit: &mut Visit<'_>) -> Result<(), Fatal> {
@@ -325,10 +324,10 @@ impl Backend {
     pub fn open(disk: Arc<dyn Disk>, options: BackendOptions) -> Result<Backend, Fatal> {
         let disk = Arc::new(FencedDisk::new(disk));
         let database = match files::newest_complete(&*disk)? {
-            Some(number) => Database::open(&*disk, number, options.cache_bytes)?,
+            Some(number) => Database::open(disk.clone(), number, options)?,
             None => {
                 files::remove_incomplete(&*disk)?;
-                let database = Database::create(&*disk, 1, options.cache_bytes)?;
+                let database = Database::create(disk.clone(), 1, options)?;
                 files::mark_complete(&*disk, 1)?;
                 database
             }
@@ -347,6 +346,7 @@ impl Backend {
             batch: Mutex::new(()),
             writing: Mutex::new(None),
             numbering: Mutex::new(()),
+            client_views: Mutex::default(),
             failed: AtomicBool::new(false),
         })
     }
@@ -366,6 +366,14 @@ impl Backend {
     /// Writes `value` at `key`. Reads see it at once; it is durable after the next flush.
     pub fn put(&self, bucket: Bucket, key: Bytes, value: Bytes) {
         self.state_mut().pending.put(bucket, key, value);
+    }
+
+    /// Writes all `entries` in one step.
+    pub fn put_all(&self, bucket: Bucket, entries: Entries) {
+        let mut state = self.state_mut();
+        for (key, value) in entries {
+            state.pending.put(bucket, key, value);
+        }
     }
 
     /// Deletes `key`. Reads see that at once; it is durable after the next flush.
@@ -393,22 +401,118 @@ impl Backend {
         database.get(bucket, key)
     }
 
-    /// The values at `keys`, in their order; cheaper than calling [`Backend::get`] for each.
+    /// The values at the first of `keys`, in their order, until they have `bytes`. Cheaper than
+    /// calling [`Backend::get`] for each.
     pub fn get_all<K: AsRef<[u8]>>(
         &self,
         bucket: Bucket,
         keys: &[K],
+        bytes: usize,
     ) -> Result<Vec<Option<Bytes>>, Fatal> {
-        let (found, database) = {
-            let state = self.state();
-            let found = keys.iter().map(|key| state.in_memory(bucket, key.as_ref()));
-            (found.collect::<Vec<_>>(), state.database.clone())
-        };
-        let of_database = |key: &K| database.get(bucket, key.as_ref());
-        keys.iter()
-            .zip(found)
-            .map(|(key, found)| found.map_or_else(|| of_database(key), Ok))
-            .collect()
+        let (found, database) = self.in_memory(bucket, keys);
+        let (mut values, mut read) = (Vec::with_capacity(keys.len()), 0);
+        for (key, found) in keys.iter().zip(found) {
+            let value = found.map_or_else(|| database.get(bucket, key.as_ref()), Ok)?;
+            read += value.as_ref().map_or(0, Bytes::len);
+            values.push(value);
+            if read >= bytes {
+                break;
+            }
+        }
+        Ok(values)
+    }
+
+    /// As [`Backend::get_all`] for revisions, with a locator for each large value that `view` has.
+    /// Locators do not count towards `bytes`. Each entry comes with whether `view` has it.
+    pub fn locate_all<K: AsRef<[u8]>>(
+        &self,
+        view: &BackendView,
+        keys: &[K],
+        bytes: usize,
+    ) -> Result<Vec<Option<(Stored, bool)>>, Fatal> {
+        let (viewed, bucket) = (view.database()?, Bucket::Key);
+        let (found, database) = self.in_memory(bucket, keys);
+        let (mut values, mut read) = (Vec::with_capacity(keys.len()), 0);
+        let newer = |value| (Stored::Value(value), false);
+        for (key, found) in keys.iter().zip(found) {
+            let value = match (viewed.find(bucket, key.as_ref())?, found) {
+                (Some(stored), _) => Some((stored, true)),
+                (None, Some(found)) => found.map(newer),
+                (None, None) => database.get(bucket, key.as_ref())?.map(newer),
+            };
+            if let Some((Stored::Value(value), _)) = &value {
+                read += value.len();
+            }
+            values.push(value);
+            if read >= bytes {
+                break;
+            }
+        }
+        Ok(values)
+    }
+
+    /// What [`State::in_memory`] has for each of `keys`, and the database with all others.
+    fn in_memory<K: AsRef<[u8]>>(
+        &self,
+        bucket: Bucket,
+        keys: &[K],
+    ) -> (Vec<Option<Option<Bytes>>>, Arc<Database>) {
+        let state = self.state();
+        let found = keys.iter().map(|key| state.in_memory(bucket, key.as_ref()));
+        (found.collect(), state.database.clone())
+    }
+
+    /// As [`Contents::scan`], with locators for large values. With a `buffer`, these values are
+    /// read into it and checked.
+    pub fn scan_stored(
+        &self,
+        bucket: Bucket,
+        from: &[u8],
+        (limit, bytes): (usize, usize),
+        mut buffer: Option<&mut Vec<u8>>,
+    ) -> Result<Vec<(Bytes, Stored)>, Fatal> {
+        self.scan_with(bucket, from, limit, bytes, |database, stored| {
+            if let Some(buffer) = &mut buffer {
+                database.values().visit(&values::locators(&stored), buffer, |_, _| Ok(()))?;
+            }
+            Ok(stored)
+        })
+    }
+
+    /// Merges the writes in memory with what `convert` makes of the database's entries.
+    fn scan_with<V: From<Bytes>>(
+        &self,
+        bucket: Bucket,
+        from: &[u8],
+        limit: usize,
+        bytes: usize,
+        mut convert: impl FnMut(&Database, Vec<(Bytes, Stored)>) -> Result<Vec<(Bytes, V)>, Fatal>,
+    ) -> Result<Vec<(Bytes, V)>, Fatal> {
+        let mut page = Vec::new();
+        let mut from = Bytes::copy_from_slice(from);
+        while page.len() < limit {
+            let (mut overlay, database) = {
+                let state = self.state();
+                let newest_first = [Some(&state.pending), state.flushing.as_deref()];
+                let layers = newest_first.into_iter().flatten();
+                (Overlay::new(layers, bucket, &from, limit), state.database.clone())
+            };
+            let wanted = (limit - page.len()).saturating_add(overlay.removals());
+            let stored = database.scan_stored(bucket, &from, wanted, bytes)?;
+            let read: usize = stored.iter().map(|(key, value)| key.len() + value.length()).sum();
+            if let Some((last, _)) = stored.last().filter(|_| read >= bytes) {
+                overlay.end_at(last);
+            }
+            let horizon = overlay.horizon();
+            overlay.merge(convert(&database, stored)?, limit, &mut page);
+            match horizon {
+                Some(horizon) if page.is_empty() || read < bytes => {
+                    from = [&horizon, &[0][..]].concat().into();
+                }
+                _ => break,
+            }
+        }
+        Ok(page)
     }
 
     /// Bytes written since the last flush began.
@@ -446,6 +550,7 @@ impl Backend {
         if let Some(copy) = writing.as_mut() {
             copy.follow(&layer);
         }
+        self.limit_client_views(&database, &committed);
         self.remember(&layer);
         let flushed = {
             let mut state = self.state_mut();
@@ -511,6 +616,17 @@ impl Backend {
         self.state().database.size().in_use()
     }
 
+    /// The bytes that the database's files take on the disk, at the last flush.
+    pub fn disk_bytes(&self) -> u64 {
+        self.state().database.disk_bytes()
+    }
+
+    /// How many more bytes fit on the database's disk; `None` if that is not known.
+    pub fn disk_free_bytes(&self) -> Option<u64> {
+        let name = files::name(self.state().database.number());
+        self.disk.free_bytes(&name)
+    }
+
     /// The number of finished reads, writes and syncs; while it grows, the disk is working.
     pub fn operations(&self) -> u64 {
         self.disk.operations()
@@ -532,7 +648,9 @@ impl Backend {
     pub fn restorer(&self) -> Result<Restorer, Fatal> {
         let own = own::records(self)?;
         let _numbering = self.numbering.lock().unwrap_or_else(PoisonError::into_inner);
-        Ok(Restorer::create(self.disk.clone())?.keeping(own))
+        // A snapshot must not change the format, because an operator has not asked for it.
+        let large_value_bytes = self.state().database.large_value_bytes();
+        Ok(Restorer::create(self.disk.clone(), large_value_bytes)?.keeping(own))
     }
 
     fn state(&self) -> RwLockReadGuard<'_, State> {

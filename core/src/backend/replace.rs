@@ -38,7 +38,7 @@ impl Backend {
         let Some(number) = newest.filter(|number| *number > self.state().database.number()) else {
             return Err(Fatal::Invariant("there is no restored database to adopt".into()));
         };
-        let database = Database::open(&*self.disk, number, self.options.cache_bytes)?;
+        let database = Database::open(self.disk.clone(), number, self.options)?;
         Ok(Restored::new(self, database, writing))
     }
 }
@@ -81,6 +81,8 @@ impl Replaced<'_> {
     /// Closes and removes the old file and all earlier ones.
     pub fn remove(self) -> Result<(), Fatal> {
         let Replaced { backend, _writing, void, old, number } = self;
+        let database = backend.state().database.clone();
+        backend.limit_client_views(&old, &database);
         // Closing a file syncs it, which takes a while.
         drop((void, old));
         files::remove_below(&*backend.disk, number)

@@ -8,14 +8,14 @@ use bytes::{Buf, Bytes, BytesMut};
 use super::database::Database;
 use super::layer::Layer;
 use super::snapshot::{END, FRAME_HEADER, RECORD_HEADER};
-use super::{Bucket, Entries, files, own};
+use super::{BackendOptions, Bucket, Entries, files, own};
 use crate::bugs::{Bug, is_on};
 use crate::error::Fatal;
 use crate::limits::{MAX_REQUEST_BYTES, PEER_SNAPSHOT_CHUNK_BYTES};
 use crate::platform::Disk;
 
 /// How many bytes are collected before they are written to the file.
-const STAGE_BYTES: usize = 16 << 20;
+const STAGE_BYTES: usize = 8 << 20;
 /// redb's cache while a file is written front to back, in bytes.
 const CACHE_BYTES: usize = 32 << 20;
 /// The longest frame. A larger length cannot come from a member.
@@ -38,10 +38,13 @@ pub struct Restorer {
 
 impl Restorer {
     /// Creates a new file. No other file may be created on the disk meanwhile; see
-    /// [`Backend::restorer`](super::Backend::restorer).
-    pub(crate) fn create(disk: Arc<dyn Disk>) -> Result<Restorer, Fatal> {
+    /// [`Backend::restorer`](super::Backend::restorer). For `large_value_bytes`, see
+    /// [`BackendOptions`].
+    pub(crate) fn create(disk: Arc<dyn Disk>, large_value_bytes: usize) -> Result<Restorer, Fatal> {
         let number = files::highest(&*disk)? + 1;
-        let database = Database::create(&*disk, number, CACHE_BYTES);
+        let options =
+            BackendOptions { cache_bytes: CACHE_BYTES, large_value_bytes, ..Default::default() };
+        let database = Database::create(disk.clone(), number, options);
         let database = Some(database.inspect_err(|_| discard(&*disk, number))?);
         Ok(Restorer {
             disk,
@@ -189,7 +192,7 @@ impl Drop for Restorer {
 
 /// Removes the incomplete file `number`. If that fails, the next start removes it.
 fn discard(disk: &dyn Disk, number: u64) {
-    if let Err(error) = files::remove(disk, &files::name(number)) {
+    if let Err(error) = files::remove_database(disk, number) {
         tracing::warn!(%error, "an abandoned database file remains until the next start");
     }
 }

@@ -12,7 +12,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::Bucket;
-use super::database::{CHECKSUM, checksum};
+use super::record::Record;
 use crate::platform::File;
 
 /// The first bytes of our database files.
@@ -41,17 +41,24 @@ pub struct Losses {
     pub entries: Vec<(Bucket, Bytes)>,
     /// Unreadable pages. Their entries may have been found elsewhere.
     pub pages: u64,
+    /// Whether the database refers to a file of large values that was not given.
+    pub lacks_values: bool,
 }
 
-/// Passes all intact entries of `file` to `take`, each once.
-pub fn salvage(file: &dyn File, take: &mut Take<'_>) -> io::Result<Losses> {
+/// Passes all intact entries of `file` to `take`, each once. `values` is its file of large values.
+pub fn salvage(
+    file: &dyn File,
+    values: Option<&dyn File>,
+    take: &mut Take<'_>,
+) -> io::Result<Losses> {
     let mut header = vec![0; HEADER_BYTES];
     file.read_exact_at(0, &mut header)?;
     let length = file.len()?;
     let layout = Layout::of(&header);
     let mut reader = Reader { file, length, layout, pages: HashSet::new(), losses: 0 };
     let (keys, damaged) = (BTreeSet::new(), BTreeSet::new());
-    let mut found = Found { take, keys, damaged, torn: 0, takes_strays: false };
+    let mut found =
+        Found { take, values, keys, damaged, torn: 0, has_locators: false, takes_strays: false };
     let primary = usize::from(header[PRIMARY_SLOT] & 1);
     let (slot, other) = (SLOTS[primary], SLOTS[1 - primary]);
     // The other slot has the previous commit, unless the header is damaged or the last write was
@@ -88,7 +95,8 @@ pub fn salvage(file: &dyn File, take: &mut Take<'_>) -> io::Result<Losses> {
         }
     }
     let lost = found.damaged.difference(&found.keys).cloned().collect();
-    Ok(Losses { entries: lost, pages: reader.losses + found.torn })
+    let lacks_values = found.has_locators && values.is_none();
+    Ok(Losses { entries: lost, pages: reader.losses + found.torn, lacks_values })
 }
 
 /// The positions of pages in the file, in bytes.
@@ -180,10 +188,12 @@ impl Reader<'_> {
 /// The entries that were found so far.
 struct Found<'a, 'b> {
     take: &'a mut Take<'b>,
+    values: Option<&'a dyn File>,
     keys: BTreeSet<(Bucket, Bytes)>,
     damaged: BTreeSet<(Bucket, Bytes)>,
     /// Leaves with invalid offsets.
     torn: u64,
+    has_locators: bool,
     /// Whether to take other entries than the damaged ones from pages outside the trees.
     /// Some of them may have been compacted since.
     takes_strays: bool,
@@ -195,30 +205,33 @@ impl Found<'_, '_> {
     fn take_all(&mut self, page: &[u8], bucket: Option<Bucket>) {
         self.torn += u64::from(bucket.is_some() && entries(page).any(|entry| entry.is_none()));
         for (key, stored) in entries(page).flatten() {
-            let value = stored.split_last_chunk::<CHECKSUM>();
-            let is_whole = |bucket: &Bucket| {
-                value.is_some_and(|(value, sum)| {
-                    u32::from_le_bytes(*sum) == checksum(*bucket, key, value)
-                })
-            };
-            let whole = match bucket {
-                Some(bucket) => Some(bucket).filter(is_whole),
-                None => Bucket::ALL.into_iter().find(is_whole),
+            let record = |bucket| Some((bucket, Record::verified(bucket, key, stored)?));
+            let record = match bucket {
+                Some(bucket) => record(bucket),
+                None => Bucket::ALL.into_iter().find_map(record),
             };
             let key = Bytes::copy_from_slice(key);
-            match (whole, value, bucket) {
-                (Some(found), Some((value, _)), _) => {
-                    let entry = (found, key.clone());
-                    let is_lost = || found == Bucket::Key && self.damaged.contains(&entry);
-                    let is_wanted = bucket.is_some() || self.takes_strays || is_lost();
-                    if is_wanted && self.keys.insert(entry) {
-                        (self.take)(found, key, Bytes::copy_from_slice(value));
-                    }
+            let Some((found, record)) = record else {
+                self.damaged.extend(bucket.map(|bucket| (bucket, key)));
+                continue;
+            };
+            let entry = (found, key.clone());
+            let is_lost = found == Bucket::Key && self.damaged.contains(&entry);
+            if !(bucket.is_some() || self.takes_strays || is_lost) || self.keys.contains(&entry) {
+                continue;
+            }
+            self.has_locators |= bucket.is_some() && matches!(record, Record::Locator(_));
+            let value = match record {
+                Record::Value(value) => Some(Bytes::copy_from_slice(value)),
+                Record::Locator(locator) => self.values.and_then(|file| locator.salvage(file)),
+            };
+            match value {
+                Some(value) => {
+                    self.keys.insert(entry);
+                    (self.take)(found, key, value);
                 }
-                (_, _, Some(bucket)) => {
-                    self.damaged.insert((bucket, key));
-                }
-                _ => {}
+                // Outside the trees, a locator may be of a value whose space was used again.
+                None => self.damaged.extend(bucket.map(|_| entry)),
             }
         }
     }

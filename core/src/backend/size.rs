@@ -1,9 +1,9 @@
 //! Computes how large the state would be in etcd's database file. Quotas, alerts and operators use
 //! this as a member's size.
 //!
-//! The size of redb's file is not suitable: the file doubles when it is full, and a value takes a
-//! power of two of pages. So this module simulates what bbolt, etcd's database, does with the same
-//! entries, commit by commit:
+//! The size of the files is not suitable: redb's doubles when it is full, and a quota would be
+//! reached at another amount of data than in etcd. So this module simulates what bbolt, etcd's
+//! database, does with the same entries, commit by commit:
 //!
 //! - Entries are in leaves of one page, or of several pages if the entries are large. A commit
 //!   splits a leaf with more than four entries that exceeds a page.
@@ -35,6 +35,9 @@ const OTHERS: u64 = 2;
 /// next leaf. (Measured by filling etcd 3.5 with values of 10 kB to 1 MB, in small and large
 /// commits.)
 const HOLES: u64 = 7;
+
+/// The files may take twice the size and this many bytes, before the size follows them.
+const DISK_SLACK: u64 = 16 << 20;
 
 /// The simulated size, and the changes since the last [`Size::commit`].
 #[derive(Clone, Default)]
@@ -100,6 +103,13 @@ impl Size {
             self.total = self.total.max(self.needed(moved));
         }
         (self.added, self.removed) = (0, 0);
+    }
+
+    /// Raises the size if the files really take `allocated` bytes, and that is far more. So the
+    /// quota also limits space that the simulation does not know of.
+    pub(super) fn cover(&mut self, allocated: u64) {
+        let least = allocated.saturating_sub(DISK_SLACK) / 2;
+        self.total = self.total.max(least.next_multiple_of(PAGE));
     }
 
     /// Splits the last leaf as bbolt does, and keeps the rest for later entries.

@@ -6,12 +6,12 @@
 //! with an empty frame whose "length" is [`END`], followed by the number of records (8 bytes), so
 //! that a truncated stream is detected.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 
 use super::database::Database;
-use super::{Bucket, Contents, Entries, Visit, own};
+use super::{Bucket, Contents, Entries, Locator, Stored, Visit, own};
 use crate::bugs::{Bug, is_on};
 use crate::error::Fatal;
 use crate::limits::PEER_SNAPSHOT_CHUNK_BYTES;
@@ -23,19 +23,60 @@ pub(super) const FRAME_HEADER: usize = 8;
 /// Bucket and lengths before a record's key, in bytes.
 pub(super) const RECORD_HEADER: usize = 9;
 
-/// The durable state at one commit. While it exists, redb cannot reuse the pages of that commit.
+/// The durable state at one commit. While it exists, the space of that commit is not used again.
+#[derive(Clone)]
 pub struct BackendView {
-    database: Arc<Database>,
+    pub(super) source: Arc<Source>,
+}
+
+/// The commit of a view, until the view is revoked.
+pub(super) struct Source(Mutex<Option<Arc<Database>>>);
+
+impl Source {
+    fn lock(&self) -> MutexGuard<'_, Option<Arc<Database>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Revokes the view if `holds` is true for its commit; returns whether it did.
+    pub(super) fn revoke_if(&self, holds: impl FnOnce(&Database) -> bool) -> bool {
+        let revoked = self.lock().take_if(|database| holds(database));
+        revoked.is_some()
+    }
 }
 
 impl BackendView {
     pub(super) fn new(database: Arc<Database>) -> BackendView {
-        BackendView { database }
+        BackendView { source: Arc::new(Source(Mutex::new(Some(database)))) }
+    }
+
+    pub(super) fn database(&self) -> Result<Arc<Database>, Fatal> {
+        self.source.lock().clone().ok_or_else(|| Fatal::Backend("a view was revoked".to_owned()))
+    }
+
+    /// Whether the backend has ended this [`client_view`](super::Backend::client_view). All reads
+    /// fail then, and their errors must not stop the member.
+    pub fn is_revoked(&self) -> bool {
+        self.source.lock().is_none()
     }
 
     /// The value at `key`.
     pub fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>, Fatal> {
-        self.database.get(bucket, key)
+        self.database()?.get(bucket, key)
+    }
+
+    /// As [`Contents::scan`], with locators for large values.
+    pub fn scan_stored(
+        &self,
+        bucket: Bucket,
+        from: &[u8],
+        bytes: usize,
+    ) -> Result<Vec<(Bytes, Stored)>, Fatal> {
+        self.database()?.scan_stored(bucket, from, usize::MAX, bytes)
+    }
+
+    /// Appends the value at `locator`, which must be from this view, to `buffer`.
+    pub fn read_into(&self, locator: &Locator, buffer: &mut Vec<u8>) -> Result<(), Fatal> {
+        self.database()?.values().read_into(locator, buffer)
     }
 
     /// The replicated state in the view, in chunks of about [`PEER_SNAPSHOT_CHUNK_BYTES`] for a
@@ -47,7 +88,7 @@ impl BackendView {
     /// The same in chunks of about `chunk_bytes`, with the receiver's [`own`] records in place of
     /// the sender's: receivers keep their own, but the first release stores those in the stream.
     pub fn chunks_for(&self, receiver: Entries, chunk_bytes: usize) -> Chunks {
-        let view = BackendView { database: self.database.clone() };
+        let view = self.clone();
         Chunks { view, position: Some((0, Bytes::new())), records: 0, receiver, chunk_bytes }
     }
 }
@@ -64,11 +105,11 @@ impl Contents for BackendView {
         limit: usize,
         bytes: usize,
     ) -> Result<Entries, Fatal> {
-        self.database.scan(bucket, from, limit, bytes)
+        self.database()?.scan(bucket, from, limit, bytes)
     }
 
     fn visit(&self, bucket: Bucket, visit: &mut Visit<'_>) -> Result<(), Fatal> {
-        self.database.visit(bucket, visit)
+        self.database()?.visit(bucket, visit)
     }
 }
 

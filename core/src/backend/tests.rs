@@ -9,7 +9,12 @@ use super::*;
 use crate::platform::{Fault, FaultyDisk, MemoryDisk, SplitMix64};
 
 /// Small limits, which short tests reach.
-const OPTIONS: BackendOptions = BackendOptions { cache_bytes: 1 << 20, recent_bytes: 4 << 10 };
+const OPTIONS: BackendOptions = BackendOptions {
+    cache_bytes: 1 << 20,
+    recent_bytes: 4 << 10,
+    large_value_bytes: 100,
+    quota_bytes: None,
+};
 
 fn open(disk: &MemoryDisk) -> Backend {
     Backend::open(Arc::new(disk.clone()), OPTIONS).unwrap()
@@ -189,6 +194,11 @@ fn filled(disk: &MemoryDisk) -> Backend {
     backend
 }
 
+/// The files of database `number`, which has large values.
+fn files_of(number: u64) -> [String; 3] {
+    [files::name(number), files::name(number) + ".complete", files::values(number)]
+}
+
 fn replace_with_restored(backend: &Backend) -> Result<(), Fatal> {
     backend.restored()?.adopt().remove()
 }
@@ -224,7 +234,7 @@ fn chunks_restore_the_same_state_cut_anywhere() {
         backend.flush().unwrap();
         drop(backend);
         assert_eq!(get(&open(&disk), "new").as_deref(), Some("1"));
-        assert_eq!(disk.list().unwrap().len(), 2, "one database and its mark");
+        assert_eq!(disk.list().unwrap().len(), 3, "one database, its mark and its values");
     }
 }
 
@@ -274,7 +284,7 @@ fn a_snapshot_that_is_still_being_received_outlives_the_adoption_of_another() {
     second.finish().unwrap();
     replace_with_restored(&backend).unwrap();
     assert!(everything(&backend) == everything(&later));
-    assert_eq!(disk.list().unwrap().len(), 2, "one database and its mark");
+    assert_eq!(disk.list().unwrap().len(), 3, "one database, its mark and its values");
     drop(backend);
     assert!(everything(&open(&disk)) == everything(&later));
 }
@@ -288,7 +298,7 @@ fn a_defragmentation_gives_way_to_a_snapshot_and_not_for_ever() {
     assert!(disk.list().unwrap().contains(&"db-0000000000000001".to_owned()), "it waits");
     drop(receiving);
     backend.defragment().unwrap();
-    assert_eq!(disk.list().unwrap(), ["db-0000000000000002", "db-0000000000000002.complete"]);
+    assert_eq!(disk.list().unwrap(), files_of(2));
 }
 
 #[test]
@@ -328,7 +338,7 @@ fn mnt_05_flushes_go_on_while_the_file_is_defragmented() {
         assert!(everything(&backend) == state);
         drop(backend);
         assert!(everything(&open(&disk)) == state, "seed {seed}");
-        assert_eq!(disk.list().unwrap(), ["db-0000000000000002", "db-0000000000000002.complete"]);
+        assert_eq!(disk.list().unwrap(), files_of(2));
     }
 }
 
@@ -344,10 +354,10 @@ fn mnt_05_a_snapshot_ends_a_defragmentation() {
     }
     restorer.finish().unwrap();
     replace_with_restored(&backend).unwrap();
-    assert_eq!(disk.list().unwrap(), ["db-0000000000000003", "db-0000000000000003.complete"]);
+    assert_eq!(disk.list().unwrap(), files_of(3));
     backend.defragment().unwrap();
     assert!(everything(&backend) == everything(&source));
-    assert_eq!(disk.list().unwrap(), ["db-0000000000000004", "db-0000000000000004.complete"]);
+    assert_eq!(disk.list().unwrap(), files_of(4));
 }
 
 /// A flushed backend with `count` values of 100 kB.
@@ -361,7 +371,7 @@ fn with_large_values(disk: &FaultyDisk, count: usize) -> Backend {
 /// Checks that `error` has left no copy, and that later writes are durable.
 fn assert_continues(disk: &FaultyDisk, backend: &Backend, error: &DefragmentError) {
     assert!(matches!(error, DefragmentError::Aborted(_)), "{error}");
-    assert_eq!(disk.list().unwrap(), ["db-0000000000000001", "db-0000000000000001.complete"]);
+    assert!(disk.list().unwrap().iter().all(|name| files_of(1).contains(name)));
     put(backend, "later", "1");
     backend.flush().unwrap();
     let state = everything(backend);
@@ -406,7 +416,7 @@ fn mnt_05_a_flush_succeeds_although_it_cannot_write_into_the_copy() {
     disk.set_capacity(Some(64 << 20));
     backend.put(Bucket::Key, bytes("long"), vec![7; 13 << 20].into());
     backend.flush().unwrap();
-    assert_eq!(disk.list().unwrap().len(), 2, "the copy's space is free at once");
+    assert_eq!(disk.list().unwrap(), files_of(1), "the copy's space is free at once");
     assert_continues(&disk, &backend, &backend.defragment_step().unwrap_err());
 }
 
@@ -771,7 +781,7 @@ fn the_readable_entries_of_a_damaged_file_are_salvaged() {
             assert!(bucket != Bucket::Key || expected.get(&key) == Some(&value), "at {at}");
             found += usize::from(bucket == Bucket::Key);
         };
-        let losses = salvage::salvage(&*file, &mut take).unwrap();
+        let losses = salvage::salvage(&*file, None, &mut take).unwrap();
         // One entry ends where the next one begins, so a damaged offset affects two.
         assert!(found + 2 >= expected.len(), "at {at}: {found}, {losses:?}");
         let told = losses.entries.len() as u64 + losses.pages;

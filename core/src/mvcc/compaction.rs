@@ -109,15 +109,14 @@ impl Store {
             }
             return Ok(true);
         }
-        let (dropped, next) = self.index_mut().compact(
-            current.after.as_deref(),
-            current.revision,
-            RANGE_SLICE_KEYS,
-            batch,
-        );
+        // Locked until the backend has the deletions too, because hashes rely on both agreeing.
+        let mut index = self.index_mut();
+        let (dropped, next) =
+            index.compact(current.after.as_deref(), current.revision, RANGE_SLICE_KEYS, batch);
         self.compacted_keys.fetch_add(dropped.len() as u64, Ordering::Relaxed);
         let keys = dropped.iter().map(|change| change.stored_key().into()).collect();
         self.backend.delete_all(Bucket::Key, keys);
+        drop(index);
         match next {
             Some(after) => {
                 current.after = after;

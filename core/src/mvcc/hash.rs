@@ -4,14 +4,18 @@ use std::sync::PoisonError;
 
 use bytes::Bytes;
 
-use super::store::{Store, change_of, decode};
-use crate::backend::{BackendView, Bucket, Pages};
+use super::crc;
+use super::revision::Revision;
+use super::store::{Store, change_of};
+use crate::backend::{BackendView, Bucket, Pages, Stored};
 use crate::error::{Answer, Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::limits::RANGE_SLICE_KEYS;
 
 /// Pages hashed in one step.
 const STEP_PAGES: usize = 4;
+/// Entries of the key space that are hashed in one step, and approximately their bytes.
+const STEP: (usize, usize) = (4_096, 4 << 20);
 /// How many compactions' hashes are kept; the same as in etcd.
 const REMEMBERED: usize = 10;
 
@@ -40,7 +44,19 @@ pub(super) struct Pass {
     /// hashed. `None` before the first step.
     visible_at: Option<i64>,
     hash: u32,
-    pages: Pages,
+    /// The changes that are left out for that reason.
+    hidden: Hidden,
+    /// The key in the backend from which to continue.
+    from: Vec<u8>,
+    /// Space for reading large values. Without it, their stored checksums are trusted.
+    buffer: Option<Vec<u8>>,
+}
+
+enum Hidden {
+    /// Those of the keys up to the second field, which is `None` at the beginning.
+    Collecting(Vec<Revision>, Option<Box<[u8]>>),
+    /// All of them, in order.
+    Sorted(Vec<Revision>),
 }
 
 impl HashKvSteps {
@@ -79,13 +95,18 @@ impl Pass {
             return Err(Error::FutureRev);
         }
         let hash_revision = if revision == 0 { current } else { revision };
-        Ok(Pass::new(compact_revision, hash_revision))
+        Ok(Pass { buffer: Some(Vec::new()), ..Pass::new(compact_revision, hash_revision) })
     }
 
+    /// A pass that does not read large values.
     pub(super) fn new(compact_revision: i64, hash_revision: i64) -> Pass {
         let hash = crc32c::crc32c(Bucket::Key.name().as_bytes());
-        let pages = Pages::new(Bucket::Key, Bytes::new());
-        Pass { compact_revision, hash_revision, visible_at: None, hash, pages }
+        let hidden = match compact_revision < 0 {
+            true => Hidden::Sorted(Vec::new()),
+            false => Hidden::Collecting(Vec::new(), None),
+        };
+        let (from, buffer) = (Vec::new(), None);
+        Pass { compact_revision, hash_revision, visible_at: None, hash, hidden, from, buffer }
     }
 
     /// The result after the last page.
@@ -104,31 +125,46 @@ impl Pass {
         })
     }
 
-    /// Hashes some pages; returns true if they were the last.
+    /// Hashes some changes; returns true if they were the last.
     pub(super) fn go_on(&mut self, store: &Store) -> Result<bool, Fatal> {
-        let visible_at = self.visible_at(store);
-        for _ in 0..STEP_PAGES {
-            let page = self.pages.next(&*store.backend)?;
-            if page.is_empty() {
+        self.find_hidden(store);
+        let Hidden::Sorted(hidden) = &self.hidden else { return Ok(false) };
+        let page =
+            store.backend.scan_stored(Bucket::Key, &self.from, STEP, self.buffer.as_mut())?;
+        for (key, stored) in &page {
+            let change = change_of(key)?;
+            if change.main > self.hash_revision {
                 return Ok(true);
             }
+            if hidden.binary_search(&change).is_ok() {
+                continue;
+            }
+            let hash = crc32c::crc32c_append(self.hash, key);
+            self.hash = match stored {
+                Stored::Value(value) => crc32c::crc32c_append(hash, value),
+                Stored::Located(at) => crc::combine(hash, at.checksum(), at.length() as u32),
+            };
+        }
+        let Some((last, _)) = page.last() else { return Ok(true) };
+        self.from = [last, &[0][..]].concat();
+        // A small store is hashed in one step.
+        Ok(store.backend.scan_stored(Bucket::Key, &self.from, (1, 0), None)?.is_empty())
+    }
+
+    /// Collects more of the hidden changes. One that a compaction has already removed from the
+    /// index is not in the backend either.
+    fn find_hidden(&mut self, store: &Store) {
+        let revisions = (self.compact_revision, self.visible_at(store));
+        for _ in 0..STEP_PAGES {
+            let Hidden::Collecting(hidden, after) = &mut self.hidden else { return };
             let index = store.index();
-            for (key, stored) in page {
-                let change = change_of(&key)?;
-                if change.main > self.hash_revision {
-                    return Ok(true);
-                }
-                if change.main <= self.compact_revision {
-                    let kv = decode(change, stored.clone())?;
-                    let visible = index.get(&kv.key).and_then(|key| key.at(visible_at));
-                    if visible.is_none_or(|(visible, _)| visible != change) {
-                        continue;
-                    }
-                }
-                self.hash = crc32c::crc32c_append(crc32c::crc32c_append(self.hash, &key), &stored);
+            *after = index.hidden_changes(after.as_deref(), revisions, RANGE_SLICE_KEYS, hidden);
+            drop(index);
+            if after.is_none() {
+                hidden.sort_unstable();
+                self.hidden = Hidden::Sorted(std::mem::take(hidden));
             }
         }
-        Ok(false)
     }
 }
 

@@ -1,12 +1,15 @@
 //! The events of past revisions, for watchers.
 
+use std::ops::Range;
+
 use super::revision::Revision;
 use super::store::{Store, change_of, decode};
 use crate::api::mvccpb::event::EventType;
 use crate::api::mvccpb::{Event, KeyValue};
 use crate::backend::{Bucket, Pages};
 use crate::error::{Answer, Error};
-use crate::limits::WATCH_BATCH_BYTES;
+use crate::key_range::KeyRange;
+use crate::limits::{WATCH_BATCH_BYTES, WATCH_INDEX_LOOKS};
 
 /// All changes of one revision, in order.
 #[derive(Clone, Debug, PartialEq)]
@@ -55,6 +58,52 @@ impl Store {
             return Ok(Err(Error::Compacted));
         }
         Ok(Ok(revisions))
+    }
+
+    /// The events of `ranges` in the first of `revisions`, found by the index, and the first
+    /// revision that they do not cover. They are of at most `max_revisions`, and have at most about
+    /// `max_bytes`.
+    ///
+    /// `None` if [`Store::events`] is the cheaper way: most revisions have such an event, or very
+    /// many keys in the ranges have changed. Fails like that method.
+    pub fn events_in(
+        &self,
+        ranges: &[KeyRange<&[u8]>],
+        revisions: Range<i64>,
+        max_revisions: usize,
+        max_bytes: usize,
+    ) -> Answer<Option<(Vec<RevisionEvents>, i64)>> {
+        let Range { start: from, end: mut next } = revisions;
+        let changes = self.index().changes_in(ranges, revisions, WATCH_INDEX_LOOKS);
+        let Some(mut changes) = changes else { return Ok(Ok(None)) };
+        changes.sort_unstable();
+        changes.dedup();
+        let mut by_revision = changes.chunk_by(|one, other| one.main == other.main);
+        let first: Vec<_> = by_revision.by_ref().take(max_revisions).collect();
+        next = by_revision.next().map_or(next, |beyond| beyond[0].main);
+        if first.len() as i64 * 2 > next - from {
+            return Ok(Ok(None));
+        }
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        for changes in first {
+            let revision = changes[0].main;
+            if bytes >= max_bytes {
+                next = revision;
+                break;
+            }
+            let mut events = Vec::with_capacity(changes.len());
+            for &change in changes {
+                let stored = self.backend.get(Bucket::Key, change.stored_key().as_ref())?;
+                let Some(stored) = stored else { return self.missing(change, from) };
+                bytes += stored.len();
+                events.push(event_of(change, decode(change, stored)?));
+            }
+            found.push(RevisionEvents { revision, events });
+        }
+        if from < self.compact_revision() {
+            return Ok(Err(Error::Compacted));
+        }
+        Ok(Ok(Some((found, next))))
     }
 }
 

@@ -1,6 +1,8 @@
 //! The index: an ordered map from each key to its changes.
 
-use std::ops::Bound;
+use std::ops::{Bound, Range};
+
+use bytes::Bytes;
 
 use super::key_index::{Compacted, Generation, KeyIndex};
 use super::key_map::{Count, KeyMap, Visit};
@@ -16,10 +18,19 @@ pub(super) struct Index {
 /// Part of a range, read under one lock.
 #[derive(Default)]
 pub(super) struct Slice {
-    /// The visible changes in key order, with their generation if the index knows it.
-    pub(super) found: Vec<(Revision, Option<Generation>)>,
+    /// The visible changes in key order.
+    pub(super) found: Vec<Found>,
     /// The last key that was visited, if the range may continue after it.
     pub(super) last: Option<Box<[u8]>>,
+}
+
+/// The visible change of a key.
+pub(super) struct Found {
+    /// Empty unless the reader asked for keys.
+    pub(super) key: Bytes,
+    pub(super) change: Revision,
+    /// `None` if the key has changed since.
+    pub(super) generation: Option<Generation>,
 }
 
 /// A deleted key: its tombstone and its former lease.
@@ -68,21 +79,26 @@ impl Index {
         range: &KeyRange<&[u8]>,
         after: Option<&[u8]>,
         revision: i64,
-        wanted: usize,
-        looks: usize,
+        (wanted, looks): (usize, usize),
+        with_keys: bool,
     ) -> Slice {
         let mut slice = Slice::default();
+        let found = |key: &[u8], index: &KeyIndex| {
+            let (change, generation) = index.at(revision)?;
+            let key = if with_keys { Bytes::copy_from_slice(key) } else { Bytes::new() };
+            Some(Found { key, change, generation })
+        };
         if let KeyRange::Key(key) = range
             && after.is_none()
         {
-            slice.found.extend(self.get(key).and_then(|index| index.at(revision)));
+            slice.found.extend(self.get(key).and_then(|index| found(key, index)));
             return slice;
         }
         let Some(bounds) = range.bounds(after) else {
             return slice;
         };
         for (looked, (key, index)) in self.keys.range(bounds).enumerate() {
-            slice.found.extend(index.at(revision));
+            slice.found.extend(found(key, index));
             if slice.found.len() >= wanted || looked + 1 >= looks {
                 slice.last = Some(key.into());
                 break;
@@ -170,6 +186,56 @@ impl Index {
         (dropped, next)
     }
 
+    /// Whether each key in `range` lives.
+    pub(super) fn liveness<'a>(
+        &'a self,
+        range: &KeyRange<&'a [u8]>,
+    ) -> impl Iterator<Item = bool> + use<'a> {
+        let keys = range.bounds(None).into_iter().flat_map(|bounds| self.keys.range(bounds));
+        keys.map(|(_, index)| index.alive().is_some())
+    }
+
+    /// The changes in `ranges` whose main revisions are in `revisions`, in no order, and some
+    /// twice if the ranges overlap. `None` if that means visiting more than `looks` keys and
+    /// changes.
+    pub(super) fn changes_in(
+        &self,
+        ranges: &[KeyRange<&[u8]>],
+        revisions: Range<i64>,
+        mut looks: usize,
+    ) -> Option<Vec<Revision>> {
+        let mut changes = Vec::new();
+        for bounds in ranges.iter().filter_map(|range| range.bounds(None)) {
+            for index in self.keys.changed_since(bounds, revisions.start) {
+                let before = changes.len();
+                changes.extend(index.changes(revisions.clone()).take(looks));
+                looks = looks.checked_sub(1 + changes.len() - before)?;
+            }
+        }
+        Some(changes)
+    }
+
+    /// Adds the changes up to `compacted` that are not visible at `revision` to `hidden`, for at
+    /// most `looks` keys after `after`. Returns the last of these keys if more may follow.
+    pub(super) fn hidden_changes(
+        &self,
+        after: Option<&[u8]>,
+        (compacted, revision): (i64, i64),
+        looks: usize,
+        hidden: &mut Vec<Revision>,
+    ) -> Option<Box<[u8]>> {
+        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
+        for (looked, (key, index)) in self.keys.range((from, Bound::Unbounded)).enumerate() {
+            let visible = index.at(revision).map(|(change, _)| change);
+            let changes = index.changes(i64::MIN..compacted + 1);
+            hidden.extend(changes.filter(|change| Some(*change) != visible));
+            if looked + 1 >= looks {
+                return Some(key.into());
+            }
+        }
+        None
+    }
+
     /// The live keys that have a lease.
     pub(super) fn attachments(&self) -> impl Iterator<Item = (i64, &[u8])> {
         let all = self.keys.range((Bound::Unbounded, Bound::Unbounded));
@@ -218,8 +284,8 @@ mod tests {
         for looks in 1..7 {
             let (mut found, mut after) = (Vec::new(), None);
             loop {
-                let slice = index.slice(&range, after.as_deref(), 100, 100, looks);
-                found.extend(slice.found.iter().map(|(change, _)| change.main));
+                let slice = index.slice(&range, after.as_deref(), 100, (100, looks), false);
+                found.extend(slice.found.iter().map(|found| found.change.main));
                 after = slice.last;
                 if after.is_none() {
                     break;

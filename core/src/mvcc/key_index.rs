@@ -4,6 +4,8 @@
 //! changes with tombstones contains the same information. In addition, only the newest generation's
 //! numbers are kept, which writes and compares need.
 
+use std::ops::Range;
+
 use super::revision::{Revision, SubAndKind};
 use crate::api::mvccpb::KeyValue;
 use crate::bugs::{Bug, is_on};
@@ -74,6 +76,14 @@ impl KeyIndex {
         self.more.as_ref().map_or(&[], |more| &more.older)
     }
 
+    /// The changes whose main revisions are in `revisions`, the oldest first.
+    pub(super) fn changes(&self, revisions: Range<i64>) -> impl Iterator<Item = Revision> {
+        let older = if self.newest_main < revisions.start { &[] } else { self.older() };
+        let first = older.partition_point(|change| change.main < revisions.start);
+        let changes = older[first..].iter().copied().chain([self.newest()]);
+        changes.take_while(move |change| revisions.contains(&change.main))
+    }
+
     fn generation(&self) -> Generation {
         let (lease, version) = self.more.as_ref().map_or((0, 0), |more| (more.lease, more.version));
         Generation { created: self.created, version: version | i64::from(self.version), lease }
@@ -109,7 +119,12 @@ impl KeyIndex {
     pub(super) fn push(&mut self, change: Revision, generation: Generation) {
         let newest = self.newest();
         assert!(change > newest, "changes of a key come in order: {change}");
-        self.more.get_or_insert_default().older.push(newest);
+        let older = &mut self.more.get_or_insert_default().older;
+        // Most keys change once between two compactions; a first `push` would make room for four.
+        if older.is_empty() {
+            older.reserve_exact(1);
+        }
+        older.push(newest);
         self.set(change, generation);
     }
 

@@ -124,6 +124,33 @@ impl KeyMap {
         entries.take_while(move |(key, _)| is_before_end(key, to))
     }
 
+    /// The changes of the keys within `bounds`, without those in leaves that have not changed at
+    /// `revision` or later.
+    pub(super) fn changed_since<'a>(
+        &'a self,
+        (from, to): Bounds<'a>,
+        revision: i64,
+    ) -> impl Iterator<Item = &'a KeyIndex> {
+        let start = self.seek(from);
+        let branches = self.branches.iter().enumerate().skip(start.branch);
+        let branches = branches
+            .take_while(move |(_, branch)| is_before_end(&branch.first, to))
+            .filter(move |(_, branch)| branch.summary.newest >= revision);
+        let leaves = branches.flat_map(move |(nth, branch)| {
+            let skipped = if nth == start.branch { start.leaf } else { 0 };
+            let leaves = branch.leaves.iter().enumerate().skip(skipped);
+            leaves.map(move |(at, leaf)| ((nth, at) == (start.branch, start.leaf), leaf))
+        });
+        let leaves = leaves
+            .take_while(move |(_, leaf)| is_before_end(&leaf.first, to))
+            .filter(move |(_, leaf)| leaf.summary.newest >= revision);
+        leaves.flat_map(move |(is_first, leaf)| {
+            let places = if is_first { start.key } else { 0 }..leaf.indexes.len();
+            let places = places.take_while(move |at| is_before_end(leaf.keys.get(*at), to));
+            places.map(|at| &leaf.indexes[at])
+        })
+    }
+
     /// Calls `visit` with each key within `bounds` and its changes, in order, until it returns
     /// [`Visit::Stop`]. Keys for which it returns [`Visit::Remove`] are removed.
     pub(super) fn visit_mut(

@@ -39,6 +39,8 @@
 //! etcd's "data model".
 
 mod compaction;
+mod crc;
+pub(crate) mod encoded;
 mod hash;
 mod history;
 mod index;
@@ -47,6 +49,7 @@ mod key_map;
 mod load;
 mod operations;
 mod range;
+mod range_reader;
 mod range_stream;
 mod revision;
 mod store;
@@ -60,7 +63,8 @@ pub use hash::{HashKv, HashKvSteps, HashSteps};
 pub use history::RevisionEvents;
 pub use operations::Operations;
 pub use range::View;
+pub use range_reader::RangeReader;
 pub use range_stream::RangeCursor;
 pub use revision::Revision;
 pub use store::{Loaded, Store};
-pub use txn::{Committed, Deleted, WriteTxn};
+pub use txn::{Changes, Committed, Deletion, WriteTxn};

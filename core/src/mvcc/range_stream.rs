@@ -8,14 +8,14 @@ use std::vec;
 
 use prost::Message;
 
-use super::range::{View, drop_value};
+use super::range::View;
 use super::store::Store;
 use crate::api::etcdserverpb::range_request::SortTarget;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use crate::api::mvccpb::KeyValue;
 use crate::error::{Answer, Error};
 use crate::key_range::KeyRange;
-use crate::limits::{RANGE_SLICE_KEYS, RANGE_STREAM_FIRST, RANGE_STREAM_VALUES};
+use crate::limits::{RANGE_STREAM_FIRST, RANGE_STREAM_VALUES};
 
 /// The position in a streamed range.
 pub struct RangeCursor {
@@ -161,22 +161,20 @@ impl RangeCursor {
     fn fill(&mut self, view: View<'_>, piece: &mut RangeResponse) -> Answer<bool> {
         let range = KeyRange::new(&self.request.key, &self.request.range_end);
         let wanted = self.wanted.min(self.left);
-        let mut bytes = 0;
+        let (mut bytes, keys_only) = (0, self.request.keys_only);
         while piece.kvs.len() < wanted {
             let portion = (wanted - piece.kvs.len()).min(RANGE_STREAM_VALUES);
             let after = self.after.as_deref();
-            let slice = match view.slice(&range, after, portion, RANGE_SLICE_KEYS) {
+            let slice = match view.slice(&range, after, portion, keys_only) {
                 Ok(slice) => slice,
                 Err(error) => return Ok(Err(error)),
             };
-            let values = match view.store.values(&slice.found, view.revision)? {
-                Ok(values) => values,
+            let values = match view.store.key_values(&slice.found, view.revision, !keys_only)? {
+                Ok((values, _)) => values,
                 Err(error) => return Ok(Err(error)),
             };
-            for mut kv in values {
-                if self.request.keys_only {
-                    drop_value(&mut kv);
-                }
+            let is_cut = values.len() < slice.found.len();
+            for kv in values {
                 bytes += kv.encoded_len();
                 piece.kvs.push(kv);
                 if bytes >= self.piece_bytes {
@@ -186,6 +184,7 @@ impl RangeCursor {
                 }
             }
             match slice.last {
+                _ if is_cut => self.after = piece.kvs.last().map(|kv| kv.key[..].into()),
                 Some(last) => self.after = Some(last),
                 None => return Ok(Ok(true)),
             }

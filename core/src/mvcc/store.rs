@@ -9,25 +9,24 @@ use prost::Message;
 
 use super::compaction::{self, Compaction};
 use super::hash::HashKv;
-use super::index::Index;
-use super::key_index::Generation;
+use super::index::{Found, Index};
 use super::load::index_of;
 use super::operations::{OperationCounts, Operations};
-use super::range::View;
-use super::revision::Revision;
+use super::range::{View, drop_value, of_index};
+use super::revision::{Revision, StoredKey};
 use super::txn::WriteTxn;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::api::mvccpb::KeyValue;
-use crate::backend::{Backend, Bucket, Contents};
+use crate::backend::{Backend, BackendView, Bucket, Contents, Stored};
 use crate::error::{Answer, Error, Fatal, hex};
+use crate::key_range::KeyRange;
+use crate::limits::{RANGE_STEP_BYTES, READ_ATTEMPTS};
 use crate::notify::Notify;
 
 /// The revision of a new store (REV-01).
 const FIRST_REVISION: i64 = 1;
 /// The compact revision of a store that was never compacted.
 pub(super) const NEVER_COMPACTED: i64 = -1;
-/// How often a read of the newest state starts again because a compaction overtook it.
-const READ_ATTEMPTS: usize = 8;
 
 /// The key space of one member. Threads may share it; one transaction writes at a time.
 pub struct Store {
@@ -47,6 +46,7 @@ pub struct Store {
     pub(super) compaction_hashes: Mutex<VecDeque<HashKv>>,
     /// How many stored revisions compactions have removed since the store was opened.
     pub(super) compacted_keys: AtomicU64,
+    pub(super) deleted_keys: AtomicU64,
     pub(super) operations: OperationCounts,
 }
 
@@ -75,6 +75,7 @@ impl Store {
             compaction_due: Notify::default(),
             compaction_hashes: Mutex::default(),
             compacted_keys: AtomicU64::new(0),
+            deleted_keys: AtomicU64::new(0),
             operations: OperationCounts::default(),
         };
         Ok((store, attachments))
@@ -117,6 +118,11 @@ impl Store {
     /// How many stored revisions compactions have removed since the store was opened.
     pub fn compacted_keys(&self) -> u64 {
         self.compacted_keys.load(Ordering::Relaxed)
+    }
+
+    /// How many keys were deleted since the store was opened, also by an unfinished transaction.
+    pub fn deleted_keys(&self) -> u64 {
+        self.deleted_keys.load(Ordering::Relaxed)
     }
 
     /// The operations since the store was opened.
@@ -173,35 +179,89 @@ impl Store {
         Ok(view.get(key)?.ok().flatten())
     }
 
-    /// The stored key-values of `changes`, in their order.
+    /// Tells `visit` whether each key in `range` lives, until it returns false. This includes
+    /// deleted keys that are not compacted. The index is locked meanwhile.
+    pub fn visit_indexed(&self, range: &KeyRange<&[u8]>, visit: impl FnMut(bool) -> bool) {
+        self.index().liveness(range).all(visit);
+    }
+
+    /// The key-values of the first of `found`, in their order: at least one, and no more after
+    /// [`RANGE_STEP_BYTES`].
     ///
     /// Fails with [`Error::Compacted`] if history up to `revision`, at which the changes were
     /// found, was removed meanwhile.
-    pub(super) fn values(
-        &self,
-        changes: &[(Revision, Option<Generation>)],
-        revision: i64,
-    ) -> Answer<Vec<KeyValue>> {
-        let stored = match changes {
+    pub(super) fn values(&self, found: &[Found], revision: i64) -> Answer<Vec<KeyValue>> {
+        let stored = match found {
             // A single key, by far the most common read.
-            [(change, _)] => vec![self.backend.get(Bucket::Key, change.stored_key().as_ref())?],
-            _ => {
-                let keys = changes.iter().map(|(change, _)| change.stored_key());
-                self.backend.get_all(Bucket::Key, &keys.collect::<Vec<_>>())?
-            }
+            [only] => vec![self.backend.get(Bucket::Key, only.change.stored_key().as_ref())?],
+            _ => self.backend.get_all(Bucket::Key, &stored_keys(found), RANGE_STEP_BYTES)?,
         };
-        let mut values = Vec::with_capacity(changes.len());
-        for ((change, _), stored) in changes.iter().zip(stored) {
+        let mut values = Vec::with_capacity(stored.len());
+        for (Found { change, .. }, stored) in found.iter().zip(stored) {
             match stored {
                 Some(stored) => values.push(decode(*change, stored)?),
-                None if self.compact_revision() > revision => return Ok(Err(Error::Compacted)),
-                None => {
-                    let detail = format!("the value of {change} is missing");
-                    return Err(Fatal::Backend(detail));
-                }
+                None => return self.missing(*change, revision),
             }
         }
         Ok(Ok(values))
+    }
+
+    /// As [`Store::values`], with the bytes that were read. Without `with_values`, the values are
+    /// left empty, and only keys that have changed since `revision` are read from the backend.
+    pub(super) fn key_values(
+        &self,
+        found: &[Found],
+        revision: i64,
+        with_values: bool,
+    ) -> Answer<(Vec<KeyValue>, usize)> {
+        if with_values {
+            return Ok(self.values(found, revision)?.map(|kvs| {
+                let bytes = kvs.iter().map(|kv| kv.value.len()).sum();
+                (kvs, bytes)
+            }));
+        }
+        let (mut kvs, mut bytes) = (Vec::with_capacity(found.len()), 0);
+        for one in found {
+            if let Some(kv) = of_index(one) {
+                kvs.push(kv);
+                continue;
+            }
+            let stored = self.backend.get(Bucket::Key, one.change.stored_key().as_ref())?;
+            let Some(stored) = stored else { return self.missing(one.change, revision) };
+            bytes += stored.len();
+            let mut kv = decode(one.change, stored)?;
+            drop_value(&mut kv);
+            kvs.push(kv);
+            if bytes >= RANGE_STEP_BYTES {
+                break;
+            }
+        }
+        Ok(Ok((kvs, bytes)))
+    }
+
+    /// As [`Store::values`], encoded, and as [`Backend::locate_all`] returns them.
+    pub(super) fn locate(
+        &self,
+        view: &BackendView,
+        found: &[Found],
+        revision: i64,
+    ) -> Answer<Vec<(Stored, bool)>> {
+        let stored = match self.backend.locate_all(view, &stored_keys(found), RANGE_STEP_BYTES) {
+            Err(_) if view.is_revoked() => return Ok(Err(Error::read_too_slowly())),
+            stored => stored?,
+        };
+        match stored.iter().position(Option::is_none) {
+            Some(at) => self.missing(found[at].change, revision),
+            None => Ok(Ok(stored.into_iter().flatten().collect())),
+        }
+    }
+
+    /// The failure if the backend lacks `change`, which the index had at `revision`.
+    pub(super) fn missing<T>(&self, change: Revision, revision: i64) -> Answer<T> {
+        match self.compact_revision() > revision {
+            true => Ok(Err(Error::Compacted)),
+            false => Err(Fatal::Backend(format!("the value of {change} is missing"))),
+        }
     }
 
     pub(super) fn index(&self) -> RwLockReadGuard<'_, Index> {
@@ -231,6 +291,10 @@ impl Loaded {
         let attachments = self.index.attachments();
         attachments.map(|(lease, key)| (lease, Bytes::copy_from_slice(key))).collect()
     }
+}
+
+fn stored_keys(found: &[Found]) -> Vec<StoredKey> {
+    found.iter().map(|found| found.change.stored_key()).collect()
 }
 
 /// Decodes a key of the key bucket.

@@ -244,10 +244,9 @@ impl Lab {
                 let range = KeyRange::new(&key, &end);
                 let alive = model.at(main).into_values();
                 let victims: Vec<_> = alive.filter(|kv| range.contains(&kv.key)).collect();
-                let expected: Vec<_> = victims
-                    .iter()
-                    .map(|kv| Deleted { key: kv.key.clone(), lease: kv.lease })
-                    .collect();
+                let leased = victims.iter().filter(|kv| kv.lease != 0);
+                let leased = leased.map(|kv| (kv.lease, kv.key.clone())).collect();
+                let expected = Deletion { count: victims.len(), leased };
                 assert_eq!(txn.delete_range(&range), expected);
                 for kv in victims {
                     let kv = KeyValue { key: kv.key, mod_revision: main, ..Default::default() };
@@ -263,7 +262,8 @@ impl Lab {
             model.current = main;
         }
         assert_eq!(committed.revision, model.current, "REV-03");
-        let events: Vec<_> = committed.events.into_iter().map(|event| event.kv.unwrap()).collect();
+        let Changes::Events(events) = committed.changes else { panic!("no events") };
+        let events: Vec<_> = events.into_iter().map(|event| event.kv.unwrap()).collect();
         let changes = model.changes.iter().filter(|(change, _)| change.main == main);
         assert_eq!(events, changes.map(|(_, kv)| kv.clone()).collect::<Vec<_>>());
     }
@@ -341,7 +341,12 @@ impl Lab {
 }
 
 fn open(disk: &MemoryDisk) -> (Arc<Backend>, Store) {
-    let options = BackendOptions { cache_bytes: 1 << 20, recent_bytes: 2 << 10 };
+    let options = BackendOptions {
+        cache_bytes: 1 << 20,
+        recent_bytes: 2 << 10,
+        large_value_bytes: 16,
+        quota_bytes: None,
+    };
     let backend = Arc::new(Backend::open(Arc::new(disk.clone()), options).unwrap());
     let (store, _) = Store::open(backend.clone()).unwrap();
     (backend, store)
@@ -540,8 +545,8 @@ fn kv_09_long_ranges_and_deletes_cross_slices() {
     assert_eq!((some.count, some.kvs.len(), some.more), (2_500, 1_700, true));
     assert_eq!(some.kvs[..], all.kvs[..1_700]);
     let mut txn = store.write();
-    assert_eq!(txn.delete_range(&KeyRange::From(b"k00100")).len(), 2_400);
-    let events = txn.commit().events;
+    assert_eq!(txn.delete_range(&KeyRange::From(b"k00100")).count, 2_400);
+    let Changes::Events(events) = txn.commit().changes else { panic!("no events") };
     assert_eq!(events.len(), 2_400);
     assert_eq!(store.events(3, 10).unwrap().unwrap(), [RevisionEvents { revision: 3, events }]);
     assert_eq!(store.range(&request).unwrap().unwrap().count, 100);
@@ -585,7 +590,7 @@ fn watch_14_readers_see_no_mixture_of_states_when_a_snapshot_replaces_one() {
     }
     restorer.finish().unwrap();
     // A reader that has read the index, and will read the values later.
-    let found = store.view().slice(&KeyRange::Key(b"a"), None, 1, 1).unwrap().found;
+    let found = store.view().slice(&KeyRange::Key(b"a"), None, 1, false).unwrap().found;
     let restored = backend.restored().unwrap();
     let loaded = Loaded::of(&restored.view()).unwrap();
     // Until the swap nothing changes.
@@ -706,4 +711,50 @@ fn readers_and_compaction_run_beside_the_writer() {
     for reader in readers {
         reader.join().unwrap();
     }
+}
+
+#[test]
+fn watch_03_the_index_finds_the_same_events_as_the_history() {
+    let mut random = SplitMix64(3);
+    let backend = Backend::open(Arc::new(MemoryDisk::default()), BackendOptions::default());
+    let (store, _) = Store::open(Arc::new(backend.unwrap())).unwrap();
+    let key = |random: &mut SplitMix64| Bytes::from(format!("{:05}", random.below(40_000)));
+    for _ in 0..2_000 {
+        let mut txn = store.write();
+        // More keys than one branch of the index has.
+        (0..30).for_each(|_| _ = txn.put(key(&mut random), Bytes::from_static(b"v"), 0));
+        txn.delete_range(&KeyRange::Key(&key(&mut random)));
+        txn.commit();
+    }
+    store.compact(500).unwrap();
+    while store.compact_step(1_000).unwrap() {}
+    let mut history = Vec::new();
+    while history.len() < 1_502 {
+        history.extend(store.events(500 + history.len() as i64, usize::MAX).unwrap().unwrap());
+    }
+    for _ in 0..60 {
+        let (from, single) = (key(&mut random), key(&mut random));
+        let end = [&from[..3], b"~"].concat();
+        let between = KeyRange::Between(&from[..], &end[..]);
+        let ranges = [between, KeyRange::Key(&single[..]), between];
+        let (first, until) = (500 + random.below(1_400) as i64, 1_900 + random.below(100) as i64);
+        let (mut found, mut next) = (Vec::new(), first);
+        while next < until {
+            let read = store.events_in(&ranges, next..until, 7, 100).unwrap().unwrap();
+            // A short rest may have an event in most revisions.
+            let Some((revisions, covered)) = read else { break };
+            found.extend(revisions.into_iter().flat_map(|revision| revision.events));
+            next = covered;
+        }
+        assert!(next >= until - 14, "the index is used up to {next}");
+        let covered = history.iter().filter(|entry| (first..next).contains(&entry.revision));
+        let is_watched = |event: &&crate::api::mvccpb::Event| {
+            ranges.iter().any(|range| range.contains(&event.kv.as_ref().unwrap().key))
+        };
+        assert!(found.iter().eq(covered.flat_map(|entry| &entry.events).filter(is_watched)));
+    }
+    let all = [KeyRange::From(&b"0"[..])];
+    assert_eq!(store.events_in(&all, 1_990..2_000, 7, 100).unwrap(), Ok(None));
+    let compacted = store.events_in(&[KeyRange::Key(b"x")], 499..2_000, 7, 100).unwrap();
+    assert_eq!(compacted, Err(Error::Compacted));
 }

@@ -6,6 +6,7 @@ use std::sync::{MutexGuard, PoisonError};
 use bytes::Bytes;
 use prost::Message;
 
+use super::encoded::{begin_field, field_length};
 use super::index::Ended;
 use super::operations::Operations;
 use super::range::View;
@@ -15,7 +16,10 @@ use crate::api::mvccpb::event::EventType;
 use crate::api::mvccpb::{Event, KeyValue};
 use crate::backend::Bucket;
 use crate::key_range::KeyRange;
-use crate::limits::RANGE_SLICE_KEYS;
+use crate::limits::{KEPT_EVENTS, RANGE_SLICE_KEYS};
+
+/// The number of the field `key` in `KeyValue`.
+const KEY_FIELD: u32 = 1;
 
 /// A write transaction. It sees its own changes; others see them after the commit.
 ///
@@ -26,7 +30,7 @@ pub struct WriteTxn<'a> {
     store: &'a Store,
     _writer: MutexGuard<'a, ()>,
     begin: i64,
-    events: Vec<Event>,
+    changes: Changes,
     operations: Operations,
 }
 
@@ -35,16 +39,52 @@ pub struct WriteTxn<'a> {
 pub struct Committed {
     /// The store's revision after the transaction, which is the former one if nothing changed.
     pub revision: i64,
-    /// The changes in order. Their `mod_revision` is `revision`.
-    pub events: Vec<Event>,
+    pub changes: Changes,
 }
 
-/// A key that a transaction has deleted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Deleted {
-    pub key: Bytes,
-    /// Its lease; 0 if it had none.
-    pub lease: i64,
+/// The changes of a transaction, in order.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Changes {
+    /// Their `mod_revision` is the transaction's.
+    Events(Vec<Event>),
+    /// Only the keys, of more than [`KEPT_EVENTS`] changes. [`Store::events`] has the events.
+    Keys(Vec<Bytes>),
+}
+
+impl Default for Changes {
+    fn default() -> Changes {
+        Changes::Events(Vec::new())
+    }
+}
+
+impl Changes {
+    fn len(&self) -> usize {
+        match self {
+            Changes::Events(events) => events.len(),
+            Changes::Keys(keys) => keys.len(),
+        }
+    }
+
+    fn push(&mut self, kind: EventType, kv: KeyValue) {
+        match self {
+            Changes::Events(events) if events.len() < KEPT_EVENTS => {
+                events.push(Event { r#type: kind as i32, kv: Some(kv), prev_kv: None });
+            }
+            Changes::Events(events) => {
+                let kvs = events.drain(..).filter_map(|event| event.kv).chain([kv]);
+                *self = Changes::Keys(kvs.map(|kv| kv.key).collect());
+            }
+            Changes::Keys(keys) => keys.push(kv.key),
+        }
+    }
+}
+
+/// What a deletion has removed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Deletion {
+    pub count: usize,
+    /// The keys that had a lease, each with that lease.
+    pub leased: Vec<(i64, Bytes)>,
 }
 
 impl<'a> WriteTxn<'a> {
@@ -52,13 +92,13 @@ impl<'a> WriteTxn<'a> {
         let writer = store.writer.lock().unwrap_or_else(PoisonError::into_inner);
         let begin = store.current_revision();
         let operations = Operations::default();
-        WriteTxn { store, _writer: writer, begin, events: Vec::new(), operations }
+        WriteTxn { store, _writer: writer, begin, changes: Changes::default(), operations }
     }
 
     /// The revision for a response within the transaction: the former one until the first change,
     /// then the new one.
     pub fn revision(&self) -> i64 {
-        self.begin + i64::from(!self.events.is_empty())
+        self.begin + i64::from(self.changes.len() > 0)
     }
 
     /// The state including the transaction's changes so far.
@@ -89,15 +129,15 @@ impl<'a> WriteTxn<'a> {
             lease,
         };
         let kv = self.write(change, &kv);
-        self.events.push(Event { r#type: EventType::Put as i32, kv: Some(kv), prev_kv: None });
+        self.changes.push(EventType::Put, kv);
         previous
     }
 
-    /// Deletes every key in `range`; returns the deleted keys in order.
-    pub fn delete_range(&mut self, range: &KeyRange<&[u8]>) -> Vec<Deleted> {
+    /// Deletes every key in `range`.
+    pub fn delete_range(&mut self, range: &KeyRange<&[u8]>) -> Deletion {
         self.operations.deletes += 1;
         let main = self.begin + 1;
-        let mut victims = Vec::new();
+        let mut deletion = Deletion::default();
         let mut after: Option<Box<[u8]>> = None;
         loop {
             let sub = self.next_sub();
@@ -109,20 +149,41 @@ impl<'a> WriteTxn<'a> {
                     self.store.index_mut().delete(range, after, RANGE_SLICE_KEYS, tombstone)
                 }
             };
-            for (key, change, lease) in deleted {
-                let kv = KeyValue { key: Bytes::from(key), ..Default::default() };
-                // As in etcd, a tombstone is stored with only the key, and its event also has the
-                // revision.
-                let kv = KeyValue { mod_revision: main, ..self.write(change, &kv) };
-                victims.push(Deleted { key: kv.key.clone(), lease });
-                let r#type = EventType::Delete as i32;
-                self.events.push(Event { r#type, kv: Some(kv), prev_kv: None });
-            }
+            self.write_tombstones(&deleted, &mut deletion);
             after = last;
             if after.is_none() {
-                return victims;
+                return deletion;
             }
         }
+    }
+
+    /// Stores the tombstones of `deleted`, all in one allocation.
+    fn write_tombstones(&mut self, deleted: &[Ended], deletion: &mut Deletion) {
+        let stored_length = |key: &[u8]| field_length(key.len());
+        let length =
+            |(key, change, _): &Ended| change.stored_key().as_ref().len() + stored_length(key);
+        let mut bytes = Vec::with_capacity(deleted.iter().map(length).sum());
+        for (key, change, _) in deleted {
+            bytes.extend_from_slice(change.stored_key().as_ref());
+            // As in etcd, a tombstone is stored with only the key.
+            begin_field(KEY_FIELD, key.len(), &mut bytes);
+            bytes.extend_from_slice(key);
+        }
+        let (mut bytes, mut entries) = (Bytes::from(bytes), Vec::with_capacity(deleted.len()));
+        for (key, change, lease) in deleted {
+            let stored_key = bytes.split_to(change.stored_key().as_ref().len());
+            let stored = bytes.split_to(stored_length(key));
+            let key = stored.slice(stored.len() - key.len()..);
+            if *lease != 0 {
+                deletion.leased.push((*lease, key.clone()));
+            }
+            let kv = KeyValue { key, mod_revision: change.main, ..Default::default() };
+            self.changes.push(EventType::Delete, kv);
+            entries.push((stored_key, stored));
+        }
+        deletion.count += entries.len();
+        self.store.deleted_keys.fetch_add(entries.len() as u64, Ordering::Relaxed);
+        self.store.backend.put_all(Bucket::Key, entries);
     }
 
     fn delete_key(&self, key: &[u8], change: Revision) -> Vec<Ended> {
@@ -130,7 +191,7 @@ impl<'a> WriteTxn<'a> {
     }
 
     fn next_sub(&self) -> u32 {
-        u32::try_from(self.events.len()).unwrap_or(u32::MAX)
+        u32::try_from(self.changes.len()).unwrap_or(u32::MAX)
     }
 
     /// Stores `kv` as the value of `change`. The returned copy shares the stored bytes, so that
@@ -155,7 +216,7 @@ impl<'a> WriteTxn<'a> {
     /// Makes the changes visible to readers.
     pub fn commit(mut self) -> Committed {
         let committed =
-            Committed { revision: self.revision(), events: std::mem::take(&mut self.events) };
+            Committed { revision: self.revision(), changes: std::mem::take(&mut self.changes) };
         self.store.current.store(committed.revision, Ordering::Release);
         committed
     }
@@ -164,7 +225,7 @@ impl<'a> WriteTxn<'a> {
 impl Drop for WriteTxn<'_> {
     fn drop(&mut self) {
         self.store.operations.add(self.operations);
-        if !self.events.is_empty() {
+        if self.changes.len() > 0 {
             // Part of a transaction is in memory now, and must never become durable.
             self.store.backend.fail();
         }

@@ -102,7 +102,7 @@ pub struct NodeConfig {
     pub limits: Limits,
 }
 
-/// Internal limits that only the simulator changes: small ones make rare paths common.
+/// Internal limits without a flag. In tests, small ones make rare paths common.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Revisions that the watch hub keeps in memory.
@@ -111,16 +111,23 @@ pub struct Limits {
     pub snapshot_chunk_bytes: usize,
     /// Entries in one message to a follower.
     pub payload_entries: u64,
+    /// See [`BackendOptions`](crate::backend::BackendOptions).
+    pub large_value_bytes: usize,
+    /// An entry that takes as long as deleting this many keys is applied on the backend's worker.
+    pub long_apply_keys: usize,
+    /// The memory for all long responses together, in bytes.
+    pub response_budget_bytes: usize,
 }
 
-impl Default for Limits {
-    fn default() -> Limits {
-        Limits {
-            watch_ring_revisions: limits::WATCH_RING_REVISIONS,
-            snapshot_chunk_bytes: limits::PEER_SNAPSHOT_CHUNK_BYTES,
-            payload_entries: limits::PAYLOAD_ENTRIES,
-        }
-    }
+impl Limits {
+    pub const DEFAULT: Limits = Limits {
+        watch_ring_revisions: limits::WATCH_RING_REVISIONS,
+        snapshot_chunk_bytes: limits::PEER_SNAPSHOT_CHUNK_BYTES,
+        payload_entries: limits::PAYLOAD_ENTRIES,
+        large_value_bytes: limits::LARGE_VALUE_BYTES,
+        long_apply_keys: limits::LONG_APPLY_KEYS,
+        response_budget_bytes: limits::RESPONSE_BUDGET_BYTES,
+    };
 }
 
 impl NodeConfig {
@@ -165,7 +172,7 @@ impl NodeConfig {
             bootstrap_defrag_threshold: 0,
             wal: WalOptions::default(),
             backend_cache_bytes: 64 * 1024 * 1024,
-            limits: Limits::default(),
+            limits: Limits::DEFAULT,
         }
     }
 }

@@ -20,6 +20,10 @@ pub struct NodeInfo {
     pub alarms: Vec<AlarmMember>,
     pub db_size: u64,
     pub db_size_in_use: u64,
+    /// What the database's files really take on the disk.
+    pub db_disk_bytes: u64,
+    /// The free space on that disk, if the host knows it.
+    pub disk_free_bytes: Option<u64>,
     /// Negative if there is no quota. Alerts divide by it, and any size would exceed a quota of 0.
     pub db_quota: i64,
     pub revision: i64,

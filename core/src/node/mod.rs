@@ -15,12 +15,14 @@ mod incoming;
 mod info;
 mod join;
 mod leadership;
+mod long_response;
 mod look;
 mod lost_log;
 mod member_change;
 mod peer;
 mod propose;
 mod read_index;
+mod response_budget;
 mod service;
 mod stop;
 mod superseded;
@@ -34,6 +36,7 @@ use std::time::Duration;
 pub use config::{InitialClusterState, Limits, NodeConfig};
 pub use info::{NodeInfo, NodeProgress, StartError, StopReason};
 pub use leadership::LeaderLoss;
+pub use long_response::{LongResponse, Response};
 pub use service::election::NodeObserver;
 pub use service::maintenance::{ETCD_VERSION, MaintenanceSnapshot, STORAGE_VERSION};
 pub use service::range_stream::NodeRangeStream;
@@ -45,6 +48,7 @@ use self::incoming::IncomingSnapshot;
 use self::leadership::Leadership;
 use self::member_change::MemberChanges;
 use self::read_index::ReadIndexQueue;
+use self::response_budget::ResponseBudget;
 use self::stop::StopSignal;
 use self::task::leader_link::LeaderLink;
 use crate::api::etcdserverpb::{AlarmType, Member, ResponseHeader};
@@ -108,6 +112,7 @@ pub struct Node<P: Platform> {
     forgetting: AtomicBool,
     /// Initial members of a lost cluster that its log had not recorded yet.
     lost_seeds: Vec<Member>,
+    response_budget: Arc<ResponseBudget>,
 }
 
 #[derive(Default)]
@@ -149,7 +154,12 @@ impl<P: Platform> Node<P> {
             only_voter: log.only_voter(),
             trace: platform.trace(),
         };
-        let state_machine = StateMachine::open(applier.clone(), shared.clone(), log.durable_end())?;
+        let state_machine = StateMachine::open(
+            applier.clone(),
+            shared.clone(),
+            log.durable_end(),
+            config.limits.long_apply_keys,
+        )?;
         let consensus = Consensus::start(network, log.clone(), state_machine)
             .await
             .map_err(StartError::Config)?;
@@ -171,6 +181,7 @@ impl<P: Platform> Node<P> {
             started: platform.monotonic(),
             forgetting: AtomicBool::new(forced),
             lost_seeds,
+            response_budget: Arc::new(ResponseBudget::new(config.limits.response_budget_bytes)),
             counters: Counters::default(),
             meters,
             leadership: Leadership::default(),
@@ -248,6 +259,8 @@ impl<P: Platform> Node<P> {
             alarms: self.alarms.list(AlarmType::None),
             db_size: self.backend.size(),
             db_size_in_use: self.backend.size_in_use(),
+            db_disk_bytes: self.backend.disk_bytes(),
+            disk_free_bytes: self.backend.disk_free_bytes(),
             db_quota: self.quota.bytes(),
             revision: self.store.current_revision(),
             auth_revision: self.auth.revision(),
@@ -393,7 +406,9 @@ fn open_backend<P: Platform>(
     let cache_bytes = config.backend_cache_bytes;
     // A host with little memory for pages has little for values too.
     let recent_bytes = BackendOptions::default().recent_bytes.min(cache_bytes);
-    let options = BackendOptions { cache_bytes, recent_bytes };
+    let large_value_bytes = config.limits.large_value_bytes;
+    let quota_bytes = Quota::new(config.quota_backend_bytes).bytes().try_into().ok();
+    let options = BackendOptions { cache_bytes, recent_bytes, large_value_bytes, quota_bytes };
     let backend = Arc::new(Backend::open(platform.disk(), options)?);
     if config.bootstrap_defrag_threshold > 0 {
         Store::finish_compaction(&backend)?;

@@ -1,11 +1,26 @@
-//! Runs blocking work on a host's worker, and waits for it without blocking the caller's thread.
+//! Keeps long work from blocking the caller's thread: runs it on a host's worker, or in steps.
 
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 
 use futures_channel::oneshot;
 
 use super::Worker;
 use crate::error::Fatal;
+
+/// Lets the other tasks of the caller's thread run, between two steps of long work.
+pub async fn yield_now() {
+    let mut has_yielded = false;
+    poll_fn(|cx| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        cx.waker().wake_by_ref();
+        Poll::Pending
+    })
+    .await;
+}
 
 /// Runs `step` on the backend's worker until it returns a result. Each step is a job of its own, so
 /// that other jobs, flushes above all, can run in between.

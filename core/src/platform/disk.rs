@@ -52,6 +52,11 @@ pub trait File: Send + Sync + 'static {
         Ok(self.len()? == 0)
     }
 
+    /// The bytes that the file takes on the disk, without its holes; `None` if that is not known.
+    fn allocated(&self) -> Option<u64> {
+        None
+    }
+
     /// Makes all earlier writes and length changes durable (natively: `fdatasync`).
     fn sync(&self) -> io::Result<()>;
 

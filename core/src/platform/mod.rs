@@ -9,7 +9,7 @@ mod faulty_disk;
 mod memory_disk;
 mod password_hash;
 
-pub use blocking::{in_steps, on_worker};
+pub use blocking::{in_steps, on_worker, yield_now};
 pub use disk::{Disk, File};
 pub use faulty_disk::{Fault, FaultyDisk, SplitMix64, survivors};
 pub use memory_disk::MemoryDisk;

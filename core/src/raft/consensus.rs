@@ -84,6 +84,8 @@ pub struct Consensus<R: AsyncRuntime> {
     pub(super) metrics: WatchReceiverOf<TypeConfig<R>, RaftMetrics<TypeConfig<R>>>,
     lease_keepers: Arc<LeaseKeepers>,
     pub(super) network: NetworkFactory,
+    /// See [`StateMachine::progress`].
+    pub(super) apply_progress: Box<dyn Fn() -> u64 + Send + Sync>,
 }
 
 impl<R: AsyncRuntime> Consensus<R> {
@@ -102,6 +104,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             network.note_whole();
         }
         let config = Arc::new(config(&options));
+        let apply_progress = Box::new(state_machine.progress());
         let raft = Raft::new(own_id, config, network.clone(), log.clone(), state_machine)
             .await
             .map_err(|error| error.to_string())?;
@@ -110,7 +113,18 @@ impl<R: AsyncRuntime> Consensus<R> {
         let voters =
             move || known.borrow_watched().membership_config.membership().voter_ids().collect();
         network.completeness.watch_voters(Box::new(voters), network.meters.now());
-        Ok(Consensus { raft, own_id, options, timer, ballot, metrics, log, lease_keepers, network })
+        Ok(Consensus {
+            raft,
+            own_id,
+            options,
+            timer,
+            ballot,
+            metrics,
+            log,
+            lease_keepers,
+            network,
+            apply_progress,
+        })
     }
 
     /// Forms a new cluster of `voters`. Every voter may call this, with the same set.

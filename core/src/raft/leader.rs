@@ -31,6 +31,8 @@ struct Faults {
     not_callable: Duration,
     /// The last applied entry at the previous heartbeat.
     applied: Option<LogId>,
+    /// The progress within an entry at that time.
+    progress: u64,
 }
 
 /// How a leadership ends, and why.
@@ -122,13 +124,16 @@ impl<R: AsyncRuntime> Consensus<R> {
 
         let longer = |lasted: Duration| lasted + self.options.heartbeat_interval;
         let longer_if = |holds: bool, lasted| if holds { longer(lasted) } else { Duration::ZERO };
-        let is_stalled = applied < committed && applied == faults.applied;
+        let progress = (self.apply_progress)();
+        let is_stalled =
+            applied < committed && (applied, progress) == (faults.applied, faults.progress);
         *faults = Faults {
             no_quorum: longer(faults.no_quorum).min(silence),
             log_stalled: longer(faults.log_stalled).min(self.log.stalled_for()),
             apply_stalled: longer_if(is_stalled, faults.apply_stalled),
             not_callable: longer_if(answering - cut_off < needed, faults.not_callable),
             applied,
+            progress,
         };
         let followers = &self.network.followers;
         followers.quorum_silence.store(silence.as_millis() as u64, Ordering::Relaxed);

@@ -8,8 +8,6 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::api::coraclepb::Command;
-use crate::api::etcdserverpb as pb;
-use crate::api::etcdserverpb::response_op::Response;
 use crate::api::loggable;
 use crate::apply::Outcome;
 use crate::error::Error;
@@ -55,40 +53,18 @@ impl SlowApplies {
         }
     }
 
-    /// Checks how long a range took, which was requested at `begin`. `request` is called only if it
-    /// is logged.
-    pub fn judge_range(
+    /// Checks how long a read took, which was requested at `begin`. `describe` returns the texts
+    /// for request and response, and is called only if the read is logged.
+    pub fn judge_read<T>(
         &self,
         begin: Duration,
-        request: impl FnOnce() -> String,
-        answer: &Result<pb::RangeResponse, Error>,
+        prefix: &str,
+        answer: &Result<T, Error>,
+        describe: impl FnOnce(Option<&T>) -> (String, Option<String>),
     ) {
         let Some(took) = self.too_long(begin) else { return };
-        let found = answer.as_ref().map_or(String::new(), |answer| {
-            format!("range_response_count:{} size:{}", answer.kvs.len(), answer.encoded_len())
-        });
-        self.tell(took, "read-only range ", &request(), found, answer.as_ref().err());
-    }
-
-    /// The same for a read-only transaction.
-    pub fn judge_txn(
-        &self,
-        begin: Duration,
-        request: impl FnOnce() -> String,
-        answer: &Result<pb::TxnResponse, Error>,
-    ) {
-        let Some(took) = self.too_long(begin) else { return };
-        let found = answer.as_ref().map_or(String::new(), |answer| {
-            let ranges = answer.responses.iter().map(|response| match &response.response {
-                Some(Response::ResponseRange(range)) => {
-                    format!("range_response_count:{}", range.kvs.len())
-                }
-                _ => String::new(),
-            });
-            let ranges = ranges.collect::<Vec<_>>().join(" ");
-            format!("responses:<{ranges}> size:{}", answer.encoded_len())
-        });
-        self.tell(took, "read-only txn ", &request(), found, answer.as_ref().err());
+        let (request, found) = describe(answer.as_ref().ok());
+        self.tell(took, prefix, &request, found.unwrap_or_default(), answer.as_ref().err());
     }
 
     /// The time since `begin`, if that is too long; it is counted then.

@@ -1,7 +1,7 @@
 //! Passes committed entries to `apply`, in order, and their outcomes to the tasks that wait for
 //! them.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,7 +18,8 @@ use super::log::DurableEnd;
 use super::slow::{SlowApplies, succeeded};
 use super::snapshot::{self, RaftSnapshot};
 use super::types::{LogId, Payload, StoredMembership, TypeConfig};
-use crate::apply::{Applier, Outcome, Reply};
+use crate::api::coraclepb::Command;
+use crate::apply::{self, Applier, Outcome, Reply};
 use crate::bugs::{Bug, is_on};
 use crate::error::Fatal;
 use crate::limits::MAX_PENDING_BYTES;
@@ -29,11 +30,13 @@ use crate::trace::{Change, Event, Trace};
 /// How many entries are applied under one lock of the backend and answered together.
 const APPLY_GROUP: usize = 256;
 
+type Group<R> = VecDeque<EntryResponder<TypeConfig<R>>>;
 type Meta = SnapshotMeta<super::types::CommittedLeaderId, u64, openraft::impls::EmptyNode>;
 type OutgoingSnapshot =
     Snapshot<super::types::CommittedLeaderId, u64, openraft::impls::EmptyNode, RaftSnapshot>;
 
 /// openraft's state machine on top of [`Applier`].
+#[derive(Clone)]
 pub struct StateMachine {
     applier: Arc<Applier>,
     applied: Option<LogId>,
@@ -41,6 +44,8 @@ pub struct StateMachine {
     log: DurableEnd,
     /// If more applied bytes than this are only in memory, applying waits for a flush.
     max_pending_bytes: usize,
+    /// An entry that takes as long as deleting this many keys is applied on the backend's worker.
+    long_apply_keys: usize,
     shared: Arc<StateMachineShared>,
 }
 
@@ -80,6 +85,10 @@ impl Forwarded {
         self.count.store(waiting.len(), Ordering::Release);
     }
 
+    fn awaits(&self, command_id: u64) -> bool {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&command_id)
+    }
+
     fn complete(&self, command_id: u64, outcome: &Outcome) {
         if self.count.load(Ordering::Acquire) == 0 {
             return;
@@ -99,11 +108,20 @@ impl StateMachine {
         applier: Arc<Applier>,
         shared: Arc<StateMachineShared>,
         log: DurableEnd,
+        long_apply_keys: usize,
     ) -> Result<StateMachine, Fatal> {
         let (applied, membership) = snapshot::load_applied(&applier.backend)?;
         shared.applied.advance(applied.map_or(0, |id| id.index));
         let max_pending_bytes = MAX_PENDING_BYTES;
-        Ok(StateMachine { applier, applied, membership, log, max_pending_bytes, shared })
+        Ok(StateMachine {
+            applier,
+            applied,
+            membership,
+            log,
+            max_pending_bytes,
+            long_apply_keys,
+            shared,
+        })
     }
 
     /// Waits for a flush if too much is only in memory, because the worker is busy or the disk is
@@ -116,13 +134,37 @@ impl StateMachine {
         crate::platform::on_worker(&self.shared.worker, move || backend.flush()).await
     }
 
-    /// Applies consecutive entries, then answers all of them.
+    /// Applies all of `group`. A long entry is applied on the backend's worker, so that this thread
+    /// goes on sending heartbeats.
+    async fn apply_all<R: AsyncRuntime>(&mut self, group: &mut Group<R>) -> Result<(), Fatal> {
+        loop {
+            self.make_room().await?;
+            self.apply_group(group, Some(self.long_apply_keys))?;
+            let Some(long) = group.pop_front() else { return Ok(()) };
+            let mut machine = self.clone();
+            let apply = move || machine.apply_group(&mut [long].into(), None).map(|()| machine);
+            *self = crate::platform::on_worker(&self.shared.worker, apply).await?;
+            if group.is_empty() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns a number that grows while a long entry is being applied.
+    pub(super) fn progress(&self) -> impl Fn() -> u64 + Send + Sync + use<> {
+        let store = Arc::downgrade(&self.applier.store);
+        move || store.upgrade().map_or(0, |store| store.deleted_keys())
+    }
+
+    /// Applies consecutive entries, then answers all of them. Stops before an entry that takes as
+    /// long as deleting `long_keys` keys.
     fn apply_group<R: AsyncRuntime>(
         &mut self,
-        group: &mut Vec<EntryResponder<TypeConfig<R>>>,
+        group: &mut Group<R>,
+        long_keys: Option<usize>,
     ) -> Result<(), Fatal> {
         if is_on(Bug::SwappedEntries)
-            && let [(one, _), (other, _), ..] = group.as_mut_slice()
+            && let [(one, _), (other, _), ..] = group.make_contiguous()
         {
             std::mem::swap(&mut one.payload, &mut other.payload);
         }
@@ -131,7 +173,18 @@ impl StateMachine {
             // After an error in the middle the batch stays open, so none of it ever becomes
             // durable.
             let batch = self.applier.backend.batch();
-            for (entry, responder) in group.drain(..) {
+            while let Some((entry, responder)) = group.pop_front() {
+                let decoded = match &entry.payload {
+                    EntryPayload::Normal(command) => apply::decode(command.0.clone()),
+                    _ => Ok(Command::default()),
+                };
+                if let (Some(keys), Ok(Command { request: Some(request), .. })) =
+                    (long_keys, &decoded)
+                    && self.applier.is_long(request, keys)
+                {
+                    group.push_front((entry, responder));
+                    break;
+                }
                 let log_id = entry.log_id();
                 let expected = self.applied.map_or(0, |applied| applied.index + 1);
                 if self.applied.is_some() && log_id.index != expected {
@@ -151,8 +204,12 @@ impl StateMachine {
                     EntryPayload::Normal(command) => {
                         let begin = self.shared.slow.now();
                         let start = self.shared.meters.now();
+                        // Only a long entry is worth the question.
+                        let is_awaited = long_keys.is_some()
+                            || responder.is_some()
+                            || decoded.as_ref().is_ok_and(|it| self.shared.forwarded.awaits(it.id));
                         let (id, operation, outcome) =
-                            self.applier.apply(log_id.index, command.0.clone())?;
+                            self.applier.apply_for(log_id.index, decoded, is_awaited)?;
                         self.measure(operation, &outcome, start);
                         self.shared.slow.judge(begin, &command.0, &outcome);
                         self.shared.forwarded.complete(id, &outcome);
@@ -223,14 +280,13 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
         Strm:
             Stream<Item = Result<EntryResponder<TypeConfig<R>>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut group = Vec::new();
+        let mut group = Group::new();
         loop {
             let next = entries.try_next().await?;
             let done = next.is_none();
             group.extend(next);
             if group.len() >= APPLY_GROUP || (done && !group.is_empty()) {
-                self.make_room().await.map_err(|fatal| self.stop(fatal))?;
-                self.apply_group(&mut group).map_err(|fatal| self.stop(fatal))?;
+                self.apply_all(&mut group).await.map_err(|fatal| self.stop(fatal))?;
             }
             if done {
                 return Ok(());
@@ -364,7 +420,6 @@ mod tests {
 
     use super::super::types::{CommittedLeaderId, Entry, ProposedCommand};
     use super::*;
-    use crate::api::coraclepb::Command;
     use crate::api::coraclepb::command::Request;
     use crate::api::etcdserverpb::PutRequest;
     use crate::backend::{Backend, BackendOptions};
@@ -399,7 +454,7 @@ mod tests {
         };
         let applier =
             Applier::open(backend, members, Quota::new(0), WatchOptions::default()).unwrap();
-        StateMachine::open(Arc::new(applier), Arc::new(shared), DurableEnd::default()).unwrap()
+        StateMachine::open(Arc::new(applier), Arc::new(shared), DurableEnd::default(), 3).unwrap()
     }
 
     fn entry(index: u64, request: Option<Request>) -> EntryResponder<TypeConfig<StepRuntime>> {
@@ -437,17 +492,17 @@ mod tests {
     fn an_interrupted_group_is_applied_again_from_its_beginning() {
         let disk = MemoryDisk::default();
         let mut machine = open(&disk);
-        machine.apply_group(&mut vec![entry(1, put("a"))]).unwrap();
+        machine.apply_group(&mut [entry(1, put("a"))].into(), None).unwrap();
         machine.applier.backend.flush().unwrap();
         // The second entry has an unknown kind.
-        let broken = machine.apply_group(&mut vec![entry(2, put("b")), entry(3, None)]);
+        let broken = machine.apply_group(&mut [entry(2, put("b")), entry(3, None)].into(), None);
         assert!(broken.is_err());
         assert!(machine.applier.backend.flush().is_err(), "half of it must not become durable");
         drop(machine);
         let mut machine = open(&disk);
         assert_eq!(machine.applied.map(|log_id| log_id.index), Some(1));
         assert_eq!(machine.applier.store.current_revision(), 2);
-        machine.apply_group(&mut vec![entry(2, put("b"))]).unwrap();
+        machine.apply_group(&mut [entry(2, put("b"))].into(), None).unwrap();
         assert_eq!(machine.applier.store.current_revision(), 3, "it took place once");
     }
 }

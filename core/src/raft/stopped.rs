@@ -114,7 +114,7 @@ pub fn recover(
                 EntryPayload::Blank => {}
                 EntryPayload::Membership(new) => membership = StoredMembership::new(applied, new),
                 EntryPayload::Normal(command) => {
-                    _ = applier.apply(entry.log_id.index, command.0)?
+                    _ = applier.apply(entry.log_id.index, decode(command.0))?
                 }
             }
         }
@@ -155,7 +155,7 @@ fn try_out(applier: &Applier, entry: Entry) -> Result<Uncommitted, Fatal> {
         EntryPayload::Blank => Uncommitted::Blank,
         EntryPayload::Membership(_) => Uncommitted::Membership,
         EntryPayload::Normal(command) => {
-            let (_, _, outcome) = applier.apply(entry.log_id.index, command.0.clone())?;
+            let (_, _, outcome) = applier.apply(entry.log_id.index, decode(command.0.clone()))?;
             let command = outcome.and_then(|_| decode(command.0));
             command.map_or(Uncommitted::Blank, |command| Uncommitted::Command(Box::new(command)))
         }

@@ -1,6 +1,6 @@
 //! Exports a consistent view of the backend as an etcd snapshot, in bounded steps.
 //!
-//! The view is read twice, first to measure the file and then to write it (see
+//! The view is visited twice, first to measure the file and then to write it (see
 //! [`coracle_bolt::Writer`]). Memory holds about one step's bytes and one page per level of a tree,
 //! whatever the size of the state. Writes continue meanwhile, because the view is of one commit.
 
@@ -78,6 +78,11 @@ impl Export {
         })
     }
 
+    /// The view that is exported.
+    pub fn view(&self) -> &BackendView {
+        &self.view
+    }
+
     /// Does a bounded part of the work. Blocks as long as reading that much takes.
     pub fn step(&mut self) -> Result<Piece, Fatal> {
         if self.written {
@@ -120,6 +125,17 @@ impl Export {
                 for (key, value) in entries {
                     self.writer.put(key, value).map_err(refused)?;
                     fed += key.len() + value.len();
+                }
+            }
+            Content::Stored(bucket) if self.layout.is_none() => {
+                let page = self.view.scan_stored(*bucket, &self.from, STEP_BYTES)?;
+                for (key, value) in &page {
+                    self.writer.measure(key, value.length()).map_err(refused)?;
+                    fed += key.len() + value.length();
+                }
+                if let Some((last, _)) = page.last() {
+                    self.from = [last, &[0][..]].concat().into();
+                    return Ok(fed);
                 }
             }
             Content::Stored(bucket) => {

@@ -120,9 +120,10 @@ pub struct Import {
 }
 
 impl Import {
-    /// Begins a backend on an empty `disk`.
-    pub fn create(disk: Arc<dyn Disk>) -> Result<Import, Fatal> {
-        let restorer = Restorer::create(disk)?;
+    /// Begins a backend on an empty `disk`. For `large_value_bytes`, see
+    /// [`BackendOptions`](crate::backend::BackendOptions).
+    pub fn create(disk: Arc<dyn Disk>, large_value_bytes: usize) -> Result<Import, Fatal> {
+        let restorer = Restorer::create(disk, large_value_bytes)?;
         Ok(Import { restorer, latest: 1, term: 0, checksum: 0, unknown: BTreeMap::new() })
     }
 

@@ -34,7 +34,7 @@ fn open(disk: &MemoryDisk) -> Applier {
 
 fn apply(applier: &Applier, request: Request) {
     let command = Command { request: Some(request), ..Command::default() };
-    applier.apply(1, command.encode_to_vec().into()).unwrap().2.unwrap();
+    applier.apply(1, Ok(command)).unwrap().2.unwrap();
 }
 
 fn put(applier: &Applier, key: &str, value: Vec<u8>, lease: i64) {
@@ -127,7 +127,7 @@ fn cluster(bump_revision: Option<u64>) -> NewCluster {
 
 fn imported(content: &Content, cluster: &NewCluster) -> Result<Applier, ImportError> {
     let disk = MemoryDisk::default();
-    let mut import = Import::create(Arc::new(disk.clone())).unwrap();
+    let mut import = Import::create(Arc::new(disk.clone()), 100).unwrap();
     for (bucket, entries) in content {
         for (key, value) in entries {
             import.entry(bucket, key.clone(), value.clone())?;

@@ -6,21 +6,28 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::task::Poll;
 
+use super::RevisionEvents;
+use super::hub::Hub;
+use super::previous::PreviousValues;
 use super::watcher::Watcher;
-use super::{History, RevisionEvents};
 use crate::api::etcdserverpb::{ResponseHeader, WatchResponse};
-use crate::api::mvccpb::event::EventType;
-use crate::api::mvccpb::{Event, KeyValue};
+use crate::api::mvccpb::Event;
 use crate::bugs::{Bug, is_on};
 use crate::error::Fatal;
-use crate::limits::{GRPC_OVERHEAD_BYTES, WATCH_BATCH_BYTES};
+use crate::limits::GRPC_OVERHEAD_BYTES;
 use prost::Message;
 
 /// What protobuf adds to a message in a list, in bytes: a tag and a length.
 const FRAMING_BYTES: usize = 6;
 /// The maximum size of a response without events, in bytes.
 const EMPTY_RESPONSE_BYTES: usize = 64;
+/// The work of one step, as bytes that are read; and what an event and a lookup of its previous
+/// value count.
+const STEP_BYTES: usize = 1 << 20;
+const EVENT_WORK: usize = 64;
+const LOOKUP_WORK: usize = 512;
 
 /// Events of some revisions for some watchers.
 #[derive(Default)]
@@ -29,6 +36,8 @@ pub(super) struct Batch {
     deliveries: VecDeque<Delivery>,
     /// Whether some fragments of the first delivery were sent, and more follow.
     fragmented: bool,
+    /// The beginning of the first delivery's next response.
+    draft: Draft,
     previous: PreviousValues,
 }
 
@@ -44,11 +53,14 @@ struct Delivery {
 /// The position of an event: the index of its revision, and its index within that.
 type Place = (usize, usize);
 
-/// Previous values that several watchers of a stream may need; their total size is limited.
+/// The events of a response that is not complete yet.
 #[derive(Default)]
-struct PreviousValues {
-    values: BTreeMap<Place, Option<KeyValue>>,
+struct Draft {
+    events: Vec<Event>,
+    /// Their encoded size.
     bytes: usize,
+    /// The number of events at the last place where the response may be cut.
+    cut: usize,
 }
 
 impl Batch {
@@ -80,36 +92,42 @@ impl Batch {
     /// Drops the next delivery, because its watcher is gone.
     pub(super) fn skip(&mut self) {
         self.deliveries.pop_front();
-        self.fragmented = false;
+        (self.fragmented, self.draft) = Default::default();
         self.release();
     }
 
-    /// The next response for `watcher`. It is cut before it exceeds `max_request_bytes` plus the
+    /// The next response for `watcher`. It is cut before it exceeds the largest request plus the
     /// transport's overhead: between two revisions or, for a watcher that accepts fragments,
     /// between any two events.
+    ///
+    /// `Pending` if a step was not enough for it; the next call continues.
     pub(super) fn respond(
         &mut self,
         watcher: &Watcher,
-        history: &dyn History,
-        max_request_bytes: usize,
-    ) -> Result<Option<WatchResponse>, Fatal> {
-        let Some(mut delivery) = self.deliveries.pop_front() else { return Ok(None) };
-        let limit = max_request_bytes + GRPC_OVERHEAD_BYTES;
-        let mut size = EMPTY_RESPONSE_BYTES;
-        let mut events: Vec<Event> = Vec::new();
-        // The number of events at the last place where the response may be cut.
-        let mut cut = 0;
+        hub: &Hub,
+    ) -> Result<Poll<Option<WatchResponse>>, Fatal> {
+        let Some(mut delivery) = self.deliveries.pop_front() else { return Ok(Poll::Ready(None)) };
+        let limit = hub.options.max_request_bytes + GRPC_OVERHEAD_BYTES - EMPTY_RESPONSE_BYTES;
+        let Draft { mut events, mut bytes, mut cut } = std::mem::take(&mut self.draft);
+        let mut work = 0;
         while let Some(&place) = delivery.events.get(events.len()) {
-            let event = self.event(place, watcher, history)?;
+            if work >= STEP_BYTES {
+                self.draft = Draft { events, bytes, cut };
+                self.deliveries.push_front(delivery);
+                return Ok(Poll::Pending);
+            }
+            let event = self.event(place, watcher, hub, bytes >= limit)?;
             if is_on(Bug::SplitRevision) && !events.is_empty() {
                 break;
             }
-            size += event.encoded_len() + FRAMING_BYTES;
+            let length = event.encoded_len() + FRAMING_BYTES;
+            bytes += length;
+            work += EVENT_WORK + event.prev_kv.as_ref().map_or(0, |_| LOOKUP_WORK + length);
             let new_revision = events.last().is_some_and(|last| revision(last) != revision(&event));
             if watcher.fragment || new_revision {
                 cut = events.len();
             }
-            if size >= limit && cut > 0 {
+            if bytes >= limit && cut > 0 {
                 events.truncate(cut);
                 break;
             }
@@ -127,24 +145,27 @@ impl Batch {
         self.fragmented = more && watcher.fragment;
         let fragment = self.fragmented;
         self.release();
-        Ok(Some(WatchResponse {
+        Ok(Poll::Ready(Some(WatchResponse {
             header: Some(ResponseHeader { revision: covered, ..ResponseHeader::default() }),
             watch_id: watcher.id,
             fragment,
             events,
             ..WatchResponse::default()
-        }))
+        })))
     }
 
     fn event(
         &mut self,
         place: Place,
         watcher: &Watcher,
-        history: &dyn History,
+        hub: &Hub,
+        is_large: bool,
     ) -> Result<Event, Fatal> {
         let event = &self.entries[place.0].events[place.1];
-        let prev_kv =
-            if watcher.prev_kv { self.previous.read(place, event, history)? } else { None };
+        let prev_kv = match watcher.prev_kv {
+            true => self.previous.read((place, event), hub, is_large)?,
+            false => None,
+        };
         Ok(Event { prev_kv, ..event.clone() })
     }
 
@@ -153,32 +174,6 @@ impl Batch {
         if self.deliveries.is_empty() {
             *self = Batch::default();
         }
-    }
-}
-
-impl PreviousValues {
-    /// The previous key-value of `event`'s key (WATCH-06); `None` if the key was created by the
-    /// event, or if the value is compacted.
-    fn read(
-        &mut self,
-        place: Place,
-        event: &Event,
-        history: &dyn History,
-    ) -> Result<Option<KeyValue>, Fatal> {
-        let Some(kv) = &event.kv else { return Ok(None) };
-        if event.r#type() == EventType::Put && kv.create_revision == kv.mod_revision {
-            return Ok(None);
-        }
-        if let Some(known) = self.values.get(&place) {
-            return Ok(known.clone());
-        }
-        let value = history.value_at(&kv.key, kv.mod_revision - 1)?;
-        let bytes = value.as_ref().map_or(0, |kv| kv.key.len() + kv.value.len());
-        if self.bytes + bytes <= WATCH_BATCH_BYTES {
-            self.bytes += bytes;
-            self.values.insert(place, value.clone());
-        }
-        Ok(value)
     }
 }
 

@@ -7,6 +7,7 @@ use super::hub::Hub;
 use super::{RevisionEvents, revision_bytes};
 use crate::bugs::{Bug, is_on};
 use crate::error::{Error, Fatal};
+use crate::key_range::KeyRange;
 use crate::limits::{WATCH_BATCH_REVISIONS, WATCH_FIRST_READ_REVISIONS};
 
 /// The unsynced watchers of a stream, grouped by the next revision that they need.
@@ -22,7 +23,7 @@ pub(super) struct CatchUp {
 
 /// The revisions that were read for a group.
 pub(super) enum Past {
-    /// All revisions from the group's position to before `next`.
+    /// What the group needs of the revisions from its position to before `next`.
     Slice { entries: Vec<Arc<RevisionEvents>>, next: i64 },
     /// Older revisions are compacted.
     Compacted(i64),
@@ -66,8 +67,13 @@ impl CatchUp {
 
 /// Reads revisions from `from` to before `until`: at most [`WATCH_BATCH_REVISIONS`] and, after the
 /// first one, at most `max_bytes`. They come from the ring if it still has them, otherwise from the
-/// history.
-pub(super) fn read_past(hub: &Hub, from: i64, until: i64, max_bytes: usize) -> Result<Past, Fatal> {
+/// history. With `ranges`, the events of other keys may be left out.
+pub(super) fn read_past(
+    hub: &Hub,
+    (from, until): (i64, i64),
+    ranges: Option<&[KeyRange<&[u8]>]>,
+    max_bytes: usize,
+) -> Result<Past, Fatal> {
     let compacted = hub.history.compact_revision();
     if from < compacted {
         return Ok(Past::Compacted(compacted));
@@ -75,6 +81,16 @@ pub(super) fn read_past(hub: &Hub, from: i64, until: i64, max_bytes: usize) -> R
     if let Some(entries) = hub.recent(from, until, WATCH_BATCH_REVISIONS, max_bytes) {
         let next = entries.last().map_or(until, |entry| entry.revision + 1);
         return Ok(Past::Slice { entries, next });
+    }
+    if let Some(ranges) = ranges {
+        match hub.history.events_in(ranges, from..until, WATCH_BATCH_REVISIONS, max_bytes)? {
+            Ok(Some((entries, next))) => {
+                let entries = entries.into_iter().map(Arc::new).collect();
+                return Ok(Past::Slice { entries, next });
+            }
+            Ok(None) => {}
+            Err(_) => return Ok(Past::Compacted(hub.history.compact_revision())),
+        }
     }
     let (mut entries, mut next, mut bytes) = (Vec::new(), from, 0);
     let mut count = WATCH_FIRST_READ_REVISIONS;

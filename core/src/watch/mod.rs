@@ -48,11 +48,15 @@ mod catch_up;
 mod hub;
 mod interests;
 mod intervals;
+mod previous;
 mod stream;
 mod watcher;
 
+use std::ops::Range;
+
 use crate::api::mvccpb::{Event, KeyValue};
-use crate::error::{Error, Fatal};
+use crate::error::{Answer, Error, Fatal};
+use crate::key_range::KeyRange;
 use crate::limits::{MAX_REQUEST_BYTES, WATCH_RING_BYTES, WATCH_RING_REVISIONS};
 pub use crate::mvcc::RevisionEvents;
 
@@ -78,6 +82,18 @@ pub trait History: Send + Sync + 'static {
         from: i64,
         max_revisions: usize,
     ) -> Result<Result<Vec<RevisionEvents>, Error>, Fatal>;
+
+    /// The events of `ranges` in the first of `revisions`, within the limits, and the first
+    /// revision that they do not cover. `None` if [`History::events`] is the cheaper way.
+    fn events_in(
+        &self,
+        _ranges: &[KeyRange<&[u8]>],
+        _revisions: Range<i64>,
+        _max_revisions: usize,
+        _max_bytes: usize,
+    ) -> Answer<Option<(Vec<RevisionEvents>, i64)>> {
+        Ok(Ok(None))
+    }
 
     /// `key` at `revision`; `None` if it did not exist or is compacted.
     fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal>;

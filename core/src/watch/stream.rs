@@ -48,6 +48,9 @@ pub struct WatchStream {
     catch_up: CatchUp,
     /// Whether unsynced watchers have had their turn, so that the ring is next.
     ring_turn: bool,
+    /// Whether the unsynced watchers wanted most events of their last batch. Reading the history in
+    /// order is cheaper than finding their events by the index then.
+    is_past_dense: bool,
     batch: Batch,
     /// Replies to requests, and cancellations.
     replies: VecDeque<WatchResponse>,
@@ -62,6 +65,8 @@ pub struct WatchStream {
 /// The result of a pass.
 enum Pass {
     Worked,
+    /// This may have taken long, so other tasks run before the next pass.
+    ReadHistory,
     Idle,
     Closed,
 }
@@ -79,6 +84,7 @@ impl WatchStream {
             interests: Interests::default(),
             catch_up: CatchUp::default(),
             ring_turn: true,
+            is_past_dense: false,
             batch: Batch::default(),
             replies: VecDeque::new(),
             progress_requests: VecDeque::new(),
@@ -239,11 +245,15 @@ impl WatchStream {
                 return Poll::Ready(Some(Ok(reply)));
             }
             match self.next_of_batch() {
-                Ok(None) => {}
-                found => return Poll::Ready(found.transpose()),
+                Ok(Poll::Ready(None)) => {}
+                Ok(Poll::Ready(Some(response))) => return Poll::Ready(Some(Ok(response))),
+                Ok(Poll::Pending) => break,
+                Err(fatal) => return Poll::Ready(Some(Err(fatal))),
             }
             match self.pass() {
                 Ok(Pass::Worked) => {}
+                Ok(Pass::ReadHistory) if self.batch.next_serial().is_some() => {}
+                Ok(Pass::ReadHistory) => break,
                 Ok(Pass::Idle) => return Poll::Pending,
                 Ok(Pass::Closed) => return Poll::Ready(None),
                 Err(fatal) => return Poll::Ready(Some(Err(fatal))),
@@ -253,20 +263,20 @@ impl WatchStream {
         Poll::Pending
     }
 
-    fn next_of_batch(&mut self) -> Result<Option<WatchResponse>, Fatal> {
+    fn next_of_batch(&mut self) -> Result<Poll<Option<WatchResponse>>, Fatal> {
         while let Some(serial) = self.batch.next_serial() {
             let Some(watcher) = self.watchers.get_mut(&serial) else {
                 self.batch.skip();
                 continue;
             };
             watcher.quiet = false;
-            let max_request_bytes = self.hub.options.max_request_bytes;
-            let response = self.batch.respond(watcher, &*self.hub.history, max_request_bytes)?;
-            let events = response.as_ref().map_or(0, |response| response.events.len());
-            self.hub.count_events(events);
+            let response = self.batch.respond(watcher, &self.hub)?;
+            if let Poll::Ready(Some(response)) = &response {
+                self.hub.count_events(response.events.len());
+            }
             return Ok(response);
         }
-        Ok(None)
+        Ok(Poll::Ready(None))
     }
 
     /// Makes the next batch or reply. The last one must be used up.
@@ -290,6 +300,9 @@ impl WatchStream {
         } else if !self.catch_up.is_empty() {
             self.ring_turn = true;
             self.follow_history()?;
+            if !self.catch_up.is_empty() {
+                return Ok(Pass::ReadHistory);
+            }
         } else {
             let awaited = self.progress_requests.front();
             if awaited.is_none_or(|&revision| !self.hub.await_revision(&self.handle, revision)) {
@@ -386,7 +399,10 @@ impl WatchStream {
         } else {
             WATCH_BATCH_BYTES
         };
-        match read_past(&self.hub, from, until, max_bytes)? {
+        let watchers = group.iter().filter_map(|serial| self.watchers.get(serial));
+        let ranges = watchers.map(|watcher| watcher.range.borrowed());
+        let ranges = (!self.is_past_dense).then(|| ranges.collect::<Vec<_>>());
+        match read_past(&self.hub, (from, until), ranges.as_deref(), max_bytes)? {
             Past::Compacted(compact_revision) => self.cancel_compacted(group, compact_revision),
             Past::Slice { entries, next } => {
                 let next = self.match_past(from, next, &group, entries);
@@ -437,6 +453,8 @@ impl WatchStream {
                 }
             }
         }
+        let read: usize = entries.iter().map(|entry| entry.events.len()).sum();
+        self.is_past_dense = total * 2 > read && entries.len() as i64 * 2 > next - from;
         let mut batch = Batch::new(entries);
         batch.deliver(found, reached - 1);
         self.batch = batch;

@@ -21,6 +21,7 @@ pub mod health;
 pub mod metrics;
 pub mod openapi;
 pub mod pages;
+mod range_writer;
 mod reader;
 mod routes;
 mod timeout;
@@ -34,6 +35,7 @@ use prost_reflect::{
 };
 
 pub use error::{ErrorForm, error_line, error_reply, http_status};
+pub use range_writer::RangeWriter;
 pub use reader::Reader;
 pub use timeout::parse_timeout;
 
@@ -165,6 +167,11 @@ impl Method {
     /// If `reply` is not a message of this method, which is a bug of the host.
     pub fn reply(&self, reply: &[u8]) -> Result<String, Malformed> {
         write(&self.output, reply)
+    }
+
+    /// Converts a reply that arrives in pieces; `None` if the method does not return a range.
+    pub fn range_writer(&self) -> Option<RangeWriter> {
+        (self.output.name() == "RangeResponse").then(|| RangeWriter::new(self.output.clone()))
     }
 }
 

@@ -23,8 +23,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use coracle_core::error::{Code, Error};
+use coracle_core::node::{LongResponse, Response};
+use coracle_core::platform::yield_now;
 use coracle_gateway::metrics::Counters;
 use coracle_http2::Head;
+use futures_util::TryFutureExt;
 use http::HeaderMap;
 use prost::Message;
 
@@ -37,7 +40,11 @@ use super::stream::ResponseStream;
 pub(crate) use super::wire::framed;
 use super::wire::{Inbound, Outbound, Responder};
 use crate::net::Remote;
+use crate::platform::Native;
 use crate::traces::{CallTrace, Traced};
+
+/// The longest message that etcd sends, and that gRPC's clients accept, in bytes.
+const LONGEST_RESPONSE: usize = i32::MAX as usize;
 
 /// The gRPC code and message of a failed call.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -151,11 +158,21 @@ impl Call {
     }
 
     /// Answers a unary call: `handle` makes the reply to the request.
-    pub(crate) async fn unary<Q, A, F>(mut self, handle: impl FnOnce(Q) -> F)
+    pub(crate) fn unary<Q, A, F>(self, handle: impl FnOnce(Q) -> F) -> impl Future<Output = ()>
     where
         Q: Message + Default,
         A: Message + 'static,
         F: Future<Output = Result<A, Error>>,
+    {
+        self.respond_to(|request| handle(request).map_ok(Response::Whole))
+    }
+
+    /// As [`Call::unary`], for a response that may be long.
+    pub(crate) async fn respond_to<Q, A, F>(mut self, handle: impl FnOnce(Q) -> F)
+    where
+        Q: Message + Default,
+        A: Message + 'static,
+        F: Future<Output = Result<Response<A, Native>, Error>>,
     {
         let request = match self.first_message().await {
             Ok(request) => request,
@@ -187,20 +204,22 @@ impl Call {
             return self.counters.canceled();
         };
         match result {
-            Ok(answer) => self.answer(&answer),
+            Ok(Response::Whole(answer)) => self.answer(&answer),
+            // Boxed, so that the future of a short call stays small.
+            Ok(Response::Long(answer)) => Box::pin(self.answer_in_pieces(answer)).await,
             Err(error) => self.refuse(error.into()),
         }
     }
 
-    /// As [`Call::unary`], with a span of its own for `handle`.
+    /// As [`Call::respond_to`], with a span of its own for `handle`.
     pub(crate) fn traced<Q, A, F>(self, handle: impl FnOnce(Q) -> F) -> impl Future<Output = ()>
     where
         Q: Message + Default + Traced,
         A: Message + 'static,
-        F: Future<Output = Result<A, Error>>,
+        F: Future<Output = Result<Response<A, Native>, Error>>,
     {
         let trace = self.counters.trace.clone();
-        self.unary(async move |request| {
+        self.respond_to(async move |request| {
             let _span = trace.map(|trace| trace.work(&request));
             handle(request).await
         })
@@ -218,6 +237,32 @@ impl Call {
         self.counters.ended(None);
         let size = self.respond.answer(answer);
         self.counters.sent(size);
+    }
+
+    /// Sends `answer` as fast as the client reads it.
+    async fn answer_in_pieces(self, mut answer: Box<LongResponse<Native>>) {
+        let size = answer.encoded_len();
+        if size > LONGEST_RESPONSE {
+            let text = format!(
+                "grpc: trying to send message larger than max ({size} vs. {LONGEST_RESPONSE})"
+            );
+            return self.refuse(Status::new(Code::ResourceExhausted, text));
+        }
+        let Call { respond, counters, .. } = self;
+        let send = respond.begin();
+        send.begin_message(size);
+        let mut responses = Responses { send: Some(send), counters };
+        while poll_fn(|cx| responses.poll_ready(cx)).await {
+            match answer.next_piece() {
+                Ok(Some(piece)) => responses.send_piece(piece),
+                Ok(None) => {
+                    responses.counters.sent(size);
+                    return responses.finish(Ok(()));
+                }
+                Err(error) => return responses.finish(Err(error.into())),
+            }
+            yield_now().await;
+        }
     }
 
     /// The message of a unary call. As in etcd, the call does not wait for the rest of the request.
@@ -311,6 +356,21 @@ impl Responses {
         if let Some(send) = &mut self.send {
             let size = send.send(message);
             self.counters.sent(size);
+        }
+    }
+
+    /// Begins a message of `size` bytes, which [`Responses::send_piece`] continues. Returns false
+    /// if the message must be sent whole, because the caller is the gateway.
+    pub(crate) fn begin_message(&mut self, size: usize) -> bool {
+        let Some(send @ Outbound::Http2(_)) = &self.send else { return false };
+        send.begin_message(size);
+        self.counters.sent(size);
+        true
+    }
+
+    pub(crate) fn send_piece(&mut self, piece: Bytes) {
+        if let Some(send) = &self.send {
+            send.send_piece(piece);
         }
     }
 

@@ -50,8 +50,13 @@ impl Mailbox {
     pub(super) fn send(&self, message: &impl Message) -> usize {
         let message = Bytes::from(message.encode_to_vec());
         let size = message.len();
-        self.lock().message = Some(message);
+        self.put(message);
         size
+    }
+
+    /// Stores encoded bytes, for which there must be room.
+    pub(super) fn put(&self, encoded: Bytes) {
+        self.lock().message = Some(encoded);
     }
 
     pub(super) fn end(&self, result: Result<(), Status>) {

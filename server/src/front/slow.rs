@@ -1,5 +1,4 @@
 //! Logs slow unary calls with etcd's text, including the client and the keys.
-use crate::net::Remote;
 
 use std::any::Any;
 use std::time::{Duration, Instant};
@@ -10,7 +9,11 @@ use coracle_core::api::etcdserverpb::{
     TxnResponse,
 };
 use coracle_core::api::loggable;
+use coracle_core::node::Response;
 use prost::Message;
+
+use crate::net::Remote;
+use crate::platform::Native;
 
 /// A call whose duration is measured.
 pub(super) struct Watched {
@@ -40,14 +43,31 @@ impl Watched {
     }
 
     /// Called when the call from `remote` has ended; without `answer` it has failed.
-    pub(super) fn ended<A: Message + 'static>(self, remote: &Remote, answer: Option<&A>) {
+    pub(super) fn ended<A: Message + 'static>(
+        self,
+        remote: &Remote,
+        answer: Option<&Response<A, Native>>,
+    ) {
         let spent = self.began.elapsed();
         if spent <= self.limit {
             return;
         }
         let remote = remote.address.map(|address| address.to_string());
-        let sizes = (self.request.len(), answer.map_or(0, Message::encoded_len));
-        let stats = Stats::of(self.path, self.request, answer.map(|answer| answer as &dyn Any));
+        let (range, deletion);
+        let (size, answer): (_, Option<&dyn Any>) = match answer {
+            None => (0, None),
+            Some(Response::Whole(answer)) => (answer.encoded_len(), Some(answer)),
+            Some(Response::Long(answer)) if self.path.ends_with("/DeleteRange") => {
+                deletion = DeleteRangeResponse { deleted: answer.count(), ..Default::default() };
+                (answer.encoded_len(), Some(&deletion))
+            }
+            Some(Response::Long(answer)) => {
+                range = RangeResponse { count: answer.count(), ..Default::default() };
+                (answer.encoded_len(), Some(&range))
+            }
+        };
+        let sizes = (self.request.len(), size);
+        let stats = Stats::of(self.path, self.request, answer);
         tracing::warn!(
             "time spent" = format!("{spent:?}"),
             remote = remote.as_deref().unwrap_or("No remote client info."),

@@ -125,10 +125,27 @@ impl Outbound {
                 let size = message.encoded_len();
                 let mut frame = Vec::with_capacity(FRAME_HEADER + size);
                 put_frame(&mut frame, message, size);
-                stream.send_data(&frame);
+                stream.send_bytes(frame.into());
                 size
             }
             Outbound::Local(mailbox) => mailbox.send(message),
+        }
+    }
+
+    /// Begins a message of `size` bytes, which [`Outbound::send_piece`] continues.
+    pub(super) fn begin_message(&self, size: usize) {
+        if let Outbound::Http2(stream) = self {
+            let mut header = Vec::with_capacity(FRAME_HEADER);
+            put_header(&mut header, size);
+            stream.send_data(&header);
+        }
+    }
+
+    /// Sends the next bytes of a message. A local caller gets each piece as a reply of its own.
+    pub(super) fn send_piece(&self, piece: Bytes) {
+        match self {
+            Outbound::Http2(stream) => stream.send_bytes(piece),
+            Outbound::Local(mailbox) => mailbox.put(piece),
         }
     }
 

@@ -9,6 +9,8 @@
 //! Such a call is routed, counted and answered by the same functions as one over HTTP/2, with the
 //! identity from its headers.
 
+use std::future::ready;
+use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -121,7 +123,25 @@ impl Gateway {
             Some(Err(status)) => return self.error(&status),
             None => return self.error(&Status::new(Code::Internal, "the call gave no answer")),
         };
-        match method.reply(&reply) {
+        // Further replies are the pieces of a long response.
+        let mut rest = call.peekable();
+        let is_long = Pin::new(&mut rest).peek().await.is_some();
+        if is_long && let Some(mut writer) = method.range_writer() {
+            let replies = stream::iter([Ok(reply)]).chain(rest);
+            // After an error the JSON stays incomplete, so the client cannot take it for the range.
+            let json = replies.map(move |reply| writer.write(&reply.ok()?).ok());
+            let json = json.take_while(|json| ready(json.is_some())).filter_map(ready);
+            return content(JSON, "").map(|_| pieces(json.map(Bytes::from)));
+        }
+        let mut joined = Vec::new();
+        while let Some(piece) = rest.next().await {
+            match piece {
+                Ok(piece) if joined.is_empty() => joined = [&reply[..], &piece].concat(),
+                Ok(piece) => joined.extend_from_slice(&piece),
+                Err(status) => return self.error(&status),
+            }
+        }
+        match method.reply(if is_long { &joined } else { &reply }) {
             Ok(json) => content(JSON, json).map(whole),
             Err(error) => self.error(&Status::new(Code::Internal, error.to_string())),
         }
@@ -325,7 +345,7 @@ mod tests {
             (status.code, status.message.as_ref(), status_of(status)),
             (Code::DeadlineExceeded, "context deadline exceeded", StatusCode::GATEWAY_TIMEOUT)
         );
-        assert!(in_time(Some(deadline), std::future::ready(())).await.is_err());
+        assert!(in_time(Some(deadline), ready(())).await.is_err());
         let mut patient = answers(call(), None);
         assert!(tokio::time::timeout(Duration::from_millis(20), patient.next()).await.is_err());
     }

@@ -207,6 +207,12 @@ impl File for NativeFile {
         Ok(self.file.metadata()?.len())
     }
 
+    fn allocated(&self) -> Option<u64> {
+        // Some file systems reserve blocks behind the end of a growing file, and return them later.
+        let metadata = self.file.metadata().ok()?;
+        Some(metadata.len().min(metadata.blocks() * 512))
+    }
+
     fn sync(&self) -> io::Result<()> {
         if self.fsync { self.file.sync_data() } else { Ok(()) }
     }

@@ -155,10 +155,11 @@ pub(super) fn keep_own_data(dir: &DataDir, disk: Arc<dyn Disk>) -> Result<bool, 
     let choice = |cause: &str| {
         Failure::error(format!(
             "it has data of both etcd and Coracle, and {cause}. To continue with Coracle's, move \
-             {} out of the directory; to continue with etcd's, move {}/db-* and {}/wal-* out",
+             {} out of the directory; to continue with etcd's, move {snap}/db-*, {snap}/values-* \
+             and {}/wal-* out",
             dir.database().display(),
-            dir.snap.display(),
-            dir.wal.display()
+            dir.wal.display(),
+            snap = dir.snap.display()
         ))
     };
     let etcd = EtcdData::open(dir)

@@ -64,7 +64,9 @@ impl DataDir {
 
     /// Coracle's database, with its marks, and its log.
     pub(super) fn own_files(&self) -> io::Result<Vec<PathBuf>> {
-        let is_state = |name: &str| name.starts_with("db-") || name.starts_with("closed-");
+        let is_state = |name: &str| {
+            ["db-", "values-", "closed-"].iter().any(|prefix| name.starts_with(prefix))
+        };
         let log = files(&self.wal, |name| name.starts_with("wal-"))?;
         Ok([files(&self.snap, is_state)?, log].concat())
     }

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use coracle_core::limits::LARGE_VALUE_BYTES;
 use coracle_core::platform::Disk;
 use coracle_core::snapshot::{Import, NewCluster};
 use coracle_ctl::args::Parsed;
@@ -83,7 +84,7 @@ pub(super) fn import(
     disk: Arc<dyn Disk>,
     cluster: &NewCluster,
 ) -> Result<(), Failure> {
-    let mut import = Import::create(disk).map_err(Failure::error)?;
+    let mut import = Import::create(disk, LARGE_VALUE_BYTES).map_err(Failure::error)?;
     snapshot_file::for_each(database, |bucket, entry| match entry {
         None => Ok(()),
         Some((key, value)) => import.entry(bucket, key, value).map_err(Failure::error),

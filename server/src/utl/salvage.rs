@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use coracle_core::backend::Bucket;
 use coracle_core::backend::salvage::{Losses, MAGIC, salvage};
+use coracle_core::limits::LARGE_VALUE_BYTES;
 use coracle_core::mvcc::Revision;
 use coracle_core::platform::{self, Disk};
 use coracle_core::snapshot::{Import, NewCluster};
@@ -55,13 +56,22 @@ fn number(name: &str) -> Option<u64> {
     u64::from_str_radix(name.strip_prefix("db-")?, 16).ok()
 }
 
+/// The file of large values beside the database at `path`, if there is one.
+fn open_values(path: &str) -> Option<File> {
+    let path = Path::new(path);
+    let number = number(path.file_name()?.to_str()?)?;
+    File::open(path.with_file_name(format!("values-{number:016x}"))).ok()
+}
+
 /// Imports everything readable in the database at `path` as the state of a new member on the empty
 /// `disk`.
 pub(super) fn import(path: &str, disk: Arc<dyn Disk>, cluster: &NewCluster) -> Result<(), Failure> {
     let file = ReadOnly(open_file(path)?);
-    let mut import = Import::create(disk).map_err(Failure::error)?;
+    let values = open_values(path).map(ReadOnly);
+    let values = values.as_ref().map(|values| values as &dyn platform::File);
+    let mut import = Import::create(disk, LARGE_VALUE_BYTES).map_err(Failure::error)?;
     let mut refusal = None;
-    let losses = salvage(&file, &mut |bucket, key, value| {
+    let losses = salvage(&file, values, &mut |bucket, key, value| {
         // If the reason for an alarm persists, it is raised again.
         if bucket != Bucket::Alarm && refusal.is_none() {
             refusal = import.entry(bucket.name(), key, value).err();
@@ -70,6 +80,13 @@ pub(super) fn import(path: &str, disk: Arc<dyn Disk>, cluster: &NewCluster) -> R
     let losses = losses.map_err(|error| Failure::error(format!("read {path}: {error}")))?;
     if let Some(refusal) = refusal {
         return Err(Failure::error(refusal));
+    }
+    if losses.lacks_values {
+        return Err(Failure::error(format!(
+            "{path} keeps its large values in a second file: put values-N from the same folder \
+             beside it, and call it db-N with the same number N. To restore without these values, \
+             create that file empty"
+        )));
     }
     tell(path, &losses);
     import.finish(cluster).map_err(Failure::error)

@@ -314,7 +314,12 @@ fn apply_command(store: &Store, command: &Command) -> Result<(), Fatal> {
 }
 
 fn options() -> BackendOptions {
-    BackendOptions { cache_bytes: 1 << 20, recent_bytes: 4 << 10 }
+    BackendOptions {
+        cache_bytes: 1 << 20,
+        recent_bytes: 4 << 10,
+        large_value_bytes: 64,
+        quota_bytes: None,
+    }
 }
 
 /// A member without Raft: a WAL, a backend and a key space on one disk.

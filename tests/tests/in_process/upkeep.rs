@@ -307,7 +307,7 @@ async fn fs_04_a_restored_member_continues_alone() {
     let initial: Vec<_> = (1..=3).map(|number| (format!("n{number}"), peer_url(number))).collect();
     let new = NewCluster::new(&initial, "etcd-cluster", "n2", &[peer_url(2)]).expect("a cluster");
     let disk = MemoryDisk::default();
-    let mut import = Import::create(Arc::new(disk.clone())).expect("an empty disk");
+    let mut import = Import::create(Arc::new(disk.clone()), 100).expect("an empty disk");
     let revision = Bytes::from_static(b"\0\0\0\0\0\0\0\x02_\0\0\0\0\0\0\0\0");
     let kv = KeyValue {
         key: b"a".to_vec().into(),

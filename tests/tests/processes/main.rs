@@ -16,6 +16,7 @@ mod durability;
 mod errors;
 mod gateway;
 mod http2;
+mod large_data;
 mod lock_and_election;
 mod lost_folders;
 mod metrics;

@@ -61,9 +61,13 @@ const TAG: Tag = 1;
 const PREALLOCATE_BYTES: u64 = 64 * 1024;
 /// Page cache of the state backend, in bytes.
 const CACHE_BYTES: usize = 4 * 1024 * 1024;
+/// All values stay in one file, so that saved experiments take the same course in every release.
+pub(crate) const LIMITS: Limits = Limits { large_value_bytes: usize::MAX, ..Limits::DEFAULT };
 /// See [`Tuning::low_limits`](crate::protocol::Tuning::low_limits).
 const LOW_LIMITS: Limits =
-    Limits { watch_ring_revisions: 8, snapshot_chunk_bytes: 512, payload_entries: 3 };
+    Limits { watch_ring_revisions: 8, snapshot_chunk_bytes: 512, payload_entries: 3, ..LIMITS };
+/// The low limits of the simulator, whose nodes also lose unsynced writes.
+const LOWEST_LIMITS: Limits = Limits { large_value_bytes: 24, long_apply_keys: 3, ..LOW_LIMITS };
 
 /// A process: a disk, and at most one node that uses it.
 pub struct NodeProcess {
@@ -481,7 +485,11 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         pre_vote: tuning.pre_vote,
         lease_reads: tuning.lease_reads,
         backend_batch_interval: Duration::from_millis(tuning.batch_interval_ms.into()),
-        limits: if tuning.low_limits { LOW_LIMITS } else { Limits::default() },
+        limits: match (tuning.low_limits, tuning.loses_unsynced) {
+            (true, true) => LOWEST_LIMITS,
+            (true, false) => LOW_LIMITS,
+            (false, _) => LIMITS,
+        },
         // With a low limit, compactions take so long that members crash during them.
         compaction_batch_limit: if tuning.low_limits { 1 } else { COMPACTION_BATCH },
         bootstrap_patience: Duration::from_secs(setup.is_wiped.into()),

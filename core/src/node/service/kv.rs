@@ -1,56 +1,18 @@
-//! The KV service. Reads use the local store, after a read index unless they are serializable;
-//! writes go through the log.
+//! The writes of the KV service, which go through the log.
 
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::etcdserverpb as pb;
-use crate::api::etcdserverpb::request_op::Request as OpRequest;
-use crate::api::{loggable, validate};
+use crate::api::validate;
 use crate::apply::{self, Reply};
 use crate::auth::Caller;
 use crate::bugs::{Bug, is_on};
 use crate::error::{Error, Fatal};
-use crate::key_range::KeyRange;
 use crate::node::Node;
 use crate::node::propose::mismatch;
 use crate::platform::Platform;
 use crate::quota::{put_cost, txn_cost};
-use crate::trace::Event;
 
 impl<P: Platform> Node<P> {
-    /// KV.Range. KV-01 to KV-10.
-    pub async fn range(
-        &self,
-        by: &Caller,
-        request: pb::RangeRequest,
-    ) -> Result<pb::RangeResponse, Error> {
-        validate::check_range(&request)?;
-        let begin = self.shared.slow.now();
-        let answer = self.read_range(by, &request).await;
-        self.shared.slow.judge_range(begin, || loggable::range(&request), &answer);
-        answer
-    }
-
-    async fn read_range(
-        &self,
-        by: &Caller,
-        request: &pb::RangeRequest,
-    ) -> Result<pb::RangeResponse, Error> {
-        if !request.serializable {
-            self.linearize().await?;
-        }
-        let who = self.identify(by).await?;
-        self.auth.check_read(&who, &KeyRange::new(&request.key, &request.range_end))?;
-        let start = self.meters.now();
-        let ranged = self.or_stop(self.store.range(request))?;
-        self.meters.ranged(ranged.is_ok(), start);
-        let mut response = ranged?;
-        self.auth.check_unchanged(&who)?;
-        let revision = revision_of(&response.header);
-        self.trace.emit(|| Event::Read { serializable: request.serializable, revision });
-        response.header = Some(self.header(revision));
-        Ok(response)
-    }
-
     /// KV.Put. PUT-01 to PUT-04.
     pub async fn put(
         &self,
@@ -96,41 +58,31 @@ impl<P: Platform> Node<P> {
         by: &Caller,
         request: pb::TxnRequest,
     ) -> Result<pb::TxnResponse, Error> {
-        validate::check_txn(&request, self.config.max_txn_ops)?;
-        let mut response = if apply::is_read_only(&request) {
-            let begin = self.shared.slow.now();
-            let answer = self.read_txn(by, &request).await;
-            self.shared.slow.judge_txn(begin, || loggable::txn(&request), &answer);
-            answer?
-        } else {
-            // A transaction without puts may free space, so it passes without this check (MNT-02).
-            let cost = txn_cost(&request);
-            if cost > 0 {
-                self.check_quota(cost).await?;
-            }
-            let who = self.identify(by).await?;
-            match self.propose(&who, CommandRequest::Txn(request)).await? {
-                Reply::Txn(response) => response,
-                other => return Err(mismatch(other)),
-            }
-        };
-        response.header = Some(self.header(revision_of(&response.header)));
-        Ok(response)
+        match apply::is_read_only(&request) {
+            true => self.read_only_txn(by, &request).await,
+            false => self.write_txn(by, request).await,
+        }
     }
 
-    async fn read_txn(
+    pub(super) async fn write_txn(
         &self,
         by: &Caller,
-        request: &pb::TxnRequest,
+        request: pb::TxnRequest,
     ) -> Result<pb::TxnResponse, Error> {
-        if !is_serializable(request) {
-            self.linearize().await?;
+        validate::check_txn(&request, self.config.max_txn_ops)?;
+        // A transaction without puts may free space, so it passes without this check (MNT-02).
+        let cost = txn_cost(&request);
+        if cost > 0 {
+            self.check_quota(cost).await?;
         }
         let who = self.identify(by).await?;
-        self.permit(&who).txn(request)?;
-        let response = self.or_stop(apply::read_only_txn(&self.store, request))??;
-        self.auth.check_unchanged(&who)?;
-        Ok(response)
+        match self.propose(&who, CommandRequest::Txn(request)).await? {
+            Reply::Txn(mut response) => {
+                response.header = Some(self.header(revision_of(&response.header)));
+                Ok(response)
+            }
+            other => Err(mismatch(other)),
+        }
     }
 
     /// KV.Compact. CMP-01 to CMP-03. With `physical`, returns when this member has freed the space.
@@ -159,17 +111,6 @@ impl<P: Platform> Node<P> {
             Error::Stopped
         })
     }
-}
-
-/// Whether a read-only transaction may return stale data: it has reads, and all are serializable.
-/// TXN-10.
-fn is_serializable(request: &pb::TxnRequest) -> bool {
-    let mut ops = request.success.iter().chain(&request.failure).peekable();
-    let serializable = |op: &pb::RequestOp| match &op.request {
-        Some(OpRequest::RequestRange(range)) => range.serializable,
-        _ => false,
-    };
-    ops.peek().is_some() && ops.all(serializable)
 }
 
 /// The revision in a response's header.

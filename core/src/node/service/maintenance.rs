@@ -313,7 +313,7 @@ impl<P: Platform> Node<P> {
     pub async fn snapshot(&self, by: &Caller) -> Result<MaintenanceSnapshot, Error> {
         self.require_admin(by).await?;
         let backend = self.backend.clone();
-        let begin = move || Export::new(backend.view()?);
+        let begin = move || backend.flush().and_then(|()| Export::new(backend.client_view()));
         let export = self.or_stop(on_worker(&self.shared.worker, begin).await)?;
         let (sender, blobs) = mpsc::channel(1);
         drop(P::Runtime::spawn(send_export(export, self.shared.worker.clone(), sender)));
@@ -371,6 +371,7 @@ type BlobSender = mpsc::Sender<Result<pb::SnapshotResponse, Error>>;
 /// Sends the snapshot in blobs as fast as the client reads them. Each step is a job of its own for
 /// the worker, which can flush in between.
 async fn send_export(mut export: Export, worker: Arc<dyn Worker>, mut sender: BlobSender) {
+    let view = export.view().clone();
     loop {
         // The client may go away before the first blob, while the sizes are still being measured.
         if sender.is_closed() {
@@ -386,7 +387,10 @@ async fn send_export(mut export: Export, worker: Arc<dyn Worker>, mut sender: Bl
                 piece
             }
             Err(fatal) => {
-                let error = Error::Other(Code::Internal, fatal.to_string());
+                let error = match view.is_revoked() {
+                    true => Error::read_too_slowly(),
+                    false => Error::Other(Code::Internal, fatal.to_string()),
+                };
                 // If this fails, the client is gone.
                 let _ = sender.send(Err(error)).await;
                 return;

@@ -8,5 +8,6 @@ mod kv;
 mod lease;
 mod lock;
 pub(super) mod maintenance;
+mod range;
 pub(super) mod range_stream;
 pub(super) mod watch;

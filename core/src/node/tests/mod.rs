@@ -6,6 +6,7 @@ mod elections;
 mod lasting_faults;
 mod leaders;
 mod leases;
+mod long_work;
 mod lost_logs;
 mod members;
 mod reads;

@@ -33,6 +33,11 @@ fn disk(page: &mut Page, info: &NodeInfo, meters: &Meters) {
     }
     let inflight = meters.defrag_inflight.get();
     page.gauge("etcd_disk_defrag_inflight", inflight, "Whether the backend is defragmented.");
+    let help = "Bytes that the database's files take on the disk.";
+    page.gauge("coracle_disk_db_bytes", info.db_disk_bytes, help);
+    if let Some(free) = info.disk_free_bytes {
+        page.gauge("coracle_disk_free_bytes", free, "Free bytes on the database's disk.");
+    }
     // A commit of redb has no phases before writing, so this is the whole commit.
     let name = "etcd_debugging_disk_backend_commit_write_duration_seconds";
     page.durations(name, &commit, "How long commits of the backend took to write.");

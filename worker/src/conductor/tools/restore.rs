@@ -63,7 +63,7 @@ impl Conductor {
 /// The files of a member of `cluster` with the state in `file`.
 fn import(file: Bytes, cluster: &NewCluster) -> Result<DiskImage, Box<dyn Error>> {
     let (database, disk) = (Database::open(file)?, MemoryDisk::default());
-    let mut import = Import::create(Arc::new(disk.clone()))?;
+    let mut import = Import::create(Arc::new(disk.clone()), crate::node::LIMITS.large_value_bytes)?;
     for bucket in database.buckets() {
         let name = String::from_utf8_lossy(bucket.name());
         let mut entries = database.entries(bucket)?;

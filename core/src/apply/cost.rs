@@ -1,0 +1,85 @@
+//! Estimates how much work a command is, before it is applied, and avoids needless work.
+
+use super::Applier;
+use crate::api::coraclepb::command::Request;
+use crate::api::etcdserverpb::request_op::Request as OpRequest;
+use crate::api::etcdserverpb::{DeleteRangeRequest, TxnRequest};
+use crate::key_range::KeyRange;
+
+/// The work for a live key, in units of skipping a deleted key in the index: to delete it or look
+/// at its revisions, and to read its value.
+const KEY: usize = 16;
+const VALUE: usize = 8 * KEY;
+
+/// Changes `request` so that it reads no values for its response, which no client of this member
+/// waits for. Its effects and its errors stay the same.
+pub(super) fn omit_response(request: &mut Request) {
+    match request {
+        Request::DeleteRange(delete) => delete.prev_kv = false,
+        Request::Txn(txn) => omit_txn_response(txn),
+        _ => {}
+    }
+}
+
+fn omit_txn_response(txn: &mut TxnRequest) {
+    for op in txn.success.iter_mut().chain(&mut txn.failure) {
+        match &mut op.request {
+            Some(OpRequest::RequestRange(range)) => range.count_only = true,
+            Some(OpRequest::RequestDeleteRange(delete)) => delete.prev_kv = false,
+            Some(OpRequest::RequestTxn(nested)) => omit_txn_response(nested),
+            Some(OpRequest::RequestPut(_)) | None => {}
+        }
+    }
+}
+
+impl Applier {
+    /// Whether `request` may take as long as deleting `keys` keys.
+    pub fn is_long(&self, request: &Request, keys: usize) -> bool {
+        let mut left = keys * KEY;
+        match request {
+            Request::DeleteRange(delete) => self.subtract_delete(delete, &mut left),
+            Request::Txn(txn) => self.subtract_txn(txn, &mut left),
+            Request::LeaseRevoke(revoke) => {
+                self.lessor.every_key(revoke.id, &mut |_| {
+                    left = left.saturating_sub(KEY);
+                    left > 0
+                });
+            }
+            _ => {}
+        }
+        left == 0
+    }
+
+    fn subtract_txn(&self, txn: &TxnRequest, left: &mut usize) {
+        for compare in &txn.compare {
+            self.subtract(&compare.key, &compare.range_end, VALUE, left);
+        }
+        for op in txn.success.iter().chain(&txn.failure) {
+            match &op.request {
+                Some(OpRequest::RequestRange(range)) => {
+                    let work = if range.keys_only || range.count_only { KEY } else { VALUE };
+                    self.subtract(&range.key, &range.range_end, work, left);
+                }
+                Some(OpRequest::RequestDeleteRange(delete)) => self.subtract_delete(delete, left),
+                Some(OpRequest::RequestTxn(nested)) => self.subtract_txn(nested, left),
+                Some(OpRequest::RequestPut(_)) | None => {}
+            }
+        }
+    }
+
+    fn subtract_delete(&self, delete: &DeleteRangeRequest, left: &mut usize) {
+        let work = if delete.prev_kv { VALUE } else { KEY };
+        self.subtract(&delete.key, &delete.range_end, work, left);
+    }
+
+    /// Subtracts `work` for each live key of a range from `left`, and one for each deleted key.
+    fn subtract(&self, key: &[u8], range_end: &[u8], work: usize, left: &mut usize) {
+        if range_end.is_empty() {
+            return;
+        }
+        self.store.visit_indexed(&KeyRange::new(key, range_end), |lives| {
+            *left = left.saturating_sub(if lives { work } else { 1 });
+            *left > 0
+        });
+    }
+}

@@ -1,0 +1,53 @@
+//! What redb stores under a key: a value or its locator, followed by a checksum.
+
+use bytes::Bytes;
+
+use super::Bucket;
+use super::values::{Locator, Stored};
+
+/// The length of the checksum after each value, in bytes.
+pub(super) const CHECKSUM: usize = 4;
+/// Added to the bucket's number in the checksum of a locator, which marks it as one.
+pub(super) const LOCATOR_MARK: u8 = 0x80;
+
+/// A record without its checksum.
+#[derive(Clone, Copy)]
+pub(super) enum Record<'a> {
+    Value(&'a [u8]),
+    Locator(Locator),
+}
+
+impl Record<'_> {
+    /// The record in `stored`; `None` if it fails its checksum.
+    pub(super) fn verified<'a>(bucket: Bucket, key: &[u8], stored: &'a [u8]) -> Option<Record<'a>> {
+        let (value, sum) = stored.split_last_chunk::<CHECKSUM>()?;
+        if u32::from_le_bytes(*sum) == checksum(bucket as u8, key, value) {
+            return Some(Record::Value(value));
+        }
+        stored_locator(bucket, key, stored).map(Record::Locator)
+    }
+}
+
+impl From<Record<'_>> for Stored {
+    fn from(record: Record<'_>) -> Stored {
+        match record {
+            Record::Value(value) => Stored::Value(Bytes::copy_from_slice(value)),
+            Record::Locator(locator) => Stored::Located(locator),
+        }
+    }
+}
+
+/// The locator in `stored`; `None` if that is a value, or damaged.
+pub(super) fn stored_locator(bucket: Bucket, key: &[u8], stored: &[u8]) -> Option<Locator> {
+    let (bytes, sum) = stored.split_last_chunk::<CHECKSUM>()?;
+    let locator = Locator::decode(bytes)?;
+    let expected = checksum(bucket as u8 + LOCATOR_MARK, key, bytes);
+    (u32::from_le_bytes(*sum) == expected).then_some(locator)
+}
+
+/// The checksum of a record. It includes the bucket's number and the key, so that a record in the
+/// wrong place is noticed.
+pub(super) fn checksum(bucket: u8, key: &[u8], value: &[u8]) -> u32 {
+    let of_place = crc32c::crc32c_append(crc32c::crc32c(&[bucket]), key);
+    crc32c::crc32c_append(of_place, value)
+}

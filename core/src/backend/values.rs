@@ -1,0 +1,341 @@
+//! The file for large values, beside a database file that has their [`Locator`]s.
+//!
+//! redb gives a value a power of two of pages, and copies and checksums it several times on each
+//! way. Here a value takes its own length, and is written and read with one copy. The file contains
+//! only the values' bytes; which parts of it are in use follows from the locators.
+//!
+//! - A value is durable before the commit that stores its locator.
+//! - A removed value's space is used again only after the commit that removed it is durable, and
+//!   every reader of an earlier commit has ended.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+
+use bytes::{Buf, Bytes};
+
+use super::files;
+use super::space::FreeSpace;
+use crate::error::Fatal;
+use crate::platform::{Disk, File};
+
+/// Adjacent values are read and written together, up to about this many bytes.
+const RUN_BYTES: usize = 256 << 10;
+/// A value of this many bytes is written by itself, which costs less than copying it.
+const WRITE_ALONE_BYTES: usize = 32 << 10;
+
+/// Where a value is in the file of values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Locator {
+    offset: u64,
+    length: u32,
+    checksum: u32,
+}
+
+impl Locator {
+    /// The value's length in bytes.
+    pub fn length(&self) -> usize {
+        self.length as usize
+    }
+
+    /// The value's CRC-32C.
+    pub fn checksum(&self) -> u32 {
+        self.checksum
+    }
+
+    fn end(&self) -> u64 {
+        self.offset + u64::from(self.length)
+    }
+
+    fn extent(&self) -> (u64, u64) {
+        (self.offset, self.length.into())
+    }
+
+    /// Offset, length and checksum, in little-endian bytes.
+    pub(super) fn encode(&self) -> [u8; 16] {
+        let mut bytes = [0; 16];
+        bytes[..8].copy_from_slice(&self.offset.to_le_bytes());
+        bytes[8..12].copy_from_slice(&self.length.to_le_bytes());
+        bytes[12..].copy_from_slice(&self.checksum.to_le_bytes());
+        bytes
+    }
+
+    pub(super) fn decode(mut bytes: &[u8]) -> Option<Locator> {
+        (bytes.len() == 16).then(|| Locator {
+            offset: bytes.get_u64_le(),
+            length: bytes.get_u32_le(),
+            checksum: bytes.get_u32_le(),
+        })
+    }
+
+    /// The value in `file`; `None` if it cannot be read or is damaged.
+    pub(super) fn salvage(&self, file: &dyn File) -> Option<Bytes> {
+        let mut value = vec![0; self.length()];
+        file.read_exact_at(self.offset, &mut value).ok()?;
+        (crc32c::crc32c(&value) == self.checksum).then(|| value.into())
+    }
+}
+
+/// A value, or the place from which it can be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Stored {
+    Value(Bytes),
+    Located(Locator),
+}
+
+impl Stored {
+    /// The value's length in bytes.
+    pub fn length(&self) -> usize {
+        match self {
+            Stored::Value(value) => value.len(),
+            Stored::Located(locator) => locator.length(),
+        }
+    }
+}
+
+impl From<Bytes> for Stored {
+    fn from(value: Bytes) -> Stored {
+        Stored::Value(value)
+    }
+}
+
+/// Exists as long as a commit can be read.
+#[derive(Default)]
+pub(super) struct Epoch(Arc<()>);
+
+/// The large values of one database file.
+pub(super) struct ValueFile {
+    disk: Arc<dyn Disk>,
+    name: String,
+    /// Unset until the database has had a large value.
+    file: OnceLock<Arc<dyn File>>,
+    space: Mutex<Space>,
+}
+
+#[derive(Default)]
+struct Space {
+    /// Unknown until the first value is written, because finding it reads all locators.
+    free: Option<FreeSpace>,
+    /// Removed values, each with the last commit that has them; the oldest first.
+    retired: VecDeque<(Weak<()>, Vec<Locator>)>,
+}
+
+impl ValueFile {
+    /// The values of database file `number`, which has none so far.
+    pub(super) fn new(disk: Arc<dyn Disk>, number: u64) -> ValueFile {
+        let name = files::values(number);
+        ValueFile { disk, name, file: OnceLock::new(), space: Mutex::default() }
+    }
+
+    /// Opens the file of a database whose format says that there is one.
+    pub(super) fn open(&self) -> Result<(), Fatal> {
+        let file = self.disk.open(&self.name, false).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => self.corrupt(0, "the file is missing"),
+            _ => files::failed("opening", &self.name, error),
+        })?;
+        self.file.get_or_init(|| file);
+        Ok(())
+    }
+
+    /// The file, if there is one.
+    pub(super) fn file(&self) -> Option<&dyn File> {
+        self.file.get().map(|file| &**file)
+    }
+
+    /// Writes `values` durably, and returns their locators in the same order. `stored` returns the
+    /// locators of the last commit.
+    pub(super) fn write(
+        &self,
+        values: &[&Bytes],
+        stored: impl FnOnce() -> Result<Vec<Locator>, Fatal>,
+    ) -> Result<Vec<Locator>, Fatal> {
+        if values.is_empty() {
+            return Ok(Vec::new());
+        }
+        let mut space = self.space();
+        let Space { free, retired } = &mut *space;
+        let free = match free {
+            Some(free) => free,
+            None => {
+                let stored = stored()?;
+                let used = stored.iter().chain(retired.iter().flat_map(|(_, values)| values));
+                free.insert(FreeSpace::around(used.map(Locator::extent).collect()))
+            }
+        };
+        let locators = values.iter().map(|value| Locator {
+            offset: free.allocate(value.len() as u64),
+            length: value.len() as u32,
+            checksum: crc32c::crc32c(value),
+        });
+        let written = self.created().and_then(|file| {
+            let written = write_runs(file, locators.zip(values))?;
+            file.sync().map(|()| written)
+        });
+        written.map_err(|error| files::failed("writing", &self.name, error))
+    }
+
+    fn created(&self) -> io::Result<&dyn File> {
+        if let Some(file) = self.file() {
+            return Ok(file);
+        }
+        let file = self.disk.open(&self.name, true)?;
+        // A crash may have left values that no commit refers to.
+        file.set_len(0)?;
+        Ok(&**self.file.get_or_init(|| file))
+    }
+
+    /// Records that the commit after `epoch` has `removed` values, and is durable.
+    pub(super) fn retire(&self, epoch: &Epoch, mut removed: Vec<Locator>) {
+        let retired = &mut self.space().retired;
+        // An entry without readers joins the next one, so a long read does not make the queue grow.
+        if let Some((_, mut earlier)) = retired.pop_back_if(|(epoch, _)| epoch.upgrade().is_none())
+        {
+            earlier.append(&mut removed);
+            removed = earlier;
+        }
+        retired.push_back((Arc::downgrade(&epoch.0), removed));
+    }
+
+    /// Frees the space of removed values that no reader can reach any more.
+    pub(super) fn reclaim(&self) {
+        let Space { free, retired } = &mut *self.space();
+        while let Some((_, values)) = retired.pop_front_if(|(epoch, _)| epoch.upgrade().is_none()) {
+            let Some(free) = free else { continue };
+            for (offset, length) in values.iter().map(Locator::extent) {
+                free.free(offset, length);
+            }
+        }
+    }
+
+    /// Appends the value at `locator` to `buffer`.
+    pub(super) fn read_into(&self, locator: &Locator, buffer: &mut Vec<u8>) -> Result<(), Fatal> {
+        let start = buffer.len();
+        buffer.resize(start + locator.length(), 0);
+        self.read_run(&[*locator], &mut buffer[start..])
+    }
+
+    /// The value of `stored`.
+    pub(super) fn read(&self, stored: Stored) -> Result<Bytes, Fatal> {
+        match stored {
+            Stored::Value(value) => Ok(value),
+            Stored::Located(locator) => {
+                let mut value = vec![0; locator.length()];
+                self.read_run(&[locator], &mut value)?;
+                Ok(value.into())
+            }
+        }
+    }
+
+    /// Replaces the locators in `entries` by their values.
+    pub(super) fn read_all(
+        &self,
+        entries: Vec<(Bytes, Stored)>,
+    ) -> Result<Vec<(Bytes, Bytes)>, Fatal> {
+        let locators = locators(&entries);
+        let mut values = VecDeque::with_capacity(locators.len());
+        for run in runs(&locators) {
+            let mut bytes = vec![0; run.iter().map(Locator::length).sum()];
+            self.read_run(run, &mut bytes)?;
+            let mut bytes = Bytes::from(bytes);
+            values.extend(run.iter().map(|locator| bytes.split_to(locator.length())));
+        }
+        let read = |(key, stored)| match stored {
+            Stored::Value(value) => (key, value),
+            Stored::Located(_) => (key, values.pop_front().unwrap_or_default()),
+        };
+        Ok(entries.into_iter().map(read).collect())
+    }
+
+    /// Calls `visit` with the index and the value of each of `locators`. `buffer` is space that
+    /// several calls can share.
+    pub(super) fn visit(
+        &self,
+        locators: &[Locator],
+        buffer: &mut Vec<u8>,
+        mut visit: impl FnMut(usize, &[u8]) -> Result<(), Fatal>,
+    ) -> Result<(), Fatal> {
+        let mut index = 0;
+        for run in runs(locators) {
+            let length = run.iter().map(Locator::length).sum();
+            buffer.resize(buffer.len().max(length), 0);
+            self.read_run(run, &mut buffer[..length])?;
+            let mut rest = &buffer[..];
+            for locator in run {
+                let value;
+                (value, rest) = rest.split_at(locator.length());
+                visit(index, value)?;
+                index += 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads adjacent values into `buffer`, which has their length, and checks them.
+    fn read_run(&self, run: &[Locator], buffer: &mut [u8]) -> Result<(), Fatal> {
+        let offset = run.first().map_or(0, |first| first.offset);
+        let file = self.file().ok_or_else(|| self.corrupt(0, "the file is missing"))?;
+        file.read_exact_at(offset, buffer).map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => self.corrupt(offset, "a value is cut off"),
+            _ => files::failed("reading", &self.name, error),
+        })?;
+        for locator in run {
+            let start = (locator.offset - offset) as usize;
+            if crc32c::crc32c(&buffer[start..start + locator.length()]) != locator.checksum {
+                return Err(self.corrupt(locator.offset, "a value fails its checksum"));
+            }
+        }
+        Ok(())
+    }
+
+    fn corrupt(&self, offset: u64, detail: &str) -> Fatal {
+        Fatal::Corrupt { file: self.name.clone(), offset, detail: detail.to_owned() }
+    }
+
+    fn space(&self) -> MutexGuard<'_, Space> {
+        self.space.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The locators among `entries`.
+pub(super) fn locators(entries: &[(Bytes, Stored)]) -> Vec<Locator> {
+    let locator = |(_, stored): &(Bytes, Stored)| match stored {
+        Stored::Located(locator) => Some(*locator),
+        Stored::Value(_) => None,
+    };
+    entries.iter().filter_map(locator).collect()
+}
+
+/// Groups of adjacent values. A group also ends where the offset passes a multiple of
+/// [`RUN_BYTES`].
+fn runs(locators: &[Locator]) -> impl Iterator<Item = &[Locator]> {
+    let block = |locator: &Locator| locator.offset / RUN_BYTES as u64;
+    locators.chunk_by(move |one, next| one.end() == next.offset && block(one) == block(next))
+}
+
+/// Writes each value at its locator, and adjacent ones together; returns the locators.
+fn write_runs<'a>(
+    file: &dyn File,
+    values: impl Iterator<Item = (Locator, &'a &'a Bytes)>,
+) -> io::Result<Vec<Locator>> {
+    let (mut locators, mut run, mut start) = (Vec::new(), Vec::new(), 0);
+    for (locator, value) in values {
+        locators.push(locator);
+        if value.len() >= WRITE_ALONE_BYTES {
+            file.write_at(locator.offset, value)?;
+            continue;
+        }
+        let continues = start + run.len() as u64 == locator.offset && run.len() < RUN_BYTES;
+        if !continues && !run.is_empty() {
+            file.write_at(start, &run)?;
+            run.clear();
+        }
+        if run.is_empty() {
+            start = locator.offset;
+        }
+        run.extend_from_slice(value);
+    }
+    if !run.is_empty() {
+        file.write_at(start, &run)?;
+    }
+    Ok(locators)
+}

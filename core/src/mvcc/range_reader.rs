@@ -1,0 +1,284 @@
+//! Reads a range at one revision, in steps of limited length.
+
+use std::cmp::Ordering;
+use std::collections::VecDeque;
+
+use super::encoded::EncodedKvs;
+use super::index::Found;
+use super::range::{View, drop_value, of_index};
+use super::store::Store;
+use crate::api::etcdserverpb::range_request::{SortOrder, SortTarget};
+use crate::api::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
+use crate::api::mvccpb::KeyValue;
+use crate::backend::BackendView;
+use crate::error::{Answer, Error};
+use crate::key_range::KeyRange;
+use crate::limits::{RANGE_SLICE_KEYS, RANGE_SLICE_VALUES, RANGE_STEP_BYTES};
+
+/// What visiting a key in the index or in the backend costs, as bytes of a step.
+const INDEX_COST: usize = 32;
+const LOOKUP_COST: usize = 128;
+/// The memory for a key-value besides its key and value, in bytes.
+const KEY_VALUE_OVERHEAD: usize = 160;
+
+/// A range request that is being answered. Each method must get the same request.
+pub struct RangeReader {
+    /// The store's revision for the header, which may be newer than the requested one (HDR-01).
+    current: i64,
+    revision: i64,
+    /// The last key that was visited in the index.
+    after: Option<Box<[u8]>>,
+    /// Whether all keys of the range were visited.
+    is_listed: bool,
+    /// Changes from the index whose key-values are not read yet.
+    found: VecDeque<Found>,
+    /// How many more key-values are needed.
+    wanted: usize,
+    count: i64,
+    kvs: Vec<KeyValue>,
+    /// The approximate memory of `kvs`.
+    bytes: usize,
+    /// The key-values after `kvs`, and the view in which their values are located.
+    rest: Option<(EncodedKvs, BackendView)>,
+    /// Whether small values stay in that view too, and are read a second time.
+    rereads: bool,
+}
+
+impl RangeReader {
+    /// Begins a validated request at its own revision, or at the view's if it names none.
+    pub fn new(view: View<'_>, request: &RangeRequest) -> Result<RangeReader, Error> {
+        let revision = if request.revision <= 0 { view.revision } else { request.revision };
+        if revision > view.revision {
+            return Err(Error::FutureRev);
+        }
+        Ok(RangeReader {
+            current: view.revision,
+            revision,
+            after: None,
+            is_listed: false,
+            found: VecDeque::new(),
+            wanted: wanted(request),
+            count: 0,
+            kvs: Vec::new(),
+            bytes: 0,
+            rest: None,
+            rereads: false,
+        })
+    }
+
+    /// Keeps further key-values encoded, and leaves their large values in `view`. Has no effect if
+    /// the request needs to look at them.
+    pub fn encode_rest(&mut self, request: &RangeRequest, view: impl FnOnce() -> BackendView) {
+        if is_plain(request) && self.wanted > 0 {
+            self.rest.get_or_insert_with(|| (EncodedKvs::default(), view()));
+        }
+    }
+
+    /// After [`RangeReader::encode_rest`], leaves small values in the view too, so that further
+    /// key-values take hardly any memory. Returns false if they are not encoded.
+    pub fn save_memory(&mut self) -> bool {
+        self.rereads = true;
+        self.rest.is_some()
+    }
+
+    /// The approximate memory of what was read so far, in bytes.
+    pub fn bytes(&self) -> usize {
+        self.bytes + self.rest.as_ref().map_or(0, |(rest, _)| rest.memory())
+    }
+
+    /// Does a limited amount of work; returns true when the range is read. Fails with
+    /// [`Error::Compacted`] if a compaction has overtaken it.
+    pub fn step(&mut self, store: &Store, request: &RangeRequest) -> Answer<bool> {
+        let view = View { store, revision: self.revision };
+        let mut cost = 0;
+        while cost < RANGE_STEP_BYTES {
+            let done = if self.wanted > 0 && !self.found.is_empty() {
+                self.read_values(store, request)?
+            } else if self.is_listed {
+                return Ok(Ok(true));
+            } else {
+                self.visit_index(view, request).map(|()| RANGE_SLICE_KEYS * INDEX_COST)
+            };
+            match done {
+                Ok(done) => cost += done,
+                Err(error) => return Ok(Err(error)),
+            }
+        }
+        Ok(Ok(self.is_listed && (self.wanted == 0 || self.found.is_empty())))
+    }
+
+    /// Finds the next keys or, if no more key-values are needed, counts them.
+    fn visit_index(&mut self, view: View<'_>, request: &RangeRequest) -> Result<(), Error> {
+        let range = KeyRange::new(&request.key, &request.range_end);
+        let after = self.after.as_deref();
+        if self.wanted == 0 {
+            let part = view.count_part(&range, after)?;
+            self.count += part.keys as i64;
+            self.after = part.last;
+        } else {
+            let filters = has_filters(request);
+            let candidates = if filters { usize::MAX } else { self.wanted };
+            let mut slice = view.slice(&range, after, candidates, !needs_values(request))?;
+            self.count += slice.found.len() as i64;
+            if filters {
+                slice.found.retain(|found| of_index(found).is_none_or(|kv| passes(request, &kv)));
+            }
+            (self.found, self.after) = (slice.found.into(), slice.last);
+        }
+        self.is_listed = self.after.is_none();
+        Ok(())
+    }
+
+    /// Reads some of the found key-values; returns the cost.
+    fn read_values(&mut self, store: &Store, request: &RangeRequest) -> Answer<usize> {
+        let found = self.found.make_contiguous();
+        let found = &found[..found.len().min(RANGE_SLICE_VALUES)];
+        let (taken, bytes) = if let Some((rest, view)) = &mut self.rest {
+            let stored = match store.locate(view, found, self.revision)? {
+                Ok(stored) => stored,
+                Err(error) => return Ok(Err(error)),
+            };
+            let (taken, before) = (stored.len(), rest.memory());
+            // The key-value after the limit only shows that there are more.
+            let room = self.wanted - usize::from(request.limit > 0);
+            for ((stored, is_in_view), found) in stored.into_iter().zip(found).take(room) {
+                rest.push(stored, (is_in_view && self.rereads).then_some(found.change));
+            }
+            self.wanted = self.wanted.saturating_sub(taken);
+            (taken, rest.memory() - before)
+        } else {
+            let (mut kvs, bytes) =
+                match store.key_values(found, self.revision, needs_values(request))? {
+                    Ok(read) => read,
+                    Err(error) => return Ok(Err(error)),
+                };
+            let taken = kvs.len();
+            kvs.retain(|kv| passes(request, kv));
+            self.wanted = self.wanted.saturating_sub(kvs.len());
+            self.bytes += kvs.iter().map(memory).sum::<usize>();
+            match self.kvs.is_empty() {
+                true => self.kvs = kvs,
+                false => self.kvs.append(&mut kvs),
+            }
+            self.drop_surplus(request);
+            (taken, bytes)
+        };
+        self.found.drain(..taken);
+        Ok(Ok(bytes + taken * LOOKUP_COST))
+    }
+
+    /// Drops the key-values of a sorted range that can no longer be within its limit.
+    fn drop_surplus(&mut self, request: &RangeRequest) {
+        let kept = usize::try_from(request.limit).unwrap_or(0).saturating_add(1);
+        if kept == 1 || self.kvs.len() / 2 < kept || !sorts_before_cutting(request) {
+            return;
+        }
+        if target(request) == SortTarget::Key {
+            self.kvs.drain(..self.kvs.len() - kept);
+        } else {
+            // Equal ones stay in key order, because all later keys are greater.
+            sort(&mut self.kvs, request);
+            self.kvs.truncate(kept);
+        }
+        self.bytes = self.kvs.iter().map(memory).sum();
+    }
+
+    /// The response after the last step, and the key-values that follow its own after
+    /// [`RangeReader::encode_rest`]. The header contains only the revision.
+    pub fn finish(
+        self,
+        request: &RangeRequest,
+    ) -> (RangeResponse, Option<(EncodedKvs, BackendView)>) {
+        let RangeReader { current, mut kvs, count, rest, .. } = self;
+        sort(&mut kvs, request);
+        let limit = usize::try_from(request.limit).unwrap_or(0);
+        let found = if rest.is_some() { count as usize } else { kvs.len() };
+        let more = limit > 0 && found > limit;
+        if more {
+            kvs.truncate(limit);
+        }
+        if request.keys_only && needs_values(request) {
+            kvs.iter_mut().for_each(drop_value);
+        }
+        let header = ResponseHeader { revision: current, ..Default::default() };
+        (RangeResponse { header: Some(header), kvs, more, count }, rest)
+    }
+}
+
+/// Whether the response has the stored key-values unchanged, in the order of their keys.
+fn is_plain(request: &RangeRequest) -> bool {
+    let is_descending = request.sort_order == SortOrder::Descend as i32;
+    let is_sorted = is_descending || target(request) != SortTarget::Key;
+    !is_sorted && !request.keys_only && !has_filters(request)
+}
+
+fn memory(kv: &KeyValue) -> usize {
+    kv.key.len() + kv.value.len() + KEY_VALUE_OVERHEAD
+}
+
+fn needs_values(request: &RangeRequest) -> bool {
+    !request.keys_only || target(request) == SortTarget::Value
+}
+
+/// How many key-values must be read: one more than the limit, to know whether there are more.
+fn wanted(request: &RangeRequest) -> usize {
+    if request.count_only {
+        return 0;
+    }
+    match usize::try_from(request.limit) {
+        Ok(limit) if limit > 0 && !sorts_before_cutting(request) => limit.saturating_add(1),
+        _ => usize::MAX,
+    }
+}
+
+/// Whether the result is sorted before the limit is applied. As in etcd, without a sort *order* the
+/// limit is applied first, even if there is a sort target (KV-05). Ascending keys need no sorting.
+fn sorts_before_cutting(request: &RangeRequest) -> bool {
+    let order = SortOrder::try_from(request.sort_order).unwrap_or(SortOrder::None);
+    match order {
+        SortOrder::None => target(request) != SortTarget::Key && has_filters(request),
+        SortOrder::Ascend => target(request) != SortTarget::Key,
+        SortOrder::Descend => true,
+    }
+}
+
+fn target(request: &RangeRequest) -> SortTarget {
+    SortTarget::try_from(request.sort_target).unwrap_or(SortTarget::Key)
+}
+
+fn has_filters(request: &RangeRequest) -> bool {
+    let bounds = [
+        request.min_mod_revision,
+        request.max_mod_revision,
+        request.min_create_revision,
+        request.max_create_revision,
+    ];
+    bounds.iter().any(|bound| *bound != 0)
+}
+
+/// Whether `kv` passes the revision filters; 0 means no filter (KV-06).
+fn passes(request: &RangeRequest, kv: &KeyValue) -> bool {
+    let within =
+        |revision, min, max| (min == 0 || revision >= min) && (max == 0 || revision <= max);
+    within(kv.mod_revision, request.min_mod_revision, request.max_mod_revision)
+        && within(kv.create_revision, request.min_create_revision, request.max_create_revision)
+}
+
+/// Sorts by the request's target and order. The sort is stable, so equal elements stay in key
+/// order in both directions.
+fn sort(kvs: &mut [KeyValue], request: &RangeRequest) {
+    let descending = request.sort_order == SortOrder::Descend as i32;
+    let by = |compare: fn(&KeyValue, &KeyValue) -> Ordering| {
+        move |a: &KeyValue, b: &KeyValue| {
+            if descending { compare(b, a) } else { compare(a, b) }
+        }
+    };
+    match target(request) {
+        SortTarget::Key if descending => kvs.reverse(),
+        SortTarget::Key => {}
+        SortTarget::Version => kvs.sort_by(by(|a, b| a.version.cmp(&b.version))),
+        SortTarget::Create => kvs.sort_by(by(|a, b| a.create_revision.cmp(&b.create_revision))),
+        SortTarget::Mod => kvs.sort_by(by(|a, b| a.mod_revision.cmp(&b.mod_revision))),
+        SortTarget::Value => kvs.sort_by(by(|a, b| a.value.cmp(&b.value))),
+    }
+}

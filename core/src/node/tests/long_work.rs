@@ -1,0 +1,334 @@
+//! Long reads and large deletions: their results, and what other requests can do meanwhile.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use prost::Message;
+
+use super::cluster::{Cluster, TestPlatform};
+use crate::api::etcdserverpb as pb;
+use crate::api::etcdserverpb::request_op::Request as Op;
+use crate::api::etcdserverpb::watch_request::RequestUnion;
+use crate::auth::Caller;
+use crate::error::Error;
+use crate::limits::{KEPT_EVENTS, RANGE_STEP_BYTES};
+use crate::node::{LongResponse, Response};
+use crate::platform::step::Tag;
+use crate::platform::yield_now;
+
+const BY: &Caller = &Caller::Internal;
+
+/// Puts `count` keys after `prefix`, 100 in each revision; `length` gives the size of each value.
+fn fill(cluster: &Cluster, tag: Tag, prefix: &str, count: usize, length: fn(usize) -> usize) {
+    for first in (0..count).step_by(100) {
+        let put = |n: usize| pb::PutRequest {
+            key: format!("{prefix}{n:05}").into(),
+            value: vec![n as u8; length(n)].into(),
+            ..Default::default()
+        };
+        let op = |n| pb::RequestOp { request: Some(Op::RequestPut(put(n))) };
+        let success = (first..count.min(first + 100)).map(op).collect();
+        let (node, txn) =
+            (cluster.nodes[&tag].clone(), pb::TxnRequest { success, ..Default::default() });
+        cluster.run_on(tag, async move { node.txn(BY, txn).await }).unwrap();
+    }
+}
+
+fn flush(cluster: &Cluster) {
+    cluster.run(Duration::from_secs(2));
+}
+
+fn all() -> pb::RangeRequest {
+    pb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
+}
+
+fn begin_list(cluster: &Cluster, request: pb::RangeRequest) -> LongResponse<TestPlatform> {
+    let node = cluster.nodes[&1].clone();
+    match cluster.run_on(1, async move { node.range_in_pieces(BY, request).await }).unwrap() {
+        Response::Long(response) => *response,
+        Response::Whole(_) => panic!("the response is short"),
+    }
+}
+
+/// Reads all pieces, and checks their sizes.
+fn decoded<T: Message + Default>(mut response: LongResponse<TestPlatform>) -> Result<T, Error> {
+    let mut bytes = Vec::new();
+    while let Some(piece) = response.next_piece()? {
+        assert!(piece.len() < 3 * RANGE_STEP_BYTES);
+        bytes.extend_from_slice(&piece);
+    }
+    assert_eq!(bytes.len(), response.encoded_len());
+    Ok(T::decode(Bytes::from(bytes)).unwrap())
+}
+
+fn whole<T: Message + Default>(response: Response<T, TestPlatform>) -> T {
+    match response {
+        Response::Whole(whole) => whole,
+        Response::Long(long) => decoded(*long).unwrap(),
+    }
+}
+
+#[test]
+fn kv_01_a_response_in_pieces_equals_the_whole_one() {
+    let cluster = Cluster::new(1);
+    let mixed = |n| [0, 40, 9_000, 1_400, 3_000][n % 5];
+    fill(&cluster, 1, "k", 1_200, mixed);
+    flush(&cluster);
+    // These stay in memory.
+    fill(&cluster, 1, "k", 300, |n| n * 9);
+    let mut requests = Vec::new();
+    for limit in [0, 1, 128, 129, 130, 257, 700, 1_199, 1_200, 1_201] {
+        for revision in [0, 10] {
+            let plain = pb::RangeRequest { limit, revision, ..all() };
+            requests.push(pb::RangeRequest { keys_only: true, ..plain.clone() });
+            requests.push(pb::RangeRequest { sort_order: 2, ..plain.clone() });
+            requests.push(pb::RangeRequest { min_mod_revision: 8, ..plain.clone() });
+            requests.push(plain);
+        }
+    }
+    let node = cluster.nodes[&1].clone();
+    cluster.run_on(1, async move {
+        for request in &requests {
+            let found = whole(node.range_in_pieces(BY, request.clone()).await.unwrap());
+            assert!(found == node.range(BY, request.clone()).await.unwrap(), "{request:?}");
+        }
+        let op = |request: &pb::RangeRequest| pb::RequestOp {
+            request: Some(Op::RequestRange(request.clone())),
+        };
+        let txn = pb::TxnRequest {
+            success: requests[..20].iter().map(op).collect(),
+            ..Default::default()
+        };
+        let found = whole(node.txn_in_pieces(BY, txn.clone()).await.unwrap());
+        assert!(found.succeeded && found == node.txn(BY, txn).await.unwrap());
+    });
+}
+
+#[test]
+fn del_02_long_responses_to_writes_come_in_pieces() {
+    let cluster = Cluster::new(1);
+    let node = cluster.nodes[&1].clone();
+    let deletion = pb::DeleteRangeRequest { prev_kv: true, ..delete("k") };
+    let op = |request| pb::RequestOp { request: Some(request) };
+    let nested = pb::TxnRequest {
+        success: vec![op(Op::RequestDeleteRange(deletion.clone()))],
+        ..Default::default()
+    };
+    let put = pb::PutRequest { key: "other".into(), ..Default::default() };
+    let success = [Op::RequestRange(all()), Op::RequestPut(put), Op::RequestTxn(nested)];
+    let txn = pb::TxnRequest { success: success.map(op).into(), ..Default::default() };
+    // The same request gets the same response from a store with the same history.
+    let twin = Cluster::new(1);
+    let other = twin.nodes[&1].clone();
+    for cluster in [&cluster, &twin] {
+        fill(cluster, 1, "k", 100, |_| 9_000);
+    }
+    let (request, asked) = (txn.clone(), node.clone());
+    let found = cluster.run_on(1, async move { asked.txn_in_pieces(BY, request).await }).unwrap();
+    assert!(matches!(found, Response::Long(_)));
+    assert!(whole(found) == twin.run_on(1, async move { other.txn(BY, txn).await }).unwrap());
+    fill(&cluster, 1, "k", 100, |_| 9_000);
+    cluster.run_on(1, async move {
+        let before = node.range(BY, all()).await.unwrap().kvs;
+        let found = whole(node.delete_range_in_pieces(BY, deletion).await.unwrap());
+        assert!(found.deleted == 100 && found.prev_kvs == before);
+    });
+}
+
+#[test]
+fn other_tasks_run_between_the_steps_of_a_long_range() {
+    let cluster = Cluster::new(1);
+    fill(&cluster, 1, "k", 500, |_| 10_000);
+    let (node, turns) = (cluster.nodes[&1].clone(), Arc::new(AtomicUsize::new(0)));
+    let counted = turns.clone();
+    drop(cluster.spawn_on(1, async move {
+        while counted.fetch_add(1, Ordering::Relaxed) < 1_000 {
+            yield_now().await;
+        }
+    }));
+    let during = cluster.run_on(1, async move {
+        let before = turns.load(Ordering::Relaxed);
+        node.range(BY, pb::RangeRequest { serializable: true, ..all() }).await.unwrap();
+        turns.load(Ordering::Relaxed) - before
+    });
+    assert!(during >= 5_000_000 / RANGE_STEP_BYTES / 3, "{during} turns");
+}
+
+#[test]
+fn cmp_03_a_response_that_has_begun_outlives_a_compaction() {
+    let cluster = Cluster::new(1);
+    fill(&cluster, 1, "k", 300, |_| 10_000);
+    flush(&cluster);
+    let (slow, quick) = (begin_list(&cluster, all()), begin_list(&cluster, all()));
+    let expected: pb::RangeResponse = decoded(quick).unwrap();
+    for _ in 0..3 {
+        fill(&cluster, 1, "k", 300, |_| 9_000);
+        let node = cluster.nodes[&1].clone();
+        let compact =
+            pb::CompactionRequest { revision: node.store.current_revision(), physical: true };
+        cluster.run_on(1, async move { node.compact(BY, compact).await }).unwrap();
+        flush(&cluster);
+    }
+    assert!(decoded(slow) == Ok(expected));
+}
+
+#[test]
+fn a_long_response_waits_for_the_budget_and_ends_one_that_is_not_read() {
+    let cluster = Cluster::with(1, |config| config.limits.response_budget_bytes = 2 << 20);
+    fill(&cluster, 1, "k", 3_000, |_| 1_000);
+    flush(&cluster);
+    // A sorted range is held in memory.
+    let sorted = || pb::RangeRequest { sort_order: 2, ..all() };
+    let stalled = begin_list(&cluster, sorted());
+    let begin = cluster.executor.now();
+    let page = begin_list(&cluster, pb::RangeRequest { limit: 300, ..sorted() });
+    let plain = begin_list(&cluster, all());
+    assert!(cluster.executor.now() - begin < Duration::from_secs(1), "these do not wait");
+    let waiting = begin_list(&cluster, sorted());
+    assert!(cluster.executor.now() - begin >= crate::limits::RESPONSE_STALL);
+    assert_eq!(decoded::<pb::RangeResponse>(stalled).err(), Some(Error::read_too_slowly()));
+    let [mut waiting, page, plain] =
+        [waiting, page, plain].map(|long| decoded::<pb::RangeResponse>(long).unwrap().kvs);
+    assert!(waiting.len() == 3_000 && page == waiting[..300]);
+    waiting.reverse();
+    assert!(plain == waiting);
+}
+
+#[test]
+fn a_list_of_keys_a_quiet_watcher_and_a_compaction_read_no_large_values() {
+    let cluster = Cluster::new(1);
+    fill(&cluster, 1, "k", 2_000, |_| 12_000);
+    cluster.put(1, "quiet", "v");
+    flush(&cluster);
+    // Reading any of these values would stop the member.
+    let values = crate::platform::Disk::open(cluster.disk(1), "values-0000000000000001", false);
+    values.unwrap().set_len(0).unwrap();
+    let node = cluster.nodes[&1].clone();
+    cluster.run_on(1, async move {
+        let keys = node.range(BY, pb::RangeRequest { keys_only: true, ..all() }).await.unwrap();
+        assert_eq!((keys.kvs.len(), &keys.kvs[7].key[..]), (2_000, &b"k00007"[..]));
+        let mut watch = node.watch(Caller::Internal).await;
+        watch.request(watch_from("q", "r", 2));
+        assert!(watch.next().await.unwrap().created);
+        assert_eq!(watch.next().await.unwrap().events.len(), 1);
+        let compact = pb::CompactionRequest { revision: 10, physical: true };
+        node.compact(BY, compact).await.unwrap();
+    });
+}
+
+fn watch_from(key: &'static str, range_end: &'static str, start_revision: i64) -> pb::WatchRequest {
+    let (key, range_end) = (key.into(), range_end.into());
+    let create = pb::WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
+    pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+}
+
+fn delete(prefix: &'static str) -> pb::DeleteRangeRequest {
+    pb::DeleteRangeRequest {
+        key: prefix.into(),
+        range_end: format!("{prefix}~").into(),
+        prev_kv: false,
+    }
+}
+
+#[test]
+fn del_01_a_large_deletion_is_applied_by_the_worker() {
+    let cluster = Cluster::with(3, |config| config.limits.long_apply_keys = 200);
+    let leader = cluster.leader();
+    fill(&cluster, leader, "k", 300, |_| 1);
+    fill(&cluster, leader, "few", 10, |_| 1);
+    flush(&cluster);
+    let slow = Duration::from_millis(150);
+    cluster.slow_down(leader, "backend", slow);
+    let took = |request| {
+        let (node, begin) = (cluster.nodes[&leader].clone(), cluster.executor.now());
+        let deleted = cluster.run_on(leader, async move { node.delete_range(BY, request).await });
+        (deleted.unwrap().deleted, cluster.executor.now() - begin >= slow)
+    };
+    assert_eq!([took(delete("few")), took(delete("k"))], [(10, false), (300, true)]);
+    assert!(cluster.leader() == leader && cluster.serves(leader));
+}
+
+#[test]
+fn del_02_only_the_member_with_the_client_reads_the_previous_values_of_a_long_entry() {
+    let cluster = Cluster::with(3, |config| config.limits.long_apply_keys = 200);
+    let leader = cluster.leader();
+    let [asked, other] = cluster.others(leader)[..] else { panic!("not three members") };
+    fill(&cluster, leader, "k", 300, |_| 1);
+    let (node, request) =
+        (cluster.nodes[&asked].clone(), pb::DeleteRangeRequest { prev_kv: true, ..delete("k") });
+    let deleted = cluster.run_on(asked, async move { node.delete_range(BY, request).await });
+    assert_eq!(deleted.unwrap().prev_kvs.len(), 300);
+    flush(&cluster);
+    let info = |tag| cluster.nodes[&tag].info();
+    assert_eq!([asked, other].map(|tag| (info(tag).keys, info(tag).ranges)), [(0, 1), (0, 0)]);
+}
+
+#[test]
+fn watch_06_previous_values_of_a_large_revision_are_read_in_steps_and_shared() {
+    let cluster = Cluster::new(1);
+    fill(&cluster, 1, "k", 1_500, |_| 10_000);
+    flush(&cluster);
+    let node = cluster.nodes[&1].clone();
+    cluster.run_on(1, async move {
+        let mut request = watch_from("k", "l", 0);
+        if let Some(RequestUnion::CreateRequest(create)) = &mut request.request_union {
+            create.prev_kv = true;
+        }
+        let mut watches = [node.watch(Caller::Internal).await, node.watch(Caller::Internal).await];
+        for watch in &mut watches {
+            watch.request(request.clone());
+            assert!(watch.next().await.unwrap().created);
+        }
+        let before = node.range(BY, all()).await.unwrap().kvs;
+        node.delete_range(BY, delete("k")).await.unwrap();
+        let [one, other] = &mut watches;
+        assert!(one.next().now_or_never().is_none(), "one step is not enough");
+        let (one, other) = futures_util::join!(one.next(), other.next());
+        let [one, other] = [one, other].map(|response| {
+            let events = response.unwrap().events.into_iter();
+            events.map(|event| event.prev_kv.unwrap()).collect::<Vec<_>>()
+        });
+        assert!(one == before && other == before);
+        assert_eq!(one[1_000].value.as_ptr(), other[1_000].value.as_ptr());
+    });
+}
+
+#[test]
+fn watch_08_watchers_get_a_very_large_revision_whole_and_others_skip_it() {
+    const KEYS: usize = KEPT_EVENTS + 100;
+    let cluster = Cluster::new(1);
+    fill(&cluster, 1, "watched", KEYS, |_| 0);
+    fill(&cluster, 1, "unwatched", KEYS, |_| 0);
+    let node = cluster.nodes[&1].clone();
+    cluster.run_on(1, async move {
+        let first = node.store.current_revision() + 1;
+        let mut watch = node.watch(Caller::Internal).await;
+        watch.request(watch_from("w", "x", 0));
+        let put = pb::PutRequest { key: "w".into(), ..Default::default() };
+        node.put(BY, put.clone()).await.unwrap();
+        for prefix in ["unwatched", "watched"] {
+            node.delete_range(BY, delete(prefix)).await.unwrap();
+        }
+        node.put(BY, put).await.unwrap();
+        let mut late = node.watch(Caller::Internal).await;
+        late.request(watch_from("u", "v", first));
+        for (mut watch, expected) in
+            [(watch, vec![(0, 1), (2, KEYS), (3, 1)]), (late, vec![(1, KEYS)])]
+        {
+            let mut revisions = Vec::new();
+            while revisions.len() < expected.iter().map(|(_, events)| events).sum() {
+                let events = watch.next().await.unwrap().events;
+                revisions
+                    .extend(events.iter().map(|event| event.kv.as_ref().unwrap().mod_revision));
+            }
+            let groups = revisions.chunk_by(|one, next| one == next);
+            assert_eq!(
+                groups.map(|same| (same[0] - first, same.len())).collect::<Vec<_>>(),
+                expected
+            );
+        }
+    });
+}

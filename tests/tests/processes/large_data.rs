@@ -1,0 +1,122 @@
+//! Compares long responses and the hashes of large values with etcd's.
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use coracle_core::api::etcdserverpb::request_op::Request as Op;
+use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
+use coracle_core::api::etcdserverpb::*;
+use coracle_core::api::mvccpb::Event;
+use coracle_tests::cluster::Cluster;
+use coracle_tests::grpc::WatchClient;
+use coracle_tests::http::HttpClient;
+use coracle_tests::raw::RawClient;
+use coracle_tests::side_by_side::{comparable, start_both};
+use futures_util::{StreamExt, stream};
+use prost::Message;
+use serde_json::Value;
+
+const KEYS: usize = 600;
+
+async fn call<A: Message + Default>(
+    to: &RawClient,
+    method: &str,
+    request: impl Message,
+) -> Result<A> {
+    let path = format!("/etcdserverpb.{method}");
+    Ok(A::decode(to.call(&path, request.encode_to_vec().into()).await?)?)
+}
+
+/// Puts every `step`th key, with a value of up to 12 kB.
+async fn fill(client: &RawClient, step: usize) -> Result<()> {
+    let numbers: Vec<usize> = (0..KEYS).step_by(step).collect();
+    for numbers in numbers.chunks(20) {
+        let put = |n: usize| PutRequest {
+            key: format!("k{n:03}").into(),
+            value: vec![(n + step) as u8; [0, 12_000, 300, 2_500, 7_000][(n + step) % 5]].into(),
+            ..Default::default()
+        };
+        let op = |n: &usize| RequestOp { request: Some(Op::RequestPut(put(*n))) };
+        let txn = TxnRequest { success: numbers.iter().map(op).collect(), ..Default::default() };
+        call::<TxnResponse>(client, "KV/Txn", txn).await?;
+    }
+    Ok(())
+}
+
+/// The answers to lists over gRPC and as JSON, and the hash.
+async fn answers(cluster: &Cluster) -> Result<(Vec<RangeResponse>, Vec<Value>, u32)> {
+    let client = RawClient::connect(cluster.endpoint(0)).await?;
+    let mut ranges = Vec::new();
+    for (limit, revision) in [(0, 0), (0, 40), (299, 0), (600, 0)] {
+        for (keys_only, sort_order) in [(false, 0), (true, 0), (false, 2)] {
+            let (key, range_end) = (Bytes::from("k"), Bytes::from("l"));
+            let request = RangeRequest {
+                key,
+                range_end,
+                limit,
+                revision,
+                keys_only,
+                sort_order,
+                ..<_>::default()
+            };
+            let response = call(&client, "KV/Range", request).await?;
+            ranges.push(RangeResponse { header: None, ..response });
+        }
+    }
+    let (mut http, mut texts) = (HttpClient::new(&cluster.client_address(0)), Vec::new());
+    // With one of these limits, a piece ends with the last key-value.
+    for limit in [0].into_iter().chain(115..130) {
+        let range = format!(r#"{{"key":"aw==","range_end":"bA==","limit":{limit}}}"#);
+        texts.push(comparable(&http.post("/v3/kv/range", &range).await?.json()));
+    }
+    let txn = r#"{"success":[{"request_range":{"key":"aw==","range_end":"bA=="}}]}"#;
+    texts.push(comparable(&http.post("/v3/kv/txn", txn).await?.json()));
+    ensure!(texts[0]["kvs"].as_array().map(Vec::len) == Some(KEYS));
+    let hash: HashKvResponse =
+        call(&client, "Maintenance/HashKV", HashKvRequest::default()).await?;
+    Ok((ranges, texts, hash.hash))
+}
+
+/// The events from revision 39 on, with their previous values. They come in long responses.
+async fn history(cluster: &Cluster) -> Result<Vec<Event>> {
+    let (key, range_end) = (Bytes::from("k"), Bytes::from("l"));
+    let create =
+        WatchCreateRequest { key, range_end, start_revision: 39, prev_kv: true, ..<_>::default() };
+    let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let mut client =
+        WatchClient::connect(cluster.endpoint(0)).await?.max_decoding_message_size(1 << 30);
+    let mut responses =
+        client.watch(stream::iter([request]).chain(stream::pending())).await?.into_inner();
+    let mut events: Vec<Event> = Vec::new();
+    while events.last().and_then(|event| event.kv.as_ref()).is_none_or(|kv| kv.key != "k597") {
+        events.extend(responses.message().await?.context("the watch has ended")?.events);
+    }
+    Ok(events)
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn kv_01_long_responses_and_hashes_of_large_values_equal_etcds() -> Result<()> {
+    let (etcd, mut coracle) = start_both(&[])?;
+    for cluster in [&etcd, &coracle] {
+        let client = RawClient::connect(cluster.endpoint(0)).await?;
+        for step in [1, 2, 3] {
+            fill(&client, step).await?;
+        }
+        let compact = CompactionRequest { revision: 38, physical: true };
+        call::<CompactionResponse>(&client, "KV/Compact", compact).await?;
+    }
+    let expected = answers(&etcd).await?;
+    ensure!(history(&coracle).await? == history(&etcd).await?, "the events differ");
+    ensure!(answers(&coracle).await? == expected, "before the restart");
+    // Afterwards every value is read from the disk.
+    coracle.stop(0)?;
+    coracle.restart(0)?;
+    coracle.wait_healthy()?;
+    ensure!(answers(&coracle).await? == expected, "after the restart");
+    let metrics = HttpClient::new(&coracle.client_address(0)).get("/metrics").await?.text();
+    for name in ["coracle_disk_db_bytes ", "coracle_disk_free_bytes "] {
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.parse::<f64>().ok());
+        ensure!(value.is_some_and(|bytes| bytes > 2e6), "{name}: {value:?}");
+    }
+    Ok(())
+}
