@@ -174,3 +174,26 @@ fn a_member_stops_at_a_protocol_that_it_does_not_know() {
     assert!(fatal.to_string().starts_with("the log was written by a newer release"), "{fatal}");
     assert_eq!(applier.members.protocol.get(), 1);
 }
+
+#[test]
+fn mnt_06_a_hash_begins_again_after_a_snapshot_with_an_unfinished_compaction() {
+    let [leader, follower] = [applier(), applier()];
+    for member in [&leader, &follower] {
+        // More changes than one step hashes, and then 400 that the compaction removes.
+        let mut txn = member.store.write();
+        (0..5_000).for_each(|n| _ = txn.put(format!("other{n}").into(), Bytes::new(), 0));
+        member.hub.reset(txn.commit().revision);
+        put_all(member, 1, "1");
+        put_all(member, 401, "2");
+        member.store.compact(802).unwrap();
+    }
+    // The leader has not removed the changes before the compacted revision yet.
+    while follower.store.compact_step(1_000).unwrap() {}
+    let expected = follower.store.hash_kv(0).unwrap();
+    let mut steps = crate::mvcc::HashKvSteps::new(0);
+    assert_eq!(steps.step(&follower.store).unwrap(), None);
+    receive(&follower, &leader.backend.view().unwrap());
+    follower.replace_with_restored().unwrap();
+    let found = std::iter::repeat_with(|| steps.step(&follower.store).unwrap()).flatten().next();
+    assert_eq!(found, Some(expected));
+}

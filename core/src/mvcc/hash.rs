@@ -1,6 +1,7 @@
 //! Hashes of the store, for comparing members with each other and with etcd.
 
 use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
@@ -34,6 +35,8 @@ pub struct HashKvSteps {
     /// The requested revision; 0 is the newest.
     revision: i64,
     pass: Option<Pass>,
+    /// The store's replacements when the pass began.
+    replacements: u64,
 }
 
 /// One pass over the stored changes.
@@ -62,11 +65,17 @@ enum Hidden {
 impl HashKvSteps {
     /// Starts a hash of the state at `revision` (0: the current one at the first step).
     pub fn new(revision: i64) -> HashKvSteps {
-        HashKvSteps { revision, pass: None }
+        HashKvSteps { revision, pass: None, replacements: 0 }
     }
 
     /// Does the next step; returns `None` if there is more to read.
     pub fn step(&mut self, store: &Store) -> Result<Option<Result<HashKv, Error>>, Fatal> {
+        // A raft snapshot may have brought back changes that were compacted here, and that the pass
+        // therefore does not know as hidden.
+        let replacements = store.replacements.load(Ordering::Acquire);
+        if std::mem::replace(&mut self.replacements, replacements) != replacements {
+            self.pass = None;
+        }
         // A compaction has removed changes that belong to this hash, so start again.
         let current = |pass: &Pass| pass.compact_revision == store.compact_revision();
         let mut pass = match self.pass.take().filter(current) {

@@ -47,6 +47,8 @@ pub struct Store {
     /// How many stored revisions compactions have removed since the store was opened.
     pub(super) compacted_keys: AtomicU64,
     pub(super) deleted_keys: AtomicU64,
+    /// How often a raft snapshot has replaced the state.
+    pub(super) replacements: AtomicU64,
     pub(super) operations: OperationCounts,
 }
 
@@ -76,6 +78,7 @@ impl Store {
             compaction_hashes: Mutex::default(),
             compacted_keys: AtomicU64::new(0),
             deleted_keys: AtomicU64::new(0),
+            replacements: AtomicU64::new(0),
             operations: OperationCounts::default(),
         };
         Ok((store, attachments))
@@ -94,6 +97,7 @@ impl Store {
         let mut index = self.index_mut();
         // Set first, because a reader that misses a value in the new content checks this next.
         self.compacted.store(loaded.compacted, Ordering::Release);
+        self.replacements.fetch_add(1, Ordering::Release);
         let swapped = swap();
         self.current.store(loaded.current, Ordering::Release);
         let former = std::mem::replace(&mut *index, loaded.index);
