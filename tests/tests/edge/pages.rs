@@ -61,7 +61,7 @@ async fn health_checks_and_documents_equal_those_of_the_native_server() -> Resul
 }
 
 /// Metrics that are missing at the edge: the beginnings or ends of their names, and the reasons.
-const NOT_AT_EDGE: [(&str, &str); 10] = [
+const NOT_AT_EDGE: [(&str, &str); 11] = [
     ("_duration_seconds", "the platform's clock stands still during computations"),
     ("_duration_per_event_seconds", "the same"),
     ("_duration_milliseconds", "the same"),
@@ -72,6 +72,7 @@ const NOT_AT_EDGE: [(&str, &str); 10] = [
     ("process_virtual_memory_max_bytes", "the same"),
     ("_fds", "an object has no files"),
     ("os_fd_", "the same"),
+    ("coracle_disk_free_bytes", "the platform does not tell an object its free space"),
 ];
 
 /// Metrics with equal values after equal requests.
