@@ -8,11 +8,39 @@ import { PATIENCE, id, node, visitor } from "./visitor.mjs";
 /// The maximum distance between an element and its actions, in pixels.
 const NEAR = 60;
 
-/// Clicks an element, and returns the button with this label from the actions beside it.
-async function action(page, element, label) {
-  const box = await element.boundingBox();
+/// The box of an element. It has none in the moment in which a picture replaces it.
+async function boxOf(page, element) {
+  for (let tries = 0; tries < 10; tries += 1) {
+    const box = await element.boundingBox();
+    if (box) return box;
+    await drawn(page);
+  }
+  assert.fail(`${element} is not shown`);
+}
+
+/// Clicks the middle of an element, and returns its box.
+async function clickMiddle(page, element) {
+  const box = await boxOf(page, element);
   await page.mouse.click(box.x + box.width / 2, box.y + box.height / 2);
   await drawn(page);
+  return box;
+}
+
+/// Advances the paused clock until no message is in the middle of a link, where it takes the click.
+async function uncover(page, link) {
+  for (let tries = 0; tries < 10; tries += 1) {
+    await clickMiddle(page, link);
+    const isCovered = await id(page, "message-panel").isVisible();
+    await id(page, "popover-close").click();
+    if (!isCovered) return;
+    await lab(page).run(7);
+  }
+  assert.fail("messages always cover the link");
+}
+
+/// Clicks an element, and returns the button with this label from the actions beside it.
+async function action(page, element, label) {
+  const box = await clickMiddle(page, element);
   assert.deepEqual(await hidden(page, [[".popover"], [".popover button", label]]), []);
   const popover = await id(page, "popover").boundingBox();
   const gap = (start, size) =>
@@ -33,6 +61,7 @@ test("in each layout, actions open beside nodes, links, clients and messages", a
     await (await action(page, body(page, 1), "Crash")).click();
     await node(page, 1).and(page.locator("[data-condition=down]")).waitFor();
     await (await action(page, body(page, 1), restart)).click();
+    await uncover(page, id(page, "link-2-3"));
     await (await action(page, id(page, "link-2-3"), "Cut")).first().click();
     await eventually(page, `a cut link (${name})`, ({ links }) => links.length === 2);
     await coracle.act({ heal: true });
