@@ -210,6 +210,12 @@ impl Visitor {
                 let loaded = engine.ask(|id| Request::Load { id, experiment }).await;
                 result = loaded.and(result);
             }
+            if !is_linked && let Ok(engine) = cluster.engine() {
+                // A frame of the preparation that arrived later would show the step as paused.
+                // The answer arrives after all such frames.
+                engine.send(Request::Speed(Speed::Rate(1.0)));
+                let _ = cluster.state().await;
+            }
             if !cluster.is_current() {
                 return;
             }
