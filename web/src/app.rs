@@ -39,7 +39,11 @@ pub(crate) fn start() {
 
 #[component]
 fn App() -> Html {
-    let visitor = use_state(Visitor::new);
+    let visitor = use_state(|| {
+        let visitor = Visitor::new();
+        visitor.choose_first_view();
+        visitor
+    });
     use_effect_with((), {
         let visitor = (*visitor).clone();
         move |()| {

@@ -29,6 +29,16 @@ pub(super) const HEADING: &str = "classroom-heading";
 pub(super) const PANE: &str = "lesson-pane";
 
 impl Visitor {
+    /// Selects the view of the first drawing. The default, the whole laboratory, would take long to
+    /// draw, and would be visible until [`Visitor::follow_address`] replaces it.
+    pub(crate) fn choose_first_view(&self) {
+        self.change(Change::View(match Place::now() {
+            Place::Laboratory => View::Closed,
+            Place::Tour => View::Tour,
+            _ => View::Loading,
+        }));
+    }
+
     /// Shows the content that the page's address selects, now and after each change.
     pub(crate) fn follow_address(&self) -> dom::Listener {
         self.change(Change::Done(record::stored()));
