@@ -275,12 +275,16 @@ async function lookingBack() {
     const [back, forward] = [await steps("step-back"), await steps("step-event")];
 
     await page.getByTestId("timeline-range").fill("300000");
+    // The timeline selects the last recorded moment. A faster machine has recorded fewer.
+    const label = await page.getByTestId("timeline-range").getAttribute("aria-valuetext");
+    const shown = Number.parseFloat(label) * 1000;
+    if (!(Math.abs(shown - 300_000) <= 10_000)) throw new Error(`it shows ${label}`);
     const start = Date.now();
     await page.getByTestId("continue-here").click();
     await page.getByTestId("replaying").waitFor();
     await page.getByTestId("replaying").waitFor({ state: "detached" });
     const { time_ms: time } = await coracle.state();
-    if (Math.abs(time - 300_000) > 1_000) throw new Error(`it goes on from ${time} ms`);
+    if (Math.abs(time - shown) > 100) throw new Error(`it goes on from ${time} ms`);
     const seconds = (Date.now() - start) / 1000;
     return { back: quantiles(back), forward: quantiles(forward), seconds };
   });
