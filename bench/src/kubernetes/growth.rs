@@ -1,8 +1,10 @@
 //! The command `growth`: how Coracle's time, memory and disk grow with the size of the store.
 
-use std::path::PathBuf;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use rustix::fs::{Advice, fadvise};
 use rustix::process::Signal;
 
 use super::maintenance;
@@ -81,6 +83,7 @@ fn rows(programs: &Programs, gigabytes: f64) -> Result<Vec<String>> {
     let mut store = Store::start(programs, System::Coracle, 1, Setup { quota, ..setup() })?;
     let mut rows = Vec::new();
     for (name, stage) in STAGES {
+        evict(programs.folder())?;
         // A sample fails if a member deletes a folder meanwhile; the next one succeeds.
         let disk = || cluster::taken(programs.folder()).unwrap_or(0);
         let (disk, usage) = meter::highest(disk, || stage(&mut store, count_for(gigabytes * 1e9)));
@@ -94,4 +97,20 @@ fn rows(programs: &Programs, gigabytes: f64) -> Result<Vec<String>> {
     }
     maintenance::check_new_member(&store)?;
     Ok(rows)
+}
+
+/// Removes all files below `folder` from the page cache. Otherwise a small store would be read from
+/// memory, and a large one from the disk.
+fn evict(folder: &Path) -> Result<()> {
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        if path.is_dir() {
+            evict(&path)?;
+        } else if let Ok(file) = File::open(&path) {
+            // The kernel keeps pages that are not written yet.
+            file.sync_data()?;
+            fadvise(&file, 0, None, Advice::DontNeed)?;
+        }
+    }
+    Ok(())
 }
