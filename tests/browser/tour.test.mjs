@@ -93,3 +93,17 @@ test("the tour leaves a script's cluster alone, and recovers from a wrong crash"
   await id(page, "tour-repair").click();
   await id(page, "tour").getByText("choose “Crash”").waitFor(PATIENCE);
 });
+
+test("only a link to the laboratory draws its tools while the page loads", async (t) => {
+  const context = await browser(t);
+  await context.addInitScript(() => {
+    new MutationObserver(() => {
+      window.hadTools ||= document.querySelector(".has-tools") !== null;
+    }).observe(document, { subtree: true, attributes: true, childList: true });
+  });
+  for (const path of ["", "#course", "#lesson=keys&step=first-key", "#laboratory"]) {
+    const page = await open(context, path);
+    assert.equal(await page.evaluate(() => window.hadTools), path === "#laboratory", path);
+    await page.close();
+  }
+});
