@@ -36,6 +36,8 @@ pub const READ_ATTEMPTS: usize = 8;
 pub const RANGE_STEP_BYTES: usize = 256 * 1024;
 /// The memory for all long responses together, in bytes. One response may exceed it.
 pub const RESPONSE_BUDGET_BYTES: usize = 256 * 1024 * 1024;
+/// A read that needs more memory than this is refused, in bytes. gRPC could not send its response.
+pub const LARGEST_RESPONSE_BYTES: usize = i32::MAX as usize;
 /// A response that needs no more memory than this does not wait for the budget, in bytes.
 pub const UNBUDGETED_BYTES: usize = 1024 * 1024;
 /// How long a response waits for the budget before it is refused.
@@ -98,6 +100,8 @@ pub const WATCH_FRAGMENTED_BATCH_BYTES: usize = 16 * 1024 * 1024;
 pub const WATCH_FIRST_READ_REVISIONS: usize = 32;
 /// Events in one batch for all watchers of a stream; a single revision may exceed this.
 pub const WATCH_BATCH_EVENTS: usize = 16 * 1024;
+/// A watch response ends after this many events, unless they are of one revision.
+pub const WATCH_RESPONSE_EVENTS: usize = 2_048;
 /// Revisions that a watch stream may lag behind before it gets several of them in one response (the
 /// size of etcd's buffer).
 pub const WATCH_STREAM_LAG: usize = 128;

@@ -16,11 +16,14 @@ use crate::api::etcdserverpb::{ResponseHeader, WatchResponse};
 use crate::api::mvccpb::Event;
 use crate::bugs::{Bug, is_on};
 use crate::error::Fatal;
-use crate::limits::GRPC_OVERHEAD_BYTES;
+use crate::limits::{GRPC_OVERHEAD_BYTES, RANGE_STEP_BYTES, WATCH_RESPONSE_EVENTS};
+use crate::mvcc::encoded::field_length;
 use prost::Message;
 
 /// What protobuf adds to a message in a list, in bytes: a tag and a length.
 const FRAMING_BYTES: usize = 6;
+/// The number of `events` in `WatchResponse`, its last field.
+const EVENTS_FIELD: u32 = 11;
 /// The maximum size of a response without events, in bytes.
 const EMPTY_RESPONSE_BYTES: usize = 64;
 /// The work of one step, as bytes that are read; and what an event and a lookup of its previous
@@ -38,6 +41,8 @@ pub(super) struct Batch {
     fragmented: bool,
     /// The beginning of the first delivery's next response.
     draft: Draft,
+    /// The rest of the last response, if it was returned without all of its events.
+    unsent: Unsent,
     previous: PreviousValues,
 }
 
@@ -51,7 +56,15 @@ struct Delivery {
 }
 
 /// The position of an event: the index of its revision, and its index within that.
-type Place = (usize, usize);
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place(u32, u32);
+
+impl Place {
+    pub(super) fn new(revision: usize, event: usize) -> Place {
+        // A revision has fewer than 2^31 changes.
+        Place(revision as u32, event as u32)
+    }
+}
 
 /// The events of a response that is not complete yet.
 #[derive(Default)]
@@ -61,6 +74,16 @@ struct Draft {
     bytes: usize,
     /// The number of events at the last place where the response may be cut.
     cut: usize,
+    /// The number of further events that were only measured, and the length of their fields.
+    measured: (usize, usize),
+}
+
+#[derive(Default)]
+struct Unsent {
+    events: VecDeque<Place>,
+    /// The length of their fields in the response.
+    bytes: usize,
+    prev_kv: bool,
 }
 
 impl Batch {
@@ -100,40 +123,55 @@ impl Batch {
     /// transport's overhead: between two revisions or, for a watcher that accepts fragments,
     /// between any two events.
     ///
-    /// `Pending` if a step was not enough for it; the next call continues.
+    /// `Pending` if a step was not enough for it; the next call continues. With `in_pieces`, the
+    /// later events of a large revision are left to [`Batch::next_piece`].
     pub(super) fn respond(
         &mut self,
         watcher: &Watcher,
         hub: &Hub,
+        in_pieces: bool,
     ) -> Result<Poll<Option<WatchResponse>>, Fatal> {
         let Some(mut delivery) = self.deliveries.pop_front() else { return Ok(Poll::Ready(None)) };
         let limit = hub.options.max_request_bytes + GRPC_OVERHEAD_BYTES - EMPTY_RESPONSE_BYTES;
-        let Draft { mut events, mut bytes, mut cut } = std::mem::take(&mut self.draft);
+        let Draft { mut events, mut bytes, mut cut, mut measured } =
+            std::mem::take(&mut self.draft);
         let mut work = 0;
-        while let Some(&place) = delivery.events.get(events.len()) {
+        while let Some(&place) = delivery.events.get(events.len() + measured.0) {
             if work >= STEP_BYTES {
-                self.draft = Draft { events, bytes, cut };
+                self.draft = Draft { events, bytes, cut, measured };
                 self.deliveries.push_front(delivery);
                 return Ok(Poll::Pending);
             }
-            let event = self.event(place, watcher, hub, bytes >= limit)?;
+            let is_large = bytes >= limit || events.len() >= WATCH_RESPONSE_EVENTS;
+            let next_revision = self.entries[place.0 as usize].revision;
+            if watcher.fragment || events.last().is_some_and(|last| revision(last) != next_revision)
+            {
+                cut = events.len();
+            }
+            if is_large && cut > 0 {
+                events.truncate(cut);
+                break;
+            }
+            let event = self.event(place, watcher.prev_kv, hub, is_large)?;
             if is_on(Bug::SplitRevision) && !events.is_empty() {
                 break;
             }
-            let length = event.encoded_len() + FRAMING_BYTES;
-            bytes += length;
+            let length = event.encoded_len();
+            bytes += length + FRAMING_BYTES;
             work += EVENT_WORK + event.prev_kv.as_ref().map_or(0, |_| LOOKUP_WORK + length);
-            let new_revision = events.last().is_some_and(|last| revision(last) != revision(&event));
-            if watcher.fragment || new_revision {
-                cut = events.len();
-            }
             if bytes >= limit && cut > 0 {
                 events.truncate(cut);
                 break;
             }
-            events.push(event);
+            match is_large && in_pieces {
+                true => measured = (measured.0 + 1, measured.1 + field_length(length)),
+                false => events.push(event),
+            }
         }
+        hub.count_events(events.len() + measured.0);
         delivery.events.drain(..events.len());
+        let unsent = delivery.events.drain(..measured.0).collect();
+        self.unsent = Unsent { events: unsent, bytes: measured.1, prev_kv: watcher.prev_kv };
         let more = !delivery.events.is_empty();
         let covered = match events.last() {
             Some(last) if more && !watcher.fragment => revision(last),
@@ -154,15 +192,35 @@ impl Batch {
         })))
     }
 
+    /// The encoded length of the events that the last response lacks.
+    pub(super) fn unsent_bytes(&self) -> usize {
+        self.unsent.bytes
+    }
+
+    /// The next of those events, encoded as fields of a `WatchResponse`.
+    pub(super) fn next_piece(&mut self, hub: &Hub) -> Result<Vec<u8>, Fatal> {
+        let mut piece = Vec::with_capacity(self.unsent.bytes.min(RANGE_STEP_BYTES * 5 / 4));
+        while piece.len() < RANGE_STEP_BYTES
+            && let Some(place) = self.unsent.events.pop_front()
+        {
+            // The previous value is the one that was measured, because the batch still shares it.
+            let event = self.event(place, self.unsent.prev_kv, hub, true)?;
+            prost::encoding::message::encode(EVENTS_FIELD, &event, &mut piece);
+        }
+        self.unsent.bytes -= piece.len();
+        self.release();
+        Ok(piece)
+    }
+
     fn event(
         &mut self,
         place: Place,
-        watcher: &Watcher,
+        with_prev_kv: bool,
         hub: &Hub,
         is_large: bool,
     ) -> Result<Event, Fatal> {
-        let event = &self.entries[place.0].events[place.1];
-        let prev_kv = match watcher.prev_kv {
+        let event = &self.entries[place.0 as usize].events[place.1 as usize];
+        let prev_kv = match with_prev_kv {
             true => self.previous.read((place, event), hub, is_large)?,
             false => None,
         };
@@ -171,7 +229,7 @@ impl Batch {
 
     /// Frees the revisions after the last delivery.
     fn release(&mut self) {
-        if self.deliveries.is_empty() {
+        if self.deliveries.is_empty() && self.unsent.events.is_empty() {
             *self = Batch::default();
         }
     }

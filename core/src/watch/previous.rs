@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
 
+use super::batch::Place;
 use super::hub::Hub;
 use crate::api::mvccpb::event::EventType;
 use crate::api::mvccpb::{Event, KeyValue};
@@ -33,7 +34,7 @@ impl SharedPrevious {
 #[derive(Default)]
 pub(super) struct PreviousValues {
     /// By the event's place in the batch. Their total size is limited.
-    values: BTreeMap<(usize, usize), Option<KeyValue>>,
+    values: BTreeMap<Place, Option<KeyValue>>,
     bytes: usize,
     /// The last large revision.
     shared: Option<(i64, Arc<OfRevision>)>,
@@ -44,7 +45,7 @@ impl PreviousValues {
     /// the value is compacted. With `is_large`, other streams get the value too.
     pub(super) fn read(
         &mut self,
-        (place, event): ((usize, usize), &Event),
+        (place, event): (Place, &Event),
         hub: &Hub,
         is_large: bool,
     ) -> Result<Option<KeyValue>, Fatal> {

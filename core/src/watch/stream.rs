@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 
-use super::batch::Batch;
+use super::batch::{Batch, Place};
 use super::catch_up::{CatchUp, Past, read_past};
 use super::hub::{Hub, Position, StreamHandle};
 use super::interests::Interests;
@@ -52,6 +52,8 @@ pub struct WatchStream {
     /// order is cheaper than finding their events by the index then.
     is_past_dense: bool,
     batch: Batch,
+    /// See [`WatchStream::respond_in_pieces`].
+    in_pieces: bool,
     /// Replies to requests, and cancellations.
     replies: VecDeque<WatchResponse>,
     /// Unanswered progress requests, each with the revision that it must reach.
@@ -86,6 +88,7 @@ impl WatchStream {
             ring_turn: true,
             is_past_dense: false,
             batch: Batch::default(),
+            in_pieces: false,
             replies: VecDeque::new(),
             progress_requests: VecDeque::new(),
             progress_due: BTreeSet::new(),
@@ -232,6 +235,26 @@ impl WatchStream {
         poll_fn(|context| self.poll_next(context)).await
     }
 
+    /// Lets the response to a large revision have only its first events, so that streams do not
+    /// each hold a copy of it. While [`WatchStream::unsent_bytes`] is not 0, the caller must take
+    /// [`WatchStream::next_piece`] instead of the next response.
+    pub fn respond_in_pieces(&mut self) {
+        self.in_pieces = true;
+    }
+
+    /// How many bytes must follow the encoding of the last response.
+    pub fn unsent_bytes(&self) -> usize {
+        self.batch.unsent_bytes()
+    }
+
+    /// The next of those bytes.
+    ///
+    /// # Errors
+    /// As [`WatchStream::next`].
+    pub fn next_piece(&mut self) -> Result<Vec<u8>, Fatal> {
+        self.batch.next_piece(&self.hub)
+    }
+
     /// As [`WatchStream::next`], for callers with a poll function of their own.
     pub fn poll_next(
         &mut self,
@@ -270,11 +293,7 @@ impl WatchStream {
                 continue;
             };
             watcher.quiet = false;
-            let response = self.batch.respond(watcher, &self.hub)?;
-            if let Poll::Ready(Some(response)) = &response {
-                self.hub.count_events(response.events.len());
-            }
-            return Ok(response);
+            return self.batch.respond(watcher, &self.hub, self.in_pieces);
         }
         Ok(Poll::Ready(None))
     }
@@ -371,9 +390,9 @@ impl WatchStream {
                     let Some(watcher) = self.watchers.get(serial) else { return };
                     if watcher.synced && watcher.next <= entry.revision && watcher.passes(event) {
                         let events = found.entry(*serial).or_default();
-                        events.push_back((index, place));
+                        events.push_back(Place::new(index, place));
                         if is_on(Bug::EventTwice) && entry.revision % 50 == 0 {
-                            events.push_back((index, place));
+                            events.push_back(Place::new(index, place));
                         }
                         total += 1;
                     }
@@ -434,7 +453,7 @@ impl WatchStream {
                 let Some(kv) = &event.kv else { continue };
                 let mut add = |serial: &u64, watcher: &Watcher| {
                     if watcher.passes(event) {
-                        found.entry(*serial).or_default().push_back((index, place));
+                        found.entry(*serial).or_default().push_back(Place::new(index, place));
                         total += 1;
                     }
                 };

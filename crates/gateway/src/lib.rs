@@ -21,22 +21,23 @@ pub mod health;
 pub mod metrics;
 pub mod openapi;
 pub mod pages;
-mod range_writer;
 mod reader;
+mod reply_writer;
 mod routes;
 mod timeout;
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
+use bytes::Buf;
 use prost::Message;
 use prost_reflect::{
     DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, SerializeOptions,
 };
 
 pub use error::{ErrorForm, error_line, error_reply, http_status};
-pub use range_writer::RangeWriter;
 pub use reader::Reader;
+pub use reply_writer::ReplyWriter;
 pub use timeout::parse_timeout;
 
 use routes::ROUTES;
@@ -169,9 +170,9 @@ impl Method {
         write(&self.output, reply)
     }
 
-    /// Converts a reply that arrives in pieces; `None` if the method does not return a range.
-    pub fn range_writer(&self) -> Option<RangeWriter> {
-        (self.output.name() == "RangeResponse").then(|| RangeWriter::new(self.output.clone()))
+    /// Converts replies that may arrive in pieces.
+    pub fn reply_writer(&self) -> ReplyWriter {
+        ReplyWriter::new(self.output.clone())
     }
 }
 
@@ -187,15 +188,15 @@ fn read(kind: &MessageDescriptor, json: &[u8]) -> Result<Vec<u8>, Malformed> {
 }
 
 /// Converts an encoded message to JSON.
-fn write(kind: &MessageDescriptor, message: &[u8]) -> Result<String, Malformed> {
+fn write(kind: &MessageDescriptor, message: impl Buf) -> Result<String, Malformed> {
     let broken = |error: &dyn std::error::Error| Malformed(error.to_string());
-    let length = message.len();
+    let length = message.remaining();
     let message = DynamicMessage::decode(kind.clone(), message).map_err(|error| broken(&error))?;
     let options = SerializeOptions::new()
         .use_proto_field_name(true)
         .stringify_64_bit_integers(true)
         .skip_default_fields(true);
-    let mut json = Vec::with_capacity(2 * length);
+    let mut json = Vec::with_capacity(length + length / 2);
     message
         .serialize_with_options(&mut serde_json::Serializer::new(&mut json), &options)
         .map_err(|error| broken(&error))?;

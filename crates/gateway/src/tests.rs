@@ -202,3 +202,34 @@ fn gw_10_the_document_has_every_path_and_its_messages() {
     let result = &watch["application/json"]["schema"]["properties"]["result"]["$ref"];
     assert_eq!(result, "#/components/schemas/etcdserverpb.WatchResponse");
 }
+
+#[test]
+fn a_reply_in_pieces_has_the_json_of_the_whole_one() {
+    use pb::response_op::Response;
+    let kv = mvccpb::KeyValue { key: "k".into(), version: 1, ..Default::default() };
+    let header = Some(pb::ResponseHeader { revision: 3, ..Default::default() });
+    let range = pb::RangeResponse { header, kvs: vec![kv; 3], more: true, count: 4 };
+    let op = |response| pb::ResponseOp { response: Some(response) };
+    let empty = op(Response::ResponseRange(pb::RangeResponse::default()));
+    let responses = vec![op(Response::ResponseRange(range)), empty];
+    let nested = pb::TxnResponse { header: None, succeeded: false, responses: responses.clone() };
+    let responses = [responses, vec![op(Response::ResponseTxn(nested))]].concat();
+    let txn = pb::TxnResponse { header, succeeded: true, responses };
+    let (encoded, expected) = (bytes::Bytes::from(txn.encode_to_vec()), reply("/v3/kv/txn", &txn));
+    // Every field here has two bytes before its content, and only a key has content that is no
+    // field.
+    let (mut ends, mut at) = (Vec::new(), 0);
+    while at < encoded.len() {
+        at += if encoded[at..].starts_with(b"\x0a\x01k") { 3 } else { 2 };
+        ends.push(at);
+    }
+    let mut writer = find("/v3/kv/txn").unwrap().reply_writer();
+    for stride in 1..=ends.len() {
+        let (mut json, mut start) = (String::new(), 0);
+        for &end in ends.chunks(stride).map(|ends| ends.last().unwrap()) {
+            json += &writer.write_line(encoded.slice(start..end), end == encoded.len()).unwrap();
+            start = end;
+        }
+        assert_eq!(json, format!("{{\"result\":{expected}}}\n"), "{stride}");
+    }
+}

@@ -1,6 +1,5 @@
 //! Bodies of plain HTTP, read and written in pieces, the same for HTTP/1 and HTTP/2.
 
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
@@ -20,8 +19,8 @@ use super::stream::{RequestStream, ResponseStream};
 
 /// A request's body. An error means that the client stopped in the middle.
 pub(crate) type RequestBody = UnsyncBoxBody<Bytes, BrokenOff>;
-/// A response's body.
-pub(crate) type ResponseBody = UnsyncBoxBody<Bytes, Infallible>;
+/// A response's body. After an error, the client sees that the body is incomplete.
+pub(crate) type ResponseBody = UnsyncBoxBody<Bytes, BrokenOff>;
 
 /// The answer to a request.
 pub(crate) struct Answer {
@@ -39,19 +38,26 @@ impl From<http::Response<ResponseBody>> for Answer {
     }
 }
 
-/// The client stopped sending in the middle of a body.
+/// The sender stopped in the middle of a body.
 #[derive(Debug, thiserror::Error)]
 #[error("the body broke off: {0}")]
-pub(crate) struct BrokenOff(String);
+pub(crate) struct BrokenOff(pub(crate) String);
 
 /// A body that is complete already.
 pub(crate) fn whole(bytes: impl Into<Bytes>) -> ResponseBody {
-    Full::new(bytes.into()).boxed_unsync()
+    Full::new(bytes.into()).map_err(|never| match never {}).boxed_unsync()
 }
 
 /// A body whose pieces arrive over time.
 pub(crate) fn pieces(pieces: impl Stream<Item = Bytes> + Send + 'static) -> ResponseBody {
     StreamBody::new(pieces.map(|piece| Ok(Frame::data(piece)))).boxed_unsync()
+}
+
+/// As [`pieces`], for a body that can fail.
+pub(crate) fn try_pieces(
+    pieces: impl Stream<Item = Result<Bytes, BrokenOff>> + Send + 'static,
+) -> ResponseBody {
+    StreamBody::new(pieces.map(|piece| piece.map(Frame::data))).boxed_unsync()
 }
 
 /// A request's body made of WebSocket messages.
@@ -141,6 +147,8 @@ impl Rest {
 pub(super) async fn send(stream: ResponseStream, body: ResponseBody) {
     let mut body = pin!(body);
     while let Some(piece) = poll_fn(|cx| next_piece(&stream, body.as_mut(), cx)).await {
+        // Dropping the stream resets it.
+        let Ok(piece) = piece else { return };
         if !poll_fn(|cx| stream.poll_ready(cx)).await {
             return;
         }
@@ -155,12 +163,12 @@ fn next_piece(
     stream: &ResponseStream,
     body: Pin<&mut ResponseBody>,
     cx: &mut Context<'_>,
-) -> Poll<Option<Bytes>> {
+) -> Poll<Option<Result<Bytes, BrokenOff>>> {
     if stream.poll_gone(cx).is_ready() {
         return Poll::Ready(None);
     }
     let frame = ready!(body.poll_frame(cx));
-    Poll::Ready(frame.map(|frame| frame.map_or_else(|never| match never {}, data)))
+    Poll::Ready(frame.map(|frame| frame.map(data)))
 }
 
 /// The data of a frame. Our bodies have no trailers.

@@ -359,13 +359,12 @@ impl Responses {
         }
     }
 
-    /// Begins a message of `size` bytes, which [`Responses::send_piece`] continues. Returns false
-    /// if the message must be sent whole, because the caller is the gateway.
-    pub(crate) fn begin_message(&mut self, size: usize) -> bool {
-        let Some(send @ Outbound::Http2(_)) = &self.send else { return false };
-        send.begin_message(size);
-        self.counters.sent(size);
-        true
+    /// Begins a message of `size` bytes, which [`Responses::send_piece`] continues.
+    pub(crate) fn begin_message(&mut self, size: usize) {
+        if let Some(send) = &self.send {
+            send.begin_message(size);
+            self.counters.sent(size);
+        }
     }
 
     pub(crate) fn send_piece(&mut self, piece: Bytes) {

@@ -23,13 +23,22 @@ use super::call::{Call, Status};
 /// The messages of a local call, each framed as on the wire (see [`super::call::framed`]).
 pub(crate) type LocalRequests = BoxStream<'static, Result<Bytes, Status>>;
 
+/// An encoded reply, or a part of a long one.
+pub(crate) struct Piece {
+    pub(crate) bytes: Bytes,
+    /// Whether the reply ends with it.
+    pub(crate) is_last: bool,
+}
+
 /// Carries the replies from the work to the caller.
 #[derive(Clone, Default)]
 pub(super) struct Mailbox(Arc<Mutex<Letters>>);
 
 #[derive(Default)]
 struct Letters {
-    message: Option<Bytes>,
+    message: Option<Piece>,
+    /// The bytes that the current message still lacks.
+    unsent: usize,
     /// How the call has ended; comes after `message`.
     end: Option<Result<(), Status>>,
     /// Wakes the work, which waits for room.
@@ -54,9 +63,16 @@ impl Mailbox {
         size
     }
 
+    /// Begins a message of `size` bytes, which [`Mailbox::put`] continues.
+    pub(super) fn begin_message(&self, size: usize) {
+        self.lock().unsent = size;
+    }
+
     /// Stores encoded bytes, for which there must be room.
-    pub(super) fn put(&self, encoded: Bytes) {
-        self.lock().message = Some(encoded);
+    pub(super) fn put(&self, bytes: Bytes) {
+        let mut letters = self.lock();
+        letters.unsent = letters.unsent.saturating_sub(bytes.len());
+        letters.message = Some(Piece { bytes, is_last: letters.unsent == 0 });
     }
 
     pub(super) fn end(&self, result: Result<(), Status>) {
@@ -108,12 +124,12 @@ impl LocalCall {
 }
 
 impl Stream for LocalCall {
-    type Item = Result<Bytes, Status>;
+    type Item = Result<Piece, Status>;
 
     fn poll_next(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Bytes, Status>>> {
+    ) -> Poll<Option<Result<Piece, Status>>> {
         loop {
             {
                 let mut letters = self.mailbox.lock();

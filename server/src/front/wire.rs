@@ -134,14 +134,17 @@ impl Outbound {
 
     /// Begins a message of `size` bytes, which [`Outbound::send_piece`] continues.
     pub(super) fn begin_message(&self, size: usize) {
-        if let Outbound::Http2(stream) = self {
-            let mut header = Vec::with_capacity(FRAME_HEADER);
-            put_header(&mut header, size);
-            stream.send_data(&header);
+        match self {
+            Outbound::Http2(stream) => {
+                let mut header = Vec::with_capacity(FRAME_HEADER);
+                put_header(&mut header, size);
+                stream.send_data(&header);
+            }
+            Outbound::Local(mailbox) => mailbox.begin_message(size),
         }
     }
 
-    /// Sends the next bytes of a message. A local caller gets each piece as a reply of its own.
+    /// Sends the next bytes of a message.
     pub(super) fn send_piece(&self, piece: Bytes) {
         match self {
             Outbound::Http2(stream) => stream.send_bytes(piece),

@@ -9,14 +9,12 @@
 //! Such a call is routed, counted and answered by the same functions as one over HTTP/2, with the
 //! identity from its headers.
 
-use std::future::ready;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_core::error::Code;
 use coracle_gateway::{
-    ErrorForm, Method, Reader, error_line, error_reply, http_status, parse_timeout, result_line,
+    ErrorForm, Method, Reader, error_line, error_reply, http_status, parse_timeout,
 };
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
@@ -27,10 +25,10 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use super::{JSON, content};
-use crate::front::body::{RequestBody, ResponseBody, pieces, whole};
+use crate::front::body::{BrokenOff, RequestBody, ResponseBody, pieces, try_pieces, whole};
 use crate::front::call::{Status, framed};
 use crate::front::deadline::exceeded;
-use crate::front::local::{LocalCall, LocalRequests};
+use crate::front::local::{LocalCall, LocalRequests, Piece};
 use crate::net::Remote;
 use crate::rpc::Router;
 
@@ -118,33 +116,24 @@ impl Gateway {
     }
 
     async fn unary(&self, method: &Method, mut call: Answers) -> Response<ResponseBody> {
-        let reply = match call.next().await {
-            Some(Ok(reply)) => reply,
+        let first = match call.next().await {
+            Some(Ok(first)) => first,
             Some(Err(status)) => return self.error(&status),
             None => return self.error(&Status::new(Code::Internal, "the call gave no answer")),
         };
-        // Further replies are the pieces of a long response.
-        let mut rest = call.peekable();
-        let is_long = Pin::new(&mut rest).peek().await.is_some();
-        if is_long && let Some(mut writer) = method.range_writer() {
-            let replies = stream::iter([Ok(reply)]).chain(rest);
-            // After an error the JSON stays incomplete, so the client cannot take it for the range.
-            let json = replies.map(move |reply| writer.write(&reply.ok()?).ok());
-            let json = json.take_while(|json| ready(json.is_some())).filter_map(ready);
-            return content(JSON, "").map(|_| pieces(json.map(Bytes::from)));
+        if first.is_last {
+            return match method.reply(&first.bytes) {
+                Ok(json) => content(JSON, json).map(whole),
+                Err(error) => self.error(&Status::new(Code::Internal, error.to_string())),
+            };
         }
-        let mut joined = Vec::new();
-        while let Some(piece) = rest.next().await {
-            match piece {
-                Ok(piece) if joined.is_empty() => joined = [&reply[..], &piece].concat(),
-                Ok(piece) => joined.extend_from_slice(&piece),
-                Err(status) => return self.error(&status),
-            }
-        }
-        match method.reply(if is_long { &joined } else { &reply }) {
-            Ok(json) => content(JSON, json).map(whole),
-            Err(error) => self.error(&Status::new(Code::Internal, error.to_string())),
-        }
+        let mut writer = method.reply_writer();
+        let json = stream::iter([Ok(first)]).chain(call).map(move |piece| {
+            let piece = piece.map_err(|status| BrokenOff(status.message))?;
+            let json = writer.write(piece.bytes, piece.is_last);
+            json.map(Bytes::from).map_err(|error| BrokenOff(error.to_string()))
+        });
+        content(JSON, "").map(|_| try_pieces(json))
     }
 
     /// The response starts with the first reply. An error before that is the whole response: one
@@ -160,19 +149,19 @@ impl Gateway {
             }
             None => return content(JSON, "").map(|_| pieces(stream::empty())),
         };
-        let form = self.form;
-        let lines = stream::iter([Ok(first)]).chain(call).map(move |reply| {
-            let line = reply.and_then(|reply| {
-                let json = method.reply(&reply);
-                json.map_err(|error| Status::new(Code::Internal, error.to_string()))
+        let (form, mut writer) = (self.form, method.reply_writer());
+        let lines = stream::iter([Ok(first)]).chain(call).map(move |piece| {
+            let text = piece.and_then(|piece| {
+                let text = writer.write_line(piece.bytes, piece.is_last);
+                text.map_err(|error| Status::new(Code::Internal, error.to_string()))
             });
-            let line = line.map_or_else(
-                |status| error_line(status.code as u32, &status.message, form),
-                |json| result_line(&json),
-            );
-            Bytes::from(line)
+            match text {
+                Ok(text) => Ok(Bytes::from(text)),
+                Err(status) if writer.has_begun() => Err(BrokenOff(status.message)),
+                Err(status) => Ok(error_line(status.code as u32, &status.message, form).into()),
+            }
         });
-        content(JSON, "").map(|_| pieces(lines))
+        content(JSON, "").map(|_| try_pieces(lines))
     }
 
     fn error(&self, status: &Status) -> Response<ResponseBody> {
@@ -189,7 +178,7 @@ impl Gateway {
 }
 
 /// The replies of a call, then its error if it failed or timed out.
-type Answers = BoxStream<'static, Result<Bytes, Status>>;
+type Answers = BoxStream<'static, Result<Piece, Status>>;
 
 /// The replies of `call` until `deadline`, when the call is dropped.
 fn answers(call: LocalCall, deadline: Option<Instant>) -> Answers {
@@ -345,7 +334,7 @@ mod tests {
             (status.code, status.message.as_ref(), status_of(status)),
             (Code::DeadlineExceeded, "context deadline exceeded", StatusCode::GATEWAY_TIMEOUT)
         );
-        assert!(in_time(Some(deadline), ready(())).await.is_err());
+        assert!(in_time(Some(deadline), std::future::ready(())).await.is_err());
         let mut patient = answers(call(), None);
         assert!(tokio::time::timeout(Duration::from_millis(20), patient.next()).await.is_err());
     }

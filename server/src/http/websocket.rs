@@ -113,12 +113,24 @@ async fn receive(
 
 /// Sends each line of the answer as a text message.
 async fn send_lines(sink: &mut (impl futures_util::Sink<Message> + Unpin), mut body: ResponseBody) {
-    // A piece is one line, or the whole answer of a unary call.
-    while let Some(Ok(frame)) = body.frame().await {
-        let piece = frame.into_data().unwrap_or_default();
-        let Ok(text) = std::str::from_utf8(&piece) else { return };
-        let line = text.trim_end_matches('\n').to_owned();
-        if sink.send(Message::text(line)).await.is_err() {
+    let mut line = Vec::new();
+    loop {
+        let has_ended = match body.frame().await {
+            Some(Ok(frame)) => {
+                line.extend_from_slice(&frame.into_data().unwrap_or_default());
+                false
+            }
+            Some(Err(_)) => return,
+            None => true,
+        };
+        // A long line comes in several pieces. The answer of a unary call has no line break.
+        if line.pop_if(|last| *last == b'\n').is_some() || (has_ended && !line.is_empty()) {
+            let Ok(text) = String::from_utf8(std::mem::take(&mut line)) else { return };
+            if sink.send(Message::text(text)).await.is_err() {
+                return;
+            }
+        }
+        if has_ended {
             return;
         }
     }

@@ -7,12 +7,9 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{self, Poll};
 use std::time::{Duration, Instant};
-use std::vec;
 
 use coracle_core::api::etcdserverpb::{WatchRequest, WatchResponse};
-use coracle_core::api::mvccpb::Event;
 use coracle_core::error::Error;
-use coracle_core::limits::RANGE_STEP_BYTES;
 use coracle_core::meters::Distribution;
 use coracle_core::node::NodeWatch;
 use prost::Message;
@@ -25,21 +22,15 @@ pub(super) const METHODS: [Method; 1] = [method!("etcdserverpb.Watch" "Watch" "b
 
 /// Responses that are sent before other streams of the connection get their turn (WATCH-21).
 const BURST: usize = 64;
-/// The number of `events` in `WatchResponse`, its last field.
-const EVENTS_FIELD: u32 = 11;
 
 async fn watch(context: Context, call: Call) {
     let required = requires_leader(&call);
     let by = credentials(&call);
     let (requests, mut responses) = call.stream();
-    let watch = context.member.watch(by).await;
-    let mut stream = Stream {
-        requests,
-        half_closed: false,
-        watch,
-        sends: context.watch_sends.clone(),
-        unsent: Default::default(),
-    };
+    let mut watch = context.member.watch(by).await;
+    watch.respond_in_pieces();
+    let mut stream =
+        Stream { requests, half_closed: false, watch, sends: context.watch_sends.clone() };
     let ended = tokio::select! {
         ended = poll_fn(|cx| stream.poll(&mut responses, cx)) => ended,
         status = context.leader_lost(required) => Some(status),
@@ -55,8 +46,6 @@ struct Stream {
     half_closed: bool,
     watch: NodeWatch<Native>,
     sends: Arc<WatchSends>,
-    /// The events of a long response that are not encoded yet.
-    unsent: vec::IntoIter<Event>,
 }
 
 impl Stream {
@@ -83,12 +72,15 @@ impl Stream {
                 Poll::Ready(false) => return Poll::Ready(None),
                 Poll::Pending => return Poll::Pending,
             }
-            if self.unsent.len() > 0 {
-                self.send_piece(responses);
+            if self.watch.unsent_bytes() > 0 {
+                match self.watch.next_piece() {
+                    Ok(piece) => responses.send_piece(piece.into()),
+                    Err(error) => return Poll::Ready(Some(error.into())),
+                }
                 break;
             }
             match self.watch.poll_next(cx) {
-                Poll::Ready(Some(response)) => self.send(responses, response),
+                Poll::Ready(Some(response)) => self.send(responses, &response),
                 Poll::Ready(None) => return Poll::Ready(Some(Error::Stopped.into())),
                 Poll::Pending if unread => break,
                 Poll::Pending => return Poll::Pending,
@@ -98,30 +90,16 @@ impl Stream {
         Poll::Pending
     }
 
-    fn send(&mut self, responses: &mut Responses, mut response: WatchResponse) {
-        let (start, events) = (Instant::now(), response.events.len());
-        let size = if events > 1 { response.encoded_len() } else { 0 };
-        if size > RANGE_STEP_BYTES && responses.begin_message(size) {
-            self.unsent = std::mem::take(&mut response.events).into_iter();
-            responses.send_piece(response.encode_to_vec().into());
-        } else {
-            responses.send(&response);
+    fn send(&self, responses: &mut Responses, response: &WatchResponse) {
+        let start = Instant::now();
+        match self.watch.unsent_bytes() {
+            0 => responses.send(response),
+            unsent => {
+                responses.begin_message(response.encoded_len() + unsent);
+                responses.send_piece(response.encode_to_vec().into());
+            }
         }
-        self.sends.sent(&response, events, start.elapsed());
-    }
-
-    fn send_piece(&mut self, responses: &mut Responses) {
-        let mut piece = Vec::with_capacity(RANGE_STEP_BYTES * 5 / 4);
-        while piece.len() < RANGE_STEP_BYTES
-            && let Some(event) = self.unsent.next()
-        {
-            prost::encoding::message::encode(EVENTS_FIELD, &event, &mut piece);
-        }
-        if self.unsent.len() == 0 {
-            // Frees the memory of the list.
-            self.unsent = Default::default();
-        }
-        responses.send_piece(piece.into());
+        self.sends.sent(response, start.elapsed());
     }
 }
 
@@ -142,7 +120,8 @@ impl Default for WatchSends {
 }
 
 impl WatchSends {
-    fn sent(&self, response: &WatchResponse, events: usize, took: Duration) {
+    fn sent(&self, response: &WatchResponse, took: Duration) {
+        let events = response.events.len();
         if response.created || response.canceled {
             self.control.took(took);
         } else if events == 0 {

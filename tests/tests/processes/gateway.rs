@@ -323,3 +323,27 @@ async fn gw_07_unary_calls_over_websocket() -> Result<()> {
     }
     anyhow::bail!("the watcher is still there");
 }
+
+#[tokio::test]
+async fn gw_07_a_long_response_is_one_message_of_a_websocket() -> Result<()> {
+    const KEYS: usize = 3_000;
+    let cluster = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
+    let mut client = HttpClient::new(&cluster.client_address(0));
+    for first in (0..KEYS).step_by(100) {
+        // Four digits are three bytes in base64.
+        let put =
+            |n| json!({ "request_put": { "key": format!("{n:04}"), "value": "A".repeat(400) } });
+        let txn = json!({ "success": (first..first + 100).map(put).collect::<Vec<_>>() });
+        ensure!(client.post("/v3/kv/txn", &txn.to_string()).await?.status.is_success());
+    }
+    let all = r#"{"key":"AA==","range_end":"AA=="}"#;
+    let mut list = websocket(&cluster, "/v3/kv/range", None).await?;
+    list.send(Message::text(all)).await?;
+    assert_eq!(text(&mut list).await?["kvs"].as_array().map(Vec::len), Some(KEYS));
+    let mut watch = websocket(&cluster, "/v3/watch", None).await?;
+    watch.send(Message::text(format!(r#"{{"create_request":{all}}}"#))).await?;
+    text(&mut watch).await?;
+    client.post("/v3/kv/deleterange", all).await?;
+    assert_eq!(text(&mut watch).await?["result"]["events"].as_array().map(Vec::len), Some(KEYS));
+    Ok(())
+}

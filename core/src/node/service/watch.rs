@@ -79,6 +79,21 @@ impl<P: Platform> NodeWatch<P> {
         self.stream.is_backlogged()
     }
 
+    /// See [`WatchStream::respond_in_pieces`].
+    pub fn respond_in_pieces(&mut self) {
+        self.stream.respond_in_pieces();
+    }
+
+    /// See [`WatchStream::unsent_bytes`].
+    pub fn unsent_bytes(&self) -> usize {
+        self.stream.unsent_bytes()
+    }
+
+    /// See [`WatchStream::next_piece`].
+    pub fn next_piece(&mut self) -> Result<Vec<u8>, Error> {
+        self.node.or_stop(self.stream.next_piece())
+    }
+
     /// The next response; `None` when the node stops.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<pb::WatchResponse>> {
         while self.progress.as_mut().poll(context).is_ready() {
