@@ -1,10 +1,13 @@
 //! Reads a range at one revision, in steps of limited length.
+//!
+//! A sorted or filtered range first selects its keys by the index, and then reads only their
+//! values. Only a range that is sorted by value needs all values in memory.
 
-use std::cmp::Ordering;
 use std::collections::VecDeque;
 
 use super::encoded::EncodedKvs;
 use super::index::Found;
+use super::key_index::Generation;
 use super::range::{View, drop_value, of_index};
 use super::store::Store;
 use crate::api::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -32,11 +35,15 @@ pub struct RangeReader {
     is_listed: bool,
     /// Changes from the index whose key-values are not read yet.
     found: VecDeque<Found>,
+    /// While keys are being selected: those that have passed the filters.
+    selected: Option<Vec<Found>>,
+    /// After the selection: whether the limit has left keys out.
+    has_more: Option<bool>,
     /// How many more key-values are needed.
     wanted: usize,
     count: i64,
     kvs: Vec<KeyValue>,
-    /// The approximate memory of `kvs`.
+    /// The approximate memory of `kvs`, or of `selected`.
     bytes: usize,
     /// The key-values after `kvs`, and the view in which their values are located.
     rest: Option<(EncodedKvs, BackendView)>,
@@ -57,6 +64,8 @@ impl RangeReader {
             after: None,
             is_listed: false,
             found: VecDeque::new(),
+            selected: selects_first(request).then(Vec::new),
+            has_more: None,
             wanted: wanted(request),
             count: 0,
             kvs: Vec::new(),
@@ -69,7 +78,8 @@ impl RangeReader {
     /// Keeps further key-values encoded, and leaves their large values in `view`. Has no effect if
     /// the request needs to look at them.
     pub fn encode_rest(&mut self, request: &RangeRequest, view: impl FnOnce() -> BackendView) {
-        if is_plain(request) && self.wanted > 0 {
+        let is_unchanged = !request.keys_only && target(request) != SortTarget::Value;
+        if is_unchanged && self.selected.is_none() && self.wanted > 0 {
             self.rest.get_or_insert_with(|| (EncodedKvs::default(), view()));
         }
     }
@@ -93,18 +103,26 @@ impl RangeReader {
         let mut cost = 0;
         while cost < RANGE_STEP_BYTES {
             let done = if self.wanted > 0 && !self.found.is_empty() {
-                self.read_values(store, request)?
-            } else if self.is_listed {
-                return Ok(Ok(true));
-            } else {
+                match self.selected {
+                    Some(_) => self.select(store, request)?,
+                    None => self.read_values(store, request)?,
+                }
+            } else if !self.is_listed {
                 self.visit_index(view, request).map(|()| RANGE_SLICE_KEYS * INDEX_COST)
+            } else if let Some(mut selected) = self.selected.take() {
+                self.has_more = Some(keep_first(&mut selected, request, 0));
+                (self.found, self.wanted, self.bytes) = (selected.into(), usize::MAX, 0);
+                Ok(0)
+            } else {
+                return Ok(Ok(true));
             };
             match done {
                 Ok(done) => cost += done,
                 Err(error) => return Ok(Err(error)),
             }
         }
-        Ok(Ok(self.is_listed && (self.wanted == 0 || self.found.is_empty())))
+        let is_read = self.selected.is_none() && (self.wanted == 0 || self.found.is_empty());
+        Ok(Ok(self.is_listed && is_read))
     }
 
     /// Finds the next keys or, if no more key-values are needed, counts them.
@@ -127,6 +145,39 @@ impl RangeReader {
         }
         self.is_listed = self.after.is_none();
         Ok(())
+    }
+
+    /// Selects the next found key if it passes the filters; returns the cost.
+    fn select(&mut self, store: &Store, request: &RangeRequest) -> Answer<usize> {
+        let (Some(selected), Some(mut found)) = (&mut self.selected, self.found.pop_front()) else {
+            return Ok(Ok(0));
+        };
+        let mut cost = 0;
+        if found.generation.is_none() {
+            let read = store.key_values(std::slice::from_ref(&found), self.revision, false)?;
+            let (kvs, bytes) = match read {
+                Ok(read) => read,
+                Err(error) => return Ok(Err(error)),
+            };
+            let KeyValue { create_revision: created, version, lease, .. } = kvs[0];
+            found.generation = Some(Generation { created, version, lease });
+            cost = bytes + LOOKUP_COST;
+        }
+        if of_index(&found).is_some_and(|kv| passes(request, &kv)) {
+            let memory = |found: &Found| size_of::<Found>() + found.key.len();
+            self.bytes += memory(&found);
+            self.wanted -= 1;
+            selected.push(found);
+            if has_surplus(selected.len(), request) {
+                keep_first(selected, request, 1);
+                // Back in key order, in which later keys follow.
+                if target(request) == SortTarget::Key {
+                    selected.reverse();
+                }
+                self.bytes = selected.iter().map(memory).sum();
+            }
+        }
+        Ok(Ok(cost))
     }
 
     /// Reads some of the found key-values; returns the cost.
@@ -160,27 +211,16 @@ impl RangeReader {
                 true => self.kvs = kvs,
                 false => self.kvs.append(&mut kvs),
             }
-            self.drop_surplus(request);
+            if target(request) == SortTarget::Value && has_surplus(self.kvs.len(), request) {
+                // Equal ones stay in key order, because all later keys are greater.
+                sort_by_value(&mut self.kvs, request);
+                self.kvs.truncate(limit(request) + 1);
+                self.bytes = self.kvs.iter().map(memory).sum();
+            }
             (taken, bytes)
         };
         self.found.drain(..taken);
         Ok(Ok(bytes + taken * LOOKUP_COST))
-    }
-
-    /// Drops the key-values of a sorted range that can no longer be within its limit.
-    fn drop_surplus(&mut self, request: &RangeRequest) {
-        let kept = usize::try_from(request.limit).unwrap_or(0).saturating_add(1);
-        if kept == 1 || self.kvs.len() / 2 < kept || !sorts_before_cutting(request) {
-            return;
-        }
-        if target(request) == SortTarget::Key {
-            self.kvs.drain(..self.kvs.len() - kept);
-        } else {
-            // Equal ones stay in key order, because all later keys are greater.
-            sort(&mut self.kvs, request);
-            self.kvs.truncate(kept);
-        }
-        self.bytes = self.kvs.iter().map(memory).sum();
     }
 
     /// The response after the last step, and the key-values that follow its own after
@@ -189,11 +229,13 @@ impl RangeReader {
         self,
         request: &RangeRequest,
     ) -> (RangeResponse, Option<(EncodedKvs, BackendView)>) {
-        let RangeReader { current, mut kvs, count, rest, .. } = self;
-        sort(&mut kvs, request);
-        let limit = usize::try_from(request.limit).unwrap_or(0);
+        let RangeReader { current, mut kvs, count, rest, has_more, .. } = self;
+        if target(request) == SortTarget::Value {
+            sort_by_value(&mut kvs, request);
+        }
+        let limit = limit(request);
         let found = if rest.is_some() { count as usize } else { kvs.len() };
-        let more = limit > 0 && found > limit;
+        let more = has_more.unwrap_or(limit > 0 && found > limit);
         if more {
             kvs.truncate(limit);
         }
@@ -205,11 +247,27 @@ impl RangeReader {
     }
 }
 
-/// Whether the response has the stored key-values unchanged, in the order of their keys.
-fn is_plain(request: &RangeRequest) -> bool {
-    let is_descending = request.sort_order == SortOrder::Descend as i32;
-    let is_sorted = is_descending || target(request) != SortTarget::Key;
-    !is_sorted && !request.keys_only && !has_filters(request)
+/// Whether the keys are sorted or filtered before their values are read.
+fn selects_first(request: &RangeRequest) -> bool {
+    match target(request) {
+        SortTarget::Value => false,
+        SortTarget::Key => is_descending(request) || has_filters(request),
+        _ => true,
+    }
+}
+
+fn is_descending(request: &RangeRequest) -> bool {
+    request.sort_order == SortOrder::Descend as i32
+}
+
+/// The request's limit; 0 if it has none.
+fn limit(request: &RangeRequest) -> usize {
+    usize::try_from(request.limit).unwrap_or(0)
+}
+
+/// Whether most of so many keys of a sorted range can no longer be within its limit.
+fn has_surplus(keys: usize, request: &RangeRequest) -> bool {
+    limit(request) > 0 && keys / 2 > limit(request) && sorts_before_cutting(request)
 }
 
 fn memory(kv: &KeyValue) -> usize {
@@ -264,21 +322,31 @@ fn passes(request: &RangeRequest, kv: &KeyValue) -> bool {
         && within(kv.create_revision, request.min_create_revision, request.max_create_revision)
 }
 
-/// Sorts by the request's target and order. The sort is stable, so equal elements stay in key
-/// order in both directions.
-fn sort(kvs: &mut [KeyValue], request: &RangeRequest) {
-    let descending = request.sort_order == SortOrder::Descend as i32;
-    let by = |compare: fn(&KeyValue, &KeyValue) -> Ordering| {
-        move |a: &KeyValue, b: &KeyValue| {
-            if descending { compare(b, a) } else { compare(a, b) }
-        }
+/// Sorts `selected`, and keeps `spare` more than the limit; returns whether it has dropped any. The
+/// sort is stable, so equal elements stay in key order in both directions.
+fn keep_first(selected: &mut Vec<Found>, request: &RangeRequest, spare: usize) -> bool {
+    let (target, sign) = (target(request), if is_descending(request) { -1 } else { 1 });
+    let number = |found: &Found| match (target, found.generation) {
+        (SortTarget::Version, Some(generation)) => generation.version,
+        (SortTarget::Create, Some(generation)) => generation.created,
+        _ => found.change.main,
     };
-    match target(request) {
-        SortTarget::Key if descending => kvs.reverse(),
+    match target {
+        SortTarget::Key if is_descending(request) => selected.reverse(),
         SortTarget::Key => {}
-        SortTarget::Version => kvs.sort_by(by(|a, b| a.version.cmp(&b.version))),
-        SortTarget::Create => kvs.sort_by(by(|a, b| a.create_revision.cmp(&b.create_revision))),
-        SortTarget::Mod => kvs.sort_by(by(|a, b| a.mod_revision.cmp(&b.mod_revision))),
-        SortTarget::Value => kvs.sort_by(by(|a, b| a.value.cmp(&b.value))),
+        _ => selected.sort_by_key(|found| sign * number(found)),
+    }
+    let has_more = limit(request) > 0 && selected.len() - spare > limit(request);
+    if has_more {
+        selected.truncate(limit(request) + spare);
+    }
+    has_more
+}
+
+/// As stable as [`keep_first`].
+fn sort_by_value(kvs: &mut [KeyValue], request: &RangeRequest) {
+    match is_descending(request) {
+        true => kvs.sort_by(|one, other| other.value.cmp(&one.value)),
+        false => kvs.sort_by(|one, other| one.value.cmp(&other.value)),
     }
 }

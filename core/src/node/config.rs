@@ -117,6 +117,8 @@ pub struct Limits {
     pub long_apply_keys: usize,
     /// The memory for all long responses together, in bytes.
     pub response_budget_bytes: usize,
+    /// A read that needs more memory than this is refused, in bytes.
+    pub largest_response_bytes: usize,
 }
 
 impl Limits {
@@ -127,6 +129,7 @@ impl Limits {
         large_value_bytes: limits::LARGE_VALUE_BYTES,
         long_apply_keys: limits::LONG_APPLY_KEYS,
         response_budget_bytes: limits::RESPONSE_BUDGET_BYTES,
+        largest_response_bytes: limits::LARGEST_RESPONSE_BYTES,
     };
 }
 

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::error::{Code, Error};
+use crate::humanize::humanize_bytes;
 use crate::limits::{RESPONSE_STALL, RESPONSE_TURN, UNBUDGETED_BYTES};
 
 pub(super) struct ResponseBudget {
@@ -144,6 +145,16 @@ pub(super) fn budget_exhausted() -> Error {
     let text = "etcdserver: other large responses take all memory for responses; try again, or \
                 read the range in pages with a limit";
     Error::Other(Code::ResourceExhausted, text.to_owned())
+}
+
+/// The error for a response that needs more than `largest` bytes of memory.
+pub(super) fn too_large(largest: usize) -> Error {
+    let text = format!(
+        "etcdserver: the response needs more than {} of memory; read the range in pages with a \
+         limit",
+        humanize_bytes(largest as u64)
+    );
+    Error::Other(Code::ResourceExhausted, text)
 }
 
 #[cfg(test)]

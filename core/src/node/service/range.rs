@@ -19,7 +19,7 @@ use crate::limits::{RANGE_STEP_BYTES, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT};
 use crate::mvcc::{RangeReader, View};
 use crate::node::Node;
 use crate::node::long_response::{Encoder, LongResponse, Ranged, Response};
-use crate::node::response_budget::{Reservation, budget_exhausted};
+use crate::node::response_budget::{Reservation, budget_exhausted, too_large};
 use crate::platform::{Platform, yield_now};
 use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
@@ -35,11 +35,13 @@ struct Reading {
     bytes: usize,
     /// `None` as long as each range has needed only one step.
     reservation: Option<Reservation>,
+    /// How long it has waited for the budget so far.
+    waited: Duration,
 }
 
 impl Reading {
     fn new(in_pieces: bool) -> Reading {
-        Reading { in_pieces, bytes: 0, reservation: None }
+        Reading { in_pieces, bytes: 0, reservation: None, waited: Duration::ZERO }
     }
 }
 
@@ -270,16 +272,21 @@ impl<P: Platform> Node<P> {
         yield_now().await;
         let share = reading.reservation.get_or_insert_with(|| self.response_budget.reserve());
         let bytes = reading.bytes + reader.as_ref().map_or(0, |reader| reader.bytes());
+        let largest = self.config.limits.largest_response_bytes;
+        if bytes > largest {
+            return Err(too_large(largest));
+        }
         if share.is_plentiful(bytes) || reader.is_some_and(RangeReader::save_memory) {
             return Ok(());
         }
         let begin = self.meters.now();
         while !share.try_grow(bytes, self.meters.now()) {
-            if self.meters.since(begin) > RESPONSE_BUDGET_WAIT {
+            if reading.waited + self.meters.since(begin) > RESPONSE_BUDGET_WAIT {
                 return Err(budget_exhausted());
             }
             P::Runtime::sleep(BUDGET_RETRY).await;
         }
+        reading.waited += self.meters.since(begin);
         Ok(())
     }
 }

@@ -14,7 +14,7 @@ use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
 use crate::auth::Caller;
 use crate::error::Error;
-use crate::limits::{KEPT_EVENTS, RANGE_STEP_BYTES};
+use crate::limits::{KEPT_EVENTS, RANGE_STEP_BYTES, WATCH_RESPONSE_EVENTS};
 use crate::node::{LongResponse, Response};
 use crate::platform::step::Tag;
 use crate::platform::yield_now;
@@ -180,12 +180,14 @@ fn a_long_response_waits_for_the_budget_and_ends_one_that_is_not_read() {
     let cluster = Cluster::with(1, |config| config.limits.response_budget_bytes = 2 << 20);
     fill(&cluster, 1, "k", 3_000, |_| 1_000);
     flush(&cluster);
-    // A sorted range is held in memory.
-    let sorted = || pb::RangeRequest { sort_order: 2, ..all() };
+    // A range that is sorted by value is held in memory.
+    let sorted = || pb::RangeRequest { sort_order: 2, sort_target: 4, ..all() };
     let stalled = begin_list(&cluster, sorted());
     let begin = cluster.executor.now();
     let page = begin_list(&cluster, pb::RangeRequest { limit: 300, ..sorted() });
     let plain = begin_list(&cluster, all());
+    let descending = begin_list(&cluster, pb::RangeRequest { sort_order: 2, ..all() });
+    let descending = decoded::<pb::RangeResponse>(descending).unwrap().kvs;
     assert!(cluster.executor.now() - begin < Duration::from_secs(1), "these do not wait");
     let waiting = begin_list(&cluster, sorted());
     assert!(cluster.executor.now() - begin >= crate::limits::RESPONSE_STALL);
@@ -193,8 +195,26 @@ fn a_long_response_waits_for_the_budget_and_ends_one_that_is_not_read() {
     let [mut waiting, page, plain] =
         [waiting, page, plain].map(|long| decoded::<pb::RangeResponse>(long).unwrap().kvs);
     assert!(waiting.len() == 3_000 && page == waiting[..300]);
-    waiting.reverse();
-    assert!(plain == waiting);
+    waiting.sort_by(|one, other| one.key.cmp(&other.key));
+    assert!(plain == waiting && descending.iter().rev().eq(&plain));
+}
+
+#[test]
+fn only_reads_that_need_too_much_memory_are_refused() {
+    let cluster = Cluster::with(1, |config| config.limits.largest_response_bytes = 2 << 20);
+    fill(&cluster, 1, "k", 500, |_| 10_000);
+    flush(&cluster);
+    let node = cluster.nodes[&1].clone();
+    cluster.run_on(1, async move {
+        for sort_target in 0..5 {
+            let range = pb::RangeRequest { sort_order: 2, sort_target, ..all() };
+            let success = vec![pb::RequestOp { request: Some(Op::RequestRange(range)) }; 3];
+            let txn = pb::TxnRequest { success, ..Default::default() };
+            let error = node.txn_in_pieces(BY, txn).await.err();
+            let is_refused = error.is_some_and(|error| error.message().contains("in pages"));
+            assert_eq!(is_refused, sort_target == 4, "{sort_target}");
+        }
+    });
 }
 
 #[test]
@@ -330,5 +350,40 @@ fn watch_08_watchers_get_a_very_large_revision_whole_and_others_skip_it() {
                 expected
             );
         }
+    });
+}
+
+#[test]
+fn watch_08_a_large_revision_in_pieces_equals_the_whole_one_also_after_a_compaction() {
+    let cluster = Cluster::new(1);
+    fill(&cluster, 1, "k", 3 * WATCH_RESPONSE_EVENTS, |n| n % 300);
+    let node = cluster.nodes[&1].clone();
+    cluster.run_on(1, async move {
+        let mut request = watch_from("k", "l", 0);
+        if let Some(RequestUnion::CreateRequest(create)) = &mut request.request_union {
+            create.prev_kv = true;
+        }
+        let mut watches = [node.watch(Caller::Internal).await, node.watch(Caller::Internal).await];
+        for watch in &mut watches {
+            watch.request(request.clone());
+            assert!(watch.next().await.unwrap().created);
+        }
+        let [whole, pieces] = &mut watches;
+        pieces.respond_in_pieces();
+        node.delete_range(BY, delete("k")).await.unwrap();
+        let put = pb::PutRequest { key: "k".into(), ..Default::default() };
+        let revision = node.put(BY, put).await.unwrap().header.unwrap().revision;
+        let expected = whole.next().await.unwrap();
+        let first = pieces.next().await.unwrap();
+        assert_eq!(first.events.len(), WATCH_RESPONSE_EVENTS);
+        let length = first.encoded_len() + pieces.unsent_bytes();
+        let after = whole.next().await.unwrap();
+        node.compact(BY, pb::CompactionRequest { revision, physical: true }).await.unwrap();
+        let mut bytes = first.encode_to_vec();
+        while pieces.unsent_bytes() > 0 {
+            bytes.extend(pieces.next_piece().unwrap());
+        }
+        assert!(bytes.len() == length && bytes == expected.encode_to_vec());
+        assert_eq!(pieces.next().await.unwrap(), after);
     });
 }
