@@ -101,3 +101,20 @@ test("a write that follows a mistyped condition does not run alone", async (t) =
   await id(page, "run").filter({ hasText: "would run without its conditions" }).waitFor(PATIENCE);
   assert.equal((await lab(page).keys({ key: "/seats" })).keys[0].value, "2");
 });
+
+test("a write that the crash of its node ends has failed", async (t) => {
+  const page = await open(await browser(t), "#course");
+  await begin(page, "writes", "unknown");
+  const press = async (number, millis) => {
+    await id(page, "run-button").nth(number).click();
+    await lab(page).run(millis);
+  };
+  await press(0, 100);
+  await press(1, 300);
+  await press(2, 100);
+  await id(page, "run").getByText("EOF").waitFor();
+  await id(page, "goal").first().and(page.locator(".is-reached")).waitFor({ state: "attached" });
+  await lab(page).run(20_000);
+  await press(3, 1_000);
+  await state(page, "done").waitFor(PATIENCE);
+});

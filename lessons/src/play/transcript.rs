@@ -88,6 +88,10 @@ pub(super) fn range(key: &[u8], end: &[u8]) -> KeyRange {
     KeyRange { key: key.to_vec(), end: end.to_vec() }
 }
 
+fn no_answer() -> (u32, String) {
+    (UNDECIDED[0], "no answer".to_owned())
+}
+
 fn push<T>(list: &mut Vec<T>, element: T) {
     if list.len() == CALLS_MAX {
         list.remove(0);
@@ -106,8 +110,16 @@ impl Transcript {
             Body::RpcRequest { call, data } => self.requested(*call, data),
             Body::RpcReply { call, data } => self.replied(*call, at, data),
             Body::RpcEnd { call, error: Some(error) } => self.fail(*call, error.clone()),
-            Body::RpcCancel { call } => self.fail(*call, (UNDECIDED[0], "no answer".to_owned())),
+            Body::RpcCancel { call } => self.fail(*call, no_answer()),
             _ => {}
+        }
+    }
+
+    /// Notes the end of the command. If it has failed, so have its calls without a response: when a
+    /// node crashes, its calls end without a packet.
+    pub fn end(&mut self, code: i32) {
+        for call in self.calls.iter_mut().filter(|call| code != 0 && call.answered.is_none()) {
+            call.error.get_or_insert_with(no_answer);
         }
     }
 

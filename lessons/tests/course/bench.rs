@@ -91,7 +91,10 @@ impl Bench {
                 if stream == Stream::Stdout { &mut run.stdout } else { &mut run.stderr }
                     .push_str(&text);
             }
-            Report::Exit { code, .. } => run.code = Some(code),
+            Report::Exit { code, .. } => {
+                run.code = Some(code);
+                run.transcript.end(code);
+            }
             Report::Packet { node, at, body, .. } => run.transcript.push(node, at, &body),
             _ => {}
         }

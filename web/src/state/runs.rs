@@ -160,6 +160,7 @@ impl Runs {
     pub(crate) fn end(&mut self, id: u64, code: i32) {
         if let Some(run) = self.find(id) {
             run.code = Some(code);
+            Rc::make_mut(&mut run.transcript).end(code);
         }
     }
 
