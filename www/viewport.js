@@ -22,5 +22,23 @@ if (viewport) {
   viewport.addEventListener("resize", () => follow(viewport));
 }
 
+/**
+ * Whether an event is on the picture or the goal of a lesson that has made room for the keyboard.
+ * @param {Event} event
+ */
+const isAboveKeyboard = ({ target }) =>
+  target instanceof Element &&
+  target.matches("[data-low] .is-focused:has(#terminal-input:focus) :is(.stage, .goals) *") &&
+  !target.closest("[data-terminal]");
+
+// The layout changes when the input loses the focus. That must happen after the click, which would
+// otherwise miss what the finger has touched.
+document.addEventListener("mousedown", (event) => {
+  if (isAboveKeyboard(event)) event.preventDefault();
+});
+document.addEventListener("click", (event) => {
+  if (isAboveKeyboard(event)) document.getElementById("terminal-input")?.blur();
+});
+
 // Without this, the checker of types takes the file for no module.
 export {};
