@@ -126,3 +126,83 @@ test("a command that is typed after a click on a node goes to the terminal", asy
   await page.keyboard.type("del /a");
   assert.equal(await id(page, "terminal-input").inputValue(), "del /a");
 });
+
+const phone = (t) => browser(t, { viewport: LAYOUTS.phone, hasTouch: true, isMobile: true });
+
+async function tapMiddle(page, element) {
+  const box = await boxOf(page, element);
+  await page.touchscreen.tap(box.x + box.width / 2, box.y + box.height / 2);
+  await drawn(page);
+}
+
+test("while time runs, a tap on a leader's link opens the link and no heartbeat", async (t) => {
+  const page = await open(await phone(t), "#course");
+  await begin(page, "raft-changes", "deaf-leader", { pause: false });
+  const first = leader(await lab(page).state()).id;
+  const link = id(page, `link-${first === 1 ? "1-2" : `1-${first}`}`).locator(".link-hit");
+  for (let turn = 0; turn < 10; turn += 1) {
+    await tapMiddle(page, link);
+    assert.ok(await id(page, "link-panel").isVisible(), `tap ${turn}`);
+    await id(page, "popover-close").tap();
+  }
+});
+
+test("in a lesson, time continues after the card of a message that has paused it", async (t) => {
+  const page = await open(await browser(t), "#course");
+  await begin(page, "operations", "learner", { pause: false });
+  // A message then stays under the pointer until the click.
+  await lab(page).act({ network: { delay_ms: 200 } });
+  await lab(page).speed(0.01);
+  await id(page, "hint").focus();
+  await page.keyboard.type("put a 1\n");
+  const tag = page.locator(".tag", { hasText: "put a=1" });
+  await tag.waitFor();
+  const pauses = async () => {
+    await clickMiddle(page, tag);
+    await id(page, "message-panel").waitFor();
+    await eventually(page, "a pause", ({ paused }) => paused);
+  };
+  const closings = [
+    () => id(page, "popover-close").click(),
+    () => page.keyboard.press("Escape"),
+    () => node(page, 1).press("Enter"),
+  ];
+  for (const close of closings) {
+    await pauses();
+    await close();
+    await eventually(page, `time after ${close}`, ({ paused }) => !paused);
+  }
+
+  // The learner's own pause remains.
+  await id(page, "popover-close").click();
+  await id(page, "pause").click();
+  await pauses();
+  await id(page, "popover-close").click();
+  await drawn(page);
+  assert.equal((await lab(page).state()).paused, true);
+});
+
+test("above a phone's keyboard, a tap opens the actions of a node or a client", async (t) => {
+  const page = await open(await phone(t), "#course");
+  await page.setViewportSize({ width: 390, height: 500 });
+  for (const [lesson, step, name] of [
+    ["transactions", "compare-and-swap", "node-3"],
+    ["locks", "paused-holder", "client-11"],
+  ]) {
+    await begin(page, lesson, step);
+    // A client moves to its place when the picture has loaded.
+    await page.locator(".ideas[aria-busy=false]").waitFor();
+    await id(page, "terminal-input").focus();
+    await id(page, "next").waitFor({ state: "hidden" });
+    await drawn(page);
+    await tapMiddle(page, id(page, name));
+    await id(page, "next").waitFor();
+    assert.deepEqual(await hidden(page, [[".popover"], [".popover button", "Crash"]]), [], name);
+  }
+});
+
+test("a click on the terminal in the picture gives it the focus", async (t) => {
+  const page = await open(await browser(t));
+  await clickMiddle(page, id(page, "you").locator("rect"));
+  await page.locator("#terminal-input:focus").waitFor();
+});

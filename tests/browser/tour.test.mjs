@@ -90,6 +90,8 @@ test("the tour leaves a script's cluster alone, and recovers from a wrong crash"
   await reached(page, 2);
   await page.locator("[data-role=follower]").first().click();
   await id(page, "action-crash").click();
+  await id(page, "tour-repair").waitFor();
+  assert.equal(await id(page, "leader-hint").count(), 0);
   await id(page, "tour-repair").click();
   await id(page, "tour").getByText("choose “Crash”").waitFor(PATIENCE);
 });

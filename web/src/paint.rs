@@ -65,6 +65,7 @@ pub(crate) fn start(visitor: Visitor) {
         visitor.advance_preset();
         visitor.look_for_goals();
         visitor.advance_tour();
+        visitor.resume_after_message();
         let (state, now) = (visitor.store.read(), dom::now());
         if state.lab.speed != Speed::Full || now - painter.painted >= RACING_MS {
             painter.painted = now;

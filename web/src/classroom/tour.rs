@@ -131,7 +131,7 @@ fn is_whole(lab: &Lab) -> bool {
 }
 
 /// Whether the tour cannot go on before a repair.
-fn needs_repair(state: &State) -> bool {
+pub(crate) fn needs_repair(state: &State) -> bool {
     let is_blocked = matches!(outlook(&state.lab), Outlook::Blocked { .. });
     match state.classroom.tour {
         Tour::Written { .. } => !is_whole(&state.lab),

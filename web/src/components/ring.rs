@@ -148,7 +148,9 @@ fn clicked(visitor: &Visitor, event: &MouseEvent, is_touch: bool) {
         let point = state.geometry.unzoomed(dom::mouse(event, AREA));
         let ring = &state.geometry;
         let now = state.now(dom::now());
-        (ring.node_at(point), state.flights.at(point, reach, now, ring, state.heartbeats))
+        // While time runs, heartbeats cover a leader's links, which could then not be clicked.
+        let heartbeats = state.heartbeats && now.rate == 0.0;
+        (ring.node_at(point), state.flights.at(point, reach, now, ring, heartbeats))
     };
     let marked = |name| dom::marked(event, name).and_then(|number| number.parse().ok());
     let tagged = dom::marked(event, "data-message").and_then(|id| id.parse().ok());
@@ -158,6 +160,8 @@ fn clicked(visitor: &Visitor, event: &MouseEvent, is_touch: bool) {
         visitor.select_message(message);
     } else if let Some(client) = marked("data-client") {
         visitor.select(Some(Selection::Client(client)));
+    } else if dom::marked(event, "data-terminal").is_some() {
+        visitor.focus_terminal();
     } else if let Some(node) = marked("data-node") {
         visitor.select(Some(Selection::Node(node)));
     } else if let Some(link) = dom::marked(event, "data-link").and_then(|link| parse_link(&link)) {

@@ -43,7 +43,8 @@ pub(crate) fn TerminalShape() -> Html {
     html! {
         <>
             if let Some(d) = line { <path class="call-line" {d} /> }
-            <g class="client" data-testid="you" transform={format!("translate({} {})", at.x, at.y)}>
+            <g class="client" data-testid="you" data-terminal=""
+                transform={format!("translate({} {})", at.x, at.y)}>
                 <rect x="-28" y="-13" width="56" height="26" rx="6" />
                 <text class="client-name" y="5">{ text::YOU }{ " " }</text>
                 <text class="call" y="-47">{ request }{ " " }</text>

@@ -410,8 +410,21 @@ impl Visitor {
 
     /// Selects a message, and pauses time.
     pub(crate) fn select_message(&self, id: u64) {
+        let is_running = self.store.read().now(0.0).rate > 0.0;
         self.pause();
         self.dispatch(Msg::SelectMessage(id));
+        if is_running {
+            self.dispatch(Msg::PausedForMessage);
+        }
+    }
+
+    /// Ends the pause for a message whose card has closed. It is called before each repaint,
+    /// because many actions close the card.
+    pub(crate) fn resume_after_message(&self) {
+        let speed = self.store.read().speed_after_message();
+        if let Some(speed) = speed {
+            self.speed(speed);
+        }
     }
 
     /// Handles a pressed key. Returns whether it has a function.
@@ -480,7 +493,7 @@ impl Visitor {
     }
 
     /// Shows the terminal and gives it the focus at once, so that it gets the next key.
-    fn focus_terminal(&self) {
+    pub(crate) fn focus_terminal(&self) {
         self.dispatch(Msg::Tab(Tab::Terminal));
         self.uncover_picture();
         // Yew draws later, and a hidden field cannot get the focus.
@@ -507,7 +520,6 @@ impl Visitor {
 
     /// Selects the message that arrives after the selected one.
     fn next_message(&self) {
-        self.pause();
         let next = {
             let state = self.store.read();
             let flights = state.flights.under_way(state.lab.time, state.heartbeats);
@@ -521,8 +533,11 @@ impl Visitor {
             flights.get(index).map(|flight| flight.id)
         };
         match next {
-            Some(id) => self.dispatch(Msg::SelectMessage(id)),
-            None => self.notice(text::NO_MESSAGE),
+            Some(id) => self.select_message(id),
+            None => {
+                self.pause();
+                self.notice(text::NO_MESSAGE);
+            }
         }
     }
 }

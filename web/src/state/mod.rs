@@ -49,7 +49,7 @@ use coracle_worker::protocol::{
 };
 
 use crate::classroom::state::{Change, Classroom, View};
-use crate::classroom::tour::Tour;
+use crate::classroom::tour::{Tour, needs_repair};
 use crate::pictures::contents::Contents;
 use display::Display;
 use feed::Feed;
@@ -182,6 +182,8 @@ pub(crate) struct State {
     pub(crate) speed: Speed,
     /// The speed before the pause.
     pub(crate) resume: Speed,
+    /// Whether time ran until the visitor selected a message, in a lesson or the tour.
+    is_paused_for_message: bool,
     disagreements: u32,
     /// The rate of time while slow motion replaces `speed`.
     pub(crate) slow_rate: Option<f64>,
@@ -241,6 +243,7 @@ impl Default for State {
             frame_at: 0.0,
             speed: Speed::Rate(1.0),
             resume: Speed::Rate(1.0),
+            is_paused_for_message: false,
             disagreements: 0,
             slow_rate: None,
             is_waiting: false,
@@ -298,6 +301,8 @@ pub(crate) enum Msg {
     /// The same with the keyboard.
     SelectByKey(Selection),
     SelectMessage(PacketId),
+    /// The selection of a message has paused time.
+    PausedForMessage,
     Popover(Popover),
     /// Opens or closes all tools in a lesson or on the front page.
     Tools(bool),
@@ -372,6 +377,10 @@ impl State {
                 if let Some(flight) = self.flights.get(id).cloned() {
                     self.select(Some(Selection::Message(flight)));
                 }
+            }
+            // In the laboratory, the visitor goes on to step through the messages.
+            Msg::PausedForMessage => {
+                self.is_paused_for_message = self.classroom.view != View::Closed;
             }
             Msg::Popover(extent) => self.popover = extent,
             Msg::Tools(has_tools) => self.show_tools(has_tools),
@@ -498,11 +507,18 @@ impl State {
     }
 
     fn choose_speed(&mut self, speed: Speed) {
-        self.disagreements = 0;
+        (self.disagreements, self.is_paused_for_message) = (0, false);
         self.speed = speed;
         if speed != Speed::Paused {
             self.resume = speed;
         }
+    }
+
+    /// The speed with which time must continue, if a message has paused it and its card is closed.
+    pub(crate) fn speed_after_message(&self) -> Option<Speed> {
+        let is_open = self.popover != Popover::Closed
+            && matches!(self.selection, Some(Selection::Message(_)));
+        (self.is_paused_for_message && !is_open && !self.is_looking_back()).then_some(self.resume)
     }
 
     fn select(&mut self, selection: Option<Selection>) {
@@ -655,7 +671,7 @@ impl State {
     /// The leader, if the page asks the visitor to click it.
     pub(crate) fn invited(&self) -> Option<NodeNumber> {
         match (&self.classroom.view, &self.classroom.tour) {
-            (View::Tour, Tour::Written { leader, .. }) => Some(*leader),
+            (View::Tour, Tour::Written { leader, .. }) if !needs_repair(self) => Some(*leader),
             (View::Closed, _) if !self.is_greeted && self.guide.is_none() => {
                 presets::leader(&self.lab)
             }
