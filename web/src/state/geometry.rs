@@ -2,15 +2,15 @@
 //!
 //! Nodes are on an ellipse in the order of their numbers, with the first one at the top. Each has
 //! the end of its log beside or below it, and clients take the free places at the edges. The layout
-//! is the largest one of [`SIZES`] in which nothing overlaps, so that it fills phones and
+//! is the first one of [`SIZES`] in which nothing overlaps, so that it fills phones and
 //! projectors alike.
 
 use std::f64::consts::TAU;
 
 use coracle_worker::protocol::{CLIENT, NodeNumber};
 
-/// The radius of a node, and the rows and width of its log, from the largest layout.
-const SIZES: [(f64, u64, f64); 13] = [
+/// The radius of a node, and the rows and width of its log, from the best layout.
+const SIZES: [(f64, u64, f64); 15] = [
     (50.0, 5, 160.0),
     (44.0, 5, 150.0),
     (40.0, 4, 144.0),
@@ -19,6 +19,8 @@ const SIZES: [(f64, u64, f64); 13] = [
     (28.0, 3, 124.0),
     (25.0, 3, 108.0),
     (24.0, 2, 108.0),
+    (20.0, 3, 100.0),
+    (19.0, 3, 84.0),
     (22.0, 2, 84.0),
     (20.0, 1, 100.0),
     (19.0, 1, 76.0),
@@ -36,6 +38,8 @@ const PROJECTOR: (f64, (f64, f64)) = (2.4, (400.0, 290.0));
 const LABEL_ROOM: f64 = 200.0;
 /// Nodes below this radius have only one line of text.
 const CROWDED: f64 = 23.0;
+/// Nodes up to this radius may be close together, which leaves room for their logs.
+const PACKED: f64 = 20.0;
 /// The difference between the radius of an outline and that of its node, if there is enough space.
 const OUTLINE: f64 = 34.0;
 /// The maximum ratio of the ring's width to its height.
@@ -186,7 +190,7 @@ impl Geometry {
         let mut taken: Vec<Rect> = bodies.chain(self.logs.iter().map(|(_, log)| *log)).collect();
         let is_clear = |at: usize| self.is_free(taken[at], &taken[..at]);
         // A labelled message needs room between two nodes.
-        let way = if centres.len() <= 5 && rows > 1 { 2.0 * radius + 20.0 } else { 16.0 };
+        let way = if centres.len() <= 5 && radius > PACKED { 2.0 * radius + 20.0 } else { 16.0 };
         let fits = (0..taken.len()).all(is_clear) && closest >= 2.0 * radius + way;
         self.place_clients(&mut taken) && fits
     }
@@ -373,6 +377,16 @@ mod tests {
             let ring = ring(size, count, &[]);
             assert_apart(&ring, 8.0);
             assert_eq!(ring.logs.len(), usize::from(count), "{count} in {size:?}");
+        }
+    }
+
+    #[test]
+    fn five_nodes_have_three_entries_each_on_a_phone() {
+        for size in [(360.0, 350.0), (390.0, 330.0), (390.0, 380.0), (412.0, 400.0)] {
+            let ring = ring(size, 5, &[]);
+            assert_apart(&ring, 8.0);
+            let long = ring.logs.iter().filter(|(_, log)| log.height >= 3.0 * ROW);
+            assert_eq!(long.count(), 5, "{size:?}");
         }
     }
 
