@@ -68,7 +68,7 @@ fn row(scene: &Scene, lease: Option<&Lease>, used: Option<&LeaseUse>) -> Html {
         span("card-title", words::title(ttl)),
         span("large", words::left(lease.is_some(), left, scene.is_past)),
         group("meter", [bar("meter-part", part)]),
-        span("note detail", format!("{id:016x}")),
+        span("note", format!("{id:016x}")),
     ];
     let card = group(classes!("card", "lease", lease.is_none().then_some("is-ended")), card);
     let keys = match lease {
