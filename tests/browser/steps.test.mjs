@@ -1,7 +1,7 @@
 // Tests what a step shows before the learner acts. `lessons.test.mjs` does the same at its end.
 import { test } from "node:test";
 import { assert, browser, lab, open } from "./harness.mjs";
-import { LAYOUTS, hidden, invisible } from "./layouts.mjs";
+import { LAYOUTS, arrange, hidden, invisible } from "./layouts.mjs";
 import { begin, course, state } from "./learner.mjs";
 import { PATIENCE, id, succeeds } from "./visitor.mjs";
 
@@ -145,4 +145,43 @@ test("a link from a lesson opens its step at that moment, and the lesson stays",
   await id(page, "next").click();
   await page.locator("[data-step=ranges][data-state=ready]").waitFor(PATIENCE);
   assert.equal(await id(page, "run").count(), 0);
+});
+
+test("a phone shows three entries of five logs, and the IDs of leases", async (t) => {
+  const context = await browser(t, { viewport: LAYOUTS.phone, hasTouch: true, isMobile: true });
+  const page = await open(context, "#course");
+  for (const step of ["old-log", "conflict"]) {
+    await begin(page, "raft-logs", step);
+    for (const node of [1, 2, 3, 4, 5])
+      await id(page, `tail-${node}`).locator(".entry").nth(2).waitFor();
+    assert.deepEqual(await hidden(page, [[".entry"]]), []);
+  }
+  await begin(page, "leases", "revoke");
+  await page.locator(".lease").nth(1).waitFor();
+  const { leases } = await lab(page).leases();
+  const wanted = leases.map((lease) => [".lease", lease.id]);
+  assert.deepEqual(await hidden(page, wanted), []);
+});
+
+test("a key that was deleted long ago is not shown as not written yet", async (t) => {
+  const page = await open(await browser(t, { viewport }), "#course");
+  await begin(page, "keys", "no-folders", { pause: false });
+  await succeeds(page, "put /a 1");
+  await page.locator(".key-row:not(.is-expected)").waitFor();
+  await succeeds(page, "del /a");
+  for (let value = 1; value <= 10; value += 1) await succeeds(page, `put /b ${value}`);
+  await page.locator(".key-row", { hasText: "/b 10" }).waitFor();
+  assert.deepEqual(await page.locator(".key-row.is-expected .key").allInnerTexts(), ["/a/b"]);
+});
+
+test("the operations of a transaction stay inside their branches", async (t) => {
+  const page = await open(await browser(t, { viewport }), "#course");
+  await begin(page, "kubernetes", "conflict", { pause: false });
+  await id(page, "run-button").first().click();
+  await page.locator(".branch.is-taken").waitFor(PATIENCE);
+  for (const [name, layout] of Object.entries(LAYOUTS)) {
+    await arrange(page, layout);
+    const spills = (all) => all.some((it) => it.scrollWidth > it.clientWidth + 1);
+    assert.equal(await page.locator(".branch, .ideas").evaluateAll(spills), false, name);
+  }
 });

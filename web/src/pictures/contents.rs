@@ -9,6 +9,7 @@ use coracle_worker::looks::{Key, KeysOf, Lease, Look, NodeOf, Seen};
 use coracle_worker::protocol::{Condition, Nanos};
 use yew::platform::spawn_local;
 
+use super::scene::written_keys;
 use crate::dom;
 use crate::hooks::Visitor;
 use crate::state::{Msg, State};
@@ -27,6 +28,9 @@ pub(crate) struct Contents {
     /// What the comparisons of the latest transaction saw: a key, a revision, and the key's fields
     /// then, unless it did not exist.
     pub(super) compared: Vec<(Vec<u8>, i64, Option<Key>)>,
+    /// The keys of the step's buttons that the store has had. `history` forgets a deleted key after
+    /// a few revisions.
+    pub(super) written: Vec<Vec<u8>>,
     /// Whether no node with the latest data runs, so that `history` is the last known state.
     pub(super) is_outdated: bool,
 }
@@ -90,7 +94,8 @@ pub(crate) fn follow(visitor: Visitor) {
                 continue;
             };
             let has_changed = known.as_ref().is_none_or(|known| known.store != wanted.store);
-            let contents = ask(&visitor, &before, wanted.store.as_ref(), has_changed).await;
+            let mut contents = ask(&visitor, &before, wanted.store.as_ref(), has_changed).await;
+            contents.written = written_keys(&visitor.store.read(), &contents.history);
             if visitor.store.read().attempt == attempt && contents != *before {
                 visitor.dispatch(Msg::Contents(Rc::new(contents)));
             }

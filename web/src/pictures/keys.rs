@@ -90,13 +90,12 @@ fn row((key, content): &Row, prefix: Option<&[u8]>) -> Html {
         Content::Deleted => ("is-deleted", text::DELETED),
         Content::Expected => ("is-expected", text::NOT_WRITTEN),
     };
-    let (name, prefix) = (text::short(key), prefix.map(text::short).unwrap_or_default());
-    let rest = name.strip_prefix(&prefix);
+    let (prefix, rest) = text::divided_key(key, prefix.unwrap_or_default());
     html! {
         <div class={classes!("key-row", class)}>
             <code class="key">
-                if rest.is_some() && !prefix.is_empty() { <mark>{ &prefix }</mark> }
-                { rest.unwrap_or(&name) }
+                if !prefix.is_empty() { <mark>{ prefix }</mark> }
+                { rest }
             </code>
             { " " }{ span("value", value) }
         </div>

@@ -24,6 +24,8 @@ pub(super) struct Scene {
     pub(super) commands: Vec<Typed>,
     /// The commands of the step's buttons.
     pub(super) offered: Vec<Command>,
+    /// Those of their keys that the store has had.
+    written: Vec<Vec<u8>>,
     pub(super) is_past: bool,
     /// Whether `store` is not the state of the visible moment.
     pub(super) is_outdated: bool,
@@ -55,6 +57,7 @@ impl Scene {
             clients: state.lab.clients.clone(),
             commands: state.shown_runs().iter().map(typed).collect(),
             offered: state.classroom.lesson().map(|open| offered(open.step())).unwrap_or_default(),
+            written: contents.written.clone(),
             is_past: state.is_looking_back(),
             is_outdated: contents.is_outdated,
         };
@@ -85,6 +88,7 @@ impl Scene {
                 watcher.compacted = 0;
             }
         }
+        self.written.clear();
         let store = Rc::make_mut(&mut self.store);
         self.is_outdated |= revision < store.first;
         store.revision = revision.clamp(store.first.min(store.revision), store.revision);
@@ -122,14 +126,31 @@ impl Scene {
 
     /// The keys that the step's buttons put, and that the store has not had yet.
     pub(super) fn expected_keys(&self) -> Vec<Vec<u8>> {
-        let lines = self.offered.iter().flat_map(|it| [&it.line].into_iter().chain(&it.input));
-        let key = |line: &String| line.strip_prefix("put ")?.split(' ').next().map(Vec::from);
-        let mut keys: Vec<Vec<u8>> = lines.filter_map(key).collect();
-        keys.retain(|key| !self.store.keys.iter().any(|known| known.key == *key));
-        keys.sort_unstable();
-        keys.dedup();
+        let mut keys = put_keys(&self.offered);
+        keys.retain(|key| !self.written.contains(key) && !has_had(&self.store, key));
         keys
     }
+}
+
+fn put_keys(commands: &[Command]) -> Vec<Vec<u8>> {
+    let lines = commands.iter().flat_map(|it| [&it.line].into_iter().chain(&it.input));
+    let key = |line: &String| line.strip_prefix("put ")?.split(' ').next().map(Vec::from);
+    let mut keys: Vec<Vec<u8>> = lines.filter_map(key).collect();
+    keys.sort_unstable();
+    keys.dedup();
+    keys
+}
+
+fn has_had(store: &History, key: &[u8]) -> bool {
+    store.keys.iter().any(|known| known.key == key)
+}
+
+/// The keys that the step's buttons put, and that `store` or an earlier history has had.
+pub(super) fn written_keys(state: &State, store: &History) -> Vec<Vec<u8>> {
+    let Some(open) = state.classroom.lesson() else { return Vec::new() };
+    let mut keys = put_keys(&offered(open.step()));
+    keys.retain(|key| state.contents.written.contains(key) || has_had(store, key));
+    keys
 }
 
 /// The time before which calls belong to the preparation of a step.

@@ -35,6 +35,21 @@ pub(crate) fn short(bytes: &[u8]) -> String {
     clipped(&String::from_utf8_lossy(bytes), SHORT)
 }
 
+/// A key, divided after its prefix. A long one loses its middle, because keys often differ only at
+/// their ends.
+pub(crate) fn divided_key(key: &[u8], prefix: &[u8]) -> (String, String) {
+    const HEAD: usize = SHORT / 2 - 1;
+    let mut letters: Vec<char> =
+        clipped(&String::from_utf8_lossy(key), usize::MAX).chars().collect();
+    let mut marked = String::from_utf8_lossy(prefix).chars().count().min(letters.len());
+    if let Some(excess) = letters.len().checked_sub(SHORT).filter(|excess| *excess > 0) {
+        letters.drain(HEAD..HEAD + excess);
+        letters[HEAD] = '…';
+        marked = marked.min(HEAD + 1).max(marked.saturating_sub(excess));
+    }
+    (letters[..marked].iter().collect(), letters[marked..].iter().collect())
+}
+
 /// A text of at most `max` characters.
 pub(crate) fn clipped(text: &str, max: usize) -> String {
     let visible = |letter: char| if letter.is_control() { '·' } else { letter };
