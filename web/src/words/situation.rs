@@ -3,7 +3,7 @@
 
 use coracle_core::trace::Role;
 use coracle_worker::outlook::{Outlook, Trouble, Voters, outlook, voters};
-use coracle_worker::protocol::{Condition, Lab, NodeView, Refusal};
+use coracle_worker::protocol::{Condition, Lab, NodeNumber, NodeView, Refusal};
 
 use super::nodes;
 
@@ -15,6 +15,7 @@ pub(crate) fn situation(lab: &Lab) -> String {
     let voters = voters(lab);
     let (leader, truth) = match outlook(lab) {
         Outlook::Commits { leader, reached, only_through } => {
+            let only_through = only_through.or_else(|| without_cut_off(lab, reached));
             (Some(leader), commits(reached, only_through.as_deref(), &voters))
         }
         Outlook::Uncertain { leader, trouble } => (Some(leader), uncertain(trouble)),
@@ -53,6 +54,25 @@ fn is_starting(lab: &Lab) -> bool {
     // No node has reported the voters yet.
     let is_unknown = lab.nodes.iter().all(|node| node.voters.is_empty());
     is_awaited && is_blocked(lab) && (is_unknown || !is_blocked(&soon))
+}
+
+/// The voters at which writes succeed, if a running voter is not among the `reached` ones.
+fn without_cut_off(lab: &Lab, reached: usize) -> Option<Vec<NodeNumber>> {
+    let mut running = voters(lab).nodes;
+    running.retain(|node| node.condition == Condition::Up);
+    if running.len() <= reached {
+        return None;
+    }
+    running.into_iter().find_map(|asked| {
+        // The outlook is that of a write to the first node.
+        let mut lab = lab.clone();
+        let place = lab.nodes.iter().position(|node| node.id == asked.id)?;
+        lab.nodes[..=place].rotate_right(1);
+        match outlook(&lab) {
+            Outlook::Commits { only_through, .. } => only_through,
+            _ => None,
+        }
+    })
 }
 
 fn commits(reached: usize, only_through: Option<&[u8]>, voters: &Voters) -> String {

@@ -71,7 +71,10 @@ fn cause(lab: &mut Laboratory, faults: &Faults, leader: NodeNumber) {
 fn put(lab: &mut Laboratory, turn: usize) -> (String, bool) {
     let state = lab.conductor.lab();
     let node = match outlook(&state) {
-        Outlook::Commits { only_through: Some(sound), .. } => Some(sound[turn % sound.len()]),
+        Outlook::Commits { only_through, reached, .. } => {
+            let named = only_through.or_else(|| without_cut_off(&state, reached));
+            named.map(|sound| sound[turn % sound.len()])
+        }
         _ => None,
     };
     (situation(&state), lab.exec("put key value", node).code == 0)

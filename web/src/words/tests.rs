@@ -114,8 +114,12 @@ fn the_caption_says_whether_writes_work() {
     cut(&mut lab, 1, 3);
     assert_eq!(
         situation(&lab),
-        "Node 1 is the leader of term 2. It reaches 2 of 3 voting nodes, a majority: writes work."
+        "Node 1 is the leader of term 2. It reaches 2 of 3 voting nodes, a majority: writes work \
+         through nodes 1 and 2."
     );
+    let mut crashed = lab.clone();
+    crashed.nodes[2].condition = Condition::Down;
+    assert!(situation(&crashed).ends_with("2 of 3 voting nodes, a majority: writes work."));
     lab.nodes[1].condition = Condition::Down;
     assert_eq!(
         situation(&lab),
@@ -176,6 +180,19 @@ fn the_caption_says_which_nodes_have_a_wrong_view() {
         "Node 3 is the leader of term 3. It reaches 2 of 3 voting nodes, a majority: writes work \
          through nodes 2 and 3. Node 1 still thinks it leads, but it cannot commit anything."
     );
+}
+
+#[test]
+fn a_long_key_loses_its_middle() {
+    let key = "/app/services/payment-gateway/production/eu-west/instance-8";
+    let divided = |length: usize| {
+        let (prefix, rest) = pictures::divided_key(key.as_bytes(), &key.as_bytes()[..length]);
+        format!("{prefix}|{rest}")
+    };
+    assert_eq!(divided(5), "/app/|services/payment…ion/eu-west/instance-8");
+    assert_eq!(divided(30), "/app/services/payment…|ion/eu-west/instance-8");
+    assert_eq!(divided(49), "/app/services/payment…ion/eu-west/|instance-8");
+    assert_eq!(pictures::divided_key(b"/a\n", b""), (String::new(), "/a·".to_owned()));
 }
 
 #[test]
