@@ -1,14 +1,15 @@
 //! Unsynced watchers: their positions, and reading the revisions that they missed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use super::hub::Hub;
 use super::{RevisionEvents, revision_bytes};
 use crate::bugs::{Bug, is_on};
 use crate::error::{Error, Fatal};
 use crate::key_range::KeyRange;
-use crate::limits::{WATCH_BATCH_REVISIONS, WATCH_FIRST_READ_REVISIONS};
+use crate::limits::{WATCH_BATCH_REVISIONS, WATCH_FIRST_READ_REVISIONS, WATCH_RESPONSE_EVENTS};
 
 /// The unsynced watchers of a stream, grouped by the next revision that they need.
 ///
@@ -19,6 +20,30 @@ pub(super) struct CatchUp {
     groups: BTreeMap<i64, BTreeSet<u64>>,
     /// The position of the last group after its turn.
     last_turn: i64,
+}
+
+/// The large revisions that the ring or a stream holds. The next write removes such a revision from
+/// the ring, and each stream would then read a copy of its own from the history.
+#[derive(Default)]
+pub(super) struct LargeRevisions(Mutex<BTreeMap<i64, Weak<RevisionEvents>>>);
+
+impl LargeRevisions {
+    /// `entry` must have all events of its revision.
+    pub(super) fn share(&self, entry: RevisionEvents) -> Arc<RevisionEvents> {
+        let entry = Arc::new(entry);
+        if entry.events.len() > WATCH_RESPONSE_EVENTS {
+            let mut revisions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            revisions.retain(|_, held| held.strong_count() > 0);
+            revisions.insert(entry.revision, Arc::downgrade(&entry));
+        }
+        entry
+    }
+
+    fn first_in(&self, revisions: Range<i64>) -> Option<Arc<RevisionEvents>> {
+        let held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = held.range(revisions.start..).take_while(|(at, _)| **at < revisions.end);
+        held.find_map(|(_, entry)| entry.upgrade())
+    }
 }
 
 /// The revisions that were read for a group.
@@ -82,6 +107,13 @@ pub(super) fn read_past(
         let next = entries.last().map_or(until, |entry| entry.revision + 1);
         return Ok(Past::Slice { entries, next });
     }
+    let until = match hub.large.first_in(from..until) {
+        Some(large) if large.revision == from => {
+            return Ok(Past::Slice { entries: vec![large], next: from + 1 });
+        }
+        Some(large) => large.revision,
+        None => until,
+    };
     if let Some(ranges) = ranges {
         match hub.history.events_in(ranges, from..until, WATCH_BATCH_REVISIONS, max_bytes)? {
             Ok(Some((entries, next))) => {
@@ -95,7 +127,7 @@ pub(super) fn read_past(
     let (mut entries, mut next, mut bytes) = (Vec::new(), from, 0);
     let mut count = WATCH_FIRST_READ_REVISIONS;
     while next < until && entries.len() < WATCH_BATCH_REVISIONS && bytes < max_bytes {
-        count = count.min(WATCH_BATCH_REVISIONS - entries.len());
+        count = count.min(WATCH_BATCH_REVISIONS - entries.len()).min((until - next) as usize);
         let read = match hub.history.events(next, count)? {
             Ok(read) => read,
             // Compacted meanwhile, but the revisions that were already read are valid.
@@ -115,7 +147,7 @@ pub(super) fn read_past(
                 break;
             }
             next = entry.revision + 1;
-            entries.push(Arc::new(entry));
+            entries.push(hub.large.share(entry));
         }
         if complete && !cut {
             next = until;

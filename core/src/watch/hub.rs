@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 
+use super::catch_up::LargeRevisions;
 use super::interests::Interests;
 use super::previous::SharedPrevious;
 use super::{History, RevisionEvents, WatchOptions, WatchStream, revision_bytes};
@@ -23,6 +24,7 @@ pub struct Hub {
     pub(super) history: Arc<dyn History>,
     pub(super) options: WatchOptions,
     pub(super) previous: SharedPrevious,
+    pub(super) large: LargeRevisions,
     state: Mutex<State>,
     /// The number of events in responses so far.
     events: AtomicU64,
@@ -112,6 +114,7 @@ impl Hub {
             history,
             options,
             previous,
+            large: LargeRevisions::default(),
             state: Mutex::new(state),
             events: AtomicU64::new(0),
         })
@@ -139,7 +142,7 @@ impl Hub {
     /// # Panics
     /// If the revision does not follow the last one, because watchers would miss events.
     pub fn publish(&self, entry: RevisionEvents) {
-        let mut woken = Vec::new();
+        let (entry, mut woken) = (self.large.share(entry), Vec::new());
         let mut guard = self.lock();
         let state = &mut *guard;
         assert_eq!(entry.revision, state.published + 1, "revisions are published once, in order");
@@ -341,10 +344,10 @@ impl State {
         self.ring.front().map_or(self.published + 1, |entry| entry.revision)
     }
 
-    fn push(&mut self, entry: RevisionEvents, options: &WatchOptions) {
+    fn push(&mut self, entry: Arc<RevisionEvents>, options: &WatchOptions) {
         self.published = entry.revision;
         self.ring_bytes += revision_bytes(&entry);
-        self.ring.push_back(Arc::new(entry));
+        self.ring.push_back(entry);
         while self.ring.len() > 1
             && (self.ring.len() > options.ring_revisions || self.ring_bytes > options.ring_bytes)
         {

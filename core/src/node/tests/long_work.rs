@@ -14,7 +14,7 @@ use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
 use crate::auth::Caller;
 use crate::error::Error;
-use crate::limits::{KEPT_EVENTS, RANGE_STEP_BYTES, WATCH_RESPONSE_EVENTS};
+use crate::limits::{KEPT_EVENTS, RANGE_STEP_BYTES, WATCH_INDEX_LOOKS, WATCH_RESPONSE_EVENTS};
 use crate::node::{LongResponse, Response};
 use crate::platform::step::Tag;
 use crate::platform::yield_now;
@@ -385,5 +385,31 @@ fn watch_08_a_large_revision_in_pieces_equals_the_whole_one_also_after_a_compact
         }
         assert!(bytes.len() == length && bytes == expected.encode_to_vec());
         assert_eq!(pieces.next().await.unwrap(), after);
+    });
+}
+
+#[test]
+fn watchers_share_a_large_revision_that_has_left_the_ring() {
+    let cluster = Cluster::with(1, |config| {
+        config.limits.watch_ring_revisions = 1;
+        // Without a cache, each read of the history makes new bytes.
+        config.backend_cache_bytes = 0;
+    });
+    // More than the index finds for one stream.
+    fill(&cluster, 1, "k", WATCH_INDEX_LOOKS, |_| 0);
+    let node = cluster.nodes[&1].clone();
+    cluster.run_on(1, async move {
+        let deleted = node.delete_range(BY, delete("k")).await.unwrap().header.unwrap().revision;
+        node.put(BY, pb::PutRequest { key: "k".into(), ..Default::default() }).await.unwrap();
+        node.backend.flush().unwrap();
+        let mut firsts = Vec::new();
+        for _ in 0..2 {
+            let mut watch = node.watch(Caller::Internal).await;
+            watch.respond_in_pieces();
+            watch.request(watch_from("k", "l", deleted));
+            assert!(watch.next().await.unwrap().created);
+            firsts.push((watch.next().await.unwrap().events.remove(0).kv.unwrap(), watch));
+        }
+        assert_eq!(firsts[0].0.key.as_ptr(), firsts[1].0.key.as_ptr());
     });
 }
