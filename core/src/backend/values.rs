@@ -13,6 +13,10 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use bytes::{Buf, Bytes};
+#[cfg(not(target_family = "wasm"))]
+use crc_fast::crc32_iscsi as checksum;
+#[cfg(target_family = "wasm")]
+use crc32c::crc32c as checksum;
 
 use super::files;
 use super::space::FreeSpace;
@@ -72,7 +76,7 @@ impl Locator {
     pub(super) fn salvage(&self, file: &dyn File) -> Option<Bytes> {
         let mut value = vec![0; self.length()];
         file.read_exact_at(self.offset, &mut value).ok()?;
-        (crc32c::crc32c(&value) == self.checksum).then(|| value.into())
+        (checksum(&value) == self.checksum).then(|| value.into())
     }
 }
 
@@ -165,7 +169,7 @@ impl ValueFile {
         let locators = values.iter().map(|value| Locator {
             offset: free.allocate(value.len() as u64),
             length: value.len() as u32,
-            checksum: crc32c::crc32c(value),
+            checksum: checksum(value),
         });
         let written = self.created().and_then(|file| {
             let written = write_runs(file, locators.zip(values))?;
@@ -280,7 +284,7 @@ impl ValueFile {
         })?;
         for locator in run {
             let start = (locator.offset - offset) as usize;
-            if crc32c::crc32c(&buffer[start..start + locator.length()]) != locator.checksum {
+            if checksum(&buffer[start..start + locator.length()]) != locator.checksum {
                 return Err(self.corrupt(locator.offset, "a value fails its checksum"));
             }
         }

@@ -6,13 +6,19 @@
 /// The CRC's polynomial. In all numbers here, the highest bit is the coefficient of x^0.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
 
-/// x^(8 * 2^n) modulo the polynomial: the factor that appends 2^n zero bytes.
-const FACTORS: [u32; 32] = {
-    let mut factors = [1 << (31 - 8); 32];
-    let mut n = 1;
-    while n < factors.len() {
-        factors[n] = multiply(factors[n - 1], factors[n - 1]);
-        n += 1;
+/// At `[place][n]`, x^(8 * n * 256^place) modulo the polynomial: the factor that appends so many
+/// zero bytes.
+static FACTORS: [[u32; 256]; 4] = {
+    let (mut factors, mut step) = ([[1 << 31; 256]; 4], 1 << (31 - 8));
+    let mut place = 0;
+    while place < factors.len() {
+        let mut n = 1;
+        while n < 256 {
+            factors[place][n] = multiply(factors[place][n - 1], step);
+            n += 1;
+        }
+        step = multiply(factors[place][255], step);
+        place += 1;
     }
     factors
 };
@@ -29,8 +35,9 @@ const fn multiply(one: u32, mut other: u32) -> u32 {
 
 /// The checksum of the bytes with checksum `first`, followed by `length` bytes with `second`.
 pub(super) fn combine(first: u32, second: u32, length: u32) -> u32 {
-    let factors = FACTORS.iter().enumerate().filter(|(n, _)| length >> n & 1 == 1);
-    factors.fold(first, |shifted, (_, factor)| multiply(shifted, *factor)) ^ second
+    let digits = length.to_le_bytes().into_iter().zip(&FACTORS).filter(|(digit, _)| *digit != 0);
+    digits.fold(first, |shifted, (digit, factors)| multiply(shifted, factors[usize::from(digit)]))
+        ^ second
 }
 
 #[cfg(test)]
