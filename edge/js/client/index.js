@@ -1,0 +1,199 @@
+// A client for etcd's JSON gateway, for Workers, browsers and Node (docs/javascript.md).
+import { encode, encodeKeys, entriesOf, isRange, revisionOf } from "./encoding.js";
+import { Code, EtcdError } from "./errors.js";
+import { idOf, list, putRequest, range, txn } from "./kv.js";
+import { grant, leaseOf, revoke, Session } from "./lease.js";
+import { acquire, leadershipOf, lockOf, observe, queueOf, readLeader } from "./lock.js";
+import { Transport } from "./transport.js";
+import { watch } from "./watch.js";
+
+export { Code, CompactedError, EtcdError, LostError } from "./errors.js";
+
+/** @typedef {import("./scope.js").Clock} Clock */
+/** @typedef {import("./kv.js").Comparison} Comparison */
+/** @typedef {import("./encoding.js").Data} Data */
+/** @typedef {import("./encoding.js").Entry} Entry */
+/** @typedef {import("./encoding.js").Keys} Keys */
+/** @typedef {import("./lock.js").Leadership} Leadership */
+/** @typedef {import("./lease.js").Lease & AsyncDisposable} Lease */
+/** @typedef {import("./kv.js").LeaseId} LeaseId */
+/** @typedef {import("./kv.js").ListOptions} ListOptions */
+/** @typedef {import("./lock.js").Lock} Lock */
+/** @typedef {import("./kv.js").Operation} Operation */
+/** @typedef {import("./transport.js").Options} Options */
+/** @typedef {import("./kv.js").Outcome} Outcome */
+/** @typedef {import("./encoding.js").Range} Range */
+/** @typedef {import("./transport.js").Target} Target */
+/** @typedef {import("./kv.js").Transaction} Transaction */
+/** @typedef {import("./watch.js").Watch} Watch */
+/** @typedef {import("./watch.js").WatchEvent} WatchEvent */
+/** @typedef {import("./watch.js").WatchOptions} WatchOptions */
+/** @typedef {{ signal?: AbortSignal }} Abortable */
+
+/**
+ * @typedef {object} LeaseOptions
+ * @property {number} [ttl] the seconds that the lease lasts without a renewal (default: 30)
+ * @property {AbortSignal} [signal] ends the wait; it has no effect afterwards
+ */
+
+/**
+ * Makes a client. It sends nothing until it is used.
+ * @param {Target} target a URL, the URLs of several members, or an object with `fetch`
+ * @param {Options} [options]
+ */
+export function connect(target, options = {}) {
+  return new Client(target, options);
+}
+
+export class Client {
+  #transport;
+  /** @type {Set<Session>} */
+  #sessions = new Set();
+  /** @type {Promise<void> | undefined} */
+  #closing;
+
+  /** @param {Target} target @param {Options} [options] */
+  constructor(target, options = {}) {
+    this.#transport = new Transport(target, options);
+  }
+
+  /**
+   * @param {Data} key @param {Abortable & { revision?: number }} [options]
+   * @returns {Promise<Entry | undefined>}
+   */
+  async get(key, { revision, signal } = {}) {
+    return entriesOf(await range(this.#transport, { key: encode(key), revision }, signal))[0];
+  }
+
+  /**
+   * Reads a prefix or a range in the order of its keys, in pages of one revision.
+   * @param {Data | Range} prefix @param {ListOptions} [options]
+   * @returns {Promise<{ entries: Entry[], revision: number }>}
+   */
+  async list(prefix, options = {}) {
+    return list(this.#transport, isRange(prefix) ? prefix : { prefix }, options);
+  }
+
+  /**
+   * @param {Data} key @param {Data} value @param {Abortable & { lease?: LeaseId }} [options]
+   * @returns {Promise<{ revision: number }>}
+   */
+  async put(key, value, { lease, signal } = {}) {
+    const answer = await this.call("/v3/kv/put", putRequest(key, value, lease), { signal });
+    return { revision: revisionOf(answer) };
+  }
+
+  /**
+   * @param {Keys} keys @param {Abortable} [options]
+   * @returns {Promise<{ deleted: number, revision: number }>}
+   */
+  async delete(keys, { signal } = {}) {
+    const answer = await this.call("/v3/kv/deleterange", encodeKeys(keys), { signal });
+    return { deleted: Number(answer.deleted ?? 0), revision: revisionOf(answer) };
+  }
+
+  /** @param {Transaction} transaction @param {Abortable} [options] @returns {Promise<Outcome>} */
+  txn(transaction, { signal } = {}) {
+    return txn(this.#transport, transaction, { signal });
+  }
+
+  /** Discards the history before a revision.
+   * @param {number} revision @param {Abortable} [options] */
+  async compact(revision, { signal } = {}) {
+    await this.call("/v3/kv/compaction", { revision }, { signal });
+  }
+
+  /** @param {Keys} keys @param {WatchOptions} [options] @returns {Watch} */
+  watch(keys, options = {}) {
+    return watch(this.#transport, keys, options);
+  }
+
+  /** Makes a lease that renews itself. @param {LeaseOptions} [options] @returns {Promise<Lease>} */
+  async lease(options = {}) {
+    return leaseOf(await this.#session(options));
+  }
+
+  /** Makes a lease that expires after `ttl` seconds, and returns its ID.
+   * @param {number} ttl @param {Abortable} [options] @returns {Promise<string>} */
+  async grant(ttl, { signal } = {}) {
+    return (await grant(this.#transport, ttl, signal)).id;
+  }
+
+  /** Ends a lease, if it exists, and deletes its keys.
+   * @param {LeaseId} lease @param {Abortable} [options] */
+  async revoke(lease, { signal } = {}) {
+    const id = idOf(lease);
+    const own = [...this.#sessions].find((session) => session.id === id);
+    await (own ? own.revoke(signal) : revoke(this.#transport, id, signal));
+  }
+
+  /** Waits for a lock.
+   * @param {string} name @param {LeaseOptions} [options] @returns {Promise<Lock>} */
+  async lock(name, options = {}) {
+    queueOf(name);
+    const session = await this.#session(options);
+    return lockOf(session, await acquire(this.#transport, session, name, "", options.signal));
+  }
+
+  /**
+   * Waits until this candidate leads.
+   * @param {string} name @param {Data} value @param {LeaseOptions} [options]
+   * @returns {Promise<Leadership>}
+   */
+  async elect(name, value, options = {}) {
+    queueOf(name);
+    const session = await this.#session(options);
+    const claim = await acquire(this.#transport, session, name, value, options.signal);
+    return leadershipOf(this.#transport, session, claim);
+  }
+
+  /** @param {string} name @param {Abortable} [options] @returns {Promise<Entry | undefined>} */
+  async leader(name, { signal } = {}) {
+    return (await readLeader(this.#transport, name, signal)).leader;
+  }
+
+  /**
+   * Reports the leader now and after changes, and `undefined` while there is none.
+   * @param {string} name @param {Abortable} [options]
+   * @returns {AsyncGenerator<Entry | undefined, void>}
+   */
+  observe(name, { signal } = {}) {
+    return observe(this.#transport, name, signal);
+  }
+
+  /**
+   * Sends any unary request in the gateway's own JSON, such as `/v3/auth/user/add`.
+   * @param {string} path @param {object} [request] @param {Abortable} [options]
+   * @returns {Promise<any>}
+   */
+  call(path, request = {}, { signal } = {}) {
+    return this.#transport.call(path, request, { signal });
+  }
+
+  /** Gives up all locks and renewing leases, and ends all watches and requests.
+   * @returns {Promise<void>} */
+  close() {
+    this.#closing ??= (async () => {
+      const reason = closed();
+      // Listeners of the signals may call `close` again.
+      await undefined;
+      await Promise.all([...this.#sessions].map((session) => session.abandon(reason)));
+      this.#transport.scope.end(reason);
+    })();
+    return this.#closing;
+  }
+
+  [Symbol.asyncDispose]() {
+    return this.close();
+  }
+
+  /** @param {LeaseOptions} options */
+  async #session({ ttl = 30, signal }) {
+    const granted = await grant(this.#transport, ttl, signal);
+    // The lease has no keys yet, and expires.
+    if (this.#closing) throw closed();
+    return new Session(this.#transport, granted, this.#sessions);
+  }
+}
+
+const closed = () => new EtcdError(Code.Canceled, "the client is closed");

@@ -1,0 +1,146 @@
+// Reads of many keys, and transactions.
+import { encode, encodeKeys, entriesOf, revisionOf, successor } from "./encoding.js";
+import { Code, hasCode } from "./errors.js";
+
+/** @import { Data, Entry, Keys, Range } from "./encoding.js" */
+/** @import { Transport } from "./transport.js" */
+
+/** @typedef {string | bigint | { id: string }} LeaseId a lease, or its ID */
+
+/**
+ * @typedef {object} ListOptions
+ * @property {number} [revision] the revision to read (default: the current one)
+ * @property {number} [limit] the most entries to return
+ * @property {boolean} [keysOnly] leaves the values empty
+ * @property {number} [pageSize] the most entries in one response (default: 1,000)
+ * @property {AbortSignal} [signal]
+ */
+
+/**
+ * @typedef {{ key: Keys, is?: "=" | "!=" | "<" | ">" } & (
+ *   { value: Data } | { version: number } | { createRevision: number } |
+ *   { modRevision: number } | { lease: LeaseId })} Comparison
+ */
+
+/**
+ * @typedef {{ get: Keys } | { put: Data, value: Data, lease?: LeaseId } | { delete: Keys }
+ * } Operation
+ */
+
+/**
+ * @typedef {object} Transaction
+ * @property {Comparison[]} [compare]
+ * @property {Operation[]} [success] is carried out if all comparisons hold
+ * @property {Operation[]} [failure] is carried out otherwise
+ */
+
+/**
+ * @typedef {object} Outcome
+ * @property {boolean} succeeded whether all comparisons held
+ * @property {number} revision
+ * @property {{ entries: Entry[], deleted: number }[]} results one for each operation
+ */
+
+/** @param {LeaseId} lease */
+export function idOf(lease) {
+  const id = typeof lease === "object" ? lease.id : lease;
+  if (typeof id === "bigint" || (typeof id === "string" && /^-?\d+$/.test(id))) return String(id);
+  throw new TypeError(`the ID of a lease must be a bigint or a string of digits: ${id}`);
+}
+
+/** @param {Data} key @param {Data} value @param {LeaseId} [lease] @returns {object} */
+export const putRequest = (key, value, lease) => ({
+  key: encode(key),
+  value: encode(value),
+  lease: lease === undefined ? undefined : idOf(lease),
+});
+
+/** @param {Transport} transport @param {object} request @param {AbortSignal} [signal] */
+export const range = (transport, request, signal) =>
+  transport.call("/v3/kv/range", request, { signal, repeatable: true });
+
+/**
+ * @param {Transport} transport @param {Range} keys @param {ListOptions} options
+ * @returns {Promise<{ entries: Entry[], revision: number }>}
+ */
+export async function list(transport, keys, options) {
+  const { limit = Infinity, keysOnly, signal } = options;
+  let { revision, pageSize = 1000 } = options;
+  // For etcd, a limit of 0 is no limit.
+  if (!(limit >= 1 && pageSize >= 1)) throw new RangeError("limit and pageSize must be positive");
+  const rest = encodeKeys(keys);
+  /** @type {Entry[]} */
+  const entries = [];
+  for (;;) {
+    const size = Math.min(pageSize, limit - entries.length);
+    let page;
+    try {
+      const request = { ...rest, revision, limit: size, keys_only: keysOnly };
+      page = await range(transport, request, signal);
+    } catch (error) {
+      if (size === 1 || !hasCode(error, Code.ResourceExhausted)) throw error;
+      pageSize = Math.ceil(size / 4);
+      continue;
+    }
+    revision ||= revisionOf(page);
+    for (const entry of entriesOf(page)) entries.push(entry);
+    if (!page.more || entries.length >= limit) return { entries, revision };
+    rest.key = encode(successor(entries[entries.length - 1].keyBytes));
+  }
+}
+
+const RESULTS = { "=": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER" };
+/** For each property of a comparison: etcd's target and field, and the conversion.
+ * @type {Record<string, [string, string, (given: any) => string] | undefined>} */
+const TARGETS = {
+  value: ["VALUE", "value", encode],
+  version: ["VERSION", "version", String],
+  createRevision: ["CREATE", "create_revision", String],
+  modRevision: ["MOD", "mod_revision", String],
+  lease: ["LEASE", "lease", idOf],
+};
+
+/** @param {Comparison} comparison */
+function encodeComparison({ key, is = "=", ...rest }) {
+  const given = Object.entries(rest);
+  const known = given.length === 1 && TARGETS[given[0][0]];
+  if (!known) throw new TypeError(`a comparison needs one of ${Object.keys(TARGETS).join(", ")}`);
+  if (!RESULTS[is]) throw new TypeError(`a comparison is "=", "!=", "<" or ">", not "${is}"`);
+  const [target, field, convert] = known;
+  return { ...encodeKeys(key), result: RESULTS[is], target, [field]: convert(given[0][1]) };
+}
+
+/** @param {Operation} operation */
+function encodeOperation(operation) {
+  if ("get" in operation) return { request_range: encodeKeys(operation.get) };
+  if ("delete" in operation) return { request_delete_range: encodeKeys(operation.delete) };
+  if (!("put" in operation)) throw new TypeError("an operation needs get, put or delete");
+  return { request_put: putRequest(operation.put, operation.value, operation.lease) };
+}
+
+/**
+ * @param {Transport} transport @param {Transaction} transaction
+ * @param {{ signal?: AbortSignal, repeatable?: boolean }} options
+ * @returns {Promise<Outcome>}
+ */
+export async function txn(transport, transaction, { signal, repeatable }) {
+  const { compare = [], success = [], failure = [], ...rest } = transaction;
+  // Ignoring a misspelt `compare` would make the writes unconditional.
+  const [unknown] = Object.keys(rest);
+  if (unknown) throw new TypeError(`a transaction has compare, success and failure: ${unknown}`);
+  const request = {
+    compare: compare.map(encodeComparison),
+    success: success.map(encodeOperation),
+    failure: failure.map(encodeOperation),
+  };
+  repeatable ||= [...success, ...failure].every((operation) => "get" in operation);
+  const answer = await transport.call("/v3/kv/txn", request, { signal, repeatable });
+  return {
+    succeeded: answer.succeeded === true,
+    revision: revisionOf(answer),
+    results: (answer.responses ?? []).map((/** @type {any} */ response) => ({
+      entries: entriesOf(response.response_range),
+      deleted: Number(response.response_delete_range?.deleted ?? 0),
+    })),
+  };
+}

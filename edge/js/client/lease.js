@@ -1,0 +1,152 @@
+// Leases that renew themselves, and that report when they may have ended.
+import { Code, hasCode, LostError } from "./errors.js";
+import { backoffMs } from "./scope.js";
+
+/** @import { Scope } from "./scope.js" */
+/** @import { Transport } from "./transport.js" */
+
+/**
+ * @typedef {object} Lease
+ * @property {string} id in decimal
+ * @property {number} ttl the seconds that the store has granted
+ * @property {AbortSignal} signal aborts when the lease has ended, or may have ended
+ * @property {(options?: { signal?: AbortSignal }) => Promise<void>} revoke
+ */
+
+/** How long an abort or `close` waits for the revocation of a lease. */
+const ABANDON_MS = 1000;
+
+/** A repeated grant can leave an unused lease, which expires.
+ * @param {Transport} transport @param {number} ttl @param {AbortSignal} [signal] */
+export async function grant(transport, ttl, signal) {
+  if (!Number.isInteger(ttl) || ttl < 1) {
+    throw new RangeError(`ttl must be a positive whole number of seconds: ${ttl}`);
+  }
+  let sent = 0;
+  const onSend = () => {
+    sent = transport.clock.now();
+  };
+  const options = { signal, repeatable: true, onSend };
+  const answer = await transport.call("/v3/lease/grant", { TTL: ttl }, options);
+  return { id: String(answer.ID), ttl: Number(answer.TTL), sent };
+}
+
+/** @param {Transport} transport @param {string} id @param {AbortSignal} [signal] */
+export async function revoke(transport, id, signal) {
+  try {
+    await transport.call("/v3/lease/revoke", { ID: id }, { signal, repeatable: true });
+  } catch (error) {
+    if (!hasCode(error, Code.NotFound) || !/lease not found/.test(String(error))) throw error;
+  }
+}
+
+/** Renews one lease until its scope ends. */
+export class Session {
+  #transport;
+  #sessions;
+  #deadline = 0;
+  #cancelExpiry = () => {};
+  /** @type {Promise<void> | undefined} */
+  #abandoned;
+
+  /**
+   * @param {Transport} transport @param {{ id: string, ttl: number, sent: number }} granted
+   * @param {Set<Session>} sessions contains this one until the store was told of its end
+   */
+  constructor(transport, { id, ttl, sent }, sessions) {
+    this.#transport = transport;
+    this.#sessions = sessions.add(this);
+    this.id = id;
+    this.ttl = ttl;
+    /** @type {Scope} */
+    this.scope = transport.scope.child();
+    this.#confirm(sent, ttl);
+    this.#renew(sent).catch((error) => this.scope.end(error));
+  }
+
+  /** Throws if the lease may have ended. In a process that was suspended, the timer is late. */
+  check() {
+    if (this.#transport.clock.now() >= this.#deadline) this.#expire();
+    this.scope.throwIfEnded();
+  }
+
+  /** @param {AbortSignal} [signal] */
+  async revoke(signal) {
+    this.scope.end(new LostError(`the lease ${this.id} was given up`));
+    // `close` has revoked it.
+    if (this.#transport.scope.ended) return;
+    try {
+      await revoke(this.#transport, this.id, signal);
+    } finally {
+      this.#sessions.delete(this);
+    }
+  }
+
+  /** Revokes the lease, and waits only briefly for that: without renewals it expires too.
+   * @param {unknown} reason @returns {Promise<void>} */
+  abandon(reason) {
+    this.scope.end(reason);
+    if (!this.#abandoned) {
+      const wait = this.#transport.scope.child();
+      const ends = [this.revoke(), wait.sleep(ABANDON_MS)];
+      const done = () => wait.end();
+      this.#abandoned = Promise.race(ends).then(done, done);
+    }
+    return this.#abandoned;
+  }
+
+  #expire() {
+    const text = `the lease ${this.id} may have expired: no renewal was confirmed in time`;
+    void this.abandon(new LostError(text));
+  }
+
+  /** The store counts from the arrival of the request, which is not before its sending.
+   * @param {number} sent @param {number} ttl */
+  #confirm(sent, ttl) {
+    this.#deadline = sent + ttl * 1000;
+    this.#cancelExpiry();
+    const rest = Math.min(this.#deadline - this.#transport.clock.now(), ttl * 1000);
+    this.#cancelExpiry = this.scope.after(rest, () => this.#expire());
+  }
+
+  /** @param {number} sent when the last request was sent */
+  async #renew(sent) {
+    const { clock } = this.#transport;
+    const third = (this.ttl * 1000) / 3;
+    const options = {
+      signal: this.scope.signal,
+      repeatable: true,
+      // Leaves time for another endpoint.
+      timeoutMs: Math.min(this.#transport.timeoutMs, third),
+      onSend: () => {
+        sent = clock.now();
+      },
+    };
+    for (let failures = 0; ; ) {
+      const due = Math.ceil(Math.min(sent + third - clock.now(), third));
+      await this.scope.sleep(failures > 0 ? Math.min(backoffMs(failures), third / 2) : due);
+      this.check();
+      const answer = await this.#transport
+        .call("/v3/lease/keepalive", { ID: this.id }, options)
+        .catch(() => undefined);
+      this.check();
+      failures = answer?.result ? 0 : failures + 1;
+      if (failures > 0) continue;
+      const ttl = Number(answer.result.TTL ?? 0);
+      if (ttl <= 0) {
+        this.#sessions.delete(this);
+        throw new LostError(`the lease ${this.id} has expired or was revoked`);
+      }
+      this.#confirm(sent, ttl);
+    }
+  }
+}
+
+/** @param {Session} session @returns {Lease & AsyncDisposable} */
+export const leaseOf = (session) => ({
+  id: session.id,
+  ttl: session.ttl,
+  signal: session.scope.signal,
+  revoke: ({ signal } = {}) => session.revoke(signal),
+  [Symbol.asyncDispose]: () => session.revoke(),
+});
