@@ -130,7 +130,14 @@ export class Transport {
     // A scope that ends without a reason has read its response, and has nothing to abort.
     scope.onEnd(() => scope.reason === undefined || controller.abort());
     const sent = this.fetcher ? this.fetcher.fetch(new Request(url, init)) : fetch(url, init);
-    return scope.race(Promise.resolve(sent));
+    const response = Promise.resolve(sent);
+    try {
+      return await scope.race(response);
+    } catch (error) {
+      // An object with `fetch` may ignore the signal, and answer later.
+      response.then(({ body }) => body?.cancel()).catch(() => {});
+      throw error;
+    }
   }
 
   /**
