@@ -1,0 +1,36 @@
+//! The npm package's client, in Node, workerd and Chromium, with each kind of store.
+//!
+//! The tests are in `tests/client`; `run.mjs` lists the variables that they need.
+
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::edge::EdgeStore;
+
+/// A WebSocket's protocol cannot contain `/` or `=`, so the client must encode them.
+const SECRET: &str = "open/sesame==";
+
+#[tokio::test]
+#[ignore = "needs workerd, Chromium and etcd: cargo xtask test edge"]
+async fn the_packed_client_passes_its_tests_in_each_runtime_with_each_store() -> Result<()> {
+    let edge = EdgeStore::start(1, SECRET).await?;
+    let native = Cluster::start(Kind::Coracle, 1)?;
+    let etcd = Cluster::start(Kind::Etcd, 1)?;
+    let stores = [
+        format!("http://{},{SECRET}", edge.address()),
+        format!("http://{}", native.client_address(0)),
+        format!("http://{}", etcd.client_address(0)),
+    ];
+    let mut node = Command::new("node");
+    let output = node.arg("client/run.mjs").args(&stores).output().context("cannot start node")?;
+    ensure!(
+        output.status.success(),
+        "the edge, the native member and etcd are {stores:?}\n{}\n{}\n{}\n{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr),
+        edge.said(),
+        native.log_tails()
+    );
+    Ok(())
+}
