@@ -177,6 +177,15 @@ impl Code {
 }
 
 impl Error {
+    /// The reason for ending a watcher whose next response would need too much memory.
+    pub(crate) fn revision_too_large(revision: i64) -> Error {
+        let text = format!(
+            "etcdserver: the events of revision {revision} need more memory than this server has; \
+             read the keys again, and watch from there"
+        );
+        Error::Other(Code::ResourceExhausted, text)
+    }
+
     /// The error for a response that was ended to free memory or space on the disk.
     pub(crate) fn read_too_slowly() -> Error {
         let text = "etcdserver: the response was ended because the client read it too slowly, and \

@@ -67,6 +67,8 @@ pub const WATCH_BATCH_REVISIONS: usize = 1_000;
 pub const SNAPSHOT_CHUNK_BYTES: usize = 32 * 1024;
 /// One chunk of a raft snapshot between members, in bytes.
 pub const PEER_SNAPSHOT_CHUNK_BYTES: usize = 1024 * 1024;
+/// The newest entries of the log that stay in memory, in bytes.
+pub const LOG_CACHE_BYTES: usize = 12 * 1024 * 1024;
 /// Entries in one message to a follower.
 pub const PAYLOAD_ENTRIES: u64 = 1_024;
 /// The size in bytes up to which the log is kept for a member that catches up after a snapshot,

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use coracle_core::error::{Code, Error};
-use coracle_gateway::Method;
 use coracle_gateway::metrics::{ClientVersions, Counters, Rpc};
+use coracle_gateway::{Method, ReplyWriter};
 
 /// The counters of all RPCs, by path.
 pub(crate) struct Calls {
@@ -30,7 +31,7 @@ impl Calls {
         self.client_versions.count(version, method.kind() == "unary");
         let counters = &self.counters[method.rpc()];
         counters.started.fetch_add(1, Ordering::Relaxed);
-        Call { method, counters, has_ended: false }
+        Call { method, counters, writer: Mutex::new((method.reply_writer(), 0)), has_ended: false }
     }
 
     pub(crate) fn rpcs(&self) -> Vec<Rpc<'_>> {
@@ -48,6 +49,8 @@ impl Calls {
 pub(crate) struct Call<'a> {
     pub(crate) method: &'static Method,
     counters: &'a Counters,
+    /// With the encoded length of the current reply so far.
+    writer: Mutex<(ReplyWriter, usize)>,
     has_ended: bool,
 }
 
@@ -66,12 +69,20 @@ impl Call<'_> {
         self.counters.receive_failures.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Converts an encoded reply to JSON, and counts it.
-    pub(crate) fn write(&self, reply: &[u8]) -> Result<String, Error> {
-        let json = self.method.reply(reply);
-        let json = json.map_err(|error| Error::Other(Code::Internal, error.to_string()))?;
-        self.counters.count_sent(reply.len());
-        Ok(json)
+    /// Converts the next piece of an encoded reply to JSON, and counts the reply at its end. In a
+    /// stream, each reply is a line.
+    pub(crate) fn write(&self, piece: impl Into<Bytes>, is_last: bool) -> Result<String, Error> {
+        let piece = piece.into();
+        let (writer, length) = &mut *self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        *length += piece.len();
+        if is_last {
+            self.counters.count_sent(std::mem::take(length));
+        }
+        let json = match self.method.server_streams() {
+            true => writer.write_line(piece, is_last),
+            false => writer.write(piece, is_last),
+        };
+        json.map_err(|error| Error::Other(Code::Internal, error.to_string()))
     }
 
     pub(crate) fn ended(mut self, result: &Result<(), Error>) {

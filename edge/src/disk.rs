@@ -1,9 +1,9 @@
 //! The member's files as pages in rows of a database.
 //!
-//! Writes to a file change pages in memory. [`PageDisk::commit`] writes each changed page once; the
-//! caller must run it in one transaction. A page that was never written, or contains only zeroes,
-//! has no row, and zeroes at the end of a page are not stored. So the space that the log allocates
-//! in advance costs nothing.
+//! Writes to a file change pages in memory. [`PageDisk::commit`] writes each changed page once,
+//! unless there are many; the writes and the commit must be in one transaction. A page that
+//! was never written, or contains only zeroes, has no row, and zeroes at the end of a page are not
+//! stored. So the space that the log allocates in advance costs nothing.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coracle_core::platform::{Disk, File};
 
-use crate::restore::{is_staged, surviving};
+use crate::restore::{is_complete, is_staged, surviving};
 
 /// The size of a page in bytes, which is also that of the state's database.
 pub const PAGE_BYTES: usize = 4096;
@@ -23,7 +23,9 @@ const PAGES_PER_FILE: u64 = 1 << 24;
 const MAX_FILES: u64 = 1 << 28;
 /// How many unchanged pages are kept in memory. They serve the end of the log, and the small reads
 /// of a start.
-const MAX_KEPT: usize = 256;
+const MAX_KEPT: usize = 128;
+/// With more changed pages than this, they are written before the end of the step.
+const MAX_CHANGED: usize = 128;
 
 type Page = Box<[u8; PAGE_BYTES]>;
 
@@ -46,6 +48,18 @@ pub trait Rows: Send + Sync + 'static {
     fn write_file(&self, file: &FileRow);
 
     fn remove_file(&self, name: &str);
+
+    /// Reads a note: a row with a name, beside the files.
+    fn read_note(&self, name: &str) -> Option<Vec<u8>>;
+
+    /// Writes or replaces a note.
+    fn write_note(&self, name: &str, data: &[u8]);
+
+    /// The names of the notes that begin with `prefix`.
+    fn note_names(&self, prefix: &str) -> Vec<String>;
+
+    /// Removes the notes that begin with `prefix`.
+    fn remove_notes(&self, prefix: &str);
 }
 
 /// The record of a file in the database.
@@ -106,6 +120,9 @@ impl State {
 
     fn page_to_change(&mut self, rows: &dyn Rows, id: u64) -> &mut [u8; PAGE_BYTES] {
         if !self.changed.contains_key(&id) {
+            if self.changed.len() >= MAX_CHANGED {
+                self.write_pages(rows);
+            }
             let page = self.kept.remove(&id).unwrap_or_else(|| self.read(rows, id));
             self.changed.insert(id, page);
         }
@@ -127,6 +144,19 @@ impl State {
         self.kept.insert(id, page);
     }
 
+    fn write_pages(&mut self, rows: &dyn Rows) {
+        for ids in std::mem::take(&mut self.removed) {
+            rows.remove_pages(ids);
+        }
+        for (id, page) in std::mem::take(&mut self.changed) {
+            match page.iter().rposition(|byte| *byte != 0) {
+                Some(last) => rows.write_page(id, &page[..=last]),
+                None => rows.remove_pages(id..id + 1),
+            }
+            self.keep(id, page);
+        }
+    }
+
     fn remove(&mut self, ids: Range<u64>) {
         for pages in [&mut self.changed, &mut self.kept] {
             let mut behind = pages.split_off(&ids.start);
@@ -141,6 +171,10 @@ impl PageDisk {
     pub fn open(rows: Box<dyn Rows>) -> PageDisk {
         let found = rows.files();
         let names: Vec<String> = found.iter().map(|file| file.name.clone()).collect();
+        if is_complete(&found) {
+            // They describe the state that the restoration has replaced.
+            rows.remove_notes("");
+        }
         let mut files = surviving(found);
         files.sort_by_key(|file| file.number);
         let shared = Arc::new(Shared { rows, state: Mutex::default() });
@@ -171,19 +205,15 @@ impl PageDisk {
         self.0.lock().files.keys().cloned().collect()
     }
 
+    /// The database, for its notes.
+    pub(crate) fn rows(&self) -> &dyn Rows {
+        &*self.0.rows
+    }
+
     /// Writes all changes since the last call.
     pub fn commit(&self) {
         let (rows, mut state) = (&*self.0.rows, self.0.lock());
-        for ids in std::mem::take(&mut state.removed) {
-            rows.remove_pages(ids);
-        }
-        for (id, page) in std::mem::take(&mut state.changed) {
-            match page.iter().rposition(|byte| *byte != 0) {
-                Some(last) => rows.write_page(id, &page[..=last]),
-                None => rows.remove_pages(id..id + 1),
-            }
-            state.keep(id, page);
-        }
+        state.write_pages(rows);
         let mut names = std::mem::take(&mut state.renamed);
         names.sort_unstable();
         names.dedup();

@@ -1,45 +1,25 @@
-//! Handles HTTP requests: checks access, serves a member's pages, and etcd's JSON gateway.
+//! Handles HTTP requests: a member's pages, and etcd's JSON gateway.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::AuthUserListRequest;
 use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
-use coracle_core::limits::{GRPC_OVERHEAD_BYTES, MAX_REQUEST_BYTES};
 use coracle_core::node::ETCD_VERSION;
 use coracle_core::platform::step::StepRuntime;
 use coracle_gateway::metrics::{self, Page, Time};
 use coracle_gateway::pages::{JSON, Query, content, not_found, only_get, version_of};
-use coracle_gateway::{
-    ErrorForm, Reader, error_reply, health, http_status, openapi, parse_timeout,
-};
-use futures_channel::mpsc;
-use futures_util::StreamExt;
+use coracle_gateway::{ErrorForm, error_reply, health, http_status, openapi, parse_timeout};
 use http::header::WWW_AUTHENTICATE;
 use http::{HeaderValue, Method, Response, StatusCode};
 use openraft_rt::AsyncRuntime;
-use subtle::ConstantTimeEq;
 
-use crate::calls::Call;
+use crate::body::Body;
 use crate::member::{Context, EdgeNode, Last};
 use crate::outbox::Reply;
-use crate::{restore, rpc, streams};
-
-/// The largest message, in bytes.
-const MESSAGE_MAX: usize = MAX_REQUEST_BYTES + GRPC_OVERHEAD_BYTES;
-/// The maximum size of a message in JSON, as a multiple of its size: base64 needs a third more, and
-/// the names need space too.
-const JSON_PER_MESSAGE: usize = 2;
-/// The RPCs that can make the store larger.
-const GROWING: [&str; 3] =
-    ["/etcdserverpb.KV/Put", "/etcdserverpb.KV/Txn", "/etcdserverpb.Lease/LeaseGrant"];
-/// Above this amount of memory in bytes, the store rejects requests that make it larger. An object
-/// has 128 MB, including JavaScript's own, and the platform ends it without an error when it needs
-/// more.
-const MEMORY_MAX: u64 = 100 * 1024 * 1024;
+use crate::{access, ranges, restore, rpc, streams};
 
 /// The head of a request.
 #[derive(Clone, Debug, Default, serde::Deserialize)]
@@ -62,69 +42,113 @@ pub struct Head {
     pub client_version: Option<String>,
     /// Whether the call must end when the member has no leader.
     pub needs_leader: bool,
+    pub is_socket: bool,
+    /// For a socket that was open when the object last ended: the state of its stream.
+    pub saved: Option<Vec<u8>>,
 }
 
 impl Head {
     /// The token, with or without `Bearer`.
-    fn token(&self) -> Option<&str> {
+    pub(crate) fn token(&self) -> Option<&str> {
         let token = self.token.as_deref()?;
         Some(token.strip_prefix("Bearer ").unwrap_or(token))
-    }
-
-    fn caller(&self) -> Caller {
-        self.token().map_or_else(Caller::anonymous, Caller::with_token)
     }
 }
 
 /// Answers one request.
-pub(crate) async fn serve(context: Arc<Context>, head: Head, body: Body, reply: Reply) {
-    let Ok(node) = context.node.clone().await else {
-        return reply.whole(error(&Error::Stopped));
-    };
+pub(crate) async fn serve(context: Arc<Context>, head: Head, body: Body, mut reply: Reply) {
+    if let Err(refusal) = route(&context, &head, body, &mut reply).await {
+        reply.fail(error(&refusal));
+    }
+}
+
+async fn route(
+    context: &Context,
+    head: &Head,
+    mut body: Body,
+    reply: &mut Reply,
+) -> Result<(), Error> {
     let path = match head.path.strip_prefix("/v3beta/") {
         // Earlier releases of etcd used these paths.
         Some(rest) => format!("/v3/{rest}"),
         None => head.path.clone(),
     };
-    if let Some(page) = open_page(&context, &node, &head, &path).await {
-        return reply.whole(page);
+    if let Some(page) = open_page(context, head, &path).await? {
+        reply.whole(page);
+        return Ok(());
     }
-    if let Err(refusal) = check_access(&context, &node, &head) {
-        return reply.whole(error(&refusal));
+    let access::Admitted { by, has_credentials } = access::check(context, head, &path).await?;
+    if has_credentials {
+        body.allow_large(context.memory.requests.clone());
     }
+    let node = context.node().await?;
     match path.as_str() {
-        "/metrics" => reply.whole(metrics_page(&context, &node)),
-        "/restore" => match take_snapshot(&context, &node, &head, body).await {
-            Ok(()) => {
-                reply.whole(content(JSON, "{}"));
-                context.replace_after(Last::Answer(reply.call));
-            }
-            Err(refusal) => reply.whole(error(&refusal)),
-        },
-        _ if path.starts_with("/v3/") => gateway(&context, &node, &head, &path, body, &reply).await,
+        "/metrics" => reply.whole(metrics_page(context, &node)),
+        "/restore" => {
+            only_post(head)?;
+            // With authentication, this needs the role root.
+            node.user_list(&by, AuthUserListRequest {}).await?;
+            restore::restore(context, body).await?;
+            reply.whole(content(JSON, "{}"));
+            context.replace_after(Last::Answer(reply.call));
+        }
+        _ if path.starts_with("/v3/") => {
+            let request = Request { context, node: &node, head, by };
+            return gateway(request, &path, body, reply).await;
+        }
         _ => reply.whole(not_found()),
     }
+    Ok(())
+}
+
+/// An admitted request.
+pub(crate) struct Request<'a> {
+    pub(crate) context: &'a Context,
+    pub(crate) node: &'a Arc<EdgeNode>,
+    pub(crate) head: &'a Head,
+    pub(crate) by: Caller,
 }
 
 /// The pages that need no secret, because they contain no data of the store.
 async fn open_page(
     context: &Context,
-    node: &EdgeNode,
     head: &Head,
     path: &str,
-) -> Option<Response<Bytes>> {
+) -> Result<Option<Response<Bytes>>, Error> {
     // An invalid method is rejected like every other that the pages do not support.
     let method = Method::from_bytes(head.method.as_bytes()).unwrap_or(Method::TRACE);
-    match path {
-        "/version" => Some(only_get(&method, || content(JSON, version_of(node)))),
-        "/openapi.json" => {
-            Some(only_get(&method, || content(JSON, openapi::document(ETCD_VERSION))))
-        }
-        _ if health::knows(path) => {
-            Some(health::page(node, &context.health, &method, path, &Query(&head.query)).await)
-        }
-        _ => None,
+    if path == "/openapi.json" {
+        return Ok(Some(only_get(&method, || content(JSON, openapi::document(ETCD_VERSION)))));
     }
+    if path != "/version" && !health::knows(path) {
+        return Ok(None);
+    }
+    if let Some(summary) = context.summary() {
+        // A start would read and write rows, so a monitor does not cause one.
+        let is_plain = method == Method::GET && head.query.is_empty() && summary.is_healthy;
+        match (path, summary.version) {
+            ("/health", _) if is_plain => return Ok(Some(health::health_response(None))),
+            ("/livez" | "/readyz", _) if is_plain => {
+                return Ok(Some(health::passed("")));
+            }
+            ("/version", Some(version)) => {
+                return Ok(Some(only_get(&method, || content(JSON, version))));
+            }
+            // The start would create a store.
+            (_, None) => access::check_secret(&context.settings.secret, head)?,
+            _ => {}
+        }
+    }
+    let (node, query) = (context.node().await?, Query(&head.query));
+    if path == "/version" {
+        return Ok(Some(only_get(&method, || content(JSON, version_of(&node)))));
+    }
+    let page = health::page(&node, &context.health, &method, path, &query).await;
+    let counts_space = path == "/health" && query.all("exclude").all(|name| name != "NOSPACE");
+    Ok(Some(match counts_space && page.status().is_success() && context.memory.is_full(&node) {
+        true => health::health_response(Some("ALARM NOSPACE")),
+        false => page,
+    }))
 }
 
 fn metrics_page(context: &Context, node: &EdgeNode) -> Response<Bytes> {
@@ -139,8 +163,10 @@ fn metrics_page(context: &Context, node: &EdgeNode) -> Response<Bytes> {
         scrapes: &context.calls.scrapes,
     };
     metrics::write(&mut page, &sources);
-    let memory = (context.memory)();
+    let memory = (context.memory.gauge.size)() as u64;
     page.gauge("process_resident_memory_bytes", memory, "Memory of the member's module in bytes.");
+    let live = (context.memory.gauge.live)() as u64;
+    page.gauge("coracle_memory_live_bytes", live, "The part of that memory that is in use.");
     let start = context.began_millis / 1000;
     page.gauge("process_start_time_seconds", start, "Start, in Unix seconds.");
     metrics::answer(page)
@@ -150,96 +176,44 @@ fn other(code: Code, text: &str) -> Error {
     Error::Other(code, text.to_owned())
 }
 
-/// Checks the secret, which clients must send while authentication is disabled. Without a secret,
-/// only programs on this machine have access, because an address at the edge is public. They must
-/// use a local host name, and must not be pages of another site.
-fn check_access(context: &Context, node: &EdgeNode, head: &Head) -> Result<(), Error> {
-    if node.auth_enabled() {
-        return Ok(());
+fn only_post(head: &Head) -> Result<(), Error> {
+    match head.method.as_str() {
+        "POST" => Ok(()),
+        _ => Err(other(Code::Unimplemented, "Method Not Allowed")),
     }
-    let secret = &context.settings.secret;
-    if secret.is_empty() {
-        let is_here = ["localhost", "127.0.0.1", "[::1]"].contains(&head.host.as_str());
-        return match is_here && head.origin.is_none() {
-            true => Ok(()),
-            false => Err(other(
-                Code::Unauthenticated,
-                "this store has neither users nor a secret, so it serves only programs on its own \
-                 machine: set CORACLE_SECRET",
-            )),
-        };
-    }
-    let given = head.token().unwrap_or_default();
-    match bool::from(given.as_bytes().ct_eq(secret.as_bytes())) {
-        true => Ok(()),
-        false => Err(other(
-            Code::Unauthenticated,
-            "the store's secret is expected in the header Authorization",
-        )),
-    }
-}
-
-/// Restores the snapshot in the request's body. With authentication, the caller needs the role
-/// root.
-async fn take_snapshot(
-    context: &Context,
-    node: &EdgeNode,
-    head: &Head,
-    body: Body,
-) -> Result<(), Error> {
-    if head.method != "POST" {
-        return Err(other(Code::Unimplemented, "Method Not Allowed"));
-    }
-    node.user_list(&head.caller(), AuthUserListRequest {}).await?;
-    restore::restore(context, body).await
 }
 
 /// Handles a request at a path of the gateway.
 async fn gateway(
-    context: &Context,
-    node: &Arc<EdgeNode>,
-    head: &Head,
+    request: Request<'_>,
     path: &str,
     mut body: Body,
-    reply: &Reply,
-) {
-    let refuse = |refusal: &Error| reply.whole(error(refusal));
-    let Some(method) = coracle_gateway::find(path) else {
-        return refuse(&other(Code::NotFound, "Not Found"));
-    };
-    if head.method != "POST" {
-        return refuse(&other(Code::Unimplemented, "Method Not Allowed"));
-    }
-    let timeout = match timeout(head) {
-        Ok(timeout) => timeout,
-        Err(refusal) => return refuse(&refusal),
-    };
+    reply: &mut Reply,
+) -> Result<(), Error> {
+    let Request { context, node, head, .. } = request;
+    let method = coracle_gateway::find(path).ok_or_else(|| other(Code::NotFound, "Not Found"))?;
+    only_post(head)?;
+    let timeout = timeout(head)?;
     let call = context.calls.begin(method, head.client_version.as_deref());
-    let by = head.caller();
-    let result = if GROWING.contains(&method.rpc()) && (context.memory)() > MEMORY_MAX {
-        let text = "the store has no memory left for more keys: delete some, and compact";
-        Err(other(Code::ResourceExhausted, text))
-    } else if method.server_streams() {
-        let ended = streams::serve(node, by, head.needs_leader, timeout, &call, body, reply).await;
-        return call.ended(&ended);
-    } else {
-        let answer = async {
-            let request = body.next(&call).await?.unwrap_or_default();
-            call.write(&rpc::unary(node, &by, method.rpc(), request).await?)
-        };
-        within(timeout, answer).await
-    };
-    let ended = match result {
-        Ok(json) => {
-            reply.whole(content(JSON, json));
-            Ok(())
+    if method.server_streams() {
+        let ended = streams::serve(&request, timeout, &call, body, reply).await;
+        call.ended(&ended);
+        return Ok(());
+    }
+    let answer = async {
+        let message = body.next(&call).await?.unwrap_or_default();
+        let hold = context.memory.admit(node, method.name(), &message).await?;
+        if ranges::METHODS.contains(&method.name()) {
+            return ranges::answer(&request, &call, message, (body, hold), reply).await;
         }
-        Err(refusal) => {
-            refuse(&refusal);
-            Err(refusal)
-        }
+        // A lock may wait for long, and takes no memory meanwhile.
+        let _held = (method.name() == "Put").then_some((body, hold));
+        let encoded = rpc::unary(node, &request.by, method.rpc(), message).await?;
+        reply.json(call.write(encoded, true)?, true).await
     };
+    let ended = within(timeout, answer).await;
     call.ended(&ended);
+    ended
 }
 
 /// The time limit that the client set, if any.
@@ -273,64 +247,4 @@ fn error(error: &Error) -> Response<Bytes> {
         response.headers_mut().insert(WWW_AUTHENTICATE, text);
     }
     response
-}
-
-/// A request's body, which may not have arrived completely.
-pub(crate) struct Body {
-    pieces: mpsc::UnboundedReceiver<Bytes>,
-    /// How many bytes have arrived and were not read yet.
-    unread: Arc<AtomicUsize>,
-    reader: Reader,
-    ended: bool,
-}
-
-impl Body {
-    pub(crate) fn new(pieces: mpsc::UnboundedReceiver<Bytes>, unread: Arc<AtomicUsize>) -> Body {
-        Body { pieces, unread, reader: Reader::default(), ended: false }
-    }
-
-    /// The next piece of the body, or `None` at its end.
-    pub(crate) async fn next_piece(&mut self) -> Option<Bytes> {
-        let piece = self.pieces.next().await?;
-        self.unread.fetch_sub(piece.len(), Ordering::Relaxed);
-        Some(piece)
-    }
-
-    /// The next encoded request of `call`; `None` at the end of the body.
-    pub(crate) async fn next(&mut self, call: &Call<'_>) -> Result<Option<Bytes>, Error> {
-        let next = self.read(call).await;
-        if next.is_err() {
-            call.receive_failed();
-        }
-        next
-    }
-
-    async fn read(&mut self, call: &Call<'_>) -> Result<Option<Bytes>, Error> {
-        let json = loop {
-            if let Some(value) = self.reader.take() {
-                break value;
-            }
-            if self.ended {
-                match self.reader.rest() {
-                    Some(rest) => break rest,
-                    None => return Ok(None),
-                }
-            }
-            match self.next_piece().await {
-                Some(piece) => {
-                    let pushed = self.reader.push(&piece, JSON_PER_MESSAGE * MESSAGE_MAX);
-                    pushed.map_err(|text| Error::Other(Code::ResourceExhausted, text))?;
-                }
-                None => self.ended = true,
-            }
-        };
-        let request = call.read(&json)?;
-        if request.len() > MESSAGE_MAX {
-            let length = request.len();
-            let text =
-                format!("grpc: received message larger than max ({length} vs. {MESSAGE_MAX})");
-            return Err(Error::Other(Code::ResourceExhausted, text));
-        }
-        Ok(Some(request))
-    }
 }

@@ -2,7 +2,7 @@
 //!
 //! A Durable Object is a JavaScript object that exists only once in the world, with its own SQLite
 //! database. It has no threads, sockets or files, and the platform may remove it from memory
-//! between two requests. `js/worker.js` passes requests to the module and sends its answers:
+//! between two requests. `js/runner.js` passes requests to the module and sends its answers:
 //!
 //! ```text
 //! fetch ──ask, body──► Member ── step: all requests that have arrived ──► outputs ──► answer
@@ -18,28 +18,40 @@
 //! |---|---|
 //! | [`member`] | the member, as a function of its inputs and the time |
 //! | `outbox` | outputs: answers, and messages to other members |
-//! | `http` | HTTP requests: access, pages, the gateway |
-//! | `rpc`, `streams` | etcd's RPCs as methods of the node |
+//! | `http`, `access`, `body` | HTTP requests: routes, who may send them, and their bodies |
+//! | `rpc`, `streams`, `ranges` | etcd's RPCs as methods of the node |
+//! | `memory`, `budget` | which requests fit into the memory, and which wait for it |
+//! | `notes`, `sleep` | what outlives the object besides the files, and when it may end |
+//! | `compaction` | automatic compaction |
 //! | `calls` | counters of calls |
 //! | [`disk`] | the member's files as pages in rows |
 //! | `platform`, `peers` | the node's platform: clock, random numbers, passwords, other members |
 //! | `restore` | replaces the data with a snapshot |
 //! | `object` | the interface to JavaScript |
 
+mod access;
+mod body;
+mod budget;
 mod calls;
+mod compaction;
 pub mod disk;
 mod http;
 pub mod member;
+mod memory;
+mod notes;
 #[cfg(target_arch = "wasm32")]
 mod object;
 mod outbox;
 mod peers;
 mod platform;
+mod ranges;
 mod restore;
 mod rpc;
+mod sleep;
 mod streams;
 #[cfg(test)]
 mod tests;
 
 pub use http::Head;
+pub use memory::Gauge;
 pub use outbox::{Answer, CallId, Output};

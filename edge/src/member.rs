@@ -1,27 +1,37 @@
 //! The member of an object, as a function of its inputs and the time.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_core::cluster::MemberIdentity;
+use coracle_core::error::Error;
 use coracle_core::node::{Limits, Node, NodeConfig, StopReason};
+use coracle_core::platform::Disk;
 use coracle_core::platform::step::{Executor, Tag};
 use coracle_core::wal::WalOptions;
 use coracle_gateway::health::HealthCounters;
 use futures_channel::{mpsc, oneshot};
 use futures_util::FutureExt;
 use futures_util::future::{AbortHandle, Abortable, Shared};
+use prost::Message;
 
+use crate::body::{Body, Flow};
 use crate::calls::Calls;
+use crate::compaction;
+pub use crate::compaction::Retention;
 use crate::disk::{PageDisk, Rows};
-use crate::http::{self, Body, Head};
+use crate::http::{self, Head};
+use crate::memory::{Gauge, Memory, Plan};
+use crate::notes::{self, Notes, Summary};
 use crate::outbox::{CallId, Outbox, Output, Reply};
 use crate::peers::{self, Peers, peer_url};
 use crate::platform::{Edge, random};
 use crate::restore::Present;
+use crate::sleep::Sleep;
+use crate::streams::{self, SharedStream};
 
 /// The node of a member at the edge.
 pub(crate) type EdgeNode = Node<Edge>;
@@ -30,14 +40,14 @@ pub(crate) type EdgeNode = Node<Edge>;
 pub(crate) const TAG: Tag = 1;
 
 /// Small files, because a start reads the files that are still needed.
-const WAL: WalOptions = WalOptions { segment_bytes: 1024 * 1024, preallocate_bytes: 64 * 1024 };
+const WAL: WalOptions = WalOptions { segment_bytes: 256 * 1024, preallocate_bytes: 64 * 1024 };
 /// All values stay in one file, because each further file adds a written row to each flush.
-pub(crate) const LARGE_VALUE_BYTES: usize = usize::MAX;
+const LARGE_VALUE_BYTES: usize = usize::MAX;
 /// Log entries between two snapshots, and entries that remain for members that lag behind.
 const SNAPSHOT_ENTRIES: u64 = 2_000;
 const CATCHUP_ENTRIES: u64 = 500;
-/// The page cache of the state's database in bytes. An object has only 128 MB.
-const CACHE_BYTES: usize = 8 * 1024 * 1024;
+/// How long a token lives after its last use; etcd's default.
+pub(crate) const TOKEN_TTL: Duration = Duration::from_secs(300);
 /// The time between two writes of the state. Each write changes about twelve rows, which cost
 /// money. The log contains the changes meanwhile.
 const STATE_INTERVAL: Duration = Duration::from_secs(2);
@@ -46,6 +56,9 @@ const QUIET_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(450);
 /// Long, because messages between objects are requests, which cost money.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
+/// openraft pauses this long between two writes. The host's clock has milliseconds, and stands
+/// still in the store for tests, so a step does not wait for it.
+const PAUSE: Duration = Duration::from_micros(1);
 /// How often the members measure the round-trip time between them.
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -60,6 +73,10 @@ pub struct Settings {
     /// The secret that clients must send while authentication is disabled. If it is empty, only
     /// programs on this machine have access.
     pub secret: String,
+    /// Whether the store has a name. A caller then needs the secret to create it.
+    pub is_named: bool,
+    /// Without it, the store is not compacted automatically.
+    pub retention: Option<Retention>,
 }
 
 /// A member and its open requests.
@@ -69,22 +86,30 @@ pub struct Member {
     context: Arc<Context>,
     calls: BTreeMap<CallId, Call>,
     stopped: Arc<Mutex<Option<String>>>,
+    notes: Notes,
+    sleep: Sleep,
+    is_asleep: bool,
+    /// Whether a request has arrived since the last step.
+    is_asked: bool,
 }
 
 /// The data that all requests share.
 pub(crate) struct Context {
     pub(crate) settings: Settings,
     /// Resolves when the node can serve requests.
-    pub(crate) node: Shared<oneshot::Receiver<Arc<EdgeNode>>>,
+    node: Shared<oneshot::Receiver<Arc<EdgeNode>>>,
+    /// Until the node is needed: what starts it, and what is known without it.
+    unstarted: Mutex<Option<(oneshot::Sender<()>, Option<Summary>)>>,
+    /// The streams on sockets that the member may sleep with.
+    streams: Mutex<BTreeMap<CallId, SharedStream>>,
     pub(crate) disk: Arc<PageDisk>,
     pub(crate) peers: Peers,
     pub(crate) health: HealthCounters,
     pub(crate) calls: Calls,
     /// The time at which the member started.
     pub(crate) began_millis: u64,
-    /// The memory that the member uses, in bytes, as far as the host can measure it.
-    pub(crate) memory: fn() -> u64,
-    executor: Executor,
+    pub(crate) memory: Memory,
+    pub(crate) executor: Executor,
     restoration: Mutex<Option<Present>>,
     /// Set when a snapshot was restored, so that the member must be restarted. Its later outputs
     /// are based on the replaced data, and are dropped.
@@ -107,7 +132,38 @@ impl Last {
     }
 }
 
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
 impl Context {
+    /// Starts the node if necessary, and waits until it can serve requests.
+    pub(crate) async fn node(&self) -> Result<Arc<EdgeNode>, Error> {
+        self.start();
+        self.node.clone().await.map_err(|_| Error::Stopped)
+    }
+
+    fn start(&self) {
+        if let Some((start, _)) = lock(&self.unstarted).take() {
+            // Fails if the member is being dropped.
+            let _ = start.send(());
+        }
+    }
+
+    /// What is known about a node that has not started.
+    pub(crate) fn summary(&self) -> Option<Summary> {
+        lock(&self.unstarted).as_ref()?.1.clone()
+    }
+
+    pub(crate) fn register_stream(&self, call: CallId) -> SharedStream {
+        lock(&self.streams).entry(call).or_default().clone()
+    }
+
+    /// Converts the member's time to Unix milliseconds, rounded up.
+    pub(crate) fn unix_millis(&self, time: Duration) -> u64 {
+        self.began_millis + time.as_micros().div_ceil(1000) as u64
+    }
+
     /// The numbers of the other members.
     pub(crate) fn others(&self) -> impl Iterator<Item = u32> + use<> {
         let own = self.settings.number;
@@ -120,7 +176,7 @@ impl Context {
     }
 
     pub(crate) fn restoration(&self) -> MutexGuard<'_, Option<Present>> {
-        self.restoration.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.restoration)
     }
 
     pub(crate) fn replace_after(&self, last: Last) {
@@ -131,86 +187,97 @@ impl Context {
 
 struct Call {
     body: mpsc::UnboundedSender<Bytes>,
-    /// Bytes of the body that were not read yet.
-    unread: Arc<AtomicUsize>,
+    flow: Arc<Flow>,
     abort: AbortHandle,
 }
 
 impl Member {
-    /// Starts the member whose files are in `rows`. `now_millis` is the wall-clock time.
-    pub fn new(
-        rows: Box<dyn Rows>,
-        settings: Settings,
-        now_millis: u64,
-        memory: fn() -> u64,
-    ) -> Member {
+    /// Opens the member whose files are in `rows`. `now_millis` is the wall-clock time. Its node
+    /// starts when a request needs it, or by [`Member::start`].
+    pub fn new(rows: Box<dyn Rows>, settings: Settings, now_millis: u64, gauge: Gauge) -> Member {
         let executor = Executor::new(random());
         let disk = Arc::new(PageDisk::open(rows));
         let outbox = Outbox::default();
         let (own, identity) = oneshot::channel();
         let peers = Peers::new(outbox.clone(), identity);
-        let edge = Edge {
-            executor: executor.clone(),
-            disk: disk.clone(),
-            peers: peers.clone(),
-            began_millis: now_millis,
-        };
-        let (started, node) = oneshot::channel();
-        let (stopped, config) = (Arc::new(Mutex::new(None)), config(&settings));
+        let (stored, is_blank) =
+            (Summary::read(disk.rows()), disk.list().is_ok_and(|it| it.is_empty()));
+        let summary =
+            if is_blank && settings.is_named { Some(Summary::BLANK) } else { stored.clone() };
+        let ((start, wanted), (started, node)) = (oneshot::channel(), oneshot::channel());
         let context = Arc::new(Context {
+            memory: Memory::new(gauge, settings.members),
             settings,
             node: node.shared(),
+            unstarted: Mutex::new(Some((start, summary))),
+            streams: Mutex::default(),
             disk,
             peers,
             health: HealthCounters::default(),
             calls: Calls::default(),
             began_millis: now_millis,
-            memory,
             executor: executor.clone(),
             restoration: Mutex::default(),
             replaced_after: OnceLock::new(),
         });
-        let (why, checked) = (stopped.clone(), context.clone());
+        let stopped = Arc::new(Mutex::new(None));
+        let (why, running) = (stopped.clone(), context.clone());
         executor.spawn(TAG, async move {
-            let reason = run(config, edge, own, started).await;
-            *why.lock().unwrap_or_else(PoisonError::into_inner) = Some(reason);
-        });
-        executor.spawn(TAG, async move {
-            // The metrics then have values before the first request.
-            if let Ok(node) = checked.node.clone().await {
-                checked.health.fill(&node).await;
+            if wanted.await.is_ok() {
+                let reason = run(running, own, started).await.unwrap_or_else(|reason| reason);
+                *lock(&why) = Some(reason);
             }
         });
-        Member { executor, outbox, context, calls: BTreeMap::new(), stopped }
+        if context.settings.members > 1 && !is_blank {
+            context.start();
+        }
+        let (calls, sleep, is_asleep, is_asked) = Default::default();
+        let notes = Notes::new(stored);
+        Member { executor, outbox, context, calls, stopped, notes, sleep, is_asleep, is_asked }
+    }
+
+    /// Starts the node without a request, because an alarm is due.
+    pub fn start(&mut self) {
+        self.context.start();
     }
 
     /// Handles a new request. Its body follows, and ends with [`Member::end_body`].
     pub fn ask(&mut self, call: CallId, head: Head) {
         let (body, pieces) = mpsc::unbounded();
         let (abort, registration) = AbortHandle::new_pair();
-        let unread = Arc::new(AtomicUsize::new(0));
-        self.calls.insert(call, Call { body, unread: unread.clone(), abort });
-        let reply = Reply { call, outbox: self.outbox.clone() };
-        let work = http::serve(self.context.clone(), head, Body::new(pieces, unread), reply);
+        let flow = Arc::<Flow>::default();
+        self.calls.insert(call, Call { body, flow: flow.clone(), abort });
+        // Monitors do not keep the member awake.
+        self.is_asked |= head.method != "GET";
+        let reply = Reply::new(call, self.outbox.clone(), self.context.memory.responses.clone());
+        let work = http::serve(self.context.clone(), head, Body::new(pieces, flow), reply);
         self.executor.spawn(TAG, async move {
             // A cancelled call needs no answer, because the client has disconnected.
             let _ = Abortable::new(work, registration).await;
         });
     }
 
+    /// Tells the length of the next request in a body, so that it waits only for that much memory.
+    pub fn announce(&mut self, call: CallId, length: usize) {
+        if let Some(call) = self.calls.get(&call) {
+            call.flow.announced.store(length, Ordering::Relaxed);
+        }
+    }
+
     /// Receives a piece of a request's body.
     pub fn body(&mut self, call: CallId, piece: Bytes) {
         if let Some(call) = self.calls.get(&call) {
-            call.unread.fetch_add(piece.len(), Ordering::Relaxed);
+            self.is_asked = true;
+            call.flow.unread.fetch_add(piece.len(), Ordering::Relaxed);
             // Fails if the call has ended without reading its body.
             let _ = call.body.unbounded_send(piece);
         }
     }
 
-    /// How many bytes of a request's body are waiting. While there are many, the host reads no more
-    /// from the client.
-    pub fn unread(&self, call: CallId) -> usize {
-        self.calls.get(&call).map_or(0, |call| call.unread.load(Ordering::Relaxed))
+    /// How many bytes of a request's body the host should pass on before the next step; `None` if
+    /// the call has ended.
+    pub fn body_room(&self, call: CallId) -> Option<usize> {
+        self.calls.get(&call).map(|call| call.flow.room())
     }
 
     pub fn end_body(&mut self, call: CallId) {
@@ -224,13 +291,19 @@ impl Member {
         if let Some(call) = self.calls.remove(&call) {
             call.abort.abort();
         }
-        self.outbox.forget(call);
+        self.forget(call);
     }
 
-    /// Sets how many pieces of an answer the host can accept now.
-    pub fn set_room(&mut self, call: CallId, pieces: u32) {
+    fn forget(&mut self, call: CallId) {
+        self.calls.remove(&call);
+        self.outbox.forget(call);
+        lock(&self.context.streams).remove(&call);
+    }
+
+    /// Sets how many bytes of an answer the host can accept now.
+    pub fn set_room(&mut self, call: CallId, bytes: usize) {
         if self.calls.contains_key(&call) {
-            self.outbox.set_room(call, pieces);
+            self.outbox.set_room(call, bytes);
         }
     }
 
@@ -248,21 +321,40 @@ impl Member {
         self.context.peers.answered(message, data);
     }
 
-    /// Runs all tasks that are due at this wall-clock time, and writes the changed files. Returns
-    /// when the member must run again without a new input.
+    /// Runs all tasks that are due at this wall-clock time, and writes the changed files and notes.
+    /// Returns when the member must run again without a new input; `None` if it sleeps.
     pub fn step(&mut self, now_millis: u64) -> Option<u64> {
         let now = Duration::from_millis(now_millis.saturating_sub(self.context.began_millis));
+        if std::mem::take(&mut self.is_asked) {
+            self.sleep.note_request(now);
+        }
+        self.executor.advance_to(now);
         let next = loop {
-            self.executor.advance_to(now);
             self.executor.run_until_idle();
             match self.executor.next_timer() {
-                Some(timer) if timer <= self.executor.now() => {}
+                Some(timer) if timer <= self.executor.now() + PAUSE => {
+                    self.executor.advance_to(timer)
+                }
                 next => break next,
             }
         };
+        self.is_asleep = match self.node() {
+            Some(node) if !self.is_replaced() => {
+                let is_asleep = self.may_sleep() && self.sleep.is_due(&self.context, &node);
+                self.notes.store(&self.context, &node, is_asleep);
+                is_asleep
+            }
+            _ => lock(&self.context.unstarted).is_some(),
+        };
         self.context.disk.commit();
-        // Rounded up, because the timer has not ended before.
-        next.map(|next| self.context.began_millis + next.as_micros().div_ceil(1000) as u64)
+        match self.outbox.is_crowded() {
+            true => Some(now_millis),
+            false => next.filter(|_| !self.is_asleep).map(|next| self.context.unix_millis(next)),
+        }
+    }
+
+    fn node(&self) -> Option<Arc<EdgeNode>> {
+        self.context.node.peek()?.clone().ok()
     }
 
     /// Returns the outputs since the last call. The host may send them when the rows are durable.
@@ -273,21 +365,47 @@ impl Member {
             outputs.truncate(end);
         }
         for output in &outputs {
-            if let Output::Answer { call, .. } | Output::End { call } = output {
-                self.calls.remove(call);
-                self.outbox.forget(*call);
+            if let Output::Answer { call, .. } | Output::End { call } | Output::Abort { call } =
+                output
+            {
+                self.forget(*call);
             }
         }
         outputs
     }
 
-    /// Whether the platform may remove the member from memory until the next request. This requires
-    /// that it is the only member, has no open requests, and has no leases, because a member that
-    /// does not run cannot notice their end.
-    pub fn may_rest(&self) -> bool {
-        let node = self.context.node.peek().and_then(|node| node.as_ref().ok());
-        let has_leases = node.is_none_or(|node| node.info().leases > 0);
-        self.context.settings.members == 1 && self.calls.is_empty() && !has_leases
+    /// Whether it is the only member, and its only open requests are idle streams on sockets.
+    /// Otherwise the host must keep the object in memory.
+    pub fn may_sleep(&self) -> bool {
+        let streams = lock(&self.context.streams);
+        let is_idle = |call| streams.get(call).is_some_and(|stream| streams::lock(stream).is_idle);
+        let is_alone =
+            self.context.settings.members == 1 || lock(&self.context.unstarted).is_some();
+        is_alone && self.calls.keys().all(is_idle)
+    }
+
+    /// The state of a stream while the member sleeps, for [`Head::saved`].
+    pub fn saved_stream(&self, call: CallId) -> Option<Vec<u8>> {
+        let stream = lock(&self.context.streams).get(&call)?.clone();
+        let saved = streams::lock(&stream).watch.as_ref().map(|watch| watch.save().encode_to_vec());
+        Some(saved.unwrap_or_default())
+    }
+
+    /// When a member that sleeps must run again, in Unix milliseconds.
+    pub fn alarm_at(&self) -> Option<u64> {
+        let streams = lock(&self.context.streams);
+        let due_at = |stream| streams::lock(stream).watch.as_ref()?.save().due_at();
+        let expiry = self.node()?.lessor().next_expiry();
+        streams
+            .values()
+            .filter_map(due_at)
+            .chain(expiry.map(|at| self.context.unix_millis(at)))
+            .min()
+    }
+
+    /// Whether the node has started.
+    pub fn has_started(&self) -> bool {
+        lock(&self.context.unstarted).is_none()
     }
 
     /// Whether a snapshot was restored. After its outputs are sent, the host must replace this
@@ -298,7 +416,7 @@ impl Member {
 
     /// Why the member has stopped, if it has. The host must then start the object again.
     pub fn stopped(&self) -> Option<String> {
-        self.stopped.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.stopped).clone()
     }
 }
 
@@ -306,43 +424,68 @@ impl Drop for Member {
     /// Ends the tasks and the node. They refer to each other, so they would not be freed otherwise.
     fn drop(&mut self) {
         self.executor.crash(TAG);
+        lock(&self.context.streams).clear();
     }
 }
 
 /// Starts the node, passes it to the tasks that wait for it, and returns why it has stopped.
 async fn run(
-    config: NodeConfig,
-    edge: Edge,
+    context: Arc<Context>,
     own: oneshot::Sender<MemberIdentity>,
     started: oneshot::Sender<Arc<EdgeNode>>,
-) -> String {
-    let node = match Node::start(config, edge).await {
-        Ok(node) => node,
-        Err(error) => return error.to_string(),
+) -> Result<String, String> {
+    let edge = Edge {
+        executor: context.executor.clone(),
+        disk: context.disk.clone(),
+        peers: context.peers.clone(),
+        began_millis: context.began_millis,
     };
+    let node = Node::start(config(&context.settings), edge).await.map_err(|it| it.to_string())?;
     let identity = MemberIdentity { member_id: node.member_id(), cluster_id: node.cluster_id() };
-    // Fails if the object has just been replaced.
-    let (_, _) = (own.send(identity), started.send(node.clone()));
-    match node.stopped().await {
+    // Sending fails if the object has just been replaced.
+    let _ = own.send(identity);
+    if context.settings.members == 1 {
+        node.resume_leases(notes::deadlines(&context)).await.map_err(|it| it.to_string())?;
+    }
+    notes::restore_tokens(&context, &node);
+    let _ = started.send(node.clone());
+    if let Some(retention) = context.settings.retention {
+        context.executor.spawn(TAG, compaction::run(context.clone(), node.clone(), retention));
+    }
+    let (checked, served) = (context.clone(), node.clone());
+    context.executor.spawn(TAG, async move {
+        // Lets `peek` find the node, and gives the metrics values before the first request.
+        let _ = checked.node().await;
+        checked.health.fill(&served).await;
+    });
+    Ok(match node.stopped().await {
         StopReason::Fatal(reason) => reason,
         StopReason::Removed => "the member was removed from its cluster".to_owned(),
         StopReason::Shutdown => "the member was shut down".to_owned(),
-    }
+    })
 }
 
 pub(crate) fn config(settings: &Settings) -> NodeConfig {
     let members = (1..=settings.members).map(|number| (name(number), peer_url(number)));
-    let alone = NodeConfig {
+    let mut alone = NodeConfig {
         initial_cluster: members.collect(),
         advertise_client_urls: vec![settings.url.clone()],
         snapshot_count: SNAPSHOT_ENTRIES,
         snapshot_catchup_entries: CATCHUP_ENTRIES,
         backend_batch_interval: STATE_INTERVAL,
         wal: WAL,
-        backend_cache_bytes: CACHE_BYTES,
-        limits: Limits { large_value_bytes: LARGE_VALUE_BYTES, ..Limits::DEFAULT },
+        auth_token_ttl: TOKEN_TTL,
+        // A step does not yield to other work anyway.
+        compaction_sleep_interval: Duration::ZERO,
+        // The platform checks its own storage.
+        limits: Limits {
+            large_value_bytes: LARGE_VALUE_BYTES,
+            trusts_disk: true,
+            ..Limits::DEFAULT
+        },
         ..NodeConfig::single(&name(settings.number), &peer_url(settings.number))
     };
+    Plan::of(settings.members).limit(&mut alone);
     match settings.members {
         // A single member sends no heartbeats, but the minimum TTL of leases depends on the
         // election timeout.

@@ -1,15 +1,18 @@
 //! The interface to JavaScript: the class `Member`, and the functions of `host` that it calls.
 //!
 //! `host` is a parameter of the function around the code that wasm-bindgen generates. Each object
-//! has its own instance of the module, with its own functions (`js/worker.js`).
+//! has its own instance of the module, with its own functions (`js/runner.js`).
 
+use std::alloc::System;
 use std::ops::Range;
 
 use bytes::Bytes;
+use cap::Cap;
 use wasm_bindgen::prelude::*;
 
 use crate::disk::{FileRow, Rows};
 use crate::member::Member;
+use crate::memory::Gauge;
 use crate::outbox::Output;
 
 #[wasm_bindgen]
@@ -27,6 +30,14 @@ extern "C" {
     fn write_file(name: &str, number: f64, length: f64);
     #[wasm_bindgen(js_namespace = host, js_name = removeFile)]
     fn remove_file(name: &str);
+    #[wasm_bindgen(js_namespace = host, js_name = readNote)]
+    fn read_note(name: &str) -> Option<Vec<u8>>;
+    #[wasm_bindgen(js_namespace = host, js_name = writeNote)]
+    fn write_note(name: &str, data: &[u8]);
+    #[wasm_bindgen(js_namespace = host, js_name = noteNames)]
+    fn note_names(prefix: &str) -> Vec<String>;
+    #[wasm_bindgen(js_namespace = host, js_name = removeNotes)]
+    fn remove_notes(prefix: &str);
 
     #[wasm_bindgen(js_namespace = host)]
     /// `headers` is a JSON object.
@@ -37,6 +48,8 @@ extern "C" {
     fn piece(call: u32, data: &[u8]);
     #[wasm_bindgen(js_namespace = host)]
     fn end(call: u32);
+    #[wasm_bindgen(js_namespace = host)]
+    fn abort(call: u32);
     #[wasm_bindgen(js_namespace = host, js_name = toPeer)]
     fn to_peer(message: f64, to: u32, data: &[u8]);
     #[wasm_bindgen(js_namespace = host, js_name = peerAnswer)]
@@ -73,12 +86,32 @@ impl Rows for ObjectRows {
     fn remove_file(&self, name: &str) {
         remove_file(name);
     }
+
+    fn read_note(&self, name: &str) -> Option<Vec<u8>> {
+        read_note(name)
+    }
+
+    fn write_note(&self, name: &str, data: &[u8]) {
+        write_note(name, data);
+    }
+
+    fn note_names(&self, prefix: &str) -> Vec<String> {
+        note_names(prefix)
+    }
+
+    fn remove_notes(&self, prefix: &str) {
+        remove_notes(prefix);
+    }
 }
 
-fn memory() -> u64 {
-    const WASM_PAGE: u64 = 64 * 1024;
-    core::arch::wasm32::memory_size::<0>() as u64 * WASM_PAGE
-}
+#[global_allocator]
+static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
+
+const WASM_PAGE: usize = 64 * 1024;
+const GAUGE: Gauge = Gauge {
+    live: || ALLOCATOR.allocated(),
+    size: || core::arch::wasm32::memory_size::<0>() * WASM_PAGE,
+};
 
 /// [`Member`] for JavaScript, with numbers that JavaScript can represent, and JSON.
 #[wasm_bindgen(js_name = Member)]
@@ -91,7 +124,7 @@ impl ObjectMember {
     pub fn new(settings: &str, now: f64) -> Result<ObjectMember, JsError> {
         std::panic::set_hook(Box::new(|panic| report(&panic.to_string())));
         let settings = serde_json::from_str(settings)?;
-        Ok(ObjectMember(Member::new(Box::new(ObjectRows), settings, now as u64, memory)))
+        Ok(ObjectMember(Member::new(Box::new(ObjectRows), settings, now as u64, GAUGE)))
     }
 
     /// `head` is a [`crate::http::Head`] in JSON.
@@ -104,9 +137,17 @@ impl ObjectMember {
         self.0.body(call, Bytes::from(piece));
     }
 
-    /// How many bytes of the body are waiting.
-    pub fn unread(&self, call: u32) -> f64 {
-        self.0.unread(call) as f64
+    pub fn start(&mut self) {
+        self.0.start();
+    }
+
+    pub fn announce(&mut self, call: u32, length: usize) {
+        self.0.announce(call, length);
+    }
+
+    #[wasm_bindgen(js_name = bodyRoom)]
+    pub fn body_room(&self, call: u32) -> Option<usize> {
+        self.0.body_room(call)
     }
 
     #[wasm_bindgen(js_name = endBody)]
@@ -119,8 +160,8 @@ impl ObjectMember {
     }
 
     #[wasm_bindgen(js_name = setRoom)]
-    pub fn set_room(&mut self, call: u32, pieces: u32) {
-        self.0.set_room(call, pieces);
+    pub fn set_room(&mut self, call: u32, bytes: usize) {
+        self.0.set_room(call, bytes);
     }
 
     #[wasm_bindgen(js_name = hearPeer)]
@@ -149,20 +190,36 @@ impl ObjectMember {
                 Output::Begin { call } => begin(call),
                 Output::Piece { call, data } => piece(call, &data),
                 Output::End { call } => end(call),
+                Output::Abort { call } => abort(call),
                 Output::ToPeer { message, to, data } => to_peer(message as f64, to, &data),
                 Output::PeerAnswer { message, data } => peer_answer(message as f64, &data),
             }
         }
     }
 
-    #[wasm_bindgen(js_name = mayRest)]
-    pub fn may_rest(&self) -> bool {
-        self.0.may_rest()
+    #[wasm_bindgen(js_name = maySleep)]
+    pub fn may_sleep(&self) -> bool {
+        self.0.may_sleep()
+    }
+
+    #[wasm_bindgen(js_name = savedStream)]
+    pub fn saved_stream(&self, call: u32) -> Option<Vec<u8>> {
+        self.0.saved_stream(call)
+    }
+
+    #[wasm_bindgen(js_name = alarmAt)]
+    pub fn alarm_at(&self) -> Option<f64> {
+        self.0.alarm_at().map(|at| at as f64)
+    }
+
+    #[wasm_bindgen(js_name = hasStarted)]
+    pub fn has_started(&self) -> bool {
+        self.0.has_started()
     }
 
     /// Bytes of the module's memory, which never shrinks.
     pub fn memory(&self) -> f64 {
-        memory() as f64
+        (GAUGE.size)() as f64
     }
 
     #[wasm_bindgen(js_name = isReplaced)]

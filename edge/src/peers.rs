@@ -202,7 +202,7 @@ pub(crate) async fn hear(context: &Context, message: u64, data: Bytes) -> Vec<u8
         Content::Request(request) => request,
         part => return restore::take_part(context, message, part).err().unwrap_or_default().into(),
     };
-    let Ok(node) = context.node.clone().await else { return Vec::new() };
+    let Ok(node) = context.node().await else { return Vec::new() };
     if cluster_id != node.cluster_id() && !is_open(&request) {
         // The sender may have restored a snapshot that this member has prepared, too.
         restore::follow(context, message, cluster_id);

@@ -14,6 +14,7 @@ use futures_util::future::{BoxFuture, ready};
 
 use crate::disk::PageDisk;
 use crate::member::TAG;
+use crate::notes;
 use crate::peers::Peers;
 
 /// etcd's default of `--bcrypt-cost`.
@@ -54,6 +55,10 @@ impl Platform for Edge {
 
     fn worker(&self, _name: &str) -> Arc<dyn Worker> {
         Arc::new(StepWorker::new(&self.executor, TAG, Arc::new(|| Duration::ZERO)))
+    }
+
+    fn index_checkpoint(&self, part: usize) -> Option<Vec<u8>> {
+        self.disk.rows().read_note(&notes::index_part(part))
     }
 
     fn passwords(&self) -> Option<Arc<dyn Passwords>> {

@@ -29,9 +29,10 @@ use coracle_core::platform::{Disk, File};
 use coracle_core::snapshot::{Import, NewCluster};
 use sha2::{Digest, Sha256};
 
+use crate::body::Body;
 use crate::disk::{FileRow, PageDisk};
-use crate::http::Body;
 use crate::member::{self, Context, Last};
+use crate::memory::IndexEstimate;
 use crate::peers::{Content, Piece};
 use crate::platform::random;
 
@@ -46,10 +47,8 @@ const COMPLETE: &str = "complete";
 /// A snapshot ends with the SHA-256 of its pages. The pages are a multiple of the sector size.
 const SECTOR_BYTES: u64 = 512;
 const HASH_BYTES: usize = 32;
-/// After this many entries, the written pages are moved from memory to the database.
-const COMMIT_ENTRIES: usize = 10_000;
 /// The size of the pieces that are sent to other members.
-const PIECE_BYTES: u64 = 1024 * 1024;
+const PIECE_BYTES: u64 = 256 * 1024;
 /// Time limits for one piece, and for the conversion of the snapshot.
 const PIECE_LIMIT: Duration = Duration::from_secs(10);
 const PREPARE_LIMIT: Duration = Duration::from_secs(60);
@@ -61,6 +60,11 @@ pub(crate) fn is_staged(name: &str) -> bool {
     name.starts_with(PREFIX)
 }
 
+/// Whether the next start replaces the state by a restored one.
+pub(crate) fn is_complete(files: &[FileRow]) -> bool {
+    files.iter().any(|file| file.name.strip_prefix(PREFIX) == Some(COMPLETE))
+}
+
 /// The files that a starting member keeps, with their new names. If a new state is complete, these
 /// are its files. Otherwise they are the current ones, and those of a new state that is ready.
 pub(crate) fn surviving(mut files: Vec<FileRow>) -> Vec<FileRow> {
@@ -68,7 +72,7 @@ pub(crate) fn surviving(mut files: Vec<FileRow>) -> Vec<FileRow> {
         let staged = files.iter().filter_map(|file| file.name.strip_prefix(PREFIX));
         staged.into_iter().any(|name| name.starts_with(start))
     };
-    if !has(COMPLETE) {
+    if !is_complete(&files) {
         let is_ready = has(READY);
         files.retain(|file| is_ready || !is_staged(&file.name));
         return files;
@@ -178,7 +182,7 @@ impl Drop for Lead<'_> {
 /// Restores the snapshot in `body` in all members. After a success, this member must be restarted.
 pub(crate) async fn restore(context: &Context, body: Body) -> Result<(), Error> {
     let (number, staging) = (random(), Staging(context.disk.clone()));
-    take_turn(context, number, true).map_err(refused)?;
+    take_turn(context, number, true).map_err(|busy| Error::Other(Code::Unavailable, busy))?;
     let _lead = Lead(context);
     if let Err(error) = make(context, &staging, number, body).await {
         staging.clear().map_err(refused)?;
@@ -201,12 +205,13 @@ async fn make(
     // Files of an interrupted restoration may exist.
     staging.clear().map_err(refused)?;
     let mut length = 0;
-    while let Some(data) = body.next_piece().await {
+    while let Some(data) = body.next_upload().await {
         take_turn(context, number, true).map_err(refused)?;
         staging.add(length, &data).map_err(refused)?;
         length += data.len() as u64;
     }
     check(staging)?;
+    check_size(context, staging)?;
     pass_on(context, staging, number, length).await?;
     import(staging, &config(context, number))
 }
@@ -327,6 +332,18 @@ fn check(staging: &Staging) -> Result<(), Error> {
     }
 }
 
+/// Rejects a snapshot with so many keys that a member could not open it.
+fn check_size(context: &Context, staging: &Staging) -> Result<(), Error> {
+    let file = staging.open(SNAPSHOT, false).map_err(refused)?;
+    let database = Database::open(Pages(file)).map_err(refused)?;
+    let mut estimate = IndexEstimate::default();
+    for_each(&database, |bucket, _, value| {
+        estimate.add(bucket, value);
+        Ok(())
+    })?;
+    context.memory.check_snapshot(&estimate).map_err(refused)
+}
+
 /// The configuration of this member in the new cluster. The token gives that cluster its own ID.
 fn config(context: &Context, number: u64) -> NodeConfig {
     let initial_cluster_token = format!("restored-{number:x}");
@@ -346,15 +363,8 @@ fn import(staging: &Staging, config: &NodeConfig) -> Result<(), Error> {
     let database = Database::open(Pages(file)).map_err(refused)?;
     let cluster = cluster(config)?;
     let disk = Arc::new(Staging(staging.0.clone()));
-    let mut import = Import::create(disk, member::LARGE_VALUE_BYTES).map_err(refused)?;
-    let mut count = 0;
-    for_each(&database, |bucket, key, value| {
-        count += 1;
-        if count % COMMIT_ENTRIES == 0 {
-            staging.0.commit();
-        }
-        import.entry(bucket, key, value).map_err(refused)
-    })?;
+    let mut import = Import::with_options(disk, config.backend_options()).map_err(refused)?;
+    for_each(&database, |bucket, key, value| import.entry(bucket, key, value).map_err(refused))?;
     import.finish(&cluster).map_err(refused)?;
     staging.remove(SNAPSHOT).map_err(refused)?;
     let ready = format!("{READY}{:x}", cluster_id(cluster.members()));

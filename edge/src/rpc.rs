@@ -1,4 +1,4 @@
-//! etcd's unary RPCs as methods of the node.
+//! etcd's unary RPCs as methods of the node, except those with long responses ([`crate::ranges`]).
 
 use std::sync::Arc;
 
@@ -32,10 +32,7 @@ pub(crate) async fn unary(
 ) -> Result<Vec<u8>, Error> {
     check_membership(rpc)?;
     unary! { node, by, rpc, request;
-        "/etcdserverpb.KV/Range" range;
         "/etcdserverpb.KV/Put" put;
-        "/etcdserverpb.KV/DeleteRange" delete_range;
-        "/etcdserverpb.KV/Txn" txn;
         "/etcdserverpb.KV/Compact" compact;
         "/etcdserverpb.Lease/LeaseGrant" lease_grant;
         "/etcdserverpb.Lease/LeaseRevoke" lease_revoke;

@@ -1,56 +1,88 @@
 //! etcd's streaming RPCs, with any number of JSON objects in each direction.
 
+use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{self, Poll, Wake, Waker};
 use std::time::Duration;
 
-use coracle_core::api::etcdserverpb::LeaseKeepAliveRequest;
-use coracle_core::auth::Caller;
+use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
+use coracle_core::api::etcdserverpb::{
+    LeaseKeepAliveRequest, WatchProgressRequest, WatchRequest, WatchResponse,
+};
 use coracle_core::error::{Code, Error};
+use coracle_core::node::{NodeWatch, SavedWatch};
+use coracle_core::platform::step::StepRuntime;
 use coracle_gateway::pages::{JSON, content};
-use coracle_gateway::{ErrorForm, error_line, http_status, result_line};
+use coracle_gateway::{ErrorForm, error_line, http_status};
 use futures_util::future::{Either, pending, select};
 use http::StatusCode;
+use openraft_rt::AsyncRuntime;
 use prost::Message;
 
+use crate::body::Body;
 use crate::calls::Call;
-use crate::http::{Body, within};
-use crate::member::EdgeNode;
+use crate::http::{Request, within};
 use crate::outbox::Reply;
+use crate::platform::Edge;
+use crate::ranges::encoded;
 use crate::rpc::decode;
+
+/// The runtime notices that the client of a plain request has left only when it sends data, so a
+/// stream is never silent for longer than this.
+const HEARTBEAT: Duration = Duration::from_secs(10);
+
+/// What the member knows about a stream on a socket, so that it can sleep meanwhile.
+#[derive(Default)]
+pub(crate) struct Stream {
+    /// Whether it only waits for the client or for a write.
+    pub(crate) is_idle: bool,
+    pub(crate) watch: Option<NodeWatch<Edge>>,
+}
+
+pub(crate) type SharedStream = Arc<Mutex<Stream>>;
+
+pub(crate) fn lock(stream: &SharedStream) -> MutexGuard<'_, Stream> {
+    stream.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// The lines of a response. The response begins with the first line, so that an earlier error can
 /// still set its status.
 struct Lines<'a> {
     call: &'a Call<'a>,
-    reply: &'a Reply,
-    has_begun: bool,
+    reply: &'a mut Reply,
+    is_within_line: bool,
 }
 
 impl Lines<'_> {
-    async fn send(&mut self, message: &impl Message) -> Result<(), Error> {
-        let line = result_line(&self.call.write(&message.encode_to_vec())?);
-        if !self.has_begun {
-            self.reply.begin();
-            self.has_begun = true;
-        }
-        self.reply.piece(line).await;
+    async fn send(&mut self, message: impl Message) -> Result<(), Error> {
+        self.send_piece(encoded(message), true).await
+    }
+
+    async fn send_piece(&mut self, piece: Vec<u8>, is_last: bool) -> Result<(), Error> {
+        self.is_within_line = true;
+        self.reply.pieces(self.call.write(piece, is_last)?).await?;
+        self.is_within_line = !is_last;
         Ok(())
     }
 
+    /// Sends a space, which JSON permits before the next line.
+    async fn send_space(&mut self) -> Result<(), Error> {
+        self.reply.pieces(" ".to_owned()).await
+    }
+
     async fn end(self, result: &Result<(), Error>) {
-        let line = result
-            .as_ref()
-            .err()
-            .map(|error| error_line(error.code() as u32, error.message(), ErrorForm::Current));
-        if !self.has_begun {
-            let status = result.as_ref().err().map_or(0, |error| error.code() as u32);
-            let mut response = content(JSON, line.unwrap_or_default());
-            *response.status_mut() = StatusCode::from_u16(http_status(status)).unwrap_or_default();
-            return self.reply.whole(response);
-        }
-        if let Some(line) = line {
-            self.reply.piece(line).await;
+        let error = result.as_ref().err();
+        let line =
+            error.map(|error| error_line(error.code() as u32, error.message(), ErrorForm::Current));
+        let line = line.unwrap_or_default();
+        let mut response = content(JSON, line.clone());
+        let status = http_status(error.map_or(0, |error| error.code() as u32));
+        *response.status_mut() = StatusCode::from_u16(status).unwrap_or_default();
+        if !self.reply.has_begun() || self.is_within_line || self.reply.pieces(line).await.is_err()
+        {
+            return self.reply.fail(response);
         }
         self.reply.end();
     }
@@ -58,32 +90,32 @@ impl Lines<'_> {
 
 /// Handles a streaming RPC and sends the response. Returns its result.
 pub(crate) async fn serve(
-    node: &Arc<EdgeNode>,
-    by: Caller,
-    needs_leader: bool,
+    request: &Request<'_>,
     timeout: Option<Duration>,
     call: &Call<'_>,
     mut body: Body,
-    reply: &Reply,
+    reply: &mut Reply,
 ) -> Result<(), Error> {
-    let mut lines = Lines { call, reply, has_begun: false };
+    // A stream with a time limit keeps the member awake.
+    let stream = match request.head.is_socket && timeout.is_none() {
+        true => request.context.register_stream(reply.call),
+        false => SharedStream::default(),
+    };
+    let mut lines = Lines { call, reply, is_within_line: false };
     let result = {
+        let (body, lines) = (&mut body, &mut lines);
         let work = async {
-            match call.method.rpc() {
-                "/etcdserverpb.Watch/Watch" => watch(node, by, &mut body, &mut lines).await,
-                "/etcdserverpb.Lease/LeaseKeepAlive" => {
-                    keep_alive(node, &by, &mut body, &mut lines).await
-                }
-                "/v3electionpb.Election/Observe" => observe(node, by, &mut body, &mut lines).await,
-                "/etcdserverpb.Maintenance/Snapshot" => {
-                    snapshot(node, &by, &mut body, &mut lines).await
-                }
-                rpc => Err(Error::Other(Code::Unimplemented, format!("unknown method {rpc}"))),
+            match call.method.name() {
+                "Watch" => watch(request, &stream, body, lines).await,
+                "LeaseKeepAlive" => keep_alive(request, &stream, body, lines).await,
+                "Observe" => observe(request, body, lines).await,
+                "Snapshot" => snapshot(request, body, lines).await,
+                name => Err(Error::Other(Code::Unimplemented, format!("unknown method {name}"))),
             }
         };
         let lost = async {
-            match needs_leader {
-                true => node.leader_lost().await,
+            match request.head.needs_leader {
+                true => request.node.leader_lost().await,
                 false => pending().await,
             }
         };
@@ -92,80 +124,175 @@ pub(crate) async fn serve(
             Either::Right(_) => Err(Error::NoLeader),
         }
     };
+    *lock(&stream) = Stream::default();
     lines.end(&result).await;
     result
 }
 
+/// Waits for [`HEARTBEAT`], or for ever on a socket.
+async fn silence(request: &Request<'_>) {
+    match request.head.is_socket {
+        true => pending().await,
+        false => StepRuntime::sleep(HEARTBEAT).await,
+    }
+}
+
+enum Next {
+    Request(Option<WatchRequest>),
+    Response(WatchResponse),
+    Silence,
+}
+
 async fn watch(
-    node: &Arc<EdgeNode>,
-    by: Caller,
+    request: &Request<'_>,
+    stream: &SharedStream,
     body: &mut Body,
     lines: &mut Lines<'_>,
 ) -> Result<(), Error> {
-    let mut watch = node.watch(by).await;
-    let mut half_closed = false;
+    let mut watch = request.node.watch(request.by.clone()).await;
+    watch.respond_in_pieces();
+    if let Some(saved) = &request.head.saved {
+        watch.resume(decode::<SavedWatch>(saved.clone().into())?);
+    }
+    lock(stream).watch = Some(watch);
+    let with = |work: &mut dyn FnMut(&mut NodeWatch<Edge>)| {
+        lock(stream).watch.iter_mut().for_each(work);
+    };
+    let (mut half_closed, mut is_silent) = (false, false);
     loop {
         // Reads no requests while too many responses wait.
-        let reads = !half_closed && !watch.is_backlogged();
-        let event = {
-            let request = async {
+        let mut reads = !half_closed;
+        with(&mut |watch| reads &= !watch.is_backlogged());
+        let may_idle = reads && body.is_between_requests();
+        let next = {
+            let sent = async {
                 match reads {
-                    true => body.next(lines.call).await,
+                    true => body.next(lines.call).await?.map(decode).transpose(),
                     false => pending().await,
                 }
             };
-            match select(pin!(request), pin!(watch.next())).await {
-                Either::Left((request, _)) => Either::Left(request?),
-                Either::Right((response, _)) => Either::Right(response),
+            let response = poll_fn(|cx| poll_response(request, stream, may_idle, cx));
+            match select(pin!(sent), select(pin!(response), pin!(silence(request)))).await {
+                Either::Left((sent, _)) => Next::Request(sent?),
+                Either::Right((Either::Left((response, _)), _)) => Next::Response(response?),
+                Either::Right((Either::Right(_), _)) => Next::Silence,
             }
         };
-        match event {
-            Either::Left(Some(request)) => watch.request(decode(request)?),
+        lock(stream).is_idle = false;
+        match next {
+            Next::Request(Some(sent)) => with(&mut |watch| watch.request(sent.clone())),
             // The client sends no more requests, but still receives events.
-            Either::Left(None) => half_closed = true,
-            Either::Right(Some(response)) => lines.send(&response).await?,
-            Either::Right(None) => return Err(Error::Stopped),
+            Next::Request(None) => half_closed = true,
+            Next::Response(response) => {
+                is_silent = false;
+                send_response(stream, response, lines).await?;
+            }
+            // Some clients parse each piece as JSON, so a space is only the second choice.
+            Next::Silence if std::mem::replace(&mut is_silent, true) => lines.send_space().await?,
+            Next::Silence => with(&mut |watch| {
+                let progress = RequestUnion::ProgressRequest(WatchProgressRequest {});
+                watch.request(WatchRequest { request_union: Some(progress) });
+            }),
         }
     }
 }
 
+async fn send_response(
+    stream: &SharedStream,
+    response: WatchResponse,
+    lines: &mut Lines<'_>,
+) -> Result<(), Error> {
+    let mut piece = encoded(response);
+    loop {
+        let is_last = lock(stream).watch.as_ref().is_none_or(|watch| watch.unsent_bytes() == 0);
+        lines.send_piece(piece, is_last).await?;
+        match &mut lock(stream).watch {
+            Some(watch) if !is_last => piece = watch.next_piece()?,
+            _ => return Ok(()),
+        }
+    }
+}
+
+/// Notes whether a watch has asked to be polled again.
+struct Again {
+    is_due: AtomicBool,
+    task: Waker,
+}
+
+impl Wake for Again {
+    fn wake(self: Arc<Self>) {
+        self.is_due.store(true, Ordering::Relaxed);
+        self.task.wake_by_ref();
+    }
+}
+
+/// Makes the next response when there is memory for it. It does not pause in between, because many
+/// streams would then each hold a part of one.
+fn poll_response(
+    request: &Request<'_>,
+    stream: &SharedStream,
+    may_idle: bool,
+    cx: &task::Context<'_>,
+) -> Poll<Result<WatchResponse, Error>> {
+    let Stream { is_idle, watch } = &mut *lock(stream);
+    *is_idle = false;
+    task::ready!(request.context.memory.responses.poll_room(cx));
+    let watch = watch.as_mut().ok_or(Error::Stopped)?;
+    let again = Arc::new(Again { is_due: AtomicBool::new(true), task: cx.waker().clone() });
+    let waker = Waker::from(again.clone());
+    while again.is_due.swap(false, Ordering::Relaxed) {
+        if let Poll::Ready(response) = watch.poll_next(&mut task::Context::from_waker(&waker)) {
+            return Poll::Ready(response.ok_or(Error::Stopped));
+        }
+    }
+    *is_idle = may_idle;
+    Poll::Pending
+}
+
 async fn keep_alive(
-    node: &Arc<EdgeNode>,
-    by: &Caller,
+    request: &Request<'_>,
+    stream: &SharedStream,
     body: &mut Body,
     lines: &mut Lines<'_>,
 ) -> Result<(), Error> {
-    while let Some(request) = body.next(lines.call).await? {
-        let request: LeaseKeepAliveRequest = decode(request)?;
-        lines.send(&node.lease_keep_alive(by, request).await?).await?;
+    loop {
+        lock(stream).is_idle = body.is_between_requests();
+        let Some(sent) = body.next(lines.call).await? else { return Ok(()) };
+        lock(stream).is_idle = false;
+        let sent: LeaseKeepAliveRequest = decode(sent)?;
+        lines.send(request.node.lease_keep_alive(&request.by, sent).await?).await?;
     }
-    Ok(())
 }
 
 async fn observe(
-    node: &Arc<EdgeNode>,
-    by: Caller,
+    request: &Request<'_>,
     body: &mut Body,
     lines: &mut Lines<'_>,
 ) -> Result<(), Error> {
-    let request = body.next(lines.call).await?.unwrap_or_default();
-    let mut observer = node.observe(by, decode(request)?);
+    let sent = body.next(lines.call).await?.unwrap_or_default();
+    let mut observer = request.node.observe(request.by.clone(), decode(sent)?);
     loop {
-        lines.send(&observer.next().await?).await?;
+        let mut next = pin!(observer.next());
+        let leader = loop {
+            match select(next.as_mut(), pin!(silence(request))).await {
+                Either::Left((leader, _)) => break leader?,
+                Either::Right(_) => lines.send_space().await?,
+            }
+        };
+        lines.send(leader).await?;
     }
 }
 
 /// Sends the state as an etcd database file, at the speed of the client.
 async fn snapshot(
-    node: &Arc<EdgeNode>,
-    by: &Caller,
+    request: &Request<'_>,
     body: &mut Body,
     lines: &mut Lines<'_>,
 ) -> Result<(), Error> {
     body.next(lines.call).await?;
-    let mut snapshot = node.snapshot(by).await?;
+    let mut snapshot = request.node.snapshot(&request.by).await?;
     while let Some(blob) = snapshot.next().await {
-        lines.send(&blob?).await?;
+        lines.send(blob?).await?;
     }
     Ok(())
 }

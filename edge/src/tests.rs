@@ -1,5 +1,7 @@
 //! Tests a member without its object: the rows are in a map.
 
+mod sleep;
+
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -11,10 +13,11 @@ use coracle_core::platform::{Disk, File, MemoryDisk, SplitMix64};
 use prost::Message;
 use serde_json::{Value, json};
 
+use crate::budget::SMALL_BYTES;
 use crate::disk::{FileRow, PAGE_BYTES, PageDisk, Rows};
 use crate::member::{Member, Settings};
 use crate::peers::{Content, Letter};
-use crate::{Answer, Head, Output};
+use crate::{Answer, Gauge, Head, Output};
 
 /// A database in memory. Clones share their content.
 #[derive(Clone, Default)]
@@ -24,10 +27,13 @@ struct MapRows(Arc<Mutex<Tables>>);
 struct Tables {
     pages: BTreeMap<u64, Vec<u8>>,
     files: BTreeMap<String, FileRow>,
+    notes: BTreeMap<String, Vec<u8>>,
+    pages_read: usize,
 }
 
 impl Rows for MapRows {
     fn read_page(&self, id: u64, page: &mut [u8]) {
+        self.0.lock().unwrap().pages_read += 1;
         if let Some(data) = self.0.lock().unwrap().pages.get(&id) {
             page[..data.len()].copy_from_slice(data);
         }
@@ -52,7 +58,26 @@ impl Rows for MapRows {
     fn remove_file(&self, name: &str) {
         self.0.lock().unwrap().files.remove(name);
     }
+
+    fn read_note(&self, name: &str) -> Option<Vec<u8>> {
+        self.0.lock().unwrap().notes.get(name).cloned()
+    }
+
+    fn write_note(&self, name: &str, data: &[u8]) {
+        self.0.lock().unwrap().notes.insert(name.to_owned(), data.to_vec());
+    }
+
+    fn note_names(&self, prefix: &str) -> Vec<String> {
+        let notes = &self.0.lock().unwrap().notes;
+        notes.keys().filter(|name| name.starts_with(prefix)).cloned().collect()
+    }
+
+    fn remove_notes(&self, prefix: &str) {
+        self.0.lock().unwrap().notes.retain(|name, _| !name.starts_with(prefix));
+    }
 }
+
+const GAUGE: Gauge = Gauge { live: || 0, size: || 0 };
 
 fn content(file: &dyn File) -> Vec<u8> {
     let mut bytes = vec![1; file.len().unwrap() as usize];
@@ -130,16 +155,17 @@ impl Store {
             number: 1,
             url: "http://localhost:8787".to_owned(),
             secret: secret.to_owned(),
+            ..Settings::default()
         };
         let rows = MapRows::default();
-        let member = Member::new(Box::new(rows.clone()), settings.clone(), 1_000_000, || 0);
+        let member = Member::new(Box::new(rows.clone()), settings.clone(), 1_000_000, GAUGE);
         Store { member, now: 1_000_000, last_call: 0, settings, rows }
     }
 
     /// Replaces the object by a new one with the same rows, without a shutdown.
     fn restart(&mut self) {
         let (rows, settings) = (Box::new(self.rows.clone()), self.settings.clone());
-        self.member = Member::new(rows, settings, self.now, || 0);
+        self.member = Member::new(rows, settings, self.now, GAUGE);
     }
 
     /// Sends a request.
@@ -191,7 +217,7 @@ impl Store {
         let mut snapshot = Vec::new();
         let mut has_ended = false;
         while !has_ended {
-            self.member.set_room(save, 100);
+            self.member.set_room(save, 1 << 20);
             for output in self.outputs() {
                 match output {
                     Output::Piece { data, .. } => {
@@ -364,7 +390,9 @@ impl Group {
     fn begin(rows: &[MapRows], place: usize, now: u64) -> Member {
         let number = place as u32 + 1;
         let settings = Settings { members: 3, number, ..Settings::default() };
-        Member::new(Box::new(rows[place].clone()), settings, now, || 0)
+        let mut member = Member::new(Box::new(rows[place].clone()), settings, now, GAUGE);
+        member.start();
+        member
     }
 
     /// Replaces the object of a member, without a shutdown.
@@ -561,8 +589,9 @@ fn a_watch_waits_for_its_client() {
     let create = json!({ "create_request": { "key": "YQ==" } });
     let watch = store.ask("/v3/watch", "", &create);
     assert_eq!(store.outputs(), [Output::Begin { call: watch }]);
-    assert!(!store.member.may_rest());
-    store.member.set_room(watch, 2);
+    assert!(!store.member.may_sleep());
+    // Room for the first response, and for the beginning of the second.
+    store.member.set_room(watch, 200);
     let created = store.outputs();
     assert!(matches!(created[..], [Output::Piece { .. }]), "{created:?}");
     let mut events = 0;
@@ -581,7 +610,7 @@ fn a_watch_waits_for_its_client() {
     assert_eq!(line["result"]["events"].as_array().map(Vec::len), Some(1), "{line}");
     store.member.cancel(watch);
     store.member.step(store.now);
-    assert!(store.member.may_rest());
+    assert!(store.member.may_sleep());
 }
 
 #[test]
@@ -607,10 +636,10 @@ fn the_size_of_the_unread_body_is_reported() {
     let head = Head { host: "localhost".into(), ..head };
     store.member.ask(1, head);
     store.member.body(1, Bytes::from_static(b"{\"key\":"));
-    assert_eq!(store.member.unread(1), 7);
+    assert_eq!(store.member.body_room(1), Some(SMALL_BYTES - 7));
     // The member must start first.
     let mut steps = 0;
-    while store.member.unread(1) > 0 {
+    while store.member.body_room(1) < Some(SMALL_BYTES) {
         steps += 1;
         assert!(steps < 1_000, "nothing reads the body");
         store.now = store.member.step(store.now).unwrap_or(store.now + 1);

@@ -114,7 +114,20 @@ impl Applier {
         quota: Quota,
         watch: WatchOptions,
     ) -> Result<Applier, Fatal> {
-        let (store, attachments) = Store::open(backend.clone())?;
+        Applier::with_keys(Loaded::of(&*backend)?, backend, members, quota, watch)
+    }
+
+    /// As [`Applier::open`], with the key space of `backend` already loaded.
+    pub fn with_keys(
+        keys: Loaded,
+        backend: Arc<Backend>,
+        members: Arc<Members>,
+        quota: Quota,
+        watch: WatchOptions,
+    ) -> Result<Applier, Fatal> {
+        let attachments = keys.attachments();
+        let mut store = Store::new(backend.clone(), keys);
+        store.largest_revision_events = watch.largest_revision_events;
         let store = Arc::new(store);
         let records = lease::load_records(&*backend)?;
         let lessor = Arc::new(Lessor::open(records, attachments));
@@ -250,6 +263,10 @@ impl Applier {
             Changes::Events(events) if events.is_empty() => {}
             Changes::Events(events) => self.hub.publish(RevisionEvents { revision, events }),
             Changes::Keys(keys) if self.hub.skip_if_unwatched(revision, &keys) => {}
+            // The streams find in the history that the revision is too large.
+            Changes::Keys(keys) if keys.len() > self.store.largest_revision_events => {
+                self.hub.reset(revision);
+            }
             Changes::Keys(keys) => {
                 drop(keys);
                 let events = self.store.events(revision, 1)?.ok().and_then(|mut read| read.pop());

@@ -35,7 +35,7 @@ pub use identity::{Caller, Credentials, Identity};
 pub use rights::Rights;
 pub(crate) use store::password_not_possible;
 pub use store::{AuthStore, LoadedAuth, StoredAuth};
-pub use tokens::{Lookup, SimpleTokens, TOKEN_LETTERS};
+pub use tokens::{Lookup, SavedToken, SimpleTokens, TOKEN_LETTERS};
 
 /// Authentication cannot be enabled without this user.
 pub const ROOT_USER: &str = "root";

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -21,6 +22,24 @@ const ALPHABET: &[u8; 52] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWX
 #[derive(Default)]
 pub struct SimpleTokens {
     tokens: Mutex<BTreeMap<u64, Token>>,
+    /// How often tokens were created or dropped, and how often one was used.
+    changes: AtomicU64,
+    uses: AtomicU64,
+}
+
+/// A token in the form in which a host stores it.
+#[derive(Clone, PartialEq, prost::Message)]
+#[prost(skip_debug)]
+pub struct SavedToken {
+    #[prost(uint64, tag = "1")]
+    index: u64,
+    #[prost(string, tag = "2")]
+    letters: String,
+    #[prost(string, tag = "3")]
+    user: String,
+    /// In Unix milliseconds.
+    #[prost(uint64, tag = "4")]
+    expires: u64,
 }
 
 struct Token {
@@ -56,6 +75,7 @@ impl SimpleTokens {
         }
         let token = Token { letters: letters.to_owned(), user: user.to_owned(), expires: None };
         tokens.insert(index, token);
+        self.changes.fetch_add(1, Ordering::Relaxed);
         format!("{letters}.{index}")
     }
 
@@ -73,6 +93,7 @@ impl SimpleTokens {
             return Lookup::Unknown;
         }
         known.expires = Some(now.saturating_add(ttl));
+        self.uses.fetch_add(1, Ordering::Relaxed);
         Lookup::User(known.user.clone())
     }
 
@@ -83,10 +104,38 @@ impl SimpleTokens {
 
     pub(super) fn drop_user(&self, user: &str) {
         self.lock().retain(|_, token| token.user != user);
+        self.changes.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(super) fn clear(&self) {
         self.lock().clear();
+        self.changes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Two numbers that grow: when tokens are created or dropped, and when one is used.
+    pub fn versions(&self) -> (u64, u64) {
+        (self.changes.load(Ordering::Relaxed), self.uses.load(Ordering::Relaxed))
+    }
+
+    /// All tokens. `epoch` is the Unix time at which the monotonic time began, and `fresh` the
+    /// expiry of a token whose time has not begun.
+    pub fn save(&self, epoch: Duration, fresh: Duration) -> Vec<SavedToken> {
+        let saved = |(index, token): (&u64, &Token)| SavedToken {
+            index: *index,
+            letters: token.letters.clone(),
+            user: token.user.clone(),
+            expires: (epoch + token.expires.unwrap_or(fresh)).as_millis() as u64,
+        };
+        self.lock().iter().map(saved).collect()
+    }
+
+    /// Replaces all tokens by those of [`SimpleTokens::save`].
+    pub fn restore(&self, epoch: Duration, saved: Vec<SavedToken>) {
+        let token = |SavedToken { index, letters, user, expires }| {
+            let expires = Some(Duration::from_millis(expires).saturating_sub(epoch));
+            (index, Token { letters, user, expires })
+        };
+        *self.lock() = saved.into_iter().map(token).collect();
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Token>> {

@@ -189,16 +189,21 @@ impl Database {
         self.file.number
     }
 
-    /// Makes the next start quicker. The file must not change any more.
-    pub(super) fn record_close(&self, disk: &dyn Disk) -> Result<(), Fatal> {
-        let (file, number) = (&self.file, self.file.number);
+    /// Stores which pages are free. Otherwise the next start would have to find them.
+    pub(super) fn record_free_pages(&self) -> Result<(), Fatal> {
+        let file = &self.file;
         let committed = file.redb.begin_write().map_err(redb::Error::from).and_then(|mut write| {
-            // Stores which pages are free. Otherwise the next start would have to find them.
             write.set_quick_repair(true);
             Ok(write.commit()?)
         });
-        committed.map_err(|error| file.failed(error))?;
-        closed::record(disk, number, &file.file)
+        committed.map_err(|error| file.failed(error))
+    }
+
+    /// Makes the next start quicker. The file must not change any more.
+    pub(super) fn record_close(&self, disk: &dyn Disk) -> Result<(), Fatal> {
+        self.record_free_pages()?;
+        let file = &self.file;
+        closed::record(disk, file.number, &file.file)
             .map_err(|error| file.failed(redb::Error::Io(error)))
     }
 
@@ -434,7 +439,8 @@ impl DatabaseFile {
         // Checks every page, unless the file is what a clean stop left. Otherwise redb would trust
         // the pages, and could panic later.
         let is_unchanged = !create && closed::is_unchanged(&*disk, number, &file)?;
-        builder.set_cache_size(options.cache_bytes).set_check_integrity_on_open(!is_unchanged);
+        builder.set_cache_size(options.cache_bytes);
+        builder.set_check_integrity_on_open(!is_unchanged && !options.trusts_disk);
         let opened = builder.create_with_backend(storage);
         let redb = opened.map_err(|error| redb_failed(&name, error.into()))?;
         let (values, large_value_bytes) = (ValueFile::new(disk, number), options.large_value_bytes);

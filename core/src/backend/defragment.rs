@@ -101,7 +101,7 @@ impl Backend {
         }
         let name = files::name(database.number());
         let disk = ReservingDisk::new(self.disk.clone(), &name, database.size().entries())?;
-        Restorer::create(Arc::new(disk), self.options.large_value_bytes).map(Some)
+        Restorer::create(Arc::new(disk), self.options).map(Some)
     }
 
     /// Completes the copy and opens it, or else removes it.

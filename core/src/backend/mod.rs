@@ -60,7 +60,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Rw
 use bytes::Bytes;
 
 use crate::error::Fatal;
-use crate::limits::LARGE_VALUE_BYTES;
+use crate::limits::{LARGE_VALUE_BYTES, MAX_PENDING_BYTES};
 use crate::platform::Disk;
 
 use client_views::ClientViews;
@@ -146,16 +146,26 @@ pub struct BackendOptions {
     pub large_value_bytes: usize,
     /// The quota, by which [`Backend::client_view`] limits the views of clients.
     pub quota_bytes: Option<u64>,
+    /// Writes that may wait in memory for a flush, in bytes.
+    pub pending_bytes: usize,
+    /// Whether the disk itself notices damage, so that a start need not read every page.
+    pub trusts_disk: bool,
+}
+
+impl BackendOptions {
+    pub const DEFAULT: BackendOptions = BackendOptions {
+        cache_bytes: 64 << 20,
+        recent_bytes: 8 << 20,
+        large_value_bytes: LARGE_VALUE_BYTES,
+        quota_bytes: None,
+        pending_bytes: MAX_PENDING_BYTES,
+        trusts_disk: false,
+    };
 }
 
 impl Default for BackendOptions {
     fn default() -> Self {
-        BackendOptions {
-            cache_bytes: 64 << 20,
-            recent_bytes: 8 << 20,
-            large_value_bytes: LARGE_VALUE_BYTES,
-            quota_bytes: None,
-        }
+        BackendOptions::DEFAULT
     }
 }
 
@@ -562,6 +572,20 @@ impl Backend {
         Ok(())
     }
 
+    /// The options with which it was opened.
+    pub fn options(&self) -> BackendOptions {
+        self.options
+    }
+
+    /// Flushes, and stores which pages are free. Until the next flush, a start that
+    /// [trusts the disk](BackendOptions::trusts_disk) then reads only a few pages.
+    pub fn record_free_pages(&self) -> Result<(), Fatal> {
+        let mut writing = self.lock_writing();
+        self.flush_while(&mut writing)?;
+        let database = self.state().database.clone();
+        database.record_free_pages().inspect_err(|_| self.fail())
+    }
+
     /// Flushes, and releases the disk: this backend does not change its files afterwards. Reads
     /// continue. Blocks, so call it off the node's thread.
     pub fn close(&self) -> Result<(), Fatal> {
@@ -650,7 +674,8 @@ impl Backend {
         let _numbering = self.numbering.lock().unwrap_or_else(PoisonError::into_inner);
         // A snapshot must not change the format, because an operator has not asked for it.
         let large_value_bytes = self.state().database.large_value_bytes();
-        Ok(Restorer::create(self.disk.clone(), large_value_bytes)?.keeping(own))
+        let options = BackendOptions { large_value_bytes, ..self.options };
+        Ok(Restorer::create(self.disk.clone(), options)?.keeping(own))
     }
 
     fn state(&self) -> RwLockReadGuard<'_, State> {

@@ -28,6 +28,8 @@ pub struct Restorer {
     /// `None` once the last commit has begun.
     database: Option<Database>,
     layer: Layer,
+    /// The size at which `layer` is written.
+    stage_bytes: usize,
     /// Received bytes of an incomplete frame.
     partial: BytesMut,
     records: u64,
@@ -38,12 +40,11 @@ pub struct Restorer {
 
 impl Restorer {
     /// Creates a new file. No other file may be created on the disk meanwhile; see
-    /// [`Backend::restorer`](super::Backend::restorer). For `large_value_bytes`, see
-    /// [`BackendOptions`].
-    pub(crate) fn create(disk: Arc<dyn Disk>, large_value_bytes: usize) -> Result<Restorer, Fatal> {
+    /// [`Backend::restorer`](super::Backend::restorer).
+    pub(crate) fn create(disk: Arc<dyn Disk>, options: BackendOptions) -> Result<Restorer, Fatal> {
         let number = files::highest(&*disk)? + 1;
-        let options =
-            BackendOptions { cache_bytes: CACHE_BYTES, large_value_bytes, ..Default::default() };
+        let cache_bytes = options.cache_bytes.min(CACHE_BYTES);
+        let options = BackendOptions { cache_bytes, ..options };
         let database = Database::create(disk.clone(), number, options);
         let database = Some(database.inspect_err(|_| discard(&*disk, number))?);
         Ok(Restorer {
@@ -51,6 +52,7 @@ impl Restorer {
             number,
             database,
             layer: Layer::default(),
+            stage_bytes: options.pending_bytes.min(STAGE_BYTES),
             partial: BytesMut::new(),
             records: 0,
             ended: false,
@@ -141,7 +143,7 @@ impl Restorer {
     }
 
     fn stage_if_full(&mut self) -> Result<(), Fatal> {
-        if self.layer.bytes() < STAGE_BYTES {
+        if self.layer.bytes() < self.stage_bytes {
             return Ok(());
         }
         let layer = take(&mut self.layer);

@@ -13,7 +13,7 @@ const OPTIONS: BackendOptions = BackendOptions {
     cache_bytes: 1 << 20,
     recent_bytes: 4 << 10,
     large_value_bytes: 100,
-    quota_bytes: None,
+    ..BackendOptions::DEFAULT
 };
 
 fn open(disk: &MemoryDisk) -> Backend {

@@ -11,7 +11,7 @@ const OPTIONS: BackendOptions = BackendOptions {
     cache_bytes: 1 << 20,
     recent_bytes: 0,
     large_value_bytes: 100,
-    quota_bytes: None,
+    ..BackendOptions::DEFAULT
 };
 
 fn open(disk: &MemoryDisk, options: BackendOptions) -> Backend {

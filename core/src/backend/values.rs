@@ -13,10 +13,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use bytes::{Buf, Bytes};
-#[cfg(not(target_family = "wasm"))]
-use crc_fast::crc32_iscsi as checksum;
-#[cfg(target_family = "wasm")]
-use crc32c::crc32c as checksum;
+use coracle_checksum::checksum;
 
 use super::files;
 use super::space::FreeSpace;

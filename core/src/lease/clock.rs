@@ -70,6 +70,11 @@ impl Clock {
         self.times.get(&id).map(|times| times.deadline)
     }
 
+    /// When the next lease is reported as expired.
+    pub(super) fn next_report(&self) -> Option<Duration> {
+        self.reports.first().map(|(at, _)| *at)
+    }
+
     /// Up to `limit` expired leases, the earliest first. Each is reported again after
     /// [`LEASE_EXPIRY_RETRY`] if it still exists.
     pub(super) fn take_expired(&mut self, now: Duration, limit: usize) -> Vec<i64> {

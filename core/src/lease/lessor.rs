@@ -40,6 +40,8 @@ struct State {
     checkpointing: BTreeSet<i64>,
     /// Tasks that wait until an expired lease is revoked.
     waiting: BTreeMap<i64, Vec<Waker>>,
+    /// After [`Lessor::resume`]: leases whose deadlines have changed since the host stored them.
+    unstored: Option<BTreeSet<i64>>,
 }
 
 #[derive(Default)]
@@ -151,6 +153,7 @@ impl Lessor {
         let mut state = self.lock();
         let lease = state.leases.remove(&id).ok_or(Error::LeaseNotFound)?;
         state.checkpointing.remove(&id);
+        state.unstored.as_mut().map(|unstored| unstored.insert(id));
         if let Some(clock) = &mut state.clock {
             clock.remove(id);
         }
@@ -177,6 +180,11 @@ impl Lessor {
     pub fn every_key(&self, id: i64, holds: &mut dyn FnMut(&[u8]) -> bool) -> bool {
         let state = self.lock();
         state.leases.get(&id).is_none_or(|lease| lease.keys.iter().all(|key| holds(key)))
+    }
+
+    /// The number of keys of lease `id`.
+    pub fn key_count(&self, id: i64) -> usize {
+        self.lock().leases.get(&id).map_or(0, |lease| lease.keys.len())
     }
 
     /// Whether lease `id` was granted and is not revoked.
@@ -271,7 +279,7 @@ impl Lessor {
     pub fn renew(&self, id: i64, now: Duration) -> Renewal {
         let mut state = self.lock();
         state.tick(now);
-        let State { leases, clock, checkpointing, .. } = &mut *state;
+        let State { leases, clock, checkpointing, unstored, .. } = &mut *state;
         let Some(clock) = clock else { return Renewal::NotPrimary };
         let Some(lease) = leases.get(&id) else { return Renewal::NotFound };
         let has_ended = clock.deadline(id).is_some_and(|deadline| deadline <= now);
@@ -280,6 +288,7 @@ impl Lessor {
         }
         let ttl = if is_on(Bug::LongLease) { lease.ttl * 2 } else { lease.ttl };
         clock.set(id, now, now.saturating_add(seconds(ttl)));
+        unstored.as_mut().map(|unstored| unstored.insert(id));
         let clear_checkpoint = lease.remaining_ttl > 0 || checkpointing.contains(&id);
         Renewal::Renewed { ttl: lease.ttl, clear_checkpoint }
     }
@@ -368,6 +377,37 @@ impl Lessor {
     }
 }
 
+/// For the only member of a cluster, whose host stores the deadlines. No other leader can have
+/// renewed a lease while that member did not run.
+impl Lessor {
+    /// Sets the deadlines that the host has stored. Other leases keep their full time.
+    pub fn resume(&self, now: Duration, stored: BTreeMap<i64, Duration>) {
+        let mut state = self.lock();
+        state.tick(now);
+        let State { leases, clock: Some(clock), unstored, .. } = &mut *state else { return };
+        let is_stale = |id: &&i64| leases.contains_key(id) != stored.contains_key(id);
+        *unstored = Some(leases.keys().chain(stored.keys()).filter(is_stale).copied().collect());
+        for (id, deadline) in stored.iter().filter(|(id, _)| leases.contains_key(id)) {
+            clock.set(*id, now, *deadline);
+        }
+    }
+
+    /// The deadlines that have changed since [`Lessor::resume`] or the last call; `None` for a
+    /// lease that has ended.
+    pub fn take_unstored(&self, now: Duration) -> Vec<(i64, Option<Duration>)> {
+        let mut state = self.lock();
+        state.tick(now);
+        let State { clock, unstored: Some(unstored), .. } = &mut *state else { return Vec::new() };
+        let deadline = |id| (id, clock.as_ref().and_then(|clock| clock.deadline(id)));
+        std::mem::take(unstored).into_iter().map(deadline).collect()
+    }
+
+    /// When [`Lessor::expired`] next returns a lease.
+    pub fn next_expiry(&self) -> Option<Duration> {
+        self.lock().clock.as_ref()?.next_report()
+    }
+}
+
 impl State {
     fn attach(&mut self, id: i64, key: Bytes) {
         if let Some(lease) = self.leases.get_mut(&id) {
@@ -378,8 +418,9 @@ impl State {
     /// Sets the deadlines of new leases. They start late rather than early: a lease may live
     /// slightly longer than promised, but not shorter.
     fn tick(&mut self, now: Duration) {
-        let State { leases, clock: Some(clock), unclocked, .. } = self else { return };
+        let State { leases, clock: Some(clock), unclocked, unstored, .. } = self else { return };
         for id in unclocked.drain(..) {
+            unstored.as_mut().map(|unstored| unstored.insert(id));
             if let Some(lease) = leases.get(&id) {
                 clock.set(id, now, now.saturating_add(seconds(lease.ttl)));
             }

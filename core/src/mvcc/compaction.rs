@@ -19,7 +19,7 @@ use super::store::{NEVER_COMPACTED, Store, change_of};
 use crate::backend::{Backend, Bucket, Contents};
 use crate::bugs::{Bug, is_on};
 use crate::error::{Error, Fatal};
-use crate::limits::{COMPACTION_BATCH, MAX_PENDING_BYTES, RANGE_SLICE_KEYS};
+use crate::limits::{COMPACTION_BATCH, RANGE_SLICE_KEYS};
 
 /// etcd's keys in the bucket `meta`.
 pub(crate) const SCHEDULED_COMPACTION: &[u8] = b"scheduledCompactRev";
@@ -157,7 +157,7 @@ impl Store {
         }
         let (store, _) = Store::open(backend.clone())?;
         while store.compact_step(COMPACTION_BATCH)? {
-            if backend.pending_bytes() > MAX_PENDING_BYTES {
+            if backend.pending_bytes() > backend.options().pending_bytes {
                 backend.flush()?;
             }
         }

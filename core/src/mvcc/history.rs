@@ -24,7 +24,7 @@ impl Store {
     /// of no more than make up about [`WATCH_BATCH_BYTES`].
     ///
     /// Fails with [`Error::Compacted`] if `from` is, or becomes meanwhile, older than the compact
-    /// revision.
+    /// revision, and with another error if `from` has more than `largest_revision_events`.
     pub fn events(&self, from: i64, max_revisions: usize) -> Answer<Vec<RevisionEvents>> {
         let current = self.current_revision();
         let mut revisions: Vec<RevisionEvents> = Vec::new();
@@ -45,6 +45,13 @@ impl Store {
                 let event = event_of(change, decode(change, stored)?);
                 let full = revisions.len() >= max_revisions || bytes >= WATCH_BATCH_BYTES;
                 match revisions.last_mut().filter(|last| last.revision == change.main) {
+                    Some(last) if last.events.len() >= self.largest_revision_events => {
+                        revisions.pop();
+                        if revisions.is_empty() {
+                            return Ok(Err(Error::revision_too_large(change.main)));
+                        }
+                        break 'pages;
+                    }
                     Some(last) => last.events.push(event),
                     None if full => break 'pages,
                     None => revisions

@@ -236,6 +236,11 @@ impl Index {
         None
     }
 
+    /// All keys in order, also deleted ones.
+    pub(super) fn all(&self) -> impl Iterator<Item = (&[u8], &KeyIndex)> {
+        self.keys.range((Bound::Unbounded, Bound::Unbounded))
+    }
+
     /// The live keys that have a lease.
     pub(super) fn attachments(&self) -> impl Iterator<Item = (i64, &[u8])> {
         let all = self.keys.range((Bound::Unbounded, Bound::Unbounded));

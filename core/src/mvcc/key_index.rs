@@ -84,7 +84,7 @@ impl KeyIndex {
         changes.take_while(move |change| revisions.contains(&change.main))
     }
 
-    fn generation(&self) -> Generation {
+    pub(super) fn generation(&self) -> Generation {
         let (lease, version) = self.more.as_ref().map_or((0, 0), |more| (more.lease, more.version));
         Generation { created: self.created, version: version | i64::from(self.version), lease }
     }

@@ -38,6 +38,7 @@
 //! Raft, the time of leases and watchers are above this module, which does not know them. See also
 //! etcd's "data model".
 
+mod checkpoint;
 mod compaction;
 mod crc;
 pub(crate) mod encoded;
@@ -62,7 +63,7 @@ pub(crate) use compaction::{FINISHED_COMPACTION, SCHEDULED_COMPACTION};
 pub use hash::{HashKv, HashKvSteps, HashSteps};
 pub use history::RevisionEvents;
 pub use operations::Operations;
-pub use range::View;
+pub use range::{View, Weight};
 pub use range_reader::RangeReader;
 pub use range_stream::RangeCursor;
 pub use revision::Revision;

@@ -119,6 +119,34 @@ impl View<'_> {
         }
     }
 
+    /// Measures `range`. Its values are read only until they have more than `value_bytes`.
+    pub fn weigh(&self, range: &KeyRange<&[u8]>, value_bytes: usize) -> Answer<Weight> {
+        let (mut weight, mut after) = (Weight::default(), None);
+        loop {
+            let slice = match self.slice(range, after.as_deref(), usize::MAX, true) {
+                Ok(slice) => slice,
+                Err(error) => return Ok(Err(error)),
+            };
+            weight.keys += slice.found.len();
+            weight.key_bytes += slice.found.iter().map(|found| found.key.len()).sum::<usize>();
+            let mut found = &slice.found[..];
+            while !found.is_empty() && value_bytes > 0 && weight.value_bytes <= value_bytes {
+                let next = &found[..found.len().min(RANGE_SLICE_VALUES)];
+                match self.store.key_values(next, self.revision, true)? {
+                    Ok((kvs, bytes)) => {
+                        weight.value_bytes += bytes;
+                        found = &found[kvs.len()..];
+                    }
+                    Err(error) => return Ok(Err(error)),
+                }
+            }
+            after = slice.last;
+            if after.is_none() {
+                return Ok(Ok(weight));
+            }
+        }
+    }
+
     /// The next part of `range` after `after`, read under one lock: at most `wanted` changes.
     pub(super) fn slice(
         &self,
@@ -140,6 +168,14 @@ impl View<'_> {
             false => Ok(()),
         }
     }
+}
+
+/// The size of a range.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Weight {
+    pub keys: usize,
+    pub key_bytes: usize,
+    pub value_bytes: usize,
 }
 
 /// The key-value of a change without its value, if the index knows its generation.

@@ -50,14 +50,16 @@ pub struct Store {
     /// How often a raft snapshot has replaced the state.
     pub(super) replacements: AtomicU64,
     pub(super) operations: OperationCounts,
+    /// [`Store::events`] does not read a revision with more events.
+    pub largest_revision_events: usize,
 }
 
 /// The part of a stored state that a store keeps in memory.
 pub struct Loaded {
-    index: Index,
-    current: i64,
-    compacted: i64,
-    compaction: Option<Compaction>,
+    pub(super) index: Index,
+    pub(super) current: i64,
+    pub(super) compacted: i64,
+    pub(super) compaction: Option<Compaction>,
 }
 
 impl Store {
@@ -67,7 +69,12 @@ impl Store {
     pub fn open(backend: Arc<Backend>) -> Result<(Store, Vec<(i64, Bytes)>), Fatal> {
         let loaded = Loaded::of(&*backend)?;
         let attachments = loaded.attachments();
-        let store = Store {
+        Ok((Store::new(backend, loaded), attachments))
+    }
+
+    /// The key space in `backend`, from which `loaded` was read.
+    pub fn new(backend: Arc<Backend>, loaded: Loaded) -> Store {
+        Store {
             backend,
             index: RwLock::new(loaded.index),
             current: AtomicI64::new(loaded.current),
@@ -80,8 +87,8 @@ impl Store {
             deleted_keys: AtomicU64::new(0),
             replacements: AtomicU64::new(0),
             operations: OperationCounts::default(),
-        };
-        Ok((store, attachments))
+            largest_revision_events: usize::MAX,
+        }
     }
 
     /// Replaces the state by `loaded`. In the same step, `swap` replaces the backend's content by

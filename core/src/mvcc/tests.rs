@@ -345,7 +345,7 @@ fn open(disk: &MemoryDisk) -> (Arc<Backend>, Store) {
         cache_bytes: 1 << 20,
         recent_bytes: 2 << 10,
         large_value_bytes: 16,
-        quota_bytes: None,
+        ..BackendOptions::DEFAULT
     };
     let backend = Arc::new(Backend::open(Arc::new(disk.clone()), options).unwrap());
     let (store, _) = Store::open(backend.clone()).unwrap();

@@ -7,9 +7,10 @@ use super::index::Index;
 use super::key_index::Generation;
 use super::revision::Revision;
 
-/// How many changes are sorted at a time, and how many bytes of keys.
-const CHANGES: usize = 1 << 17;
-const KEY_BYTES: usize = 16 << 20;
+/// How many changes are sorted at a time, and how many bytes of keys. Hosts with WebAssembly have
+/// little memory.
+const CHANGES: usize = if cfg!(target_family = "wasm") { 1 << 13 } else { 1 << 17 };
+const KEY_BYTES: usize = CHANGES * 128;
 
 #[derive(Default)]
 pub(super) struct Unsorted {

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use super::AutoCompaction;
+use crate::backend::BackendOptions;
 use crate::limits;
 use crate::protocol;
+use crate::quota::Quota;
 use crate::wal::WalOptions;
 
 /// Whether the initial members form a new cluster or this one joins a running one.
@@ -111,14 +113,24 @@ pub struct Limits {
     pub snapshot_chunk_bytes: usize,
     /// Entries in one message to a follower.
     pub payload_entries: u64,
-    /// See [`BackendOptions`](crate::backend::BackendOptions).
+    /// See [`BackendOptions`].
     pub large_value_bytes: usize,
     /// An entry that takes as long as deleting this many keys is applied on the backend's worker.
     pub long_apply_keys: usize,
     /// The memory for all long responses together, in bytes.
     pub response_budget_bytes: usize,
-    /// A read that needs more memory than this is refused, in bytes.
+    /// A read that needs more memory than this is refused, and such a watcher ended, in bytes.
     pub largest_response_bytes: usize,
+    /// A revision with more events ends the watchers that need it.
+    pub largest_revision_events: usize,
+    /// Events that the watch hub keeps in memory, and that a stream reads at once, in bytes.
+    pub watch_ring_bytes: usize,
+    pub watch_batch_bytes: usize,
+    /// The newest entries of the log that stay in memory, in bytes.
+    pub log_cache_bytes: usize,
+    /// See [`BackendOptions`].
+    pub pending_bytes: usize,
+    pub trusts_disk: bool,
 }
 
 impl Limits {
@@ -130,10 +142,29 @@ impl Limits {
         long_apply_keys: limits::LONG_APPLY_KEYS,
         response_budget_bytes: limits::RESPONSE_BUDGET_BYTES,
         largest_response_bytes: limits::LARGEST_RESPONSE_BYTES,
+        largest_revision_events: usize::MAX,
+        watch_ring_bytes: limits::WATCH_RING_BYTES,
+        watch_batch_bytes: usize::MAX,
+        log_cache_bytes: limits::LOG_CACHE_BYTES,
+        pending_bytes: limits::MAX_PENDING_BYTES,
+        trusts_disk: false,
     };
 }
 
 impl NodeConfig {
+    /// The options of this member's backend.
+    pub fn backend_options(&self) -> BackendOptions {
+        BackendOptions {
+            cache_bytes: self.backend_cache_bytes,
+            // A host with little memory for pages has little for values too.
+            recent_bytes: BackendOptions::DEFAULT.recent_bytes.min(self.backend_cache_bytes),
+            large_value_bytes: self.limits.large_value_bytes,
+            quota_bytes: Quota::new(self.quota_backend_bytes).bytes().try_into().ok(),
+            pending_bytes: self.limits.pending_bytes,
+            trusts_disk: self.limits.trusts_disk,
+        }
+    }
+
     /// A one-member cluster with etcd's defaults.
     pub fn single(name: &str, peer_url: &str) -> NodeConfig {
         NodeConfig {

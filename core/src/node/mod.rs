@@ -24,6 +24,7 @@ mod propose;
 mod read_index;
 mod response_budget;
 mod service;
+mod sleep;
 mod stop;
 mod superseded;
 mod task;
@@ -40,7 +41,7 @@ pub use long_response::{LongResponse, Response};
 pub use service::election::NodeObserver;
 pub use service::maintenance::{ETCD_VERSION, MaintenanceSnapshot, STORAGE_VERSION};
 pub use service::range_stream::NodeRangeStream;
-pub use service::watch::NodeWatch;
+pub use service::watch::{NodeWatch, SavedWatch};
 pub use superseded::{OTHER_CLUSTER_REMEDY, OTHER_CLUSTER_TEXT};
 pub use task::auto_compaction::AutoCompaction;
 
@@ -54,13 +55,13 @@ use self::task::leader_link::LeaderLink;
 use crate::api::etcdserverpb::{AlarmType, Member, ResponseHeader};
 use crate::apply::Applier;
 use crate::auth::AuthStore;
-use crate::backend::{Backend, BackendOptions, DefragmentError};
+use crate::backend::{Backend, DefragmentError};
 use crate::cluster::{Alarms, ClusterVersion, MemberIdentity, Members};
 use crate::error::Fatal;
 use crate::lease::Lessor;
 use crate::limits::CATCHUP_LOG_BYTES;
 use crate::meters::{Histogram, Meters};
-use crate::mvcc::Store;
+use crate::mvcc::{Loaded, Store};
 use crate::platform::{Platform, Transport};
 use crate::quota::Quota;
 use crate::raft::log::{LogHost, LogMetrics, LogOptions, LogOwner, check_database};
@@ -131,7 +132,7 @@ impl<P: Platform> Node<P> {
         let backend = open_backend(&config, &platform)?;
         let members = Arc::new(Members::open_knowing(backend.clone(), config.newest_protocol)?);
         let start = bootstrap::bootstrap(&config, &*platform, &backend, &members).await?;
-        let applier = Arc::new(open_applier(&config, &backend, &members)?);
+        let applier = Arc::new(open_applier(&config, &*platform, &backend, &members)?);
         let meters = meters(&platform);
         let shared = Arc::new(shared(&config, &platform, &stop, &meters));
         let log = open_log(&config, &platform, &shared, &start, &backend)?;
@@ -403,13 +404,7 @@ fn open_backend<P: Platform>(
     platform: &Arc<P>,
 ) -> Result<Arc<Backend>, Fatal> {
     check_database(platform.disk(), &config.wal)?;
-    let cache_bytes = config.backend_cache_bytes;
-    // A host with little memory for pages has little for values too.
-    let recent_bytes = BackendOptions::default().recent_bytes.min(cache_bytes);
-    let large_value_bytes = config.limits.large_value_bytes;
-    let quota_bytes = Quota::new(config.quota_backend_bytes).bytes().try_into().ok();
-    let options = BackendOptions { cache_bytes, recent_bytes, large_value_bytes, quota_bytes };
-    let backend = Arc::new(Backend::open(platform.disk(), options)?);
+    let backend = Arc::new(Backend::open(platform.disk(), config.backend_options())?);
     if config.bootstrap_defrag_threshold > 0 {
         Store::finish_compaction(&backend)?;
         defragment_at_start(&backend, config.bootstrap_defrag_threshold)?;
@@ -444,6 +439,7 @@ fn defragment_at_start(backend: &Backend, threshold: u64) -> Result<(), Fatal> {
 /// Opens the state in the backend. Fails if a newer release may have written it.
 fn open_applier(
     config: &NodeConfig,
+    platform: &impl Platform,
     backend: &Arc<Backend>,
     members: &Arc<Members>,
 ) -> Result<Applier, StartError> {
@@ -451,9 +447,16 @@ fn open_applier(
     let watch = WatchOptions {
         max_request_bytes: config.max_request_bytes,
         ring_revisions: config.limits.watch_ring_revisions,
-        ..WatchOptions::default()
+        ring_bytes: config.limits.watch_ring_bytes,
+        batch_bytes: config.limits.watch_batch_bytes,
+        largest_response_bytes: config.limits.largest_response_bytes,
+        largest_revision_events: config.limits.largest_revision_events,
     };
-    let applier = Applier::open(backend.clone(), members.clone(), quota, watch)?;
+    let keys = match Loaded::of_checkpoint(&**backend, |part| platform.index_checkpoint(part))? {
+        Some(keys) => keys,
+        None => Loaded::of(&**backend)?,
+    };
+    let applier = Applier::with_keys(keys, backend.clone(), members.clone(), quota, watch)?;
     bootstrap::check_version(&applier.version)?;
     Ok(applier)
 }
@@ -474,8 +477,9 @@ fn open_log<P: Platform>(
         trace: platform.trace(),
     };
     let MemberIdentity { cluster_id, member_id } = start.identity;
-    let owner = LogOwner { cluster_id, member_id };
-    let options = LogOptions { wal: config.wal.clone(), owner, ..LogOptions::default() };
+    let (owner, cache_bytes) = (LogOwner { cluster_id, member_id }, config.limits.log_cache_bytes);
+    let options =
+        LogOptions { wal: config.wal.clone(), owner, cache_bytes, ..LogOptions::default() };
     LogStore::open_beside(backend, host, options, config.force_new_cluster)
 }
 

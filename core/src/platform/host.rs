@@ -47,6 +47,12 @@ pub trait Platform: Send + Sync + 'static {
         None
     }
 
+    /// A part of the last [`Node::index_checkpoint`](crate::node::Node::index_checkpoint), if the
+    /// host stores these. It may be outdated.
+    fn index_checkpoint(&self, _part: usize) -> Option<Vec<u8>> {
+        None
+    }
+
     /// Receives events from inside the node; by default nothing does.
     fn trace(&self) -> Trace {
         Trace::default()

@@ -86,7 +86,7 @@ impl Default for LogOptions {
     fn default() -> Self {
         LogOptions {
             wal: WalOptions::default(),
-            cache_bytes: 12 * 1024 * 1024,
+            cache_bytes: crate::limits::LOG_CACHE_BYTES,
             batch_bytes: 8 * 1024 * 1024,
             read_bytes: 1024 * 1024,
             owner: LogOwner::default(),

@@ -5,6 +5,7 @@
 //! leader keeps them while that member answers and the log is within its limit.
 
 use openraft::AsyncRuntime;
+use openraft::async_runtime::WatchReceiver;
 
 use super::consensus::Consensus;
 use crate::humanize::humanize_bytes;
@@ -35,6 +36,17 @@ impl<R: AsyncRuntime> Consensus<R> {
                 R::sleep(self.options.election_timeout).await;
             }
         }
+    }
+
+    /// Removes all applied entries from the log. Only for the only member.
+    pub async fn purge_applied(&self) {
+        let Some(applied) = self.metrics.borrow_watched().last_applied else { return };
+        // These fail only if Raft has stopped, which is reported elsewhere.
+        let _ = self.raft.trigger().snapshot().await;
+        let wait = || self.raft.wait(Some(self.options.election_timeout));
+        let _ = wait().metrics(|metrics| metrics.snapshot >= Some(applied), "a snapshot").await;
+        let _ = self.raft.trigger().purge_log(applied.index).await;
+        let _ = wait().metrics(|metrics| metrics.purged >= Some(applied), "a purge").await;
     }
 
     /// The first entry that members need after their snapshots; at most `wanted`.

@@ -22,7 +22,6 @@ use crate::api::coraclepb::Command;
 use crate::apply::{self, Applier, Outcome, Reply};
 use crate::bugs::{Bug, is_on};
 use crate::error::Fatal;
-use crate::limits::MAX_PENDING_BYTES;
 use crate::meters::Meters;
 use crate::platform::Worker;
 use crate::trace::{Change, Event, Trace};
@@ -112,7 +111,7 @@ impl StateMachine {
     ) -> Result<StateMachine, Fatal> {
         let (applied, membership) = snapshot::load_applied(&applier.backend)?;
         shared.applied.advance(applied.map_or(0, |id| id.index));
-        let max_pending_bytes = MAX_PENDING_BYTES;
+        let max_pending_bytes = applier.backend.options().pending_bytes;
         Ok(StateMachine {
             applier,
             applied,
@@ -140,6 +139,9 @@ impl StateMachine {
         loop {
             self.make_room().await?;
             self.apply_group(group, Some(self.long_apply_keys))?;
+            if !group.is_empty() && self.is_over_limit() {
+                continue;
+            }
             let Some(long) = group.pop_front() else { return Ok(()) };
             let mut machine = self.clone();
             let apply = move || machine.apply_group(&mut [long].into(), None).map(|()| machine);
@@ -150,6 +152,10 @@ impl StateMachine {
         }
     }
 
+    fn is_over_limit(&self) -> bool {
+        self.applier.backend.pending_bytes() > self.max_pending_bytes
+    }
+
     /// Returns a number that grows while a long entry is being applied.
     pub(super) fn progress(&self) -> impl Fn() -> u64 + Send + Sync + use<> {
         let store = Arc::downgrade(&self.applier.store);
@@ -157,7 +163,7 @@ impl StateMachine {
     }
 
     /// Applies consecutive entries, then answers all of them. Stops before an entry that takes as
-    /// long as deleting `long_keys` keys.
+    /// long as deleting `long_keys` keys, and when a flush is needed.
     fn apply_group<R: AsyncRuntime>(
         &mut self,
         group: &mut Group<R>,
@@ -173,6 +179,7 @@ impl StateMachine {
             // After an error in the middle the batch stays open, so none of it ever becomes
             // durable.
             let batch = self.applier.backend.batch();
+            let mut has_begun = false;
             while let Some((entry, responder)) = group.pop_front() {
                 let decoded = match &entry.payload {
                     EntryPayload::Normal(command) => apply::decode(command.0.clone()),
@@ -180,19 +187,14 @@ impl StateMachine {
                 };
                 if let (Some(keys), Ok(Command { request: Some(request), .. })) =
                     (long_keys, &decoded)
-                    && self.applier.is_long(request, keys)
+                    && (self.applier.is_long(request, keys) || (has_begun && self.is_over_limit()))
                 {
                     group.push_front((entry, responder));
                     break;
                 }
+                has_begun = true;
                 let log_id = entry.log_id();
-                let expected = self.applied.map_or(0, |applied| applied.index + 1);
-                if self.applied.is_some() && log_id.index != expected {
-                    return Err(Fatal::Invariant(format!(
-                        "entry {} came to apply where {expected} was next",
-                        log_id.index
-                    )));
-                }
+                self.check_is_next(log_id)?;
                 self.applied = Some(log_id);
                 let change = self.shared.trace.listens().then(|| describe(&entry.payload).0);
                 let outcome = match entry.payload {
@@ -233,6 +235,17 @@ impl StateMachine {
             if let Some(responder) = responder {
                 responder.send(outcome);
             }
+        }
+        Ok(())
+    }
+
+    fn check_is_next(&self, log_id: LogId) -> Result<(), Fatal> {
+        let expected = self.applied.map_or(0, |applied| applied.index + 1);
+        if self.applied.is_some() && log_id.index != expected {
+            return Err(Fatal::Invariant(format!(
+                "entry {} came to apply where {expected} was next",
+                log_id.index
+            )));
         }
         Ok(())
     }

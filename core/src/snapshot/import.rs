@@ -18,7 +18,7 @@ use super::{ORIGIN, TERM};
 use crate::api::coraclepb as pb;
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::api::mvccpb::KeyValue;
-use crate::backend::{Bucket, Restorer};
+use crate::backend::{BackendOptions, Bucket, Restorer};
 use crate::cluster::{
     MemberIdentity, alarm_key, bootstrap_members, cluster_id, member_record, own_member,
     restored_cluster_id,
@@ -121,9 +121,14 @@ pub struct Import {
 
 impl Import {
     /// Begins a backend on an empty `disk`. For `large_value_bytes`, see
-    /// [`BackendOptions`](crate::backend::BackendOptions).
+    /// [`BackendOptions`].
     pub fn create(disk: Arc<dyn Disk>, large_value_bytes: usize) -> Result<Import, Fatal> {
-        let restorer = Restorer::create(disk, large_value_bytes)?;
+        Import::with_options(disk, BackendOptions { large_value_bytes, ..BackendOptions::DEFAULT })
+    }
+
+    /// As [`Import::create`], within the memory that `options` allow.
+    pub fn with_options(disk: Arc<dyn Disk>, options: BackendOptions) -> Result<Import, Fatal> {
+        let restorer = Restorer::create(disk, options)?;
         Ok(Import { restorer, latest: 1, term: 0, checksum: 0, unknown: BTreeMap::new() })
     }
 

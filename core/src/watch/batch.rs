@@ -15,7 +15,7 @@ use super::watcher::Watcher;
 use crate::api::etcdserverpb::{ResponseHeader, WatchResponse};
 use crate::api::mvccpb::Event;
 use crate::bugs::{Bug, is_on};
-use crate::error::Fatal;
+use crate::error::{Error, Fatal};
 use crate::limits::{GRPC_OVERHEAD_BYTES, RANGE_STEP_BYTES, WATCH_RESPONSE_EVENTS};
 use crate::mvcc::encoded::field_length;
 use prost::Message;
@@ -163,6 +163,10 @@ impl Batch {
                 events.truncate(cut);
                 break;
             }
+            if bytes > hub.options.largest_response_bytes {
+                self.deliveries.push_front(delivery);
+                return Ok(Poll::Ready(Some(too_large(watcher.id, next_revision))));
+            }
             match is_large && in_pieces {
                 true => measured = (measured.0 + 1, measured.1 + field_length(length)),
                 false => events.push(event),
@@ -232,6 +236,18 @@ impl Batch {
         if self.deliveries.is_empty() && self.unsent.events.is_empty() {
             *self = Batch::default();
         }
+    }
+}
+
+/// Ends watcher `id` at `revision`. Clients handle it like a compaction, and read the keys again.
+pub(super) fn too_large(id: i64, revision: i64) -> WatchResponse {
+    WatchResponse {
+        header: Some(ResponseHeader { revision: revision - 1, ..ResponseHeader::default() }),
+        watch_id: id,
+        canceled: true,
+        compact_revision: revision + 1,
+        cancel_reason: Error::revision_too_large(revision).message().to_owned(),
+        ..WatchResponse::default()
     }
 }
 

@@ -52,6 +52,8 @@ pub(super) enum Past {
     Slice { entries: Vec<Arc<RevisionEvents>>, next: i64 },
     /// Older revisions are compacted.
     Compacted(i64),
+    /// The group needs its next revision, which has too many events.
+    TooLarge,
 }
 
 impl CatchUp {
@@ -92,11 +94,11 @@ impl CatchUp {
 
 /// Reads revisions from `from` to before `until`: at most [`WATCH_BATCH_REVISIONS`] and, after the
 /// first one, at most `max_bytes`. They come from the ring if it still has them, otherwise from the
-/// history. With `ranges`, the events of other keys may be left out.
+/// history. The events outside `ranges` may be left out; `is_dense` says that there are few.
 pub(super) fn read_past(
     hub: &Hub,
     (from, until): (i64, i64),
-    ranges: Option<&[KeyRange<&[u8]>]>,
+    (ranges, is_dense): (&[KeyRange<&[u8]>], bool),
     max_bytes: usize,
 ) -> Result<Past, Fatal> {
     let compacted = hub.history.compact_revision();
@@ -114,7 +116,7 @@ pub(super) fn read_past(
         Some(large) => large.revision,
         None => until,
     };
-    if let Some(ranges) = ranges {
+    if !is_dense {
         match hub.history.events_in(ranges, from..until, WATCH_BATCH_REVISIONS, max_bytes)? {
             Ok(Some((entries, next))) => {
                 let entries = entries.into_iter().map(Arc::new).collect();
@@ -131,9 +133,16 @@ pub(super) fn read_past(
         let read = match hub.history.events(next, count)? {
             Ok(read) => read,
             // Compacted meanwhile, but the revisions that were already read are valid.
-            Err(Error::Compacted) if next > from => break,
+            Err(_) if next > from => break,
             Err(Error::Compacted) => return Ok(Past::Compacted(hub.history.compact_revision())),
-            Err(error) => return Err(Fatal::Invariant(format!("history of {next}: {error}"))),
+            Err(_) => {
+                return Ok(match hub.history.events_in(ranges, from..from + 1, 1, 0)? {
+                    Ok(Some((entries, next))) if entries.is_empty() => {
+                        Past::Slice { entries: Vec::new(), next }
+                    }
+                    _ => Past::TooLarge,
+                });
+            }
         };
         // A read may end early, because its size is limited. Only one that finds nothing or reaches
         // `until` is complete.

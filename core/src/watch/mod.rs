@@ -61,7 +61,7 @@ use crate::limits::{MAX_REQUEST_BYTES, WATCH_RING_BYTES, WATCH_RING_REVISIONS};
 pub use crate::mvcc::RevisionEvents;
 
 pub use hub::{Hub, HubStats};
-pub use stream::WatchStream;
+pub use stream::{SavedStream, WatchStream};
 
 /// Reads past revisions from the key-value store.
 ///
@@ -109,6 +109,11 @@ pub struct WatchOptions {
     pub ring_revisions: usize,
     /// Bytes of events that are kept in memory; the newest revision is always kept.
     pub ring_bytes: usize,
+    /// Lowers the bytes of events that a stream reads at once.
+    pub batch_bytes: usize,
+    /// A watcher ends at a revision whose response has more bytes, or that has more events.
+    pub largest_response_bytes: usize,
+    pub largest_revision_events: usize,
 }
 
 impl Default for WatchOptions {
@@ -117,6 +122,9 @@ impl Default for WatchOptions {
             max_request_bytes: MAX_REQUEST_BYTES,
             ring_revisions: WATCH_RING_REVISIONS,
             ring_bytes: WATCH_RING_BYTES,
+            batch_bytes: usize::MAX,
+            largest_response_bytes: usize::MAX,
+            largest_revision_events: usize::MAX,
         }
     }
 }

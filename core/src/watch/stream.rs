@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 
-use super::batch::{Batch, Place};
+use super::batch::{Batch, Place, too_large};
 use super::catch_up::{CatchUp, Past, read_past};
 use super::hub::{Hub, Position, StreamHandle};
 use super::interests::Interests;
@@ -143,9 +143,13 @@ impl WatchStream {
         let Some(id) = self.choose_id(request.watch_id) else {
             return self.refuse(current, "mvcc: duplicate watch ID provided on the WatchStream");
         };
+        self.add(Watcher::new(id, range, &request, current));
+        self.replies.push_back(WatchResponse { created: true, ..reply(current, id) });
+    }
+
+    fn add(&mut self, mut watcher: Watcher) {
         let serial = self.next_serial;
         self.next_serial += 1;
-        let mut watcher = Watcher::new(id, range, &request, current);
         self.interests.add(&watcher.range, &serial);
         // From now on, matching revisions are pending for the watcher. Revisions that were
         // published earlier, from the stream's cursor on, must still be processed for all its
@@ -156,9 +160,8 @@ impl WatchStream {
             self.catch_up.insert(watcher.next, serial);
             self.hub.count_slow(1, 0);
         }
-        self.serials.insert(id, serial);
+        self.serials.insert(watcher.id, serial);
         self.watchers.insert(serial, watcher);
-        self.replies.push_back(WatchResponse { created: true, ..reply(current, id) });
     }
 
     /// The ID for a new watcher: the requested one or, if that is 0, the next free one. `None` if
@@ -293,7 +296,11 @@ impl WatchStream {
                 continue;
             };
             watcher.quiet = false;
-            return self.batch.respond(watcher, &self.hub, self.in_pieces);
+            let response = self.batch.respond(watcher, &self.hub, self.in_pieces)?;
+            if matches!(&response, Poll::Ready(Some(response)) if response.canceled) {
+                self.end(serial);
+            }
+            return Ok(response);
         }
         Ok(Poll::Ready(None))
     }
@@ -374,7 +381,8 @@ impl WatchStream {
     /// one response per revision, and one that lags gets several revisions in one response.
     fn follow_ring(&mut self) {
         let max_revisions = WATCH_BATCH_REVISIONS;
-        let slice = self.hub.take_pending(&self.handle, max_revisions, WATCH_BATCH_BYTES);
+        let max_bytes = WATCH_BATCH_BYTES.min(self.hub.options.batch_bytes);
+        let slice = self.hub.take_pending(&self.handle, max_revisions, max_bytes);
         let lags = slice.backlog > WATCH_STREAM_LAG;
         let mut batch = Batch::new(slice.entries.clone());
         let mut found: BTreeMap<u64, VecDeque<_>> = BTreeMap::new();
@@ -419,10 +427,16 @@ impl WatchStream {
             WATCH_BATCH_BYTES
         };
         let watchers = group.iter().filter_map(|serial| self.watchers.get(serial));
-        let ranges = watchers.map(|watcher| watcher.range.borrowed());
-        let ranges = (!self.is_past_dense).then(|| ranges.collect::<Vec<_>>());
-        match read_past(&self.hub, (from, until), ranges.as_deref(), max_bytes)? {
+        let ranges: Vec<_> = watchers.map(|watcher| watcher.range.borrowed()).collect();
+        let max_bytes = max_bytes.min(self.hub.options.batch_bytes);
+        match read_past(&self.hub, (from, until), (&ranges, self.is_past_dense), max_bytes)? {
             Past::Compacted(compact_revision) => self.cancel_compacted(group, compact_revision),
+            Past::TooLarge => {
+                for serial in group {
+                    let ended = self.end(serial).map(|id| too_large(id, from));
+                    self.replies.extend(ended);
+                }
+            }
             Past::Slice { entries, next } => {
                 let next = self.match_past(from, next, &group, entries);
                 self.move_on(group, next);
@@ -497,20 +511,73 @@ impl WatchStream {
         self.hub.count_slow(0, caught_up);
     }
 
+    /// Removes a watcher that its client has not cancelled; returns its ID.
+    fn end(&mut self, serial: u64) -> Option<i64> {
+        let id = self.watchers.get(&serial)?.id;
+        self.remove(serial);
+        self.compacted_ids.insert(id);
+        Some(id)
+    }
+
     /// Cancels the watchers of `group`, whose next revision is compacted (WATCH-09). As in etcd,
     /// the response has no reason and no revision in its header, only the revision from which the
     /// client can watch again.
     fn cancel_compacted(&mut self, group: BTreeSet<u64>, compact_revision: i64) {
         for serial in group {
-            let Some(id) = self.watchers.get(&serial).map(|watcher| watcher.id) else { continue };
-            self.remove(serial);
-            self.compacted_ids.insert(id);
+            let Some(id) = self.end(serial) else { continue };
             self.replies.push_back(WatchResponse {
                 canceled: true,
                 compact_revision,
                 ..reply(0, id)
             });
         }
+    }
+}
+
+/// The state of a stream that has sent everything.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct SavedStream {
+    #[prost(message, repeated, tag = "1")]
+    watchers: Vec<WatchCreateRequest>,
+    /// The last revision that the watchers have.
+    #[prost(int64, tag = "2")]
+    revision: i64,
+    #[prost(int64, repeated, tag = "3")]
+    compacted_ids: Vec<i64>,
+    #[prost(int64, tag = "4")]
+    next_watch_id: i64,
+}
+
+impl SavedStream {
+    /// Whether a watcher has asked for progress notifications.
+    pub fn notifies(&self) -> bool {
+        self.watchers.iter().any(|watcher| watcher.progress_notify)
+    }
+}
+
+/// For a host that stops the member while its clients stay connected.
+impl WatchStream {
+    /// The stream's state. [`WatchStream::poll_next`] must have found nothing to do since the last
+    /// write.
+    pub fn save(&self) -> SavedStream {
+        SavedStream {
+            watchers: self.watchers.values().map(Watcher::to_request).collect(),
+            revision: self.hub.history.current_revision(),
+            compacted_ids: self.compacted_ids.iter().copied().collect(),
+            next_watch_id: self.next_watch_id,
+        }
+    }
+
+    /// Makes this new stream continue `saved`, without any reply.
+    pub fn resume(&mut self, saved: SavedStream) {
+        for request in &saved.watchers {
+            let Some(range) = watched_range(request) else { continue };
+            let mut watcher = Watcher::new(request.watch_id, range, request, saved.revision);
+            watcher.next = watcher.next.max(saved.revision + 1);
+            self.add(watcher);
+        }
+        self.compacted_ids = saved.compacted_ids.into_iter().collect();
+        self.next_watch_id = saved.next_watch_id;
     }
 }
 

@@ -53,6 +53,27 @@ impl Watcher {
         }
     }
 
+    /// The request that creates this watcher again.
+    pub(super) fn to_request(&self) -> WatchCreateRequest {
+        let (key, range_end) = match self.range.clone() {
+            KeyRange::Key(key) => (key, Bytes::new()),
+            KeyRange::Between(from, end) => (from, end),
+            KeyRange::From(from) => (from, Bytes::from_static(b"\0")),
+        };
+        let filters = [(self.no_put, FilterType::Noput), (self.no_delete, FilterType::Nodelete)];
+        WatchCreateRequest {
+            key,
+            range_end,
+            // Without a start of its own, the floor is the revision before the first one.
+            start_revision: if self.next > self.progress_floor { 0 } else { self.next },
+            progress_notify: self.progress_notify,
+            filters: filters.iter().filter(|it| it.0).map(|it| it.1 as i32).collect(),
+            prev_kv: self.prev_kv,
+            watch_id: self.id,
+            fragment: self.fragment,
+        }
+    }
+
     /// Whether `event` passes the filters. Its key is not checked.
     pub(super) fn passes(&self, event: &Event) -> bool {
         match event.r#type() {

@@ -155,7 +155,8 @@ fn range_fault(read: Result<(), String>) -> Option<String> {
     Some(format!("RANGE ERROR:{error}"))
 }
 
-fn health_response(reason: Option<&str>) -> Response<Bytes> {
+/// The answer of `/health` for a member that is unhealthy for this reason, or healthy.
+pub fn health_response(reason: Option<&str>) -> Response<Bytes> {
     let Some(reason) = reason else {
         debug!(status_code = StatusCode::OK.as_u16(), "/health OK");
         return content(TEXT, r#"{"health":"true","reason":""}"#);
@@ -306,7 +307,12 @@ fn probe_response(
         return error(status, &lines);
     }
     debug!(path, reason = lines, status_code = StatusCode::OK.as_u16(), "Health check OK");
-    let mut response = content(TEXT, if verbose { lines + "ok\n" } else { "ok\n".to_owned() });
+    passed(if verbose { &lines } else { "" })
+}
+
+/// The answer of `/livez` or `/readyz` when all checks pass, after these `lines`.
+pub fn passed(lines: &str) -> Response<Bytes> {
+    let mut response = content(TEXT, format!("{lines}ok\n"));
     response.headers_mut().insert(CONTENT_TYPE_OPTIONS, NO_SNIFF);
     response
 }

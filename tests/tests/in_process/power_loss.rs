@@ -318,7 +318,7 @@ fn options() -> BackendOptions {
         cache_bytes: 1 << 20,
         recent_bytes: 4 << 10,
         large_value_bytes: 64,
-        quota_bytes: None,
+        ..BackendOptions::DEFAULT
     }
 }
 

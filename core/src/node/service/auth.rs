@@ -106,7 +106,7 @@ impl<P: Platform> Node<P> {
     }
 
     /// Rejects unauthenticated callers. AUTH-06.
-    pub(in crate::node) async fn require_user(&self, by: &Caller) -> Result<Identity, Error> {
+    pub async fn require_user(&self, by: &Caller) -> Result<Identity, Error> {
         let who = self.identify(by).await?;
         self.auth.check_user(&who)?;
         Ok(who)

@@ -27,6 +27,16 @@ impl<P: Platform> Node<P> {
         by: &Caller,
         request: pb::RangeRequest,
     ) -> Result<NodeRangeStream<P>, Error> {
+        self.range_stream_of(by, request, self.config.max_request_bytes).await
+    }
+
+    /// As [`Node::range_stream`], with messages of about `piece_bytes`.
+    pub async fn range_stream_of(
+        self: &Arc<Self>,
+        by: &Caller,
+        request: pb::RangeRequest,
+        piece_bytes: usize,
+    ) -> Result<NodeRangeStream<P>, Error> {
         validate::check_range(&request)?;
         validate::check_range_stream(&request)?;
         if !request.serializable {
@@ -35,7 +45,7 @@ impl<P: Platform> Node<P> {
         let who = self.identify(by).await?;
         self.auth.check_read(&who, &KeyRange::new(&request.key, &request.range_end))?;
         let serializable = request.serializable;
-        let cursor = RangeCursor::open(&self.store, request, self.config.max_request_bytes)?;
+        let cursor = RangeCursor::open(&self.store, request, piece_bytes)?;
         // Rights may have changed between the check and the opening of the cursor.
         self.auth.check_unchanged(&who)?;
         let revision = cursor.current_revision();
@@ -45,6 +55,11 @@ impl<P: Platform> Node<P> {
 }
 
 impl<P: Platform> NodeRangeStream<P> {
+    /// The header of the last message.
+    pub fn header(&self) -> pb::ResponseHeader {
+        self.node.header(self.cursor.current_revision())
+    }
+
     /// The next message of the stream; `None` after the last one or an error.
     #[allow(clippy::should_implement_trait)] // The other streams have an asynchronous `next`.
     pub fn next(&mut self) -> Option<Result<pb::RangeStreamResponse, Error>> {

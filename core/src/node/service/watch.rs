@@ -4,6 +4,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
@@ -14,7 +15,7 @@ use crate::node::Node;
 use crate::platform::Platform;
 use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
-use crate::watch::WatchStream;
+use crate::watch::{SavedStream, WatchStream};
 
 type Sleep<P> = <<P as Platform>::Runtime as AsyncRuntime>::Sleep;
 
@@ -25,6 +26,24 @@ pub struct NodeWatch<P: Platform> {
     by: Caller,
     /// When the watchers that asked for progress notifications get the next ones. WATCH-13.
     progress: Pin<Box<Sleep<P>>>,
+    /// That time, in Unix milliseconds.
+    progress_at: u64,
+}
+
+/// The state of a [`NodeWatch`] that has sent everything.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct SavedWatch {
+    #[prost(message, required, tag = "1")]
+    stream: SavedStream,
+    #[prost(uint64, tag = "2")]
+    progress_at: u64,
+}
+
+impl SavedWatch {
+    /// When the stream has something to send without a write, in Unix milliseconds.
+    pub fn due_at(&self) -> Option<u64> {
+        self.stream.notifies().then_some(self.progress_at)
+    }
 }
 
 impl<P: Platform> Node<P> {
@@ -33,12 +52,14 @@ impl<P: Platform> Node<P> {
         // Waits until a new token has arrived here. Whether it is valid is checked for each
         // watcher.
         let _ = self.identify(&by).await;
-        let progress = Box::pin(self.progress_sleep());
-        NodeWatch { node: self.clone(), stream: self.hub.stream(), by, progress }
+        let (progress, progress_at) = self.progress_sleep();
+        NodeWatch { node: self.clone(), stream: self.hub.stream(), by, progress, progress_at }
     }
 
-    fn progress_sleep(&self) -> Sleep<P> {
-        P::Runtime::sleep(self.config.watch_progress_notify_interval)
+    fn progress_sleep(&self) -> (Pin<Box<Sleep<P>>>, u64) {
+        let interval = self.config.watch_progress_notify_interval;
+        let at = self.platform.unix_millis().saturating_add(interval.as_millis() as u64);
+        (Box::pin(P::Runtime::sleep(interval)), at)
     }
 }
 
@@ -79,6 +100,19 @@ impl<P: Platform> NodeWatch<P> {
         self.stream.is_backlogged()
     }
 
+    /// See [`WatchStream::save`].
+    pub fn save(&self) -> SavedWatch {
+        SavedWatch { stream: self.stream.save(), progress_at: self.progress_at }
+    }
+
+    /// See [`WatchStream::resume`]. The rights were checked when the watchers were created.
+    pub fn resume(&mut self, saved: SavedWatch) {
+        self.stream.resume(saved.stream);
+        let left = saved.progress_at.saturating_sub(self.node.platform.unix_millis());
+        self.progress = Box::pin(P::Runtime::sleep(Duration::from_millis(left)));
+        self.progress_at = saved.progress_at;
+    }
+
     /// See [`WatchStream::respond_in_pieces`].
     pub fn respond_in_pieces(&mut self) {
         self.stream.respond_in_pieces();
@@ -98,7 +132,7 @@ impl<P: Platform> NodeWatch<P> {
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<pb::WatchResponse>> {
         while self.progress.as_mut().poll(context).is_ready() {
             self.stream.progress_tick();
-            self.progress = Box::pin(self.node.progress_sleep());
+            (self.progress, self.progress_at) = self.node.progress_sleep();
         }
         match self.stream.poll_next(context) {
             Poll::Pending => Poll::Pending,

@@ -54,7 +54,7 @@ impl<P: Platform> Node<P> {
     /// Proposes the revocations, a bounded number at once, for the term by whose clock the leases
     /// expired: the next leader has a clock of its own. Leases whose revocation fails are still
     /// expired, and the next round finds them again.
-    async fn revoke_all(self: &Arc<Self>, term: u64, ids: Vec<i64>) {
+    pub(in crate::node) async fn revoke_all(self: &Arc<Self>, term: u64, ids: Vec<i64>) {
         let mut waiting = ids.into_iter();
         let mut under_way = FuturesUnordered::new();
         loop {

@@ -62,10 +62,13 @@ impl<P: Platform> Node<P> {
         let begun = self.meters.now();
         while self.store.is_removing(compact_revision) {
             let (store, meters) = (self.store.clone(), self.meters.clone());
-            let batch = self.config.compaction_batch_limit;
+            let (backend, batch) = (self.backend.clone(), self.config.compaction_batch_limit);
             let step = on_worker(&self.shared.worker, move || {
                 let start = meters.now();
                 let left = store.compact_step(batch)?;
+                if backend.pending_bytes() > backend.options().pending_bytes {
+                    backend.flush()?;
+                }
                 meters.compaction_pause.observe(millis(meters.since(start)));
                 Ok(left)
             });

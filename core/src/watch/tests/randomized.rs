@@ -243,6 +243,7 @@ fn run(seed: u64, seen: &mut Seen) {
         max_request_bytes: 1,
         ring_revisions: usize::try_from(1 + random.below(12)).unwrap(),
         ring_bytes: 1_000_000,
+        ..WatchOptions::default()
     });
     let mut unpublished = Vec::new();
     let mut clients: Vec<Checked> = Vec::new();

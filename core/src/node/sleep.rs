@@ -1,0 +1,82 @@
+//! For a host that ends a member between two requests, and has little memory: what it stores to
+//! continue later, and what it measures before it admits a request.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Node;
+use crate::api::etcdserverpb::AlarmType;
+use crate::auth::SimpleTokens;
+use crate::error::Error;
+use crate::key_range::KeyRange;
+use crate::lease::Lessor;
+use crate::limits::LEASE_REVOKE_RATE;
+use crate::mvcc::Weight;
+use crate::platform::{Platform, on_worker};
+
+impl<P: Platform> Node<P> {
+    pub fn lessor(&self) -> &Lessor {
+        &self.lessor
+    }
+
+    /// The number of keys that live.
+    pub fn key_count(&self) -> usize {
+        self.store.key_count() as usize
+    }
+
+    pub fn has_alarms(&self) -> bool {
+        !self.alarms.list(AlarmType::None).is_empty()
+    }
+
+    pub fn tokens(&self) -> &SimpleTokens {
+        &self.auth.tokens
+    }
+
+    /// For the only member: applies its log, sets the stored `deadlines` of its leases, and revokes
+    /// those that have passed.
+    pub async fn resume_leases(
+        self: &Arc<Self>,
+        deadlines: BTreeMap<i64, Duration>,
+    ) -> Result<(), Error> {
+        self.linearize().await?;
+        self.lessor.resume(self.platform.monotonic(), deadlines);
+        loop {
+            let expired = self.lessor.expired(self.platform.monotonic(), LEASE_REVOKE_RATE);
+            if expired.is_empty() {
+                return Ok(());
+            }
+            self.meters.leases_expired.add(expired.len() as u64);
+            self.revoke_all(self.leadership.term(), expired).await;
+        }
+    }
+
+    /// Whether the state is on the disk, and no compaction is running.
+    pub fn is_settled(&self) -> bool {
+        self.backend.pending_bytes() == 0 && !self.store.is_removing(self.store.compact_revision())
+    }
+
+    /// For the only member: shortens the log, and prepares the backend so that the next start reads
+    /// little of both.
+    pub async fn prepare_quick_start(&self) -> Result<(), Error> {
+        if self.log.size().is_ok_and(|(segments, _)| segments > 1) {
+            self.consensus.purge_applied().await;
+        }
+        let backend = self.backend.clone();
+        self.or_stop(on_worker(&self.shared.worker, move || backend.record_free_pages()).await)
+    }
+
+    /// Passes a copy of the index to `write`, in the parts that [`Platform::index_checkpoint`]
+    /// should return; nothing if it returns these already. The member must be
+    /// [settled](Node::is_settled).
+    pub fn index_checkpoint(&self, write: &mut dyn FnMut(Vec<u8>)) -> Result<(), Error> {
+        let first = self.platform.index_checkpoint(0);
+        self.or_stop(self.store.write_checkpoint(first.as_deref(), write))
+    }
+
+    /// Measures a range of this member's store, without a check of rights. Its values are read only
+    /// until they have more than `value_bytes`.
+    pub fn weigh(&self, key: &[u8], range_end: &[u8], value_bytes: usize) -> Result<Weight, Error> {
+        self.or_stop(self.store.view().weigh(&KeyRange::new(key, range_end), value_bytes))?
+    }
+}

@@ -1,0 +1,15 @@
+//! CRC-32C of large values. The choice by target is here, because the core's source has none.
+
+#[cfg(not(target_family = "wasm"))]
+pub use crc_fast::crc32_iscsi as checksum;
+/// `crc-fast` has no vector code for WebAssembly.
+#[cfg(target_family = "wasm")]
+pub use crc32c::crc32c as checksum;
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn it_is_castagnolis_crc() {
+        assert_eq!(super::checksum(b"123456789"), 0xe306_9283);
+    }
+}

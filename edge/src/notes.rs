@@ -1,0 +1,152 @@
+//! What a member stores beside its files, so that the end of its object changes nothing for
+//! clients.
+//!
+//! | note | content |
+//! |---|---|
+//! | `summary` | answers to anonymous callers, for which the member need not start |
+//! | `lease-ID` | the deadline of a lease in Unix milliseconds; only with one member |
+//! | `tokens-N` | the tokens of users |
+//! | `index-N` | a checkpoint of the index, written before the member sleeps |
+//! | `compaction` | the schedule of automatic compaction |
+//!
+//! A member opens its files without any note, and earlier releases ignore them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use coracle_core::auth::SavedToken;
+use coracle_gateway::pages::version_of;
+use prost::Message;
+
+use crate::disk::Rows;
+use crate::member::{Context, EdgeNode, TOKEN_TTL};
+
+const SUMMARY: &str = "summary";
+const LEASE: &str = "lease-";
+const TOKENS: &str = "tokens-";
+const INDEX: &str = "index-";
+/// The size of one note with tokens, in bytes.
+const TOKENS_BYTES: usize = 512 * 1024;
+/// The use of a token extends its life. That is stored so often, and before the member sleeps.
+const TOKEN_USE_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The member's state after its last step.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
+pub(crate) struct Summary {
+    pub(crate) auth_enabled: bool,
+    pub(crate) is_healthy: bool,
+    /// The page `/version`; `None` if the store does not exist yet.
+    pub(crate) version: Option<String>,
+}
+
+impl Summary {
+    pub(crate) const BLANK: Summary =
+        Summary { auth_enabled: false, is_healthy: true, version: None };
+
+    pub(crate) fn read(rows: &dyn Rows) -> Option<Summary> {
+        serde_json::from_slice(&rows.read_note(SUMMARY)?).ok()
+    }
+}
+
+#[derive(Clone, PartialEq, Message)]
+#[prost(skip_debug)]
+struct Tokens {
+    #[prost(message, repeated, tag = "1")]
+    tokens: Vec<SavedToken>,
+}
+
+pub(crate) fn index_part(part: usize) -> String {
+    format!("{INDEX}{part}")
+}
+
+/// The stored deadlines of leases, in the member's time.
+pub(crate) fn deadlines(context: &Context) -> BTreeMap<i64, Duration> {
+    let rows = context.disk.rows();
+    let read = |name: String| {
+        let id = u64::from_str_radix(name.strip_prefix(LEASE)?, 16).ok()? as i64;
+        let millis = u64::from_le_bytes(rows.read_note(&name)?.try_into().ok()?);
+        Some((id, Duration::from_millis(millis.saturating_sub(context.began_millis))))
+    };
+    rows.note_names(LEASE).into_iter().filter_map(read).collect()
+}
+
+/// Replaces the node's tokens by the stored ones, if there are any.
+pub(crate) fn restore_tokens(context: &Context, node: &EdgeNode) {
+    let parts = (0..).map_while(|part| context.disk.rows().read_note(&format!("{TOKENS}{part}")));
+    let parts: Vec<Vec<u8>> = parts.collect();
+    if !parts.is_empty()
+        && let Ok(Tokens { tokens }) = Tokens::decode(&parts.concat()[..])
+    {
+        node.tokens().restore(Duration::from_millis(context.began_millis), tokens);
+    }
+}
+
+/// Stores a checkpoint of the index, unless the stored one is current.
+pub(crate) fn store_index(rows: &dyn Rows, node: &EdgeNode) {
+    let mut parts = 0;
+    // A failure stops the node, and the step is not committed.
+    let _ = node.index_checkpoint(&mut |part| {
+        if parts == 0 {
+            rows.remove_notes(INDEX);
+        }
+        rows.write_note(&index_part(parts), &part);
+        parts += 1;
+    });
+}
+
+/// Keeps the notes current.
+pub(crate) struct Notes {
+    summary: Option<Summary>,
+    /// The versions of the tokens when they were stored, and that time.
+    tokens: ((u64, u64), Duration),
+}
+
+impl Notes {
+    pub(crate) fn new(summary: Option<Summary>) -> Notes {
+        Notes { summary, tokens: Default::default() }
+    }
+
+    /// Stores what a step has changed. With `is_last`, no further step is planned.
+    pub(crate) fn store(&mut self, context: &Context, node: &EdgeNode, is_last: bool) {
+        let (rows, now) = (context.disk.rows(), context.now());
+        for (id, deadline) in node.lessor().take_unstored(now) {
+            let name = format!("{LEASE}{id:016x}");
+            match deadline.map(|deadline| context.unix_millis(deadline)) {
+                Some(millis) => rows.write_note(&name, &millis.to_le_bytes()),
+                None => rows.remove_notes(&name),
+            }
+        }
+        let (versions, (stored, at)) = (node.tokens().versions(), self.tokens);
+        let is_due = is_last || now >= at + TOKEN_USE_INTERVAL;
+        if versions.0 != stored.0 || (versions != stored && is_due) {
+            let epoch = Duration::from_millis(context.began_millis);
+            let tokens = Tokens { tokens: node.tokens().save(epoch, now + TOKEN_TTL) };
+            let bytes = tokens.encode_to_vec();
+            // The first note stays when there are no tokens, because the log may still have some.
+            for part in 0..=bytes.len() / TOKENS_BYTES {
+                let rest = &bytes[part * TOKENS_BYTES..];
+                rows.write_note(&format!("{TOKENS}{part}"), &rest[..rest.len().min(TOKENS_BYTES)]);
+            }
+            rows.remove_notes(&format!("{TOKENS}{}", bytes.len() / TOKENS_BYTES + 1));
+            self.tokens = (versions, now);
+        }
+        if context.settings.members == 1 {
+            self.store_summary(context, node);
+        }
+    }
+
+    fn store_summary(&mut self, context: &Context, node: &EdgeNode) {
+        let summary = Summary {
+            auth_enabled: node.auth_enabled(),
+            is_healthy: !node.has_alarms() && !context.memory.is_full(node),
+            version: Some(version_of(node)),
+        };
+        if self.summary.as_ref() != Some(&summary) {
+            context
+                .disk
+                .rows()
+                .write_note(SUMMARY, serde_json::json!(summary).to_string().as_bytes());
+            self.summary = Some(summary);
+        }
+    }
+}
