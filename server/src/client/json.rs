@@ -32,6 +32,20 @@ type Socket = WebSocketStream<net::Stream>;
 pub(crate) struct JsonClient {
     dialer: Dialer,
     token: Option<HeaderValue>,
+    /// Precedes each path.
+    prefix: String,
+}
+
+/// The part of an endpoint's path that selects a store or a member at the edge: `/store/NAME`,
+/// `/member/NUMBER`, or both, with all that precedes them. Other paths are ignored.
+fn prefix_of(endpoint: &str) -> &str {
+    let address = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
+    let address = address.split(['?', '#']).next().unwrap_or_default();
+    let path = address.find('/').map_or("", |start| address[start..].trim_end_matches('/'));
+    match path.rsplit('/').nth(1) {
+        Some("store" | "member") => path,
+        _ => "",
+    }
 }
 
 /// A path of the gateway, with the message types of its method.
@@ -97,7 +111,7 @@ impl JsonClient {
     pub(crate) async fn connect(connection: &Connection) -> Result<JsonClient, RpcError> {
         let endpoint = connection.endpoints.first().map_or("", String::as_str);
         let (_, dialer) = Dialers::for_pages(&connection.tls)?.endpoint(endpoint)?;
-        let mut client = JsonClient { dialer, token: None };
+        let mut client = JsonClient { dialer, token: None, prefix: prefix_of(endpoint).to_owned() };
         let token = match connection.credentials.clone() {
             Some(Credentials::Token(token)) => token,
             Some(Credentials::User(name, password)) if !name.is_empty() && !password.is_empty() => {
@@ -119,7 +133,7 @@ impl JsonClient {
 
     async fn open(&self, path: &str) -> Result<Socket, RpcError> {
         let unavailable = |error: String| rpc_error(Code::Unavailable, error);
-        let address = format!("ws://{}{path}", self.dialer.authority());
+        let address = format!("ws://{}{}{path}", self.dialer.authority(), self.prefix);
         let mut request = address.into_client_request().map_err(unknown)?;
         if let Some(token) = &self.token {
             request.headers_mut().insert(AUTHORIZATION, token.clone());
@@ -264,5 +278,23 @@ impl AuthClient for JsonClient {
             AuthRoleGrantPermissionRequest AuthRoleGrantPermissionResponse;
         role_revoke_permission "/v3/auth/role/revoke"
             AuthRoleRevokePermissionRequest AuthRoleRevokePermissionResponse;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::prefix_of;
+
+    #[test]
+    fn only_a_store_or_a_member_in_an_endpoint_precedes_the_paths() {
+        for (endpoint, prefix) in [
+            ("example.com:80", ""),
+            ("https://example.com/v3", ""),
+            ("https://example.com/member/2/", "/member/2"),
+            ("https://example.com/app/store/a%2Fb?x=/", "/app/store/a%2Fb"),
+            ("example.com/store/a/member/3", "/store/a/member/3"),
+        ] {
+            assert_eq!(prefix_of(endpoint), prefix);
+        }
     }
 }
