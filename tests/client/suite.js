@@ -237,6 +237,8 @@ const TESTS = {
     await fails(store.put(p, 7), { name: "TypeError" });
     await fails(store.txn({ if: [], success: [{ delete: p }] }), { name: "TypeError" });
     await fails(store.txn({ compare: [{ key: p, revision: 1 }] }), { name: "TypeError" });
+    const unknown = { key: p, modRevision: undefined };
+    await fails(store.txn({ compare: [unknown] }), { name: "TypeError", message: /missing key/ });
     await fails(store.delete({ from: p, to: "\0" }), { name: "RangeError" });
     await fails(store.delete({ prefix: undefined }), { name: "TypeError" });
     await fails(store.lock(p, { ttl: 0.5 }), { name: "RangeError" });
@@ -399,6 +401,16 @@ const TESTS = {
     (await script.connection(0)).end();
     (await script.connection(1)).send(3, { created: true });
     await fails(watch.next(), { code: 11, message: /from revision 50 to 3/ });
+  },
+
+  async "a watch fails if the store has become another cluster"({ open }) {
+    const script = scripted();
+    const watch = open(script).watch("k");
+    const created = (cluster_id, revision) => ({ created: true, header: { cluster_id, revision } });
+    (await script.connection(0)).send(5, created("1", 5));
+    (await script.connection(0)).end();
+    (await script.connection(1)).send(9, created("2", 9));
+    await fails(watch.next(), { code: 11, message: /was replaced/ });
   },
 
   async "the TTL counts from the sending of the last confirmed renewal"({ open, relay }) {

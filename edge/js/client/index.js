@@ -1,4 +1,5 @@
 // A client for etcd's JSON gateway, for Workers, browsers and Node (docs/javascript.md).
+/// <reference lib="esnext.disposable" preserve="true" />
 import { encode, encodeKeys, entriesOf, isRange, revisionOf } from "./encoding.js";
 import { Code, EtcdError } from "./errors.js";
 import { idOf, list, putRequest, range, txn } from "./kv.js";
@@ -158,7 +159,15 @@ export class Client {
    * @returns {AsyncGenerator<Entry | undefined, void>}
    */
   observe(name, { signal } = {}) {
-    return observe(this.#transport, name, signal);
+    const scope = this.#transport.scope.child(signal);
+    const leaders = observe(this.#transport, name, scope.signal);
+    const finish = leaders.return.bind(leaders);
+    // A generator would return only after a waiting `next` has its answer.
+    leaders.return = (value) => {
+      scope.end(new EtcdError(Code.Canceled, "the observation has ended"));
+      return finish(value);
+    };
+    return leaders;
   }
 
   /**

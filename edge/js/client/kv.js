@@ -12,7 +12,8 @@ import { Code, hasCode } from "./errors.js";
  * @property {number} [revision] the revision to read (default: the current one)
  * @property {number} [limit] the most entries to return
  * @property {boolean} [keysOnly] leaves the values empty
- * @property {number} [pageSize] the most entries in one response (default: 1,000)
+ * @property {number} [pageSize] the most entries in one response (default: 1,000, and more
+ *   while responses are small)
  * @property {AbortSignal} [signal]
  */
 
@@ -41,6 +42,9 @@ import { Code, hasCode } from "./errors.js";
  * @property {{ entries: Entry[], deleted: number }[]} results one for each operation
  */
 
+/** After a smaller page, the next one has twice the entries. Each counts with some overhead. */
+const [SMALL_PAGE_BYTES, ENTRY_BYTES] = [2 * 1024 * 1024, 100];
+
 /** @param {LeaseId} lease */
 export function idOf(lease) {
   const id = typeof lease === "object" ? lease.id : lease;
@@ -68,6 +72,7 @@ export async function list(transport, keys, options) {
   let { revision, pageSize = 1000 } = options;
   // For etcd, a limit of 0 is no limit.
   if (!(limit >= 1 && pageSize >= 1)) throw new RangeError("limit and pageSize must be positive");
+  let mayGrow = options.pageSize === undefined;
   const rest = encodeKeys(keys);
   /** @type {Entry[]} */
   const entries = [];
@@ -79,24 +84,37 @@ export async function list(transport, keys, options) {
       page = await range(transport, request, signal);
     } catch (error) {
       if (size === 1 || !hasCode(error, Code.ResourceExhausted)) throw error;
-      pageSize = Math.ceil(size / 4);
+      [pageSize, mayGrow] = [Math.ceil(size / 4), false];
       continue;
     }
     revision ||= revisionOf(page);
-    for (const entry of entriesOf(page)) entries.push(entry);
+    let bytes = 0;
+    for (const entry of entriesOf(page)) {
+      entries.push(entry);
+      bytes += ENTRY_BYTES + entry.keyBytes.length + entry.valueBytes.length;
+    }
+    // For each page, the store counts all remaining keys.
+    if (mayGrow && bytes < SMALL_PAGE_BYTES) pageSize *= 2;
     if (!page.more || entries.length >= limit) return { entries, revision };
     rest.key = encode(successor(entries[entries.length - 1].keyBytes));
   }
 }
 
 const RESULTS = { "=": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER" };
+
+/** @param {unknown} given */
+function digits(given) {
+  if (/^-?\d+$/.test(String(given))) return String(given);
+  throw new TypeError(`a version or revision is a whole number, 0 for a missing key: ${given}`);
+}
+
 /** For each property of a comparison: etcd's target and field, and the conversion.
  * @type {Record<string, [string, string, (given: any) => string] | undefined>} */
 const TARGETS = {
   value: ["VALUE", "value", encode],
-  version: ["VERSION", "version", String],
-  createRevision: ["CREATE", "create_revision", String],
-  modRevision: ["MOD", "mod_revision", String],
+  version: ["VERSION", "version", digits],
+  createRevision: ["CREATE", "create_revision", digits],
+  modRevision: ["MOD", "mod_revision", digits],
   lease: ["LEASE", "lease", idOf],
 };
 

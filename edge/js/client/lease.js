@@ -1,5 +1,5 @@
 // Leases that renew themselves, and that report when they may have ended.
-import { Code, hasCode, LostError } from "./errors.js";
+import { Code, hasCode, isTransient, LostError } from "./errors.js";
 import { backoffMs } from "./scope.js";
 
 /** @import { Scope } from "./scope.js" */
@@ -20,7 +20,8 @@ const ABANDON_MS = 1000;
  * @param {Transport} transport @param {number} ttl @param {AbortSignal} [signal] */
 export async function grant(transport, ttl, signal) {
   if (!Number.isInteger(ttl) || ttl < 1) {
-    throw new RangeError(`ttl must be a positive whole number of seconds: ${ttl}`);
+    const given = `${typeof ttl} ${ttl}`;
+    throw new RangeError(`ttl must be a positive whole number of seconds, not the ${given}`);
   }
   let sent = 0;
   const onSend = () => {
@@ -79,6 +80,17 @@ export class Session {
       await revoke(this.#transport, this.id, signal);
     } finally {
       this.#sessions.delete(this);
+    }
+  }
+
+  /** Revokes the lease if that is possible. Callers do this in `finally`, where an error would hide
+   * their result, and without renewals the lease expires too. @param {AbortSignal} [signal] */
+  async release(signal) {
+    if (this.#abandoned) return;
+    try {
+      await this.revoke(signal);
+    } catch (error) {
+      if (!isTransient(error)) throw error;
     }
   }
 
@@ -148,5 +160,5 @@ export const leaseOf = (session) => ({
   ttl: session.ttl,
   signal: session.scope.signal,
   revoke: ({ signal } = {}) => session.revoke(signal),
-  [Symbol.asyncDispose]: () => session.revoke(),
+  [Symbol.asyncDispose]: () => session.release(),
 });

@@ -31,7 +31,7 @@ import { watch } from "./watch.js";
 
 /** @param {string} name */
 export function queueOf(name) {
-  if (typeof name !== "string" || name === "") throw new TypeError("a name must be a string");
+  if (typeof name !== "string" || name === "") throw new TypeError("a name must be a string that is not empty");
   return { prefix: `${name}/` };
 }
 
@@ -149,8 +149,8 @@ export async function acquire(transport, session, name, value, signal) {
 /** @param {Session} session @param {Claim} claim @returns {Lock} */
 export const lockOf = (session, claim) => ({
   ...claim,
-  release: ({ signal } = {}) => session.revoke(signal),
-  [Symbol.asyncDispose]: () => session.revoke(),
+  release: ({ signal } = {}) => session.release(signal),
+  [Symbol.asyncDispose]: () => session.release(),
 });
 
 /** @param {Transport} transport @param {Session} session @param {Claim} claim
@@ -166,8 +166,8 @@ export const leadershipOf = (transport, session, claim) => ({
     await session.abandon(error);
     throw error;
   },
-  resign: ({ signal } = {}) => session.revoke(signal),
-  [Symbol.asyncDispose]: () => session.revoke(),
+  resign: ({ signal } = {}) => session.release(signal),
+  [Symbol.asyncDispose]: () => session.release(),
 });
 
 /**

@@ -58,6 +58,9 @@ export class Transport {
     this.fetcher = isFetcher ? target : undefined;
     this.#bases = [isFetcher ? "http://localhost" : target].flat().map(baseOf);
     if (this.#bases.length === 0) throw new TypeError("the list of addresses is empty");
+    if (/[^ -~]/.test(options.secret ?? "")) {
+      throw new TypeError("a secret is sent in a header, so it must be printable ASCII");
+    }
     this.#options = options;
     this.hasUser = options.user !== undefined;
     this.clock = options.clock ?? systemClock;

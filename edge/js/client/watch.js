@@ -78,6 +78,8 @@ class Watcher {
   #highest = 0;
   /** When the current connection was confirmed. @type {number | undefined} */
   #createdAt;
+  /** A restored snapshot is a new cluster. @type {string | undefined} */
+  #cluster;
 
   /**
    * @param {Transport} transport @param {Scope} scope @param {{ key: string }} request
@@ -161,6 +163,10 @@ class Watcher {
       if (result.canceled) throw cancellation(result);
       if (result.created && this.#createdAt === undefined) {
         cancelLimit();
+        this.#cluster ??= result.header?.cluster_id;
+        if (result.header?.cluster_id !== this.#cluster) {
+          throw new EtcdError(Code.OutOfRange, "the store was replaced: list the keys again");
+        }
         await this.#created(connection, revisionOf(result));
       }
       if (result.events?.length) {
