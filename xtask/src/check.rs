@@ -15,6 +15,7 @@
 //! | `CORACLE_PROTOC` | Google's protobuf compiler |
 //! | `CORACLE_URL`, `CORACLE_CHROMIUM` | the address of the laboratory, and the browser |
 //! | `CORACLE_EDGE_APP`, `CORACLE_WORKERD` | the store for Durable Objects, and its runtime |
+//! | `CORACLE_PACKAGE` | the archive of the npm package |
 //! | `CORACLE_LONG` | set by `--long`: more seeds, longer runs |
 //! | `CORACLE_RELEASED_BIN` | a released version, see [`crate::released`] |
 
@@ -139,9 +140,14 @@ impl Part {
                 })
             }
             Part::Sim => sim::finish_test(simulator.take().map_or_else(sim::start_test, Ok)?),
-            Part::Edge => run(tests_with_processes("edge", is_long)?
-                .env("CORACLE_EDGE_APP", edge::build(build)?)
-                .env("CORACLE_WORKERD", setup::workerd()?)),
+            Part::Edge => {
+                let mut tests = tests_with_processes("edge", is_long)?;
+                setup::browser(build)?.set_environment(&mut tests);
+                run(tests
+                    .env("CORACLE_EDGE_APP", edge::build(build)?)
+                    .env("CORACLE_PACKAGE", edge::package(build)?)
+                    .env("CORACLE_WORKERD", setup::workerd()?))
+            }
             Part::Traces => sim::compare_with_wasm(),
             Part::Browser => {
                 let visit = Visit::prepare(&www::build(build)?, build)?;

@@ -3,6 +3,7 @@
 //! | path | content |
 //! |---|---|
 //! | `coracle-….tar.gz`, `coracle_….deb` | packages for any Linux system and for Debian |
+//! | `coracle-….tgz` | the npm package: the edge, the client, and a store for tests |
 //! | `root/usr/local/bin/coracle` | the static binary, with links that have etcd's names |
 //! | `root/tmp` | an empty folder that every user can write to |
 //! | `Dockerfile` | for an image with the content of `root/` |
@@ -23,7 +24,8 @@ use anyhow::{Context, Result, ensure};
 
 use crate::package::{package, try_out};
 use crate::run::{Steps, capture, cargo, run, run_within};
-use crate::{paths, setup};
+use crate::wasm::Build;
+use crate::{edge, paths, setup};
 
 const MUSL: &str = "x86_64-unknown-linux-musl";
 const GLIBC: &str = "x86_64-unknown-linux-gnu";
@@ -57,9 +59,15 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
     if options.try_out {
         steps.step("try out", "the package in a bare Debian", || try_out(&packages[1]))?;
     }
+    let npm = steps.step("npm", "the package for JavaScript", || {
+        let built = edge::package(Build::Published)?;
+        let npm = dist.join(built.file_name().context("the package has a name")?);
+        fs::copy(built, &npm)?;
+        Ok(npm)
+    })?;
     steps.print();
     println!();
-    for package in packages {
+    for package in packages.into_iter().chain([npm]) {
         println!("    {}", paths::shown(&package));
     }
     println!("    {}: docker build -t coracle {0}", paths::shown(&dist));

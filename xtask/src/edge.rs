@@ -2,9 +2,9 @@
 //! runtime `workerd`.
 //!
 //! `target/edge/app` contains the files that are also deployed to a hosted account: the module, one
-//! script (`edge/js/worker.js`, followed by the code that wasm-bindgen generates), and their
-//! configuration. Variables contain the settings of a deployment, such as the secret. Here they are
-//! in a file that only its owner can read.
+//! script (those of `edge/js` and the code that wasm-bindgen generates), and their configuration,
+//! which users edit. Variables contain the settings of a deployment, such as the secret. Here they
+//! are in a file that only its owner can read.
 
 use std::fs::{self, OpenOptions};
 use std::io::{Read, Write};
@@ -19,7 +19,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::builder::RangedU64ValueParser;
 
 use crate::build::bindgen;
-use crate::run::run;
+use crate::run::{capture, run};
 use crate::wasm::Build;
 use crate::{demo, health, paths, setup, wasm};
 
@@ -100,17 +100,57 @@ pub(crate) fn build(build: Build) -> Result<PathBuf> {
     };
     let (compiled, folder) = (compiled.join("coracle_edge.wasm"), paths::target().join(folder));
     let (work, app) = (folder.join("work"), folder.join("app"));
+    // All scripts in this folder become part of the package.
+    if work.exists() {
+        fs::remove_dir_all(&work)?;
+    }
     fs::create_dir_all(&work)?;
     fs::create_dir_all(&app)?;
-    run(bindgen()?.arg(&compiled).arg(&work).args(["coracle", "--instances"]))?;
+    run(bindgen()?.arg(&compiled).arg(&work).args(["glue", "--instances"]))?;
     let sources = paths::root().join("edge/js");
-    let script = fs::read_to_string(sources.join(SCRIPT))?;
-    let glue = fs::read_to_string(work.join("coracle.js"))?;
-    fs::write(app.join(SCRIPT), format!("{script}\n{glue}"))?;
-    fs::copy(work.join("coracle_bg.wasm"), app.join(MODULE))?;
-    fs::copy(sources.join(CONFIGURATION), app.join(CONFIGURATION))?;
+    copy_scripts(&sources, &work)?;
+    fs::rename(work.join("glue_bg.wasm"), work.join(MODULE))?;
+    let mut bundle = Command::new(setup::esbuild()?);
+    bundle.current_dir(&work).args([SCRIPT, "--bundle", "--format=esm", "--log-level=error"]);
+    bundle.args(["--external:cloudflare:workers", "--external:*.wasm"]);
+    run(bundle.arg(format!("--outfile={}", app.join(SCRIPT).display())))?;
+    fs::copy(work.join(MODULE), app.join(MODULE))?;
+    // Users edit the deployed configuration. The one for tests follows its source.
+    if build == Build::Quick || !app.join(CONFIGURATION).exists() {
+        fs::copy(sources.join(CONFIGURATION), app.join(CONFIGURATION))?;
+    }
     println!("    the store is in {}", paths::shown(&app));
     Ok(app)
+}
+
+/// Copies the scripts and types in `from` and its folders.
+fn copy_scripts(from: &Path, to: &Path) -> Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        match entry.file_type()?.is_dir() {
+            true => copy_scripts(&entry.path(), &to.join(entry.file_name()))?,
+            false => drop(fs::copy(entry.path(), to.join(entry.file_name()))?),
+        }
+    }
+    Ok(())
+}
+
+/// Builds the npm package, and returns the path of its archive.
+pub(crate) fn package(kind: Build) -> Result<PathBuf> {
+    let work = build(kind)?.with_file_name("work");
+    let tsc = setup::script_checkers()?.tsc;
+    for project in ["edge/js", "edge/js/testing.tsconfig.json"] {
+        let mut types = Command::new(&tsc);
+        types.current_dir(paths::root()).args(["--project", project, "--noEmit", "false"]);
+        types.args(["--declaration", "--emitDeclarationOnly", "--rootDir", "edge/js", "--outDir"]);
+        run(types.arg(&work))?;
+    }
+    fs::copy(paths::root().join("LICENSE"), work.join("LICENSE"))?;
+    fs::copy(paths::root().join("docs/javascript.md"), work.join("README.md"))?;
+    let mut pack = Command::new("npm");
+    let name = capture(pack.current_dir(&work).args(["pack", "--silent"]))?;
+    Ok(work.join(name.trim()))
 }
 
 /// Measures the store's size and speed, and those of the runtime's own writes, and prints them.
@@ -129,7 +169,7 @@ fn measure(program: &Path, app: &Path, address: SocketAddr, members: u8) -> Resu
         fs::copy(app.join(name), mortal.join(name))?;
     }
     fs::copy(sources.join(MORTAL), mortal.join(MORTAL))?;
-    let configuration = fs::read_to_string(app.join(CONFIGURATION))?;
+    let configuration = fs::read_to_string(sources.join(CONFIGURATION))?;
     fs::write(mortal.join(CONFIGURATION), configuration.replace(SCRIPT, MORTAL))?;
     println!("module: {} bytes", fs::metadata(app.join(MODULE))?.len());
     let load = |secret: &[&str]| {

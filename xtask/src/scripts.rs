@@ -7,8 +7,9 @@ use anyhow::Result;
 use crate::run::run;
 use crate::{paths, setup};
 
-/// Folders with a `tsconfig.json`, which lists scripts with types in comments.
-const TYPED: [&str; 2] = ["edge/js", "xtask/types"];
+/// Configurations of `tsc`, or their folders. Each lists scripts with types in comments.
+const TYPED: [&str; 4] =
+    ["edge/js", "edge/js/client", "edge/js/testing.tsconfig.json", "xtask/types"];
 
 /// Checks the types of the published scripts, and lints all scripts (`biome.jsonc`, `ruff.toml`).
 pub(crate) fn check() -> Result<()> {

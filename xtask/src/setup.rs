@@ -42,6 +42,8 @@ const NODE_TYPES: &str = "@types/node@26.6.12";
 const WORKERS_TYPES: &str = "@cloudflare/workers-types@5.20261217.1";
 const BIOME: &str = "@biomejs/biome@2.6.11";
 const RUFF: &str = "ruff==0.17.8";
+/// Joins the scripts of the edge into one file.
+const ESBUILD: &str = "esbuild@0.28.2";
 /// The runtime for Durable Objects, for local use.
 const WORKERD: &str = "workerd@1.20261211.1";
 /// Applications that store their state in etcd, from conda-forge and from PyPI.
@@ -358,6 +360,11 @@ pub(crate) fn browser(build: Build) -> Result<Browser> {
     programs(&[(name, name)])?;
     node_package(AXE)?;
     Ok(Browser { chromium: located(name)?, node_modules: node_package(PLAYWRIGHT)? })
+}
+
+/// Installs the bundler, and returns its path.
+pub(crate) fn esbuild() -> Result<PathBuf> {
+    Ok(node_package(ESBUILD)?.join(".bin/esbuild"))
 }
 
 /// Installs what the README's animation needs besides a browser.

@@ -37,7 +37,10 @@ fn main() -> Result<()> {
     if instances {
         let glue = folder.join(format!("{name}.js"));
         let script = fs::read_to_string(&glue)?;
-        fs::write(&glue, format!("function load(host) {{\n{script}\nreturn wasm_bindgen;\n}}\n"))?;
+        fs::write(
+            &glue,
+            format!("export function load(host) {{\n{script}\nreturn wasm_bindgen;\n}}\n"),
+        )?;
     }
     Ok(())
 }

@@ -1,0 +1,116 @@
+// Converts between HTTP and the calls of a member.
+import { parsePath } from "./settings.js";
+
+/** The headers for pages of other sites, as in the native server. */
+export const CORS = {
+  "access-control-allow-methods": "POST, GET, OPTIONS, PUT, DELETE",
+  "access-control-allow-origin": "*",
+  "access-control-allow-headers": "accept, content-type, authorization",
+};
+/** gRPC's code for a request that may be repeated, and may have been carried out. */
+export const UNAVAILABLE = 14;
+/** The bytes of a response that wait for a slow client. */
+const BUFFER_BYTES = 32 * 1024;
+
+/** @param {Request} request */
+export const isSocket = (request) => request.headers.get("upgrade")?.toLowerCase() === "websocket";
+
+/** @param {number} status @param {number} code @param {string} message */
+export const errorResponse = (status, code, message) =>
+  Response.json({ code, message }, { status, headers: CORS });
+
+/**
+ * The token in a WebSocket's protocols, which are the only header that a page can set. They cannot
+ * contain signs such as `/` and `=`, so the token is percent-encoded.
+ * @param {Headers} headers @param {string} secret
+ */
+function socketToken(headers, secret) {
+  const [bearer, token] = (headers.get("sec-websocket-protocol") ?? "").split(/\s*,\s*/);
+  if (bearer !== "Bearer" || !token) return undefined;
+  try {
+    // A secret with a percent sign is also accepted as it is.
+    return token === secret ? token : decodeURIComponent(token);
+  } catch {
+    return token;
+  }
+}
+
+/** The head of a request (edge/src/http.rs). @param {Request} request @param {string} secret */
+export function headOf(request, secret) {
+  const { headers } = request;
+  const url = new URL(request.url);
+  return {
+    method: isSocket(request) ? "POST" : request.method,
+    path: parsePath(url).path,
+    query: url.search.slice(1),
+    host: url.hostname,
+    token:
+      socketToken(headers, secret) ??
+      headers.get("grpc-metadata-token") ??
+      headers.get("grpc-metadata-authorization") ??
+      headers.get("authorization"),
+    origin: headers.get("origin"),
+    timeout: headers.get("grpc-timeout"),
+    client_version: headers.get("grpc-metadata-client-api-version"),
+    needs_leader: headers.get("grpc-metadata-hasleader") === "true",
+  };
+}
+
+/**
+ * Answers a plain request.
+ * @param {import("./runner.js").Runner} runner @param {Request} request
+ * @returns {Promise<Response>}
+ */
+export function serve(runner, request) {
+  return new Promise((resolve) => {
+    /** @type {ReadableStreamDefaultController<Uint8Array> | undefined} */
+    let pieces;
+    let isWithinLine = false;
+    const body = () =>
+      new ReadableStream(
+        {
+          start: (controller) => {
+            pieces = controller;
+          },
+          pull: ({ desiredSize }) => runner.setRoom(call, desiredSize ?? 0),
+          cancel: () => runner.cancel(call),
+        },
+        { highWaterMark: BUFFER_BYTES, size: (piece) => piece.byteLength },
+      );
+    const headers = { "content-type": "application/json", ...CORS };
+    const call = runner.ask(headOf(request, runner.settings.secret), {
+      answer: (bytes, status, own) =>
+        resolve(new Response(bytes, { status, headers: { ...own, ...CORS } })),
+      begin: () => resolve(new Response(body(), { headers })),
+      piece: (bytes) => {
+        isWithinLine = bytes.at(-1) !== 10 && bytes.length > 1;
+        pieces?.enqueue(bytes);
+      },
+      end: () => pieces?.close(),
+      fail: (message) => {
+        if (pieces === undefined) return resolve(errorResponse(503, UNAVAILABLE, message));
+        if (isWithinLine) return pieces.error(new Error(message));
+        const line = JSON.stringify({ error: { code: UNAVAILABLE, message } });
+        pieces.enqueue(new TextEncoder().encode(`${line}\n`));
+        pieces.close();
+      },
+    });
+    request.signal?.addEventListener("abort", () => runner.cancel(call, "the client has left"));
+    void readBody(runner, call, request);
+  });
+}
+
+/** @param {import("./runner.js").Runner} runner @param {number} call @param {Request} request */
+async function readBody(runner, call, request) {
+  let length = Number(request.headers.get("content-length") ?? 0);
+  try {
+    const reader = request.body?.getReader();
+    for (let next = await reader?.read(); next?.done === false; next = await reader?.read()) {
+      await runner.feed(call, next.value, length);
+      length = 0;
+    }
+    runner.endBody(call);
+  } catch {
+    runner.cancel(call, "the client has left");
+  }
+}

@@ -1,0 +1,183 @@
+// The WebSockets of clients, with one text message for each request and for each line of the answer.
+//
+// The platform keeps them open while it ends an idle object. Before the member sleeps, each socket
+// therefore gets the state of its stream as an attachment, from which the next object continues.
+import { UNAVAILABLE, headOf } from "./http.js";
+
+/** The longest message to a client, with one member. A socket cannot send one in parts. */
+const MESSAGE_BYTES = 9 * 1024 * 1024;
+/** The requests of all sockets that wait for the member, with one member. */
+const WAITING_BYTES = 12 * 1024 * 1024;
+/** The runtime does not tell how fast a client reads, so a socket always has this much room. */
+const ROOM_BYTES = 256 * 1024;
+const LINE_BREAK = 10;
+
+/**
+ * @typedef {object} Session
+ * @property {number} call
+ * @property {object} head
+ * @property {Promise<void>} fed the end of the requests that wait
+ * @property {Uint8Array[]} line the pieces of the next message
+ */
+
+export class Sockets {
+  /** @type {Map<WebSocket, Session>} */
+  #sessions = new Map();
+  /** The bytes of waiting requests, and of incomplete messages. */
+  #waiting = 0;
+  #incomplete = 0;
+  #areSaved = true;
+
+  /** @param {DurableObjectState} ctx @param {import("./runner.js").Runner} runner */
+  constructor(ctx, runner) {
+    this.ctx = ctx;
+    this.runner = runner;
+    /** The sockets of an earlier object, which continue when the member starts. */
+    this.dormant = new Set(ctx.getWebSockets());
+  }
+
+  /** @param {Request} request */
+  accept(request) {
+    const [client, server] = Object.values(new WebSocketPair());
+    this.ctx.acceptWebSocket(server);
+    this.#begin(server, { ...headOf(request, this.runner.settings.secret), is_socket: true });
+    const headers = new Headers();
+    if (request.headers.has("sec-websocket-protocol")) {
+      headers.set("sec-websocket-protocol", "Bearer");
+    }
+    return new Response(null, { status: 101, webSocket: client, headers });
+  }
+
+  /** Continues the streams of an earlier object. */
+  resume() {
+    for (const socket of this.dormant) {
+      const { head, saved } = socket.deserializeAttachment() ?? {};
+      if (head === undefined) close(socket, 1012, "the store has restarted");
+      else this.#begin(socket, head, [...saved]);
+    }
+    this.dormant.clear();
+  }
+
+  /** Attaches the state of each stream to its socket. Returns false if one is too large for that.
+   * @param {import("./glue.js").Program} member */
+  save(member) {
+    this.#areSaved = true;
+    try {
+      for (const [socket, { call, head }] of this.#sessions) {
+        const saved = member.savedStream(call);
+        if (saved === undefined) return false;
+        socket.serializeAttachment({ head, saved });
+      }
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
+  /** Removes the attachments, which the streams of a running member leave behind. */
+  discardSaved() {
+    if (!this.#areSaved) return;
+    this.#areSaved = false;
+    for (const socket of this.#sessions.keys()) socket.serializeAttachment(null);
+  }
+
+  /** @param {WebSocket} socket @param {object} head @param {number[]} [saved] */
+  #begin(socket, head, saved) {
+    const { runner } = this;
+    /** @type {Uint8Array[]} */
+    const line = [];
+    const flush = () => {
+      const decoder = new TextDecoder();
+      const texts = this.#takeLine(line).map((piece) => decoder.decode(piece, { stream: true }));
+      if (texts.length > 0) send(socket, texts.join("").replace(/\n$/, ""));
+    };
+    const end = () => {
+      flush();
+      this.#sessions.delete(socket);
+      close(socket, 1000);
+    };
+    /** @param {Uint8Array} bytes */
+    const add = (bytes) => {
+      line.push(bytes);
+      this.#incomplete += bytes.length;
+    };
+    const call = runner.ask(
+      { ...head, saved },
+      {
+        answer: (bytes) => {
+          add(bytes);
+          end();
+        },
+        begin: () => {},
+        piece: (bytes) => {
+          add(bytes);
+          if (bytes.at(-1) === LINE_BREAK) flush();
+          else if (this.#incomplete > MESSAGE_BYTES / Math.sqrt(runner.settings.members)) {
+            const text = "the response is too large for a WebSocket: use a limit or a plain request";
+            return this.#refuse(socket, text);
+          }
+          runner.setRoom(call, ROOM_BYTES);
+        },
+        end,
+        fail: (message) => this.#refuse(socket, message, UNAVAILABLE),
+      },
+    );
+    runner.setRoom(call, ROOM_BYTES);
+    this.#sessions.set(socket, { call, head, line, fed: Promise.resolve() });
+  }
+
+  /** @param {Uint8Array[]} line */
+  #takeLine(line) {
+    for (const piece of line) this.#incomplete -= piece.length;
+    return line.splice(0);
+  }
+
+  /** Ends a call with an error; by default, gRPC's ResourceExhausted.
+   * @param {WebSocket} socket @param {string} message */
+  #refuse(socket, message, code = 8) {
+    send(socket, JSON.stringify({ error: { code, message } }));
+    this.closed(socket);
+  }
+
+  /** @param {WebSocket} socket @param {string | ArrayBuffer} data */
+  receive(socket, data) {
+    this.resume();
+    const session = this.#sessions.get(socket);
+    if (session === undefined) return;
+    const bytes = typeof data === "string" ? new TextEncoder().encode(data) : new Uint8Array(data);
+    if (this.#waiting + bytes.length > WAITING_BYTES / this.runner.settings.members) {
+      return this.#refuse(socket, "too many requests wait on the store's WebSockets: try again");
+    }
+    this.#waiting += bytes.length;
+    session.fed = session.fed.then(async () => {
+      await this.runner.feed(session.call, bytes, bytes.length);
+      await this.runner.feed(session.call, new Uint8Array([LINE_BREAK]), 0);
+      this.#waiting -= bytes.length;
+    });
+  }
+
+  /** Ends the call of a socket. @param {WebSocket} socket */
+  closed(socket) {
+    const session = this.#sessions.get(socket);
+    this.#sessions.delete(socket);
+    this.dormant.delete(socket);
+    close(socket, 1000);
+    if (session === undefined) return;
+    this.#takeLine(session.line);
+    this.runner.cancel(session.call);
+  }
+}
+
+/** @param {WebSocket} socket @param {string} text */
+function send(socket, text) {
+  if (socket.readyState === WebSocket.OPEN) socket.send(text);
+}
+
+/** @param {WebSocket} socket @param {number} code @param {string} [reason] */
+export function close(socket, code, reason) {
+  try {
+    socket.close(code, reason);
+  } catch {
+    // It is closed already.
+  }
+}
