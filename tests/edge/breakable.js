@@ -1,78 +1,161 @@
-// The deployed store with additional paths for tests: GET /test/ACTION/NUMBER
+// The deployed store under the hosted limits, with additional paths for tests:
+// GET /test/ACTION/NUMBER
 //
-//   break   ends the object of the member as an error does
-//   evict   removes the object from memory, as the platform does between requests
-//   cut     drops all messages between the member and the others
-//   mend    ends `cut`
+//   break      ends the object of the member as an error does
+//   evict      removes the object from memory although it has timers
+//   hibernate  removes the object from memory when it sleeps
+//   cut        drops all messages between the member and the others
+//   mend       ends `cut`
+//   usage      answers with the object's starts and rows, and the memory of all modules
+import { CallDepth, memory, meterStorage, recordOf, runningRecord } from "./hosted.js";
 import worker, { Member as Deployed } from "./worker.js";
 import unsafe from "workerd:unsafe";
 
 /** Members that are being evicted. New requests wait, and then start a new object. */
 const evicted = new Set();
+let unanswered = 0;
+
+// Only a step sets timers with a delay, so they belong to the object that has last used its storage.
+const realSetTimeout = setTimeout;
+globalThis.setTimeout = (work, millis) => {
+  const record = millis > 0 ? runningRecord() : undefined;
+  if (record?.isStopped) return undefined;
+  const timer = realSetTimeout(work, millis);
+  if (record) record.timers = [...record.timers.slice(-3), timer];
+  return timer;
+};
+
+/** Drops the messages of a socket in both directions while `isCut` holds. */
+function makeCuttable(socket, isCut) {
+  const [send, listen] = [socket.send.bind(socket), socket.addEventListener.bind(socket)];
+  socket.send = (data) => isCut() || send(data);
+  socket.addEventListener = (type, listener) =>
+    listen(type, (event) => void ((type === "message" && isCut()) || listener(event)));
+}
 
 export class Member extends Deployed {
+  #depth;
+  /** The sockets that this object has opened, each with the function that tells if it is cut. */
+  #sockets = new Map();
+
+  constructor(ctx, env) {
+    const MEMBER = {
+      idFromName: (name) => env.MEMBER.idFromName(name),
+      get: (id, options) => this.#counted(env.MEMBER.get(id, options), id),
+    };
+    super(ctx, { ...env, MEMBER });
+    this.#depth = new CallDepth(ctx);
+    meterStorage(ctx);
+    Object.assign(recordOf(ctx.id), { timers: [], isStopped: false });
+  }
+
+  #counted(stub, id) {
+    const isCut = () => recordOf(id).isCut || recordOf(this.ctx.id).isCut;
+    const call = (name, values) => {
+      if (isCut()) throw new Error("cut off by a test");
+      this.#depth.call(id);
+      return stub[name](...values);
+    };
+    return {
+      invite: (...values) => call("invite", values),
+      fetch: async (...values) => {
+        const response = await call("fetch", values);
+        if (response.webSocket) {
+          makeCuttable(response.webSocket, isCut);
+          this.#sockets.set(response.webSocket, isCut);
+        }
+        return response;
+      },
+    };
+  }
+
+  fetch(request) {
+    return this.#depth.handle(() => super.fetch(request));
+  }
+
+  invite(from) {
+    return this.#depth.handle(() => super.invite(from));
+  }
+
+  alarm() {
+    return this.#depth.handle(() => super.alarm(), 1);
+  }
+
   break() {
     this.ctx.abort("broken by a test");
   }
 
-  /** Stops the timers, which keep the object in memory. An idle member has none either. */
-  rest() {
-    this.rests = true;
-    clearTimeout(this.timer);
+  /** Stops the timers, which keep the object in memory. */
+  stopTimers() {
+    const record = recordOf(this.ctx.id);
+    record.isStopped = true;
+    for (const timer of record.timers) clearTimeout(timer);
   }
 
-  isResting() {
-    return this.rests === true;
-  }
-
-  step() {
-    super.step();
-    if (this.rests) clearTimeout(this.timer);
-  }
-
-  setCut(isCut) {
-    this.isCut = isCut;
-  }
-
-  async sendPeer(message, to, data) {
-    if (!this.isCut) await super.sendPeer(message, to, data);
-  }
-
-  hear(data) {
-    if (this.isCut) throw new Error("cut off by a test");
-    return super.hear(data);
+  /** A socket between members keeps both in memory. */
+  closeCutSockets() {
+    for (const [socket, isCut] of this.#sockets) {
+      if (isCut() && socket.readyState === WebSocket.OPEN) socket.close(1000);
+    }
   }
 }
 
-const evict = async (member, number) => {
-  evicted.add(number);
-  try {
-    await member.rest();
-    await unsafe.evict(member);
-    if (await member.isResting()) throw new Error("the object is still the same");
-  } finally {
-    evicted.delete(number);
-  }
-};
+async function remove(member) {
+  const { starts } = recordOf(member.id);
+  await unsafe.evict(member);
+  await member.closeCutSockets();
+  if (recordOf(member.id).starts === starts) throw new Error("the object is still the same");
+}
 
-const ways = {
+/** A member that is awake runs a step at least twice a second. */
+async function hibernate(member) {
+  while (Date.now() < recordOf(member.id).steppedAt + 1_000) await scheduler.wait(100);
+  await remove(member);
+}
+
+async function evict(member, all) {
+  const record = recordOf(member.id);
+  evicted.add(record);
+  try {
+    // Without timers and peers, the member could not end them.
+    while (unanswered > 0) await scheduler.wait(1);
+    record.isCut = true;
+    await Promise.all(all.map((other) => other.closeCutSockets()));
+    await member.stopTimers();
+    await remove(member);
+  } finally {
+    record.isCut = false;
+    evicted.delete(record);
+  }
+}
+
+const actions = {
   // The call ends with the object.
   break: (member) => member.break().catch(() => {}),
   evict,
-  cut: (member) => member.setCut(true),
-  mend: (member) => member.setCut(false),
+  hibernate,
+  cut: ({ id }) => void Object.assign(recordOf(id), { isCut: true }),
+  mend: ({ id }) => void Object.assign(recordOf(id), { isCut: false }),
+  usage: ({ id }) => {
+    const { starts, rowsRead, rowsWritten } = recordOf(id);
+    return JSON.stringify({ starts, rowsRead, rowsWritten, memory: memory() });
+  },
 };
 
 export default {
   async fetch(request, env) {
     const path = new URL(request.url).pathname;
-    const [, how, number] = path.match(/^\/test\/(\w+)\/(\d)$/) ?? [];
-    if (how === undefined) {
+    const [, action, number] = path.match(/^\/test\/(\w+)\/(\d)$/) ?? [];
+    if (action === undefined) {
       while (evicted.size > 0) await scheduler.wait(1);
-      return worker.fetch(request, env);
+      unanswered += 1;
+      return worker.fetch(request, env).finally(() => {
+        unanswered -= 1;
+      });
     }
-    const name = env.CORACLE_MEMBERS === "3" ? `member-${number}-of-3` : `member-${number}`;
-    await ways[how](env.MEMBER.getByName(name), number);
-    return new Response("ok");
+    const ofThree = [1, 2, 3].map((it) => `member-${it}-of-3`);
+    const names = env.CORACLE_MEMBERS === "3" ? ofThree : ["member-1"];
+    const all = names.map((name) => env.MEMBER.getByName(name));
+    return new Response((await actions[action](all[number - 1], all)) ?? "ok");
   },
 };

@@ -20,6 +20,9 @@ use crate::running::{DEADLINE, Running, eventually, free_port};
 
 /// The script that is run: the deployed one, with ways to end its objects.
 const SCRIPT: &str = include_str!("../edge/breakable.js");
+/// The limits that it enforces, and the words with which it reports that one was passed.
+const LIMITS: &str = include_str!("../edge/hosted.js");
+const EXCEEDED: &str = "hosted limit exceeded";
 const CONFIGURATION: &str = "wrangler.json";
 
 /// Puts into `folder` what is deployed from `app`, and the script around it.
@@ -28,6 +31,7 @@ fn prepare(app: &Path, folder: &Path) -> Result<()> {
         symlink(fs::canonicalize(app.join(name))?, folder.join(name))?;
     }
     fs::write(folder.join("breakable.js"), SCRIPT)?;
+    fs::write(folder.join("hosted.js"), LIMITS)?;
     let text = fs::read_to_string(app.join(CONFIGURATION))?;
     let mut configuration: Value = serde_json::from_str(&text)?;
     configuration["main"] = "breakable.js".into();
@@ -44,7 +48,18 @@ pub struct EdgeStore {
     port: u16,
     members: u8,
     secret: String,
+    /// Further variables, one in each line.
+    variables: String,
     process: Option<Running>,
+}
+
+impl Drop for EdgeStore {
+    /// Fails the test if an object has passed a hosted limit, even if clients did not notice.
+    fn drop(&mut self) {
+        let said = self.said();
+        let exceeded = said.lines().find(|line| line.contains(EXCEEDED));
+        assert!(exceeded.is_none() || std::thread::panicking(), "{exceeded:?}");
+    }
 }
 
 impl EdgeStore {
@@ -70,6 +85,7 @@ impl EdgeStore {
             port: free_port()?,
             members,
             secret: secret.to_owned(),
+            variables: String::new(),
             process: None,
         })
     }
@@ -93,16 +109,18 @@ impl EdgeStore {
         self.members = members;
     }
 
+    /// Sets a variable from the next start on.
+    pub fn set_variable(&mut self, name: &str, value: &str) {
+        self.variables += &format!("{name}={value}\n");
+    }
+
     /// Ends the process as a power switch would, as far as a process can tell.
     pub fn kill(&mut self) {
         self.process = None;
     }
 
-    /// Kills the process, if there is one, and starts it with the same data.
-    ///
-    /// # Errors
-    /// If the store does not answer within a minute.
-    pub async fn restart(&mut self) -> Result<()> {
+    /// Like [`EdgeStore::restart`], but does not wait until the store is healthy.
+    pub fn launch(&mut self) -> Result<()> {
         self.kill();
         let variables = self.folder.path().join("variables");
         let text = format!(
@@ -111,7 +129,7 @@ impl EdgeStore {
             self.members,
             self.address()
         );
-        fs::write(&variables, text)?;
+        fs::write(&variables, text + &self.variables)?;
         let log = fs::File::options().create(true).append(true).open(self.log())?;
         let mut command = Command::new(&self.workerd);
         command
@@ -126,7 +144,15 @@ impl EdgeStore {
             .stdout(log.try_clone()?)
             .stderr(log);
         self.process = Some(Running(command.spawn().context("workerd does not start")?));
-        eventually("workerd's port", || TcpStream::connect(self.address()).is_ok())?;
+        eventually("workerd's port", || TcpStream::connect(self.address()).is_ok())
+    }
+
+    /// Kills the process, if there is one, and starts it with the same data.
+    ///
+    /// # Errors
+    /// If the store does not answer within a minute.
+    pub async fn restart(&mut self) -> Result<()> {
+        self.launch()?;
         // The first request starts the member; several have a leader to elect.
         let (mut client, deadline) = (self.client(), Instant::now() + DEADLINE);
         while !client.get("/health").await.with_context(|| self.said())?.status.is_success() {
@@ -144,6 +170,11 @@ impl EdgeStore {
         let reply = self.client().get(&format!("/test/{how}/{member}")).await?;
         ensure!(reply.text() == "ok", "{} {}: {}", reply.status, reply.text(), self.said());
         Ok(())
+    }
+
+    /// What a member's object has used since the process started; see `tests/edge/breakable.js`.
+    pub async fn usage(&self, member: u8) -> Result<Value> {
+        Ok(self.client().get(&format!("/test/usage/{member}")).await?.json())
     }
 
     /// The folder of everything that is this store's.

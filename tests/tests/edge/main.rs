@@ -2,8 +2,12 @@
 
 mod faults;
 mod load;
+mod memory;
+mod package;
 mod pages;
 mod released;
+mod sleep;
+mod stores;
 mod tls;
 
 use std::path::{Path, PathBuf};
@@ -13,6 +17,7 @@ use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 use anyhow::{Context, Result, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::conformance::gateways;
 use coracle_tests::edge::EdgeStore;
@@ -38,6 +43,17 @@ async fn until(what: &str, mut condition: impl AsyncFnMut() -> Result<bool>) -> 
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     Ok(())
+}
+
+fn base64(text: String) -> String {
+    BASE64_STANDARD.encode(text)
+}
+
+/// Sends a request that must succeed, and returns the response.
+async fn ok(client: &mut HttpClient, path: &str, request: Value) -> Result<Value> {
+    let reply = client.post(path, &request.to_string()).await?;
+    ensure!(reply.status.is_success(), "{path}: {}", reply.text());
+    Ok(reply.json())
 }
 
 /// The member table is the one thing that a store at the edge does not change.

@@ -34,3 +34,9 @@ async fn the_packed_client_passes_its_tests_in_each_runtime_with_each_store() ->
     );
     Ok(())
 }
+
+#[test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+fn the_documented_worker_and_the_store_for_tests_run_from_the_package() -> Result<()> {
+    super::run(Command::new("node").arg("client/examples.mjs"))
+}

@@ -156,7 +156,7 @@ async fn metrics_equal_those_of_the_native_server() -> Result<()> {
     ensure!(missing.is_empty(), "missing at the edge: {missing:#?}");
     let unknown: Vec<_> =
         pages[1].keys().filter(|family| !pages[0].contains_key(*family)).collect();
-    ensure!(unknown.is_empty(), "only at the edge: {unknown:#?}");
+    ensure!(unknown == ["coracle_memory_live_bytes gauge"], "only at the edge: {unknown:#?}");
     for name in COUNTED {
         let found = pages[1].iter().find(|(family, _)| family.starts_with(&format!("{name} ")));
         let (family, samples) = found.with_context(|| format!("{name} is on neither page"))?;

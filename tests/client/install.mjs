@@ -1,0 +1,82 @@
+// Installs the packed package, and runs Workers that use it.
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { createRequire } from "node:module";
+import net from "node:net";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
+
+export const execute = promisify(execFile);
+
+export function variable(name) {
+  if (!process.env[name]) throw new Error(`${name} is not set`);
+  return resolve(process.env[name]);
+}
+
+export const require = createRequire(`${variable("CORACLE_NODE_MODULES")}/`);
+
+/** Calls `work` with a folder outside the checkout that has only the package. */
+export async function withPackage(work) {
+  const folder = await mkdtemp(join(tmpdir(), "coracle-package-"));
+  try {
+    await writeFile(join(folder, "package.json"), '{ "private": true, "type": "module" }');
+    const quiet = ["--no-audit", "--no-fund", "--no-update-notifier", "--cache", "npm-cache"];
+    const words = ["install", "--offline", ...quiet, variable("CORACLE_PACKAGE")];
+    await execute("npm", words, { cwd: folder });
+    return await work(folder);
+  } finally {
+    await rm(folder, { recursive: true, force: true, maxRetries: 5 });
+  }
+}
+
+/** Bundles a Worker with wrangler's settings. */
+export const bundle = (entry, outfile) =>
+  require("esbuild").build({
+    entryPoints: [entry],
+    outfile,
+    bundle: true,
+    format: "esm",
+    target: "es2024",
+    keepNames: true,
+    conditions: ["workerd", "worker", "browser"],
+    external: ["cloudflare:*", "*.wasm"],
+  });
+
+async function freePort() {
+  const server = net.createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  const { port } = server.address();
+  await once(server.close(), "close");
+  return port;
+}
+
+/** Runs `workerd serve` in the folder `app`, and calls `work` with its URL until it connects. */
+export async function withWorkerd(app, words, work) {
+  const address = `127.0.0.1:${await freePort()}`;
+  const all = ["serve", `--socket-addr=http=${address}`, ...words];
+  const child = spawn(variable("CORACLE_WORKERD"), all, { cwd: app, stdio: "pipe" });
+  const ended = once(child, "close");
+  let said = "";
+  for (const output of [child.stdout, child.stderr]) {
+    output.on("data", (text) => {
+      said += text;
+    });
+  }
+  try {
+    for (;;) {
+      try {
+        return await work(`http://${address}`);
+      } catch (error) {
+        const isStarting = error.cause?.code === "ECONNREFUSED" && child.exitCode === null;
+        if (!isStarting) throw new Error(`${error}\n${said}`);
+        await sleep(50);
+      }
+    }
+  } finally {
+    child.kill("SIGKILL");
+    await ended;
+  }
+}

@@ -1,0 +1,186 @@
+//! Large operations stay within the hosted memory, which `tests/edge/hosted.js` enforces, or are
+//! refused beforehand.
+
+use std::fs;
+use std::ops::Range;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::edge::EdgeStore;
+use coracle_tests::http::{HttpClient, Reply};
+use coracle_tests::programs;
+use futures_util::future::try_join_all;
+use futures_util::{SinkExt, StreamExt};
+use http::Method;
+use serde_json::{Value, json};
+use tokio::sync::Mutex;
+use tokio_tungstenite::tungstenite::Message;
+
+use super::{base64, ok, run, socket, until};
+
+const ALL: &str = r#"{"key":"AA==","range_end":"AA=="}"#;
+const PER_TXN: usize = 125;
+/// Each of these tests keeps a core busy, so together they would pass their time limits.
+static TURN: Mutex<()> = Mutex::const_new(());
+
+/// The sizes of keys and values, in bytes.
+#[derive(Clone, Copy)]
+struct Shape(usize, usize);
+
+impl Shape {
+    fn key(self, number: usize) -> String {
+        base64(format!("{number:07}{}", "k".repeat(self.0 - 7)))
+    }
+
+    async fn put(self, client: &mut HttpClient, numbers: Range<usize>) -> Result<Reply> {
+        let value = base64("v".repeat(self.1));
+        let put = |number| json!({ "request_put": { "key": self.key(number), "value": value } });
+        let txn = json!({ "success": numbers.map(put).collect::<Vec<_>>() });
+        client.post("/v3/kv/txn", &txn.to_string()).await
+    }
+
+    /// Writes up to `most` keys, and returns how many the store has taken.
+    async fn fill(self, client: &mut HttpClient, most: usize) -> Result<usize> {
+        for first in (0..most).step_by(PER_TXN) {
+            let reply = self.put(client, first..first + PER_TXN).await?;
+            if !reply.status.is_success() {
+                ensure!(reply.text().contains("delete some, and compact"), "{}", reply.text());
+                return Ok(first);
+            }
+        }
+        Ok(most)
+    }
+}
+
+fn count(found: &Value) -> usize {
+    found["kvs"].as_array().map_or(0, Vec::len)
+}
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn large_reads_and_deletions_block_no_write_and_cause_no_restart() -> Result<()> {
+    let _turn = TURN.lock().await;
+    let (store, shape) = (EdgeStore::start(1, "").await?, Shape(10, 1_000));
+    let mut client = store.client();
+    assert_eq!(shape.fill(&mut client, 20_000).await?, 20_000);
+    let mut watch = socket(&store, "/v3/watch").await?;
+    watch.send(Message::text(format!(r#"{{"create_request":{ALL}}}"#))).await?;
+    watch.next().await.context("the watch is created")??;
+    let list = async |_| anyhow::Ok(count(&store.client().post("/v3/kv/range", ALL).await?.json()));
+    assert_eq!(try_join_all((0..4).map(list)).await?, [20_000; 4]);
+
+    let everything = json!({ "key": "AA==", "range_end": "AA==", "prev_kv": true });
+    let refused = client.post("/v3/kv/deleterange", &everything.to_string()).await?;
+    ensure!(refused.text().contains("write without prev_kv"), "{}", refused.status);
+    assert_eq!(client.post("/v3/kv/deleterange", ALL).await?.json()["deleted"], "20000");
+    let told = watch.next().await.context("the watch gets the deletions")??;
+    let told: Value = serde_json::from_str(told.to_text()?)?;
+    assert_eq!(told["result"]["events"].as_array().map(Vec::len), Some(20_000));
+    assert_eq!(shape.fill(&mut client, PER_TXN).await?, PER_TXN);
+    assert_eq!(store.usage(1).await?["starts"], 1, "{}", store.said());
+    Ok(())
+}
+
+/// Fills a store until it refuses, restarts it, and empties it as its errors advise.
+async fn fill_and_empty(members: u8, shape: Shape) -> Result<()> {
+    let _turn = TURN.lock().await;
+    let mut store = EdgeStore::start(members, "").await?;
+    let mut client = store.client();
+    let keys = shape.fill(&mut client, 2_000_000).await.with_context(|| store.said())?;
+    ensure!((10_000..2_000_000).contains(&keys), "{members} members took {keys} keys");
+    let (mut first, mut step) = (0, keys);
+    while first < keys {
+        let range = json!({ "key": shape.key(first), "range_end": shape.key(first + step) });
+        let reply = client.post("/v3/kv/deleterange", &range.to_string()).await?;
+        if reply.status.is_success() {
+            first += step;
+            continue;
+        }
+        let text = reply.text();
+        let advice = text.split_once("delete up to ").and_then(|(_, it)| it.split(' ').next());
+        let advised = advice.with_context(|| format!("{text}\n{}", store.said()))?.parse()?;
+        ensure!(advised < step, "after {step}: {text}");
+        step = advised;
+    }
+    // A start replays the deletions, and builds the index with all tombstones.
+    store.restart().await?;
+    let mut client = store.client();
+    let found =
+        ok(&mut client, "/v3/kv/range", json!({ "key": "AA==", "range_end": "AA==" })).await?;
+    assert_eq!(count(&found), 0);
+    let compaction = json!({ "revision": found["header"]["revision"], "physical": true });
+    ok(&mut client, "/v3/kv/compaction", compaction).await?;
+    until("room for new keys", async || Ok(shape.fill(&mut client, 1_000).await? == 1_000)).await?;
+    println!("{members} members took {keys} keys; {}", store.usage(1).await?);
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn a_full_store_can_be_emptied() -> Result<()> {
+    fill_and_empty(1, Shape(30, 100)).await
+}
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn a_store_that_is_full_of_long_keys_can_be_emptied() -> Result<()> {
+    fill_and_empty(1, Shape(2_000, 10)).await
+}
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn three_full_members_fit_into_one_isolate_and_can_be_emptied() -> Result<()> {
+    fill_and_empty(3, Shape(30, 100)).await
+}
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn many_large_values_at_once_take_turns() -> Result<()> {
+    let _turn = TURN.lock().await;
+    for members in [1, 3] {
+        let (store, shape) = (EdgeStore::start(members, "").await?, Shape(10, 1_400_000));
+        let put_and_get = async |number| {
+            let mut client = store.client();
+            let reply = shape.put(&mut client, number..number + 1).await?;
+            ensure!(reply.status.is_success(), "{}\n{}", reply.text(), store.said());
+            let found =
+                ok(&mut client, "/v3/kv/range", json!({ "key": shape.key(number) })).await?;
+            Ok(count(&found))
+        };
+        assert_eq!(try_join_all((0..30).map(put_and_get)).await?, [1; 30]);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn a_snapshot_of_more_than_60_mb_goes_in_and_out() -> Result<()> {
+    let _turn = TURN.lock().await;
+    let (native, shape) = (Cluster::start(Kind::Coracle, 1)?, Shape(20, 2_500));
+    shape.fill(&mut HttpClient::new(&native.client_address(0)), 25_000).await?;
+    for members in [1, 3] {
+        let store = EdgeStore::start(members, "").await?;
+        let file = store.folder().join("snapshot.db");
+        let save = |endpoint: &str| {
+            let mut save = Command::new(programs::coracle()?);
+            run(save.args(["ctl", "--endpoints", endpoint, "snapshot", "save"]).arg(&file))?;
+            let snapshot = fs::read(&file)?;
+            ensure!(snapshot.len() > 62_000_000, "it has {} bytes", snapshot.len());
+            Ok(snapshot)
+        };
+        let mut client = store.client();
+        let restored =
+            client.ask(Method::POST, "/restore", &[], save(&native.endpoint(0))?).await?;
+        ensure!(restored.status.is_success(), "{}\n{}", restored.text(), store.said());
+        until("the restored keys", async || {
+            let range = r#"{"key":"AA==","range_end":"AA==","count_only":true}"#;
+            Ok(client.post("/v3/kv/range", range).await?.json()["count"] == "25000")
+        })
+        .await?;
+        if members == 1 {
+            save(&format!("http://{}", store.address()))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,160 @@
+//! The settings of a deployment, and the addresses of its stores and members.
+
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use coracle_tests::edge::EdgeStore;
+use coracle_tests::programs;
+use futures_util::{SinkExt, StreamExt};
+use http::Method;
+use serde_json::{Value, json};
+use tokio_tungstenite::tungstenite::Message;
+
+use super::{ok, run, socket, until};
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn each_name_has_its_own_store() -> Result<()> {
+    for members in [1, 3] {
+        let mut store = EdgeStore::start(members, "").await?;
+        let stores = [("", "MQ=="), ("/store/tenant-7", "Mg=="), ("/store/a%2Fb%20%C3%A4", "Mw==")];
+        for (path, value) in stores {
+            let put = json!({ "key": "YQ==", "value": value });
+            ok(&mut store.client(), &format!("{path}/v3/kv/put"), put).await?;
+        }
+        store.restart().await?;
+        for (path, value) in stores {
+            let range = format!("{path}/v3/kv/range");
+            let found = ok(&mut store.client(), &range, json!({ "key": "YQ==" })).await?;
+            assert_eq!(found["kvs"][0]["value"], value, "{path}");
+        }
+        let of_member = store.client().post("/store/member-2-of-3/v3/kv/range", "{}").await?;
+        assert_eq!(of_member.status.as_u16(), 400);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn commands_reach_each_member_at_its_own_url() -> Result<()> {
+    let store = EdgeStore::start(3, "").await?;
+    let endpoint = format!("--endpoints=http://{}/store/tenant-7", store.address());
+    let mut statuses = Value::Null;
+    until("the statuses of three members", async || {
+        let mut status = Command::new(programs::coracle()?);
+        status.args(["ctl", &endpoint, "endpoint", "status", "--cluster", "-w", "json"]);
+        statuses = serde_json::from_slice(&status.output()?.stdout).unwrap_or_default();
+        Ok(statuses[2]["Status"]["leader"].is_u64())
+    })
+    .await?;
+    let id = |index: usize| statuses[index]["Status"]["header"]["member_id"].as_u64();
+    ensure!(id(0) != id(1) && id(1) != id(2) && id(0) != id(2), "{statuses}");
+    let leader = statuses[2]["Status"]["leader"].as_u64();
+    let next = (0..3).map(id).find(|id| *id != leader).flatten().context("a follower")?;
+    let urls: Vec<_> = (0..3).filter_map(|index| statuses[index]["Endpoint"].as_str()).collect();
+    let mut transfer = Command::new(programs::coracle()?);
+    run(transfer.args(["ctl", "--endpoints", &urls.join(","), "move-leader", &format!("{next:x}")]))
+}
+
+/// Each renewal at a follower is a call to the leader and back.
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn messages_between_members_do_not_add_to_the_depth_of_calls() -> Result<()> {
+    let store = EdgeStore::start(3, "").await?;
+    let mut client = store.client();
+    ok(&mut client, "/v3/lease/grant", json!({ "TTL": 60, "ID": 7 })).await?;
+    for round in 0..60 {
+        let path = format!("/member/{}/v3/lease/keepalive", round % 3 + 1);
+        assert_eq!(ok(&mut client, &path, json!({ "ID": 7 })).await?["result"]["TTL"], "60");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn a_wrong_setting_is_named_in_each_answer() -> Result<()> {
+    for (name, value) in [
+        ("CORACLE_MEMBERS", "5"),
+        ("CORACLE_LOCATIONS", "weur,enam"),
+        ("CORACLE_LOCATIONS", "moon"),
+        ("CORACLE_AUTO_COMPACTION_MODE", "often"),
+        ("CORACLE_AUTO_COMPACTION_RETENTION", "1 day"),
+    ] {
+        let mut store = EdgeStore::new(1, "")?;
+        store.set_variable(name, value);
+        store.launch()?;
+        let reply = store.client().get("/health").await?;
+        assert_eq!(reply.status.as_u16(), 500);
+        let message = reply.json()["message"].as_str().unwrap_or_default().to_owned();
+        ensure!(message.starts_with(&format!("{name} is \"{value}\", but must be ")), "{message}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn three_members_with_locations_compact_automatically() -> Result<()> {
+    let mut store = EdgeStore::new(3, "")?;
+    store.set_variable("CORACLE_LOCATIONS", "weur,eeur,enam");
+    store.set_variable("CORACLE_AUTO_COMPACTION_RETENTION", "1s");
+    store.restart().await?;
+    let mut client = store.client();
+    for _ in 0..3 {
+        ok(&mut client, "/v3/kv/put", json!({ "key": "YQ==" })).await?;
+    }
+    until("the compaction", async || {
+        let reply = client.post("/v3/kv/range", r#"{"key":"YQ==","revision":2}"#).await?;
+        Ok(reply.text().contains("has been compacted"))
+    })
+    .await
+}
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn a_restore_ends_watches_with_an_error() -> Result<()> {
+    let store = EdgeStore::start(1, "").await?;
+    let file = store.folder().join("snapshot.db");
+    let mut save = Command::new(programs::coracle()?);
+    save.args(["ctl", &format!("--endpoints=http://{}", store.address()), "snapshot", "save"]);
+    run(save.arg(&file))?;
+    let create = r#"{"create_request":{"key":"YQ=="}}"#;
+    let mut client = store.client();
+    let mut plain = client.post_stream("/v3/watch").await?;
+    plain.say(create).await?;
+    plain.line().await?.context("the watch is created")?;
+    let mut socket = socket(&store, "/v3/watch").await?;
+    socket.send(Message::text(create)).await?;
+    socket.next().await.context("the watch is created")??;
+    let restored = store.client().ask(Method::POST, "/restore", &[], std::fs::read(&file)?).await?;
+    ensure!(restored.status.is_success(), "{}", restored.text());
+    let line = plain.line().await?.context("an error")?;
+    assert_eq!(line["error"]["code"], 14, "{line}");
+    let message = socket.next().await.context("an error")??;
+    assert_eq!(serde_json::from_str::<Value>(message.to_text()?)?, line);
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn enabling_users_opens_nothing_to_anonymous_callers() -> Result<()> {
+    let store = EdgeStore::start(1, "sesame").await?;
+    let (mut client, secret) = (store.client(), [("authorization", "sesame")]);
+    for (path, body) in [
+        ("/v3/auth/user/add", r#"{"name":"root","password":"a"}"#),
+        ("/v3/auth/user/grant", r#"{"user":"root","role":"root"}"#),
+        ("/v3/auth/enable", "{}"),
+    ] {
+        let reply = client.ask(Method::POST, path, &secret, body).await?;
+        ensure!(reply.status.is_success(), "{path}: {}", reply.text());
+    }
+    ensure!(client.get("/metrics").await?.status.is_client_error(), "the metrics are open");
+    ensure!(client.ask(Method::GET, "/metrics", &secret, "").await?.status.is_success(), "closed");
+    let mut anonymous = socket(&store, "/v3/watch").await?;
+    let refusal = anonymous.next().await.context("a refusal")??;
+    ensure!(refusal.to_text()?.contains("user name is empty"), "{refusal}");
+    ensure!(anonymous.next().await.context("the end")??.is_close(), "the socket stays open");
+    // Another name has no users, and the request must not create its store.
+    assert_eq!(client.get("/store/other/health").await?.status.as_u16(), 200);
+    assert_eq!(client.post("/store/other/v3/kv/put", "{}").await?.status.as_u16(), 401);
+    Ok(())
+}
