@@ -44,6 +44,9 @@ function shareMemory(running) {
 /** @param {Env} env @param {string} store @param {number} number */
 function stubOf(env, store, number) {
   const { members, locations } = settingsOf(env);
+  if (env.MEMBER === undefined) {
+    throw new SettingsError("MEMBER", env.MEMBER, "the name of the binding for the class Member");
+  }
   const locationHint = /** @type {DurableObjectLocationHint} */ (locations[number - 1]);
   return env.MEMBER.get(env.MEMBER.idFromName(objectName(store, number, members)), { locationHint });
 }

@@ -624,9 +624,15 @@ fn a_disconnected_client_leaves_the_queue_of_a_lock() {
     store.member.end_body(third);
     store.member.step(store.now);
     store.member.cancel(second);
-    assert_eq!(store.call("/v3/lock/unlock", "", json!({ "key": first["key"] })).0, 200);
-    let outputs = store.outputs();
-    assert!(matches!(&outputs[..], [Output::Answer { call, .. }] if *call == third));
+    let unlock = store.ask("/v3/lock/unlock", "", &json!({ "key": first["key"] }));
+    store.member.end_body(unlock);
+    let answered = |output| match output {
+        Output::Answer { call, answer } => (call, answer.status),
+        other => panic!("{other:?}"),
+    };
+    let mut answers: Vec<_> = store.outputs().into_iter().map(answered).collect();
+    answers.sort_unstable();
+    assert_eq!(answers, [(third, 200), (unlock, 200)]);
 }
 
 #[test]

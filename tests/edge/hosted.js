@@ -30,6 +30,11 @@ WebAssembly.Instance = class extends WebAssembly.Instance {
   }
 };
 
+// A finalizer would let a discarded module use the storage outside of any request.
+FinalizationRegistry.prototype.register = () => {
+  throw new Error("a module must have no finalizers");
+};
+
 /** The memory of all modules, in bytes. */
 export const memory = () =>
   [...records.values()].reduce((sum, { memory }) => sum + (memory?.buffer.byteLength ?? 0), 0);

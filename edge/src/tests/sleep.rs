@@ -117,7 +117,7 @@ fn a_start_after_sleep_reads_few_pages_and_a_monitor_causes_none() {
     let mut store = Store::start("sesame");
     for round in 0..3 {
         for number in 0..400 {
-            let put = json!({ "key": format!("{number:04}"), "value": "AAAA".repeat(4_000) });
+            let put = json!({ "key": format!("{number:04}"), "value": "dnZ2".repeat(4_000) });
             store.ok("/v3/kv/put", "sesame", put);
         }
         let revision = store.ok("/v3/kv/deleterange", "sesame", json!({ "key": "0007" }));

@@ -37,10 +37,10 @@ fn main() -> Result<()> {
     if instances {
         let glue = folder.join(format!("{name}.js"));
         let script = fs::read_to_string(&glue)?;
-        fs::write(
-            &glue,
-            format!("export function load(host) {{\n{script}\nreturn wasm_bindgen;\n}}\n"),
-        )?;
+        // The host discards whole instances. A finalizer would run their destructors later, which
+        // use the storage of their successors.
+        let start = "export function load(host) {\nconst FinalizationRegistry = undefined;";
+        fs::write(&glue, format!("{start}\n{script}\nreturn wasm_bindgen;\n}}\n"))?;
     }
     Ok(())
 }
