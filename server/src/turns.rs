@@ -272,8 +272,11 @@ mod tests {
     use super::*;
 
     /// Answers numbers with their squares on a thread of its own, and sends back how many it found
-    /// together.
-    fn squares(mut asked: mpsc::UnboundedReceiver<(u64, oneshot::Sender<u64>)>) -> Vec<usize> {
+    /// together. It tells `waits` when it begins to wait for them.
+    fn squares(
+        mut asked: mpsc::UnboundedReceiver<(u64, oneshot::Sender<u64>)>,
+        waits: oneshot::Sender<()>,
+    ) -> Vec<usize> {
         let runtime = runtime().unwrap();
         let task = async {
             let work = spawn(async move {
@@ -287,17 +290,29 @@ mod tests {
                 }
                 found
             });
+            // This task runs after the first poll of `work`.
+            spawn(async { waits.send(()).unwrap() });
             work.await.unwrap()
         };
         block_on(&runtime, task)
     }
 
+    fn start_squares(
+        asked: mpsc::UnboundedReceiver<(u64, oneshot::Sender<u64>)>,
+    ) -> thread::JoinHandle<Vec<usize>> {
+        let (waits, is_waiting) = oneshot::channel();
+        let other = thread::spawn(move || squares(asked, waits));
+        is_waiting.blocking_recv().unwrap();
+        other
+    }
+
     #[test]
     fn all_messages_arrive_and_those_of_a_turn_arrive_together() {
-        const TASKS: u64 = 50;
+        // More polls would end the turn early.
+        const TASKS: u64 = MOST_POLLS as u64 - 1;
         const ROUNDS: u64 = 200;
         let (ask, asked) = mpsc::unbounded_channel();
-        let other = thread::spawn(move || squares(asked));
+        let other = start_squares(asked);
         let runtime = runtime().unwrap();
         block_on(&runtime, async {
             let tasks: Vec<_> = (0..TASKS)
@@ -336,7 +351,7 @@ mod tests {
     #[test]
     fn a_turn_that_does_not_end_still_wakes_other_threads() {
         let (ask, asked) = mpsc::unbounded_channel();
-        let other = thread::spawn(move || squares(asked));
+        let other = start_squares(asked);
         let runtime = runtime().unwrap();
         let answered = block_on(&runtime, async {
             // Always ready, so that the thread never parks.
