@@ -150,7 +150,8 @@ impl Memory {
         let need = self.measure(node, name, request.clone())?;
         if need.grows && self.is_full(node) {
             return Err(exhausted(
-                "the store has no memory left for more keys: delete some, and compact",
+                "the store has no memory left for more keys: delete some, and compact; \
+                 CORACLE_AUTO_COMPACTION_RETENTION compacts automatically",
             ));
         }
         if need.writes && need.response > self.plan.response {

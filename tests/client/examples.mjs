@@ -18,7 +18,7 @@ async function runWorker(folder, members) {
   await writeFile(join(folder, "index.js"), await block("edge.md", "# A store at the edge", "js"));
   await bundle(join(folder, "index.js"), join(app, configuration.main));
   await copyFile(join(folder, "node_modules/coracle/coracle.wasm"), join(app, "coracle.wasm"));
-  const vars = { CORACLE_SECRET: "open/sesame==", CORACLE_MEMBERS: members };
+  const vars = { ...configuration.vars, CORACLE_SECRET: "open/sesame==", CORACLE_MEMBERS: members };
   const bundled = { ...configuration, vars, no_bundle: true };
   await writeFile(join(app, "wrangler.json"), JSON.stringify(bundled));
   await withWorkerd(app, ["--data-dir", "data", "wrangler.json"], async (url) => {
