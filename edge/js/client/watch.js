@@ -163,11 +163,7 @@ class Watcher {
       if (result.canceled) throw cancellation(result);
       if (result.created && this.#createdAt === undefined) {
         cancelLimit();
-        this.#cluster ??= result.header?.cluster_id;
-        if (result.header?.cluster_id !== this.#cluster) {
-          throw new EtcdError(Code.OutOfRange, "the store was replaced: list the keys again");
-        }
-        await this.#created(connection, revisionOf(result));
+        await this.#created(connection, revisionOf(result), result.header?.cluster_id);
       }
       if (result.events?.length) {
         progress = undefined;
@@ -198,9 +194,13 @@ class Watcher {
     this.#highest = Math.max(this.#highest, revision);
   }
 
-  /** @param {Scope} connection @param {number} revision the member's revision */
-  async #created(connection, revision) {
+  /** @param {Scope} connection @param {number} revision the member's @param {string} [cluster] */
+  async #created(connection, revision, cluster) {
     this.#createdAt = this.#transport.clock.now();
+    this.#cluster ??= cluster;
+    if (cluster !== this.#cluster) {
+      throw new EtcdError(Code.OutOfRange, "the store was replaced: list the keys again");
+    }
     if (revision < this.#highest) {
       // Either the member lags, or the store has an older snapshot. Only then does a read lag too.
       const request = { key: this.#request.key, count_only: true };
