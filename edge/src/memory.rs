@@ -134,6 +134,14 @@ impl Memory {
 
     /// Whether the store takes no further keys.
     pub(crate) fn is_full(&self, node: &EdgeNode) -> bool {
+        // The last revision stays in memory until a later one exists. Without keys, no deletion
+        // can make one.
+        if node.key_count() == 0 {
+            let info = node.info();
+            if info.compact_revision == info.revision {
+                return false;
+            }
+        }
         let lasting =
             (self.gauge.live)().saturating_sub(self.requests.used() + self.responses.used());
         lasting + node.key_count() * TOMBSTONE_BYTES > self.plan.share - self.plan.reserve

@@ -134,6 +134,36 @@ async fn three_full_members_fit_into_one_isolate_and_can_be_emptied() -> Result<
     fill_and_empty(3, Shape(30, 100)).await
 }
 
+/// The events and tombstones of the one deletion take as much memory as the keys did.
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn a_store_that_one_deletion_has_emptied_takes_keys_again() -> Result<()> {
+    let _turn = TURN.lock().await;
+    let (store, shape) = (EdgeStore::start(3, "").await?, Shape(100_000, 10));
+    let (mut client, mut keys) = (store.client(), 0);
+    while shape.put(&mut client, keys..keys + 1).await?.status.is_success() {
+        keys += 1;
+    }
+    let mut deleted = client.post("/v3/kv/deleterange", ALL).await?;
+    while deleted.status.as_u16() == 429 {
+        keys -= 1;
+        ok(&mut client, "/v3/kv/deleterange", json!({ "key": shape.key(keys) })).await?;
+        deleted = client.post("/v3/kv/deleterange", ALL).await?;
+    }
+    let mut revision = deleted.json()["header"]["revision"].take();
+    for _ in 0..2 {
+        let compaction = json!({ "revision": revision, "physical": true });
+        ok(&mut client, "/v3/kv/compaction", compaction).await?;
+        until("room for a key", async || {
+            let reply = shape.put(&mut client, 0..1).await?;
+            revision = reply.json()["header"]["revision"].take();
+            Ok(reply.status.is_success())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn many_large_values_at_once_take_turns() -> Result<()> {
