@@ -109,7 +109,7 @@ const store = async () => {
   if (members.length > 1) await failover();
   // A transaction may contain up to 128 puts.
   let keys = 0;
-  for (const goal of [10_000, 100_000]) {
+  for (const goal of [10_000, 50_000]) {
     while (keys < goal) {
       const success = Array.from({ length: 125 }, () => ({
         request_put: { key: key(keys++), value },
