@@ -446,6 +446,8 @@ async fn run(
     let _ = own.send(identity);
     if context.settings.members == 1 {
         node.resume_leases(notes::deadlines(&context)).await.map_err(|it| it.to_string())?;
+    } else {
+        node.lessor().record_renewals(notes::renewals(context.disk.rows()));
     }
     notes::restore_tokens(&context, &node);
     let _ = started.send(node.clone());

@@ -41,7 +41,7 @@ const EVENT_BYTES: usize = 300;
 const RESPONSE_BYTES: usize = 160;
 /// Memory for a further change of a key, and for a lease with its deadline.
 const CHANGE_BYTES: usize = 32;
-const LEASE_BYTES: usize = 320;
+const LEASE_BYTES: usize = 384;
 /// While a message is converted, it takes this many times its size.
 pub(crate) const COPIES: usize = 3;
 /// A deletion that takes no more than this is always admitted, so that a full store can be emptied.

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `summary` | answers to anonymous callers, for which the member need not start |
 //! | `lease-ID` | the deadline of a lease in Unix milliseconds; only with one member |
+//! | `renewed-ID` | the time of a lease's last renewal, and a log index; only with three members |
 //! | `tokens-N` | the tokens of users |
 //! | `index-N` | a checkpoint of the index, written before the member sleeps |
 //! | `compaction` | the schedule of automatic compaction |
@@ -15,6 +16,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use coracle_core::auth::SavedToken;
+use coracle_core::lease::Renewed;
 use coracle_gateway::pages::version_of;
 use prost::Message;
 
@@ -23,6 +25,7 @@ use crate::member::{Context, EdgeNode, TOKEN_TTL};
 
 const SUMMARY: &str = "summary";
 const LEASE: &str = "lease-";
+const RENEWED: &str = "renewed-";
 const TOKENS: &str = "tokens-";
 const INDEX: &str = "index-";
 /// The size of one note with tokens, in bytes.
@@ -70,6 +73,35 @@ pub(crate) fn deadlines(context: &Context) -> BTreeMap<i64, Duration> {
     rows.note_names(LEASE).into_iter().filter_map(read).collect()
 }
 
+/// The stored times of the leases' last renewals.
+pub(crate) fn renewals(rows: &dyn Rows) -> BTreeMap<i64, Renewed> {
+    let read = |name: String| {
+        let id = u64::from_str_radix(name.strip_prefix(RENEWED)?, 16).ok()? as i64;
+        let note = rows.read_note(&name)?;
+        let ([millis, mark], []) = note.as_chunks() else { return None };
+        Some((id, Renewed { millis: u64::from_le_bytes(*millis), mark: u64::from_le_bytes(*mark) }))
+    };
+    rows.note_names(RENEWED).into_iter().filter_map(read).collect()
+}
+
+fn store_leases(context: &Context, node: &EdgeNode) {
+    let (rows, now) = (context.disk.rows(), context.now());
+    for (id, deadline) in node.lessor().take_unstored(now) {
+        let name = format!("{LEASE}{id:016x}");
+        match deadline.map(|deadline| context.unix_millis(deadline)) {
+            Some(millis) => rows.write_note(&name, &millis.to_le_bytes()),
+            None => rows.remove_notes(&name),
+        }
+    }
+    for (id, renewed) in node.lessor().take_renewals(context.unix_millis(now)) {
+        let name = format!("{RENEWED}{id:016x}");
+        match renewed.map(|renewed| [renewed.millis, renewed.mark].map(u64::to_le_bytes)) {
+            Some(note) => rows.write_note(&name, note.as_flattened()),
+            None => rows.remove_notes(&name),
+        }
+    }
+}
+
 /// Replaces the node's tokens by the stored ones, if there are any.
 pub(crate) fn restore_tokens(context: &Context, node: &EdgeNode) {
     let parts = (0..).map_while(|part| context.disk.rows().read_note(&format!("{TOKENS}{part}")));
@@ -109,13 +141,7 @@ impl Notes {
     /// Stores what a step has changed. With `is_last`, no further step is planned.
     pub(crate) fn store(&mut self, context: &Context, node: &EdgeNode, is_last: bool) {
         let (rows, now) = (context.disk.rows(), context.now());
-        for (id, deadline) in node.lessor().take_unstored(now) {
-            let name = format!("{LEASE}{id:016x}");
-            match deadline.map(|deadline| context.unix_millis(deadline)) {
-                Some(millis) => rows.write_note(&name, &millis.to_le_bytes()),
-                None => rows.remove_notes(&name),
-            }
-        }
+        store_leases(context, node);
         let (versions, (stored, at)) = (node.tokens().versions(), self.tokens);
         let is_due = is_last || now >= at + TOKEN_USE_INTERVAL;
         if versions.0 != stored.0 || (versions != stored && is_due) {

@@ -1,5 +1,6 @@
 //! Tests a member without its object: the rows are in a map.
 
+mod leases;
 mod sleep;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,8 @@ struct Tables {
     files: BTreeMap<String, FileRow>,
     notes: BTreeMap<String, Vec<u8>>,
     pages_read: usize,
+    /// Pages and notes.
+    written: usize,
 }
 
 impl Rows for MapRows {
@@ -40,6 +43,7 @@ impl Rows for MapRows {
     }
 
     fn write_page(&self, id: u64, data: &[u8]) {
+        self.0.lock().unwrap().written += 1;
         self.0.lock().unwrap().pages.insert(id, data.to_vec());
     }
 
@@ -64,6 +68,7 @@ impl Rows for MapRows {
     }
 
     fn write_note(&self, name: &str, data: &[u8]) {
+        self.0.lock().unwrap().written += 1;
         self.0.lock().unwrap().notes.insert(name.to_owned(), data.to_vec());
     }
 
@@ -377,14 +382,16 @@ struct Group {
     /// Calls without a response, with the index of the member.
     asked: BTreeMap<u32, usize>,
     answers: BTreeMap<u32, Answer>,
+    /// What has arrived of the responses in pieces.
+    pieces: BTreeMap<u32, Vec<u8>>,
 }
 
 impl Group {
     fn start() -> Group {
         let rows: Vec<MapRows> = (0..3).map(|_| MapRows::default()).collect();
         let members = (0..3).map(|place| Group::begin(&rows, place, 1_000_000)).collect();
-        let (last_call, cut, misses_end, asked, answers) = Default::default();
-        Group { members, rows, now: 1_000_000, last_call, cut, misses_end, asked, answers }
+        let (last_call, cut, misses_end, asked, answers, pieces) = Default::default();
+        Group { members, rows, now: 1_000_000, last_call, cut, misses_end, asked, answers, pieces }
     }
 
     fn begin(rows: &[MapRows], place: usize, now: u64) -> Member {
@@ -412,6 +419,7 @@ impl Group {
         member.ask(self.last_call, head);
         member.body(self.last_call, Bytes::copy_from_slice(body));
         member.end_body(self.last_call);
+        member.set_room(self.last_call, usize::MAX);
         self.asked.insert(self.last_call, place);
         self.last_call
     }
@@ -455,6 +463,12 @@ impl Group {
             Output::Answer { call, answer } => {
                 self.asked.remove(&call);
                 self.answers.insert(call, answer);
+            }
+            Output::Piece { call, data } => self.pieces.entry(call).or_default().extend(data),
+            Output::End { call } => {
+                let body = self.pieces.remove(&call).unwrap_or_default().into();
+                let answer = Answer { status: 200, headers: BTreeMap::new(), body };
+                self.carry_out(from, Output::Answer { call, answer });
             }
             _ => {}
         }

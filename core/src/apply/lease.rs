@@ -52,9 +52,14 @@ impl Applier {
         Ok(Ok((pb::LeaseRevokeResponse { header }, committed)))
     }
 
-    pub(super) fn lease_checkpoint(&self, request: &pb::LeaseCheckpointRequest) -> Outcome {
+    pub(super) fn lease_checkpoint(
+        &self,
+        index: u64,
+        request: &pb::LeaseCheckpointRequest,
+    ) -> Outcome {
         for checkpoint in &request.checkpoints {
             self.lessor.checkpoint(checkpoint.id, checkpoint.remaining_ttl);
+            self.lessor.set_checkpoint_index(checkpoint.id, index);
             self.store_lease(checkpoint.id);
         }
         Ok(Reply::LeaseCheckpoint)

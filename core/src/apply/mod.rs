@@ -220,7 +220,7 @@ impl Applier {
             Request::LeaseRevoke(request) => {
                 self.publish(self.lease_revoke(&request)?)?.map(Reply::LeaseRevoke)
             }
-            Request::LeaseCheckpoint(request) => self.lease_checkpoint(&request),
+            Request::LeaseCheckpoint(request) => self.lease_checkpoint(index, &request),
             Request::Alarm(request) => {
                 let alarms = self.alarms.apply(&request);
                 Ok(Reply::Alarm(pb::AlarmResponse { header: None, alarms }))

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::clock::Clock;
+use super::renewals::{Renewals, Renewed};
 use crate::api::coraclepb::LeaseRecord;
 use crate::api::etcdserverpb::LeaseCheckpoint;
 use crate::bugs::{Bug, is_on};
@@ -42,6 +43,8 @@ struct State {
     waiting: BTreeMap<i64, Vec<Waker>>,
     /// After [`Lessor::resume`]: leases whose deadlines have changed since the host stored them.
     unstored: Option<BTreeSet<i64>>,
+    /// After [`Lessor::record_renewals`].
+    renewals: Option<Renewals>,
 }
 
 #[derive(Default)]
@@ -52,6 +55,8 @@ struct Lease {
     granted: u64,
     /// Seconds left at the last checkpoint; 0 means the full TTL.
     remaining_ttl: i64,
+    /// The log index of that checkpoint; 0 if it was applied before the start.
+    checkpoint_index: u64,
     keys: BTreeSet<Bytes>,
 }
 
@@ -123,6 +128,9 @@ impl Lessor {
         for (id, key) in attachments {
             state.attach(id, key);
         }
+        // The snapshot may contain marks that this member has not seen.
+        state.renewals.iter_mut().for_each(|renewals| renewals.retain(|_| false));
+        state.record_marks();
     }
 
     /// Creates lease `id` for `ttl` seconds. The caller has chosen the ID, and raised the TTL to
@@ -154,6 +162,7 @@ impl Lessor {
         let lease = state.leases.remove(&id).ok_or(Error::LeaseNotFound)?;
         state.checkpointing.remove(&id);
         state.unstored.as_mut().map(|unstored| unstored.insert(id));
+        state.renewals.iter_mut().for_each(|renewals| renewals.remove(id));
         if let Some(clock) = &mut state.clock {
             clock.remove(id);
         }
@@ -199,6 +208,16 @@ impl Lessor {
         state.checkpointing.remove(&id);
         if let Some(lease) = state.leases.get_mut(&id) {
             lease.remaining_ttl = remaining_ttl;
+        }
+    }
+
+    /// Records that entry `index` contains the checkpoint that lease `id` has just got.
+    pub fn set_checkpoint_index(&self, id: i64, index: u64) {
+        let State { leases, renewals, .. } = &mut *self.lock();
+        let Some(lease) = leases.get_mut(&id) else { return };
+        lease.checkpoint_index = index;
+        if let Some(renewals) = renewals.as_mut().filter(|_| lease.is_marked()) {
+            renewals.mark(id, index);
         }
     }
 
@@ -279,7 +298,7 @@ impl Lessor {
     pub fn renew(&self, id: i64, now: Duration) -> Renewal {
         let mut state = self.lock();
         state.tick(now);
-        let State { leases, clock, checkpointing, unstored, .. } = &mut *state;
+        let State { leases, clock, checkpointing, unstored, renewals, .. } = &mut *state;
         let Some(clock) = clock else { return Renewal::NotPrimary };
         let Some(lease) = leases.get(&id) else { return Renewal::NotFound };
         let has_ended = clock.deadline(id).is_some_and(|deadline| deadline <= now);
@@ -289,6 +308,7 @@ impl Lessor {
         let ttl = if is_on(Bug::LongLease) { lease.ttl * 2 } else { lease.ttl };
         clock.set(id, now, now.saturating_add(seconds(ttl)));
         unstored.as_mut().map(|unstored| unstored.insert(id));
+        renewals.iter_mut().for_each(|renewals| renewals.renew(id));
         let clear_checkpoint = lease.remaining_ttl > 0 || checkpointing.contains(&id);
         Renewal::Renewed { ttl: lease.ttl, clear_checkpoint }
     }
@@ -349,12 +369,14 @@ impl Lessor {
     pub fn due_checkpoints(&self, now: Duration, limit: usize) -> Vec<LeaseCheckpoint> {
         let mut state = self.lock();
         state.tick(now);
-        let State { leases, clock, checkpointing, .. } = &mut *state;
+        let State { leases, clock, checkpointing, renewals, .. } = &mut *state;
         let due = clock.as_mut().map_or_else(Vec::new, |clock| clock.take_checkpoints(now, limit));
         due.into_iter()
             // The time that `promote` added is not part of the TTL, so nothing of the TTL is used
             // up yet.
             .filter(|(id, left)| leases.get(id).is_some_and(|lease| *left < lease.ttl))
+            // A checkpoint would replace the mark, which is more exact.
+            .filter(|(id, _)| renewals.is_none() || !leases[id].is_marked())
             .inspect(|(id, _)| _ = checkpointing.insert(*id))
             .map(|(id, remaining_ttl)| LeaseCheckpoint { id, remaining_ttl })
             .collect()
@@ -408,7 +430,85 @@ impl Lessor {
     }
 }
 
+/// For the members of a cluster whose hosts store the times of renewals; see [`Renewals`].
+impl Lessor {
+    /// Begins with the `stored` times. The host must then call [`Lessor::take_renewals`] and store
+    /// the result before it stores the member's files or sends its messages.
+    pub fn record_renewals(&self, stored: BTreeMap<i64, Renewed>) {
+        let mut state = self.lock();
+        state.renewals = Some(Renewals::new(stored));
+        state.record_marks();
+    }
+
+    pub fn records_renewals(&self) -> bool {
+        self.lock().renewals.is_some()
+    }
+
+    /// The times that have changed since the last call; `None` for one that must be removed.
+    pub fn take_renewals(&self, now_millis: u64) -> Vec<(i64, Option<Renewed>)> {
+        self.lock().renewals.as_mut().map_or_else(Vec::new, |it| it.take_unstored(now_millis))
+    }
+
+    /// Records that the leader has renewed lease `id`. Returns false if this member does not.
+    pub fn hear_renewal(&self, id: i64) -> bool {
+        let State { clock: None, renewals: Some(renewals), .. } = &mut *self.lock() else {
+            return false;
+        };
+        renewals.renew(id);
+        true
+    }
+
+    /// Whether lease `id` is marked, and no other checkpoint is proposed for it.
+    pub fn is_marked(&self, id: i64) -> bool {
+        let state = self.lock();
+        state.leases.get(&id).is_some_and(Lease::is_marked) && !state.checkpointing.contains(&id)
+    }
+
+    /// Up to `limit` marks to propose, for the leases without a checkpoint.
+    pub fn due_marks(&self, limit: usize) -> Vec<LeaseCheckpoint> {
+        let State { leases, clock: Some(_), checkpointing, renewals: Some(_), .. } =
+            &mut *self.lock()
+        else {
+            return Vec::new();
+        };
+        let unmarked = leases.iter().filter(|(_, lease)| lease.remaining_ttl == 0).take(limit);
+        unmarked
+            .inspect(|(id, _)| _ = checkpointing.insert(**id))
+            .map(|(&id, lease)| LeaseCheckpoint { id, remaining_ttl: lease.ttl })
+            .collect()
+    }
+
+    /// On a new leader that has applied the entries of all earlier terms: ends each marked lease
+    /// its TTL after its last renewal. Its holder could not renew it during the election, so it
+    /// gets `extend` from `now` on, but in all no more than twice `extend` beyond its TTL.
+    pub fn continue_marked(&self, now: Duration, now_millis: u64, extend: Duration) {
+        let State { leases, clock: Some(clock), renewals: Some(renewals), .. } = &mut *self.lock()
+        else {
+            return;
+        };
+        // A release that does not store these times may have revoked leases.
+        renewals.retain(|id| leases.contains_key(&id));
+        for (&id, lease) in leases.iter().filter(|(_, lease)| lease.is_marked()) {
+            let Some(millis) = renewals.millis(id) else { continue };
+            let passed = Duration::from_millis(now_millis.saturating_sub(millis));
+            let left = seconds(lease.ttl).saturating_sub(passed);
+            let most = seconds(lease.ttl).saturating_add(2 * extend).saturating_sub(passed);
+            let deadline = now.saturating_add(extend.clamp(left, most));
+            if clock.deadline(id).is_some_and(|former| deadline < former) {
+                clock.set(id, now, deadline);
+            }
+        }
+    }
+}
+
 impl State {
+    fn record_marks(&mut self) {
+        let Some(renewals) = &mut self.renewals else { return };
+        for (id, lease) in self.leases.iter().filter(|(_, lease)| lease.is_marked()) {
+            renewals.mark(*id, lease.checkpoint_index);
+        }
+    }
+
     fn attach(&mut self, id: i64, key: Bytes) {
         if let Some(lease) = self.leases.get_mut(&id) {
             lease.keys.insert(key);
@@ -429,6 +529,11 @@ impl State {
 }
 
 impl Lease {
+    /// See [`Renewals`]. Other checkpoints have less than the TTL.
+    fn is_marked(&self) -> bool {
+        self.remaining_ttl == self.ttl
+    }
+
     fn left(&self) -> Duration {
         seconds(if self.remaining_ttl > 0 { self.remaining_ttl } else { self.ttl })
     }

@@ -18,7 +18,8 @@
 //! A new leader does not know when its predecessor saw the last renewal. So every lease starts
 //! again with its full TTL or, if there is a checkpoint, with the time left at that checkpoint,
 //! plus one election timeout, during which it could not be renewed. Checkpoints limit how much
-//! longer a lease can live if elections are frequent (Kubernetes #65497).
+//! longer a lease can live if elections are frequent (Kubernetes #65497). A host that restarts its
+//! members often can store the times of renewals instead (`renewals`).
 //!
 //! Invariants:
 //! - An expired lease is never renewed: between its deadline and the revocation it only waits for
@@ -34,8 +35,10 @@
 
 mod clock;
 mod lessor;
+mod renewals;
 
 pub use lessor::{LeaseView, Lessor, Renewal, TimeToLive};
+pub use renewals::Renewed;
 
 #[cfg(test)]
 mod tests;

@@ -83,6 +83,9 @@ impl<P: Platform> Node<P> {
             Request::ReadIndex(_) => reply(self.handle_read_index().await, |index| {
                 Response::ReadIndex(pb::ReadIndexResponse { index })
             }),
+            Request::LeaseKeepAlive(message) if self.hear_renewal(from, message.id) => {
+                Response::LeaseTimeToLive(pb::LeaseTimeToLiveReply::default())
+            }
             Request::LeaseKeepAlive(message) => {
                 reply(self.handle_lease_keep_alive(who, message.id).await, Response::LeaseKeepAlive)
             }

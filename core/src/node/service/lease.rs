@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
+
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
@@ -117,6 +119,8 @@ impl<P: Platform> Node<P> {
         let message = PeerMessage::LeaseKeepAlive(pb::LeaseKeepAliveRequest { id });
         match self.call_leader(who, leader, message).await {
             Ok(PeerAnswer::LeaseKeepAlive(reply)) => Ok(reply),
+            // The request arrived when this member had become the leader; see `hear_renewal`.
+            Ok(PeerAnswer::LeaseTimeToLive(_)) => Err(Error::NotLeader),
             Ok(PeerAnswer::Error(status)) => Err(refusal(status)),
             Ok(_) => Err(Error::Other(Code::Internal, "unexpected answer of the leader".into())),
             // Renewing twice does no harm, so the request is repeated after a lost answer.
@@ -147,7 +151,9 @@ impl<P: Platform> Node<P> {
             self.permit(who).lease_change(id)?;
             match self.lessor.renew(id, self.platform.monotonic()) {
                 Renewal::Renewed { ttl, clear_checkpoint } => {
-                    if clear_checkpoint {
+                    if clear_checkpoint && self.lessor.records_renewals() {
+                        self.spread_renewal(id).await?;
+                    } else if clear_checkpoint {
                         self.clear_checkpoint(id).await?;
                     }
                     self.meters.leases_renewed.add(1);
@@ -163,11 +169,37 @@ impl<P: Platform> Node<P> {
     }
 
     async fn clear_checkpoint(&self, id: i64) -> Result<(), Error> {
-        let checkpoints = vec![pb::LeaseCheckpoint { id, remaining_ttl: 0 }];
-        let request = pb::LeaseCheckpointRequest { checkpoints };
-        self.propose(&Identity::Internal, CommandRequest::LeaseCheckpoint(request))
-            .await
-            .map(|_| ())
+        self.propose(&Identity::Internal, cleared_checkpoint(id)).await.map(|_| ())
+    }
+
+    /// Makes all members record a renewal or, if one does not, removes the lease's mark
+    /// (`lease::renewals`). Both must happen in the term of the renewal, because the next leader
+    /// relies on what it finds when it begins.
+    async fn spread_renewal(&self, id: i64) -> Result<(), Error> {
+        let term = self.leadership.term();
+        if self.lessor.is_marked(id) {
+            let others = self.members.list().into_iter().filter(|it| it.id != self.member_id);
+            let message = || PeerMessage::LeaseKeepAlive(pb::LeaseKeepAliveRequest { id });
+            let limit = self.config.heartbeat_interval;
+            let answers = join_all(others.map(|it| self.call_peer(it.id, message(), limit))).await;
+            let are_recorded =
+                answers.iter().all(|answer| matches!(answer, Ok(PeerAnswer::LeaseTimeToLive(_))));
+            if are_recorded && self.leadership.term() == term {
+                return Ok(());
+            }
+        }
+        match self.propose_as_leader(term, cleared_checkpoint(id)).await {
+            // Renewing twice does no harm, so the next leader is asked.
+            Err(Error::TimeoutDueToLeaderFail) => Err(Error::NotLeader),
+            outcome => outcome.map(|_| ()),
+        }
+    }
+
+    /// Records a renewal that member `from` spreads, if that is the leader. The answer is then a
+    /// `LeaseTimeToLive`, so that nobody takes it for a renewal. Earlier releases, and members
+    /// that record no renewals, answer that they do not lead.
+    pub(in crate::node) fn hear_renewal(&self, from: u64, id: i64) -> bool {
+        self.leadership.role().leader == Some(from) && self.lessor.hear_renewal(id)
     }
 
     /// Lease.LeaseTimeToLive: an unknown lease is no error but TTL -1. LEASE-06.
@@ -279,6 +311,11 @@ impl<P: Platform> Node<P> {
         let millis = self.config.election_timeout.as_millis() * 3 / 2;
         i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX)
     }
+}
+
+fn cleared_checkpoint(id: i64) -> CommandRequest {
+    let checkpoints = vec![pb::LeaseCheckpoint { id, remaining_ttl: 0 }];
+    CommandRequest::LeaseCheckpoint(pb::LeaseCheckpointRequest { checkpoints })
 }
 
 /// The leader's error. A leader that is stopping no longer leads: the next one is asked.

@@ -20,11 +20,15 @@ const LEASE_TICK: Duration = Duration::from_millis(500);
 
 impl<P: Platform> Node<P> {
     pub(super) async fn expire_leases(self: &Arc<Self>) {
+        let mut continued_term = None;
         loop {
             P::Runtime::sleep(LEASE_TICK).await;
             let Role { term, is_leader, .. } = self.leadership.role();
             if !is_leader || !self.lessor.is_primary() {
                 continue;
+            }
+            if continued_term != Some(term) && self.continue_leases(term).await {
+                continued_term = Some(term);
             }
             let now = self.platform.monotonic();
             self.lessor.tick(now);
@@ -40,7 +44,10 @@ impl<P: Platform> Node<P> {
                 self.revoke_all(term, expired).await;
             }
             let now = self.platform.monotonic();
-            let due = self.lessor.due_checkpoints(now, limits::MAX_LEASE_CHECKPOINT_BATCH);
+            let mut due = self.lessor.due_checkpoints(now, limits::MAX_LEASE_CHECKPOINT_BATCH);
+            if due.is_empty() {
+                due = self.lessor.due_marks(limits::MAX_LEASE_CHECKPOINT_BATCH);
+            }
             if !due.is_empty() {
                 let request = LeaseCheckpointRequest { checkpoints: due };
                 // Without a checkpoint a lease may live longer after a change of leader, nothing
@@ -49,6 +56,19 @@ impl<P: Platform> Node<P> {
                 let _ = self.propose_as_leader(term, checkpoint).await;
             }
         }
+    }
+
+    /// Shortens the leases whose last renewals this member has recorded. Returns whether it has.
+    async fn continue_leases(&self, term: u64) -> bool {
+        // An entry of an earlier term may remove a mark.
+        let is_current = self.lessor.records_renewals()
+            && self.linearize().await.is_ok()
+            && self.leadership.term() == term;
+        if is_current {
+            let (now, now_millis) = (self.platform.monotonic(), self.platform.unix_millis());
+            self.lessor.continue_marked(now, now_millis, self.config.election_timeout);
+        }
+        is_current
     }
 
     /// Proposes the revocations, a bounded number at once, for the term by whose clock the leases
