@@ -30,6 +30,8 @@ const PIECE_LIMIT: Duration = Duration::from_secs(10);
 pub(crate) struct Flow {
     /// Passed on, and not read yet.
     pub(crate) unread: AtomicUsize,
+    /// Read, but not yet a whole request.
+    buffered: AtomicUsize,
     /// How much may be unread besides [`SMALL_BYTES`].
     window: AtomicUsize,
     /// The length of the next request; 0 if the host does not know it.
@@ -37,6 +39,11 @@ pub(crate) struct Flow {
 }
 
 impl Flow {
+    /// Whether no part of a request waits, which the end of the object would lose.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.unread.load(Ordering::Relaxed) + self.buffered.load(Ordering::Relaxed) == 0
+    }
+
     /// How much more the host may pass on.
     pub(crate) fn room(&self) -> usize {
         let window = SMALL_BYTES + self.window.load(Ordering::Relaxed);
@@ -52,15 +59,16 @@ pub(crate) struct Body {
     ended: bool,
     /// `None` if the caller may send only small requests.
     budget: Option<Arc<Budget>>,
-    /// The bytes of the current request so far, and the memory for it if it is large.
-    length: usize,
+    /// The memory for a large request.
     hold: Option<Hold>,
+    /// The length of JSON for which `hold` was taken; 0 if that was for the previous request.
+    covered: usize,
 }
 
 impl Body {
     pub(crate) fn new(pieces: mpsc::UnboundedReceiver<Bytes>, flow: Arc<Flow>) -> Body {
-        let (reader, ended, budget, length, hold) = Default::default();
-        Body { pieces, flow, reader, ended, budget, length, hold }
+        let (reader, ended, budget, hold, covered) = Default::default();
+        Body { pieces, flow, reader, ended, budget, hold, covered }
     }
 
     /// Accepts large requests, when `budget` has room for them.
@@ -70,7 +78,7 @@ impl Body {
 
     /// Whether the client has sent nothing that is not handled yet, and may send more.
     pub(crate) fn is_between_requests(&self) -> bool {
-        self.length == 0 && !self.ended
+        self.reader.buffered() == 0 && !self.ended
     }
 
     /// The next piece of a file, or `None` at its end.
@@ -96,11 +104,15 @@ impl Body {
     }
 
     async fn read(&mut self, call: &Call<'_>) -> Result<Option<Bytes>, Error> {
-        if self.length == 0 {
+        // What has arrived of the following requests stays in the budget too.
+        if self.covered == 0 && self.reader.buffered() < SMALL_BYTES {
             self.hold = None;
         }
         let json = loop {
-            if let Some(value) = self.reader.take() {
+            let value = self.reader.take();
+            let length = self.reader.buffered();
+            self.flow.buffered.store(length, Ordering::Relaxed);
+            if let Some(value) = value {
                 break value;
             }
             if self.ended {
@@ -109,22 +121,25 @@ impl Body {
                     None => return Ok(None),
                 }
             }
-            if self.length >= SMALL_BYTES && self.hold.is_none() {
-                self.wait_for_memory().await?;
+            if length == 0 {
+                // Only white space was left.
+                (self.hold, self.covered) = (None, 0);
+            } else if length >= SMALL_BYTES && length > self.covered {
+                self.wait_for_memory(length).await?;
             }
+            // The window ends with the request, because the next one has no memory yet.
+            let window = self.covered.saturating_sub(length).min(LARGE_WINDOW);
+            self.flow.window.store(window, Ordering::Relaxed);
             let limit = self.hold.as_ref().map(|_| PIECE_LIMIT);
             match within(limit, async { Ok(self.next_piece().await) }).await? {
                 Some(piece) => {
-                    // The line break after a request does not begin another one.
-                    let is_gap = self.length == 0 && piece.trim_ascii().is_empty();
-                    self.length += if is_gap { 0 } else { piece.len() };
                     let pushed = self.reader.push(&piece, JSON_MAX);
                     pushed.map_err(|text| Error::Other(Code::ResourceExhausted, text))?;
                 }
                 None => self.ended = true,
             }
         };
-        self.length = 0;
+        self.covered = 0;
         self.flow.window.store(0, Ordering::Relaxed);
         let request = call.read(&json)?;
         if request.len() > MESSAGE_MAX {
@@ -136,15 +151,20 @@ impl Body {
         Ok(Some(request))
     }
 
-    async fn wait_for_memory(&mut self) -> Result<(), Error> {
+    /// Takes the memory for a request of which `length` bytes have arrived.
+    async fn wait_for_memory(&mut self, length: usize) -> Result<(), Error> {
         let Some(budget) = &self.budget else {
             let text = format!("a request without credentials may have {SMALL_BYTES} bytes");
             return Err(Error::Other(Code::ResourceExhausted, text));
         };
-        let announced = Some(self.flow.announced.load(Ordering::Relaxed)).filter(|it| *it > 0);
-        let length = announced.unwrap_or(MESSAGE_MAX).min(JSON_MAX);
-        self.hold = Some(budget.acquire(COPIES * length).await?);
-        self.flow.window.store(LARGE_WINDOW, Ordering::Relaxed);
+        // Two requests that wait with their holds could block each other.
+        (self.hold, self.covered) = (None, 0);
+        // A request that continues in further messages of a socket is longer than announced.
+        let announced =
+            Some(self.flow.announced.load(Ordering::Relaxed)).filter(|it| *it >= length);
+        let bytes = COPIES * announced.unwrap_or(MESSAGE_MAX).min(JSON_MAX);
+        self.hold = Some(budget.acquire(bytes).await?);
+        self.covered = announced.unwrap_or(JSON_MAX);
         Ok(())
     }
 }

@@ -381,7 +381,7 @@ impl Member {
         let is_idle = |call| streams.get(call).is_some_and(|stream| streams::lock(stream).is_idle);
         let is_alone =
             self.context.settings.members == 1 || lock(&self.context.unstarted).is_some();
-        is_alone && self.calls.keys().all(is_idle)
+        is_alone && self.calls.iter().all(|(id, call)| is_idle(id) && call.flow.is_empty())
     }
 
     /// The state of a stream while the member sleeps, for [`Head::saved`].

@@ -22,6 +22,7 @@ use openraft_rt::AsyncRuntime;
 use prost::Message;
 
 use crate::body::Body;
+use crate::budget::SMALL_BYTES;
 use crate::calls::Call;
 use crate::http::{Request, within};
 use crate::outbox::Reply;
@@ -180,6 +181,14 @@ async fn watch(
         };
         lock(stream).is_idle = false;
         match next {
+            // A watcher keeps its keys in memory.
+            Next::Request(Some(sent))
+                if sent.encoded_len() > SMALL_BYTES
+                    && request.context.memory.is_full(request.node) =>
+            {
+                let text = "the store has no memory left for a watcher with such long keys";
+                return Err(Error::Other(Code::ResourceExhausted, text.to_owned()));
+            }
             Next::Request(Some(sent)) => with(&mut |watch| watch.request(sent.clone())),
             // The client sends no more requests, but still receives events.
             Next::Request(None) => half_closed = true,

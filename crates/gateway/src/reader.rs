@@ -2,12 +2,17 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
+/// A buffer that has never had more bytes than this is kept for the next values.
+const KEPT_BYTES: usize = 4 * 1024;
+
 /// Finds the ends of JSON values in a growing buffer, and reads every byte only once.
 ///
 /// It does not check whether the values are valid JSON. The parser does that.
 #[derive(Debug, Default)]
 pub struct Reader {
     buffer: BytesMut,
+    /// The most bytes that `buffer` has had since it was allocated.
+    most: usize,
     /// The number of bytes in `buffer` that were read.
     seen: usize,
     /// The number of open brackets and braces.
@@ -31,14 +36,19 @@ impl Reader {
             ));
         }
         self.buffer.extend_from_slice(bytes);
+        self.most = self.most.max(length);
         Ok(())
+    }
+
+    /// The number of bytes that [`Reader::take`] has neither returned nor skipped.
+    pub fn buffered(&self) -> usize {
+        self.buffer.len()
     }
 
     /// The next complete value.
     pub fn take(&mut self) -> Option<Bytes> {
         if self.seen == 0 {
-            let blanks = self.buffer.len() - self.buffer.trim_ascii_start().len();
-            self.buffer.advance(blanks);
+            self.begin_value();
         }
         while let Some(byte) = self.buffer.get(self.seen).copied() {
             // A number or a word outside of braces ends at white space.
@@ -81,6 +91,34 @@ impl Reader {
     fn cut(&mut self) -> Bytes {
         let value = self.buffer.split_to(self.seen).freeze();
         self.seen = 0;
+        self.begin_value();
         value
+    }
+
+    /// Skips white space, and replaces a large buffer that is mostly unused: its rest would keep
+    /// the whole allocation for as long as the stream lasts.
+    fn begin_value(&mut self) {
+        let blanks = self.buffer.len() - self.buffer.trim_ascii_start().len();
+        self.buffer.advance(blanks);
+        if self.most > KEPT_BYTES && self.buffer.len() <= self.most / 4 {
+            self.buffer = BytesMut::from(&self.buffer[..]);
+            self.most = self.buffer.len();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_value_leaves_no_large_buffer_behind() {
+        let mut reader = Reader::default();
+        let text = format!("\"{}\"\n{{\"a\":", "x".repeat(100_000));
+        reader.push(text.as_bytes(), usize::MAX).unwrap();
+        assert!(reader.take().unwrap().is_unique(), "the reader shares the value's memory");
+        assert_eq!((reader.take(), reader.buffered()), (None, 5));
+        reader.push(b"1}", usize::MAX).unwrap();
+        assert_eq!(reader.take().unwrap(), "{\"a\":1}");
     }
 }

@@ -197,3 +197,23 @@ fn automatic_compaction_keeps_its_schedule_across_sleep() {
         assert_eq!([status(oldest - 2), status(oldest)], [400, 200], "{retention:?}");
     }
 }
+
+#[test]
+fn a_socket_with_a_part_of_a_request_keeps_the_member_awake() {
+    let mut store = Store::start("");
+    let watch = store.open_watch(None, &[]);
+    let create = json!({ "create_request": { "key": "YQ==" } }).to_string();
+    let (begin, end) = create.split_at(10);
+    // The part arrives together with a whole request, and then alone.
+    for (first, created) in [(format!("{create}{begin}"), 1), (begin.to_owned(), 0)] {
+        store.member.body(watch, first.into());
+        match created {
+            0 => _ = store.member.step(store.now),
+            _ => assert_eq!(store.results().len(), created),
+        }
+        assert!(!store.member.may_sleep());
+        store.member.body(watch, format!("{end}\n").into());
+        assert_eq!(store.results()[0]["created"], true);
+        assert!(store.member.may_sleep());
+    }
+}

@@ -14,7 +14,9 @@ use futures_util::future::try_join_all;
 use futures_util::{SinkExt, StreamExt};
 use http::Method;
 use serde_json::{Value, json};
+use tokio::net::TcpStream;
 use tokio::sync::Mutex;
+use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use super::{base64, ok, run, socket, until};
@@ -213,4 +215,37 @@ async fn a_snapshot_of_more_than_60_mb_goes_in_and_out() -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Opens a watch on a socket, and returns it with the response to `request`.
+async fn watch(store: &EdgeStore, request: &str) -> Result<(WebSocketStream<TcpStream>, String)> {
+    let mut watch = socket(store, "/v3/watch").await?;
+    watch.send(Message::text(request)).await?;
+    let response = watch.next().await.context("a response")??.to_text()?.to_owned();
+    Ok((watch, response))
+}
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn sockets_keep_no_memory_of_their_large_messages() -> Result<()> {
+    let _turn = TURN.lock().await;
+    let (store, mut watches) = (EdgeStore::start(1, "").await?, Vec::new());
+    let padded = format!(r#"{{"create_request":{}{{"key":"YQ=="}}}}"#, " ".repeat(1_100_000));
+    for _ in 0..60 {
+        let (watch, response) = watch(&store, &padded).await?;
+        ensure!(response.contains("created"), "{response}");
+        watches.push(watch);
+    }
+    let memory = store.usage(1).await?["memory"].as_u64().context("the memory")?;
+    ensure!(memory < 20_000_000, "the module has {memory} bytes");
+    // Long keys do stay in memory, until the store is full.
+    let long = json!({ "create_request": { "key": Shape(1_000_000, 0).key(0) } }).to_string();
+    loop {
+        let (watch, response) = watch(&store, &long).await?;
+        if !response.contains("created") {
+            ensure!(response.contains("no memory left for a watcher"), "{response}");
+            return Ok(());
+        }
+        watches.push(watch);
+    }
 }
