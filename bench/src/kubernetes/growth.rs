@@ -1,9 +1,13 @@
 //! The command `growth`: how Coracle's time, memory and disk grow with the size of the store.
 
 use std::fs::{self, File};
+use std::io::Write;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use rand::seq::SliceRandom;
 use rustix::fs::{Advice, fadvise};
 use rustix::process::Signal;
 
@@ -11,13 +15,13 @@ use super::maintenance;
 use super::objects::count_for;
 use super::sides::{AFTER_WRITES, restart};
 use super::store::{Store, Updates, setup};
-use crate::cluster::{self, Programs, Setup, System};
+use crate::cluster::{self, Programs, Roster, Setup, System};
 use crate::machine;
 use crate::meter::{self, Usage};
 use crate::report::{self, Unit};
 
 /// The sizes for which the report is written.
-const DEFAULT: [f64; 2] = [1.0, 10.0];
+const DEFAULT: [f64; 3] = [1.0, 5.0, 10.0];
 /// Two members and the copy on its way between them take this many times the size of the values.
 const DISK_FACTOR: f64 = 3.5;
 
@@ -64,9 +68,9 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     let stores: Vec<Vec<String>> =
         gigabytes.iter().map(|size| rows(programs, *size)).collect::<Result<_>>()?;
     let mut text = format!("- Machine: {}.\n\n", machine::description());
-    text += "| stage | store | time | CPU | CPU per GB | memory | disk |\n";
+    text += "| stage | store | time | time per GB | CPU per GB | memory | disk |\n";
     text += "|---|--:|--:|--:|--:|--:|--:|\n";
-    for stage in 0..STAGES.len() {
+    for stage in 0..=STAGES.len() {
         text.extend(stores.iter().map(|rows| rows[stage].as_str()));
     }
     println!("\n{text}");
@@ -77,26 +81,53 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     report::write(output, report::GROWTH, &text)
 }
 
-/// One row for each stage.
+/// One row for the disk alone, and one for each stage.
 fn rows(programs: &Programs, gigabytes: f64) -> Result<Vec<String>> {
+    let row = |name: &str, usage: Usage, bytes: &str| {
+        let (time, cpu) = (usage.mean_time(), usage.mean_cpu());
+        let times = [time, time / gigabytes, cpu / gigabytes];
+        let times = times.map(|seconds| Unit::Time.show(seconds)).join(" | ");
+        let row = format!("| {name} | {gigabytes} GB | {times} | {bytes} |\n");
+        eprint!("{row}");
+        row
+    };
+    let alone = read_plain_file(programs.folder(), gigabytes)?;
+    let mut rows = vec![row("the disk alone: random reads", alone, "– | –")];
     let quota = cluster::QUOTA.max((gigabytes * DISK_FACTOR * 1e9) as u64);
     let mut store = Store::start(programs, System::Coracle, 1, Setup { quota, ..setup() })?;
-    let mut rows = Vec::new();
     for (name, stage) in STAGES {
         evict(programs.folder())?;
         // A sample fails if a member deletes a folder meanwhile; the next one succeeds.
         let disk = || cluster::taken(programs.folder()).unwrap_or(0);
         let (disk, usage) = meter::highest(disk, || stage(&mut store, count_for(gigabytes * 1e9)));
         let usage = usage.with_context(|| format!("{name}, with {gigabytes} GB"))?;
-        let times = [usage.mean_time(), usage.mean_cpu(), usage.mean_cpu() / gigabytes];
-        let times = times.map(|seconds| Unit::Time.show(seconds)).join(" | ");
         let bytes = [usage.memory, disk].map(|bytes| Unit::Bytes.show(bytes as f64)).join(" | ");
-        let row = format!("| {name} | {gigabytes} GB | {times} | {bytes} |\n");
-        eprint!("{row}");
-        rows.push(row);
+        rows.push(row(name, usage, &bytes));
     }
     maintenance::check_new_member(&store)?;
     Ok(rows)
+}
+
+/// Reads a file of this size in as many pieces as the store has objects, in random order. A list
+/// reads its values so, and a disk can take longer for each piece of a larger file.
+fn read_plain_file(folder: &Path, gigabytes: f64) -> Result<Usage> {
+    let pieces = count_for(gigabytes * 1e9);
+    let mut piece = vec![0; (gigabytes * 1e9) as usize / pieces];
+    rand::fill(&mut piece[..]);
+    let path = folder.join("plain-file");
+    let mut file =
+        File::options().read(true).write(true).create(true).truncate(true).open(&path)?;
+    (0..pieces).try_for_each(|_| file.write_all(&piece))?;
+    evict(folder)?;
+    let mut offsets: Vec<u64> = (0..pieces).map(|index| (index * piece.len()) as u64).collect();
+    offsets.shuffle(&mut rand::rng());
+    let roster = Roster::default();
+    roster.set(vec![std::process::id()]);
+    let usage = meter::measure(&roster, Duration::ZERO, || {
+        Ok(offsets.iter().try_for_each(|offset| file.read_exact_at(&mut piece, *offset))?)
+    });
+    fs::remove_file(path)?;
+    usage
 }
 
 /// Removes all files below `folder` from the page cache. Otherwise a small store would be read from
