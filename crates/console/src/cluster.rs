@@ -1,0 +1,175 @@
+//! The state of the members, and the faults of the demo.
+
+use coracle_core::trace::{Change, Role};
+use serde::{Deserialize, Serialize};
+
+use crate::Data;
+
+/// Asks for the state of all members. It needs a user, like etcd's `Status`, and no leader. The
+/// response takes up to a second if a member does not answer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GetCluster {
+    /// Only the answering member reports. The demo asks each member so.
+    pub is_local: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Cluster {
+    pub cluster_id: u64,
+    /// The member that has answered, and has asked the others. 0 in the demo, which reaches all.
+    pub viewpoint: u64,
+    /// The server's time, in milliseconds since 1970.
+    pub now_ms: u64,
+    pub heartbeat_ms: u32,
+    pub election_ms: u32,
+    /// In the order of their names. A member's number is its place here, from 1.
+    pub members: Vec<Member>,
+    /// The demo's links that have a fault.
+    pub links: Vec<Link>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Member {
+    pub id: u64,
+    /// Empty if the member was added and has never started.
+    pub name: String,
+    pub client_urls: Vec<String>,
+    pub peer_urls: Vec<String>,
+    pub is_learner: bool,
+    /// `None` if the member has not answered, or runs a release without a console.
+    pub report: Option<Report>,
+    /// Why the member has not answered.
+    pub error: Option<String>,
+    /// Only for members that the demo has started.
+    pub process: Option<Process>,
+}
+
+/// What a member says about itself. It travels between members, so later releases may only add
+/// fields.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// Coracle's version.
+    pub release: String,
+    pub role: Role,
+    pub term: u64,
+    /// `None` after two election timeouts without a leader that reaches a majority.
+    pub leader: Option<u64>,
+    pub last_index: u64,
+    pub committed: u64,
+    pub applied: u64,
+    pub revision: i64,
+    /// 0 if the store was never compacted.
+    pub compact_revision: i64,
+    /// The last entries of the log, the oldest first.
+    pub tail: Vec<Entry>,
+    /// The members to which it has no connection.
+    pub unreachable: Vec<u64>,
+    /// The cluster's alarms: the member that has raised one, and `NOSPACE` or `CORRUPT`.
+    pub alarms: Vec<(u64, String)>,
+    pub keys: u64,
+    pub leases: u64,
+    pub watchers: u64,
+    pub slow_watchers: u64,
+    pub leader_changes: u64,
+    pub disk: Disk,
+    /// The latest requests that took longer than `--warning-unary-request-duration`, the newest
+    /// first.
+    pub slow_requests: Vec<SlowRequest>,
+    pub certificates: Vec<Certificate>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    pub index: u64,
+    pub term: u64,
+    /// Keys are shortened, and empty if the caller may not read them. The IDs of leases are 0
+    /// unless the caller is an administrator.
+    pub change: Change,
+}
+
+/// Sizes are in bytes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Disk {
+    /// The size that counts towards the quota.
+    pub size: u64,
+    /// What remains of it after a defragmentation.
+    pub size_in_use: u64,
+    pub quota: Option<u64>,
+    pub free: Option<u64>,
+    /// The syncs of the log since the start, and their duration together.
+    pub syncs: u64,
+    pub sync_seconds: f64,
+    /// For how long the log's current write has been waiting for the disk.
+    pub stalled_ms: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SlowRequest {
+    /// When it ended, in milliseconds since 1970.
+    pub at_ms: u64,
+    pub took_ms: u64,
+    /// Such as `KV/Range`.
+    pub method: String,
+    pub has_failed: bool,
+    pub response_bytes: u64,
+    /// The beginning of its first key, and the client's address. Only administrators get them.
+    pub key: Option<Data>,
+    pub client: Option<String>,
+}
+
+/// The certificate in a file that expires first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Certificate {
+    /// The flag that names the file, such as `--peer-cert-file`, or that has created it.
+    pub flag: String,
+    /// In seconds since 1970.
+    pub expires: i64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Process {
+    /// With the ID of the process.
+    Running(u32),
+    Paused(u32),
+    /// Killed by a [`Fault`] or by another program.
+    Killed,
+    /// It has ended by itself. Contains the last line of its log.
+    Stopped(String),
+}
+
+/// Both directions between two of the demo's members, by their numbers. `a` is the smaller one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Link {
+    pub a: u8,
+    pub b: u8,
+    pub is_cut: bool,
+    pub delay_ms: u32,
+}
+
+/// The longest delay of a link, in milliseconds.
+pub const MAX_DELAY_MS: u32 = 10_000;
+
+/// What the demo does to its members, by their numbers. A member has no such route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Fault {
+    /// `SIGKILL`
+    Crash(u8),
+    Restart(u8),
+    /// `SIGSTOP`
+    Pause(u8),
+    Resume(u8),
+    /// Cuts all links of the member.
+    Isolate(u8),
+    Cut(u8, u8),
+    /// Delays each direction by this number of milliseconds.
+    Slow(u8, u8, u32),
+    Mend(u8, u8),
+    /// Mends all links, and resumes and restarts all members.
+    Heal,
+}
