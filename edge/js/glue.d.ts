@@ -58,6 +58,9 @@ export class Program {
   alarmAt(): number | undefined;
   hasStarted(): boolean;
   memory(): number;
+  claim(): number;
+  need(): number;
+  setAllowance(bytes?: number): void;
   isReplaced(): boolean;
   /** The reason if the member has stopped. */
   stopped(): string | undefined;

@@ -25,6 +25,7 @@ import { load } from "./glue.js";
  * @property {Clock} clock
  * @property {() => import("./glue.js").Rows} rows
  * @property {<T>(work: () => T) => T} transaction undoes the writes of `work` if it throws
+ * @property {() => number | undefined} [makeRoom] the bytes that other stores leave for a step
  * @property {(member: import("./glue.js").Program, isAsleep: boolean) => void} [stepped]
  * @property {(to: number, data: Uint8Array) => Promise<Uint8Array | undefined>} [sendPeer]
  */
@@ -61,6 +62,9 @@ export class Runner {
   #timer;
   #isWoken = false;
   #failure = { until: 0, reason: "" };
+  /** @type {(() => void) | undefined} Set while the member sleeps and the state of all its calls
+   * is saved. It prepares them to continue with the next member. */
+  suspend;
 
   /** @param {Platform} platform @param {MemberSettings} settings */
   constructor(platform, settings) {
@@ -73,10 +77,28 @@ export class Runner {
     return this.#program?.memory() ?? 0;
   }
 
-  /** Gives up the module's memory if that changes nothing for clients. The next request opens the
-   * member again. Any object of the isolate may call this. */
+  /** The bytes that other stores must leave to the member. */
+  get claim() {
+    return this.#program?.claim() ?? 0;
+  }
+
+  /** The same, or more if the member waits for memory to start. */
+  get need() {
+    return this.#program?.need() ?? 0;
+  }
+
+  /** Whether the module can end without an effect on clients. */
+  get isIdle() {
+    const hasNoCalls = this.#calls.size === 0 || this.suspend !== undefined;
+    return this.settings.members === 1 && !this.#isWoken && hasNoCalls;
+  }
+
+  /** Gives up the memory of an idle member. The next request opens it again. Any object of the
+   * isolate may call this. */
   unload() {
-    if (this.#calls.size > 0 || this.settings.members > 1) return;
+    this.suspend?.();
+    this.suspend = undefined;
+    this.#calls.clear();
     this.#program = this.#instance = undefined;
   }
 
@@ -146,14 +168,16 @@ export class Runner {
 
   /** Runs a step of the member, and sends its outputs. */
   #step() {
-    const { clock, transaction, stepped } = this.platform;
+    const { clock, transaction, makeRoom, stepped } = this.platform;
     this.#isWoken = false;
+    this.suspend = undefined;
     clock.clearTimeout(this.#timer);
     const member = this.#program;
     if (member === undefined) return this.#endAll(this.#failure.reason);
     /** @type {number | undefined} */
     let next;
     try {
+      member.setAllowance(makeRoom?.());
       next = transaction(() => {
         const next = member.step(clock.now());
         const reason = member.stopped();

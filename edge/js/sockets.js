@@ -68,6 +68,10 @@ export class Sockets {
         if (saved === undefined) return false;
         socket.serializeAttachment({ head, saved });
       }
+      this.runner.suspend = () => {
+        for (const socket of this.#sessions.keys()) this.dormant.add(socket);
+        this.#sessions.clear();
+      };
       return true;
     } catch {
       return false;

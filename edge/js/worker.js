@@ -2,6 +2,7 @@
 import { DurableObject } from "cloudflare:workers";
 import module from "./coracle.wasm";
 import { CORS, UNAVAILABLE, errorResponse, isSocket, serve } from "./http.js";
+import { Tenant } from "./isolate.js";
 import { Peers, TICKET } from "./peers.js";
 import { sqlRows } from "./rows.js";
 import { Runner } from "./runner.js";
@@ -21,25 +22,6 @@ import { Sockets } from "./sockets.js";
 /** The platform removes an object from memory after one or two minutes without a request. An alarm
  * counts as one. */
 const AWAKE_ALARM_MILLIS = 30_000;
-/** If the members in this isolate have more memory together, those without requests give theirs
- * up. The platform may put the objects of many stores into one isolate. */
-const ISOLATE_BYTES = 48 * 1024 * 1024;
-
-/** @type {Set<WeakRef<Runner>>} The members in this isolate, the last one to run at the end. */
-const runners = new Set();
-
-/** @param {WeakRef<Runner>} running */
-function shareMemory(running) {
-  runners.delete(running);
-  let total = running.deref()?.memory ?? 0;
-  for (const other of [...runners].reverse()) {
-    const runner = other.deref();
-    if (total + (runner?.memory ?? 0) > ISOLATE_BYTES) runner?.unload();
-    total += runner?.memory ?? 0;
-    if (!runner?.memory) runners.delete(other);
-  }
-  runners.add(running);
-}
 
 /** @param {Env} env @param {string} store @param {number} number */
 function stubOf(env, store, number) {
@@ -124,6 +106,11 @@ export class Member extends DurableObject {
     return /** @type {Env} */ (this.env);
   }
 
+  /** The bytes of this object's module; 0 if it has none now. */
+  get moduleBytes() {
+    return this.#parts?.runner.memory ?? 0;
+  }
+
   /** The running member; undefined if another number of members is deployed now. */
   get #member() {
     if (this.#parts) return this.#parts;
@@ -147,10 +134,8 @@ export class Member extends DurableObject {
         rows: () => sqlRows(storage.sql),
         transaction: (work) => storage.transactionSync(work),
         sendPeer: (to, data) => peers.send(to, data),
-        stepped: (member, isAsleep) => {
-          shareMemory(own);
-          this.#stepped(sockets, member, isAsleep);
-        },
+        makeRoom: () => tenant.makeRoom(),
+        stepped: (member, isAsleep) => this.#stepped(sockets, member, isAsleep),
       },
       {
         ...settings,
@@ -159,7 +144,9 @@ export class Member extends DurableObject {
         is_named: store !== DEFAULT_STORE,
       },
     );
-    const [own, sockets] = [new WeakRef(runner), new Sockets(this.ctx, runner)];
+    /** @type {Tenant} */
+    const tenant = new Tenant(this.#name, store, runner);
+    const sockets = new Sockets(this.ctx, runner);
     this.#parts = { runner, sockets, peers };
     return this.#parts;
   }

@@ -11,10 +11,10 @@ use coracle_gateway::Reader;
 use futures_channel::mpsc;
 use futures_util::StreamExt;
 
-use crate::budget::{Budget, Hold, SMALL_BYTES};
+use crate::budget::{Hold, SMALL_BYTES};
 use crate::calls::Call;
 use crate::http::within;
-use crate::memory::COPIES;
+use crate::memory::{COPIES, Memory};
 
 /// The largest message, in bytes.
 const MESSAGE_MAX: usize = MAX_REQUEST_BYTES + GRPC_OVERHEAD_BYTES;
@@ -58,7 +58,7 @@ pub(crate) struct Body {
     reader: Reader,
     ended: bool,
     /// `None` if the caller may send only small requests.
-    budget: Option<Arc<Budget>>,
+    memory: Option<Arc<Memory>>,
     /// The memory for a large request.
     hold: Option<Hold>,
     /// The length of JSON for which `hold` was taken; 0 if that was for the previous request.
@@ -67,13 +67,13 @@ pub(crate) struct Body {
 
 impl Body {
     pub(crate) fn new(pieces: mpsc::UnboundedReceiver<Bytes>, flow: Arc<Flow>) -> Body {
-        let (reader, ended, budget, hold, covered) = Default::default();
-        Body { pieces, flow, reader, ended, budget, hold, covered }
+        let (reader, ended, memory, hold, covered) = Default::default();
+        Body { pieces, flow, reader, ended, memory, hold, covered }
     }
 
-    /// Accepts large requests, when `budget` has room for them.
-    pub(crate) fn allow_large(&mut self, budget: Arc<Budget>) {
-        self.budget = Some(budget);
+    /// Accepts large requests, when `memory` has room for them.
+    pub(crate) fn allow_large(&mut self, memory: Arc<Memory>) {
+        self.memory = Some(memory);
     }
 
     /// Whether the client has sent nothing that is not handled yet, and may send more.
@@ -153,7 +153,7 @@ impl Body {
 
     /// Takes the memory for a request of which `length` bytes have arrived.
     async fn wait_for_memory(&mut self, length: usize) -> Result<(), Error> {
-        let Some(budget) = &self.budget else {
+        let Some(memory) = &self.memory else {
             let text = format!("a request without credentials may have {SMALL_BYTES} bytes");
             return Err(Error::Other(Code::ResourceExhausted, text));
         };
@@ -163,7 +163,9 @@ impl Body {
         let announced =
             Some(self.flow.announced.load(Ordering::Relaxed)).filter(|it| *it >= length);
         let bytes = COPIES * announced.unwrap_or(MESSAGE_MAX).min(JSON_MAX);
-        self.hold = Some(budget.acquire(bytes).await?);
+        let hold = memory.requests.acquire(bytes).await?;
+        memory.check_isolate(0)?;
+        self.hold = Some(hold);
         self.covered = announced.unwrap_or(JSON_MAX);
         Ok(())
     }

@@ -79,7 +79,7 @@ async fn route(
     }
     let access::Admitted { by, has_credentials } = access::check(context, head, &path).await?;
     if has_credentials {
-        body.allow_large(context.memory.requests.clone());
+        body.allow_large(context.memory.clone());
     }
     let node = context.node().await?;
     match path.as_str() {

@@ -21,6 +21,7 @@
 //! | `http`, `access`, `body` | HTTP requests: routes, who may send them, and their bodies |
 //! | `rpc`, `streams`, `ranges` | etcd's RPCs as methods of the node |
 //! | `memory`, `budget` | which requests fit into the memory, and which wait for it |
+//! | `isolate` | the memory that other stores in the same isolate leave |
 //! | `notes`, `sleep` | what outlives the object besides the files, and when it may end |
 //! | `compaction` | automatic compaction |
 //! | `calls` | counters of calls |
@@ -36,6 +37,7 @@ mod calls;
 mod compaction;
 pub mod disk;
 mod http;
+mod isolate;
 pub mod member;
 mod memory;
 mod notes;

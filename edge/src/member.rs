@@ -10,12 +10,13 @@ use coracle_core::cluster::MemberIdentity;
 use coracle_core::error::Error;
 use coracle_core::node::{Limits, Node, NodeConfig, StopReason};
 use coracle_core::platform::Disk;
-use coracle_core::platform::step::{Executor, Tag};
+use coracle_core::platform::step::{Executor, StepRuntime, Tag};
 use coracle_core::wal::WalOptions;
 use coracle_gateway::health::HealthCounters;
 use futures_channel::{mpsc, oneshot};
 use futures_util::FutureExt;
 use futures_util::future::{AbortHandle, Abortable, Shared};
+use openraft_rt::AsyncRuntime;
 use prost::Message;
 
 use crate::body::{Body, Flow};
@@ -24,6 +25,7 @@ use crate::compaction;
 pub use crate::compaction::Retention;
 use crate::disk::{PageDisk, Rows};
 use crate::http::{self, Head};
+use crate::isolate::crowded;
 use crate::memory::{Gauge, Memory, Plan};
 use crate::notes::{self, Notes, Summary};
 use crate::outbox::{CallId, Outbox, Output, Reply};
@@ -61,6 +63,8 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_micros(1);
 /// How often the members measure the round-trip time between them.
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a request waits for a member that has no memory to start.
+const MEMORY_LIMIT: Duration = Duration::from_secs(1);
 
 /// The settings from the host.
 #[derive(Clone, Debug, Default, serde::Deserialize)]
@@ -108,7 +112,7 @@ pub(crate) struct Context {
     pub(crate) calls: Calls,
     /// The time at which the member started.
     pub(crate) began_millis: u64,
-    pub(crate) memory: Memory,
+    pub(crate) memory: Arc<Memory>,
     pub(crate) executor: Executor,
     restoration: Mutex<Option<Present>>,
     /// Set when a snapshot was restored, so that the member must be restarted. Its later outputs
@@ -140,6 +144,12 @@ impl Context {
     /// Starts the node if necessary, and waits until it can serve requests.
     pub(crate) async fn node(&self) -> Result<Arc<EdgeNode>, Error> {
         self.start();
+        while self.node.peek().is_none() {
+            let is_late = StepRuntime::timeout(MEMORY_LIMIT, self.node.clone()).await.is_err();
+            if is_late && self.memory.isolate.awaited() > 0 {
+                return Err(crowded());
+            }
+        }
         self.node.clone().await.map_err(|_| Error::Stopped)
     }
 
@@ -206,7 +216,7 @@ impl Member {
             if is_blank && settings.is_named { Some(Summary::BLANK) } else { stored.clone() };
         let ((start, wanted), (started, node)) = (oneshot::channel(), oneshot::channel());
         let context = Arc::new(Context {
-            memory: Memory::new(gauge, settings.members),
+            memory: Arc::new(Memory::new(gauge, settings.members)),
             settings,
             node: node.shared(),
             unstarted: Mutex::new(Some((start, summary))),
@@ -340,6 +350,7 @@ impl Member {
         };
         self.is_asleep = match self.node() {
             Some(node) if !self.is_replaced() => {
+                self.context.memory.isolate.set_keys(node.key_count());
                 let is_asleep = self.may_sleep() && self.sleep.is_due(&self.context, &node);
                 self.notes.store(&self.context, &node, is_asleep);
                 is_asleep
@@ -403,6 +414,21 @@ impl Member {
             .min()
     }
 
+    /// The bytes that other stores in the isolate must leave to this member.
+    pub fn claim(&self) -> usize {
+        self.context.memory.claim(0)
+    }
+
+    /// The same, or the bytes for which it waits before it starts.
+    pub fn need(&self) -> usize {
+        self.claim().max(self.context.memory.isolate.awaited())
+    }
+
+    /// Sets the bytes that other stores leave to this member; `None` if there are no others.
+    pub fn set_allowance(&mut self, bytes: Option<usize>) {
+        self.context.memory.isolate.set_allowance(bytes);
+    }
+
     /// Whether the node has started.
     pub fn has_started(&self) -> bool {
         lock(&self.context.unstarted).is_none()
@@ -434,6 +460,7 @@ async fn run(
     own: oneshot::Sender<MemberIdentity>,
     started: oneshot::Sender<Arc<EdgeNode>>,
 ) -> Result<String, String> {
+    context.memory.isolate.wait_for(context.memory.claim_for(notes::memory(&context))).await;
     let edge = Edge {
         executor: context.executor.clone(),
         disk: context.disk.clone(),

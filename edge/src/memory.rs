@@ -8,11 +8,14 @@
 //! | caches and unwritten state | [`Plan::limit`] |
 //! | keys and leases, and the tombstones that deleting them takes | [`Memory::is_full`] |
 //! | requests and responses in progress | the budgets, and [`Memory::admit`] |
+//!
+//! If other stores are in the isolate, the member gets less ([`crate::isolate`]).
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use coracle_core::api::etcdserverpb::range_request::SortTarget;
 use coracle_core::api::etcdserverpb::request_op::Request as Op;
 use coracle_core::api::etcdserverpb::{
     DeleteRangeRequest, LeaseRevokeRequest, PutRequest, RangeRequest, TxnRequest,
@@ -23,6 +26,7 @@ use coracle_core::node::NodeConfig;
 use prost::Message;
 
 use crate::budget::{Budget, Hold, SMALL_BYTES};
+use crate::isolate::{Isolate, crowded};
 use crate::member::EdgeNode;
 use crate::rpc::decode;
 
@@ -31,6 +35,8 @@ const MIB: usize = 1024 * KIB;
 /// What the members of a store may take together, if they share an isolate. The rest of the 128 MB
 /// is for JavaScript.
 const ISOLATE_BYTES: usize = 104 * MIB;
+/// A module's stack and constants.
+const MODULE_BYTES: usize = 3 * MIB;
 
 /// Memory for each key besides its bytes: in the index, more when it is deleted, for the time of
 /// its deletion, for its event, and in a response.
@@ -107,6 +113,7 @@ impl Plan {
 pub(crate) struct Memory {
     pub(crate) gauge: Gauge,
     plan: Plan,
+    pub(crate) isolate: Isolate,
     pub(crate) requests: Arc<Budget>,
     pub(crate) responses: Arc<Budget>,
 }
@@ -116,6 +123,8 @@ pub(crate) struct Memory {
 struct Need {
     grows: bool,
     writes: bool,
+    /// Whether it reads keys that must all be in memory to be sorted.
+    sorts: bool,
     deleted_keys: usize,
     deleted_bytes: usize,
     response: usize,
@@ -129,7 +138,39 @@ impl Memory {
     pub(crate) fn new(gauge: Gauge, members: u32) -> Memory {
         let plan = Plan::of(members);
         let (requests, responses) = (Budget::new(plan.budget), Budget::new(plan.budget));
-        Memory { gauge, plan, requests, responses }
+        Memory { gauge, plan, isolate: Isolate::new(), requests, responses }
+    }
+
+    /// The memory that is in use, apart from requests and responses.
+    fn lasting(&self) -> usize {
+        (self.gauge.live)().saturating_sub(self.requests.used() + self.responses.used())
+    }
+
+    /// What the member's data needs: its memory, a quarter for gaps, and the memory for the end of a
+    /// lease with all keys.
+    pub(crate) fn for_data(&self) -> usize {
+        let each = TOMBSTONE_BYTES + DELETION_BYTES + EVENT_BYTES;
+        self.lasting() / 4 * 5 + (self.isolate.keys() * each).min(self.plan.reserve / 2)
+    }
+
+    /// The claim of a member whose data and requests need `bytes`.
+    pub(crate) fn claim_for(&self, bytes: usize) -> usize {
+        MODULE_BYTES.saturating_add(bytes).min(self.plan.share)
+    }
+
+    /// What other stores must leave to this member if its requests take `more` bytes than now.
+    pub(crate) fn claim(&self, more: usize) -> usize {
+        let passing = self.requests.used() + self.responses.used() + more;
+        self.claim_for(self.for_data() + passing).max((self.gauge.size)())
+    }
+
+    /// Refuses a request that takes `bytes` if other stores do not leave so much.
+    pub(crate) fn check_isolate(&self, bytes: usize) -> Result<(), Error> {
+        let claim = self.claim(bytes);
+        match claim <= self.isolate.allowance().max((self.gauge.size)()) {
+            true => Ok(()),
+            false => Err(crowded()),
+        }
     }
 
     /// Whether the store takes no further keys.
@@ -142,9 +183,7 @@ impl Memory {
                 return false;
             }
         }
-        let lasting =
-            (self.gauge.live)().saturating_sub(self.requests.used() + self.responses.used());
-        lasting + node.key_count() * TOMBSTONE_BYTES > self.plan.share - self.plan.reserve
+        self.lasting() + node.key_count() * TOMBSTONE_BYTES > self.plan.share - self.plan.reserve
     }
 
     /// Waits until the memory for a request is free, and returns it; or refuses the request. `name`
@@ -161,6 +200,9 @@ impl Memory {
                 "the store has no memory left for more keys: delete some, and compact; \
                  CORACLE_AUTO_COMPACTION_RETENTION compacts automatically",
             ));
+        }
+        if need.grows {
+            self.check_isolate(0)?;
         }
         if need.writes && need.response > self.plan.response {
             return Err(exhausted(format!(
@@ -180,7 +222,8 @@ impl Memory {
         }
         let hold = self.responses.acquire(deletion + response).await?;
         // A part of the memory is always in gaps that are too small.
-        let free = (self.plan.share / 8 * 7).saturating_sub((self.gauge.live)());
+        let size = self.isolate.allowance().max((self.gauge.size)()).min(self.plan.share);
+        let free = (size / 8 * 7).saturating_sub((self.gauge.live)());
         let can_be_split = need.deleted_keys > 1 && name != "LeaseRevoke";
         if can_be_split && deletion > SMALL_DELETION_BYTES && deletion + response > free {
             let each = DELETION_BYTES + EVENT_BYTES + 2 * need.deleted_bytes / need.deleted_keys;
@@ -189,6 +232,12 @@ impl Memory {
                  to {} at a time, and compact",
                 (SMALL_DELETION_BYTES.max(free / 4) / each).max(1)
             )));
+        }
+        let sorted =
+            if need.sorts && need.response > MEASURED_BYTES { self.plan.response } else { 0 };
+        // A deletion with a short response is admitted, so that a store can always be emptied.
+        if response > SMALL_BYTES {
+            self.check_isolate(2 * sorted)?;
         }
         Ok(Some(hold))
     }
@@ -239,6 +288,7 @@ impl Memory {
             Op::RequestRange(RangeRequest { count_only: true, .. }) => {}
             Op::RequestRange(range) => {
                 read(&range.key, &range.range_end, !range.keys_only, range.limit)?;
+                need.sorts |= range.sort_target != SortTarget::Key as i32;
             }
             Op::RequestPut(put) => {
                 if put.prev_kv {

@@ -8,6 +8,7 @@
 //! | `renewed-ID` | the time of a lease's last renewal, and a log index; only with three members |
 //! | `tokens-N` | the tokens of users |
 //! | `index-N` | a checkpoint of the index, written before the member sleeps |
+//! | `memory` | about how much memory the member needs when it starts |
 //! | `compaction` | the schedule of automatic compaction |
 //!
 //! A member opens its files without any note, and earlier releases ignore them.
@@ -17,6 +18,7 @@ use std::time::Duration;
 
 use coracle_core::auth::SavedToken;
 use coracle_core::lease::Renewed;
+use coracle_core::platform::Disk;
 use coracle_gateway::pages::version_of;
 use prost::Message;
 
@@ -28,6 +30,9 @@ const LEASE: &str = "lease-";
 const RENEWED: &str = "renewed-";
 const TOKENS: &str = "tokens-";
 const INDEX: &str = "index-";
+const MEMORY: &str = "memory";
+/// The note of the memory is written again when it is wrong by so many bytes.
+const MEMORY_STEP: usize = 2 * 1024 * 1024;
 /// The size of one note with tokens, in bytes.
 const TOKENS_BYTES: usize = 512 * 1024;
 /// The use of a token extends its life. That is stored so often, and before the member sleeps.
@@ -60,6 +65,23 @@ struct Tokens {
 
 pub(crate) fn index_part(part: usize) -> String {
     format!("{INDEX}{part}")
+}
+
+fn stored_memory(rows: &dyn Rows) -> Option<usize> {
+    Some(u32::from_le_bytes(rows.read_note(MEMORY)?.try_into().ok()?) as usize)
+}
+
+/// About how many bytes the member's data needs after its start.
+pub(crate) fn memory(context: &Context) -> usize {
+    stored_memory(context.disk.rows()).unwrap_or_else(|| {
+        let length = |name: &String| context.disk.open(name, false).ok()?.len().ok();
+        memory_of_files(context.disk.list().unwrap_or_default().iter().filter_map(length).sum())
+    })
+}
+
+/// The estimate without the note, as after a restoration. Short keys need more than their files.
+pub(crate) fn memory_of_files(bytes: u64) -> usize {
+    (2 * bytes).try_into().unwrap_or(usize::MAX)
 }
 
 /// The stored deadlines of leases, in the member's time.
@@ -131,17 +153,20 @@ pub(crate) struct Notes {
     summary: Option<Summary>,
     /// The versions of the tokens when they were stored, and that time.
     tokens: ((u64, u64), Duration),
+    /// The note of the memory, once it was read.
+    memory: Option<usize>,
 }
 
 impl Notes {
     pub(crate) fn new(summary: Option<Summary>) -> Notes {
-        Notes { summary, tokens: Default::default() }
+        Notes { summary, tokens: Default::default(), memory: None }
     }
 
     /// Stores what a step has changed. With `is_last`, no further step is planned.
     pub(crate) fn store(&mut self, context: &Context, node: &EdgeNode, is_last: bool) {
         let (rows, now) = (context.disk.rows(), context.now());
         store_leases(context, node);
+        self.store_memory(context);
         let (versions, (stored, at)) = (node.tokens().versions(), self.tokens);
         let is_due = is_last || now >= at + TOKEN_USE_INTERVAL;
         if versions.0 != stored.0 || (versions != stored && is_due) {
@@ -158,6 +183,17 @@ impl Notes {
         }
         if context.settings.members == 1 {
             self.store_summary(context, node);
+        }
+    }
+
+    fn store_memory(&mut self, context: &Context) {
+        let (rows, bytes) = (context.disk.rows(), context.memory.for_data());
+        self.memory = self.memory.or_else(|| stored_memory(rows));
+        // Each flush frees some memory, so only a large decrease counts.
+        let is_near = |stored| bytes < stored + MEMORY_STEP && stored < 2 * bytes + MEMORY_STEP;
+        if !self.memory.is_some_and(is_near) {
+            rows.write_note(MEMORY, &(bytes as u32).to_le_bytes());
+            self.memory = Some(bytes);
         }
     }
 

@@ -222,6 +222,19 @@ impl ObjectMember {
         (GAUGE.size)() as f64
     }
 
+    pub fn claim(&self) -> usize {
+        self.0.claim()
+    }
+
+    pub fn need(&self) -> usize {
+        self.0.need()
+    }
+
+    #[wasm_bindgen(js_name = setAllowance)]
+    pub fn set_allowance(&mut self, bytes: Option<usize>) {
+        self.0.set_allowance(bytes);
+    }
+
     #[wasm_bindgen(js_name = isReplaced)]
     pub fn is_replaced(&self) -> bool {
         self.0.is_replaced()

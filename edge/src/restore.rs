@@ -31,8 +31,10 @@ use sha2::{Digest, Sha256};
 
 use crate::body::Body;
 use crate::disk::{FileRow, PageDisk};
+use crate::isolate::crowded;
 use crate::member::{self, Context, Last};
 use crate::memory::IndexEstimate;
+use crate::notes;
 use crate::peers::{Content, Piece};
 use crate::platform::random;
 
@@ -211,6 +213,11 @@ async fn make(
         length += data.len() as u64;
     }
     check(staging)?;
+    // The restored member must be able to start.
+    let claim = context.memory.claim_for(notes::memory_of_files(length));
+    if claim > context.memory.isolate.allowance() {
+        return Err(crowded());
+    }
     check_size(context, staging)?;
     pass_on(context, staging, number, length).await?;
     import(staging, &config(context, number))

@@ -45,7 +45,7 @@ export class Member extends Deployed {
     };
     super(ctx, { ...env, MEMBER });
     this.#depth = new CallDepth(ctx);
-    meterStorage(ctx);
+    meterStorage(ctx, () => this.moduleBytes !== 0);
     Object.assign(recordOf(ctx.id), { timers: [], isStopped: false });
   }
 
@@ -138,7 +138,8 @@ const actions = {
   mend: ({ id }) => void Object.assign(recordOf(id), { isCut: false }),
   usage: ({ id }) => {
     const { starts, rowsRead, rowsWritten } = recordOf(id);
-    return JSON.stringify({ starts, rowsRead, rowsWritten, memory: memory() });
+    const hasModule = recordOf(id).hasModule?.();
+    return JSON.stringify({ starts, rowsRead, rowsWritten, hasModule, memory: memory() });
   },
 };
 

@@ -35,9 +35,11 @@ FinalizationRegistry.prototype.register = () => {
   throw new Error("a module must have no finalizers");
 };
 
-/** The memory of all modules, in bytes. */
+/** The memory of all modules, in bytes. One that its object has dropped counts as collected. */
 export const memory = () =>
-  [...records.values()].reduce((sum, { memory }) => sum + (memory?.buffer.byteLength ?? 0), 0);
+  [...records.values()]
+    .filter(({ memory, hasModule }) => memory && hasModule())
+    .reduce((sum, { memory }) => sum + memory.buffer.byteLength, 0);
 
 function exceed(ctx, text) {
   console.error(`hosted limit exceeded: ${text}`);
@@ -45,9 +47,9 @@ function exceed(ctx, text) {
 }
 
 /** Counts the rows of an object, and checks the memory after each of its steps. */
-export function meterStorage(ctx) {
+export function meterStorage(ctx, hasModule) {
   const [record, { storage }] = [recordOf(ctx.id), ctx];
-  Object.assign(record, { starts: record.starts + 1, memory: undefined });
+  Object.assign(record, { starts: record.starts + 1, memory: undefined, hasModule });
   const exec = storage.sql.exec.bind(storage.sql);
   storage.sql.exec = (...query) => {
     running = record;

@@ -1,6 +1,7 @@
 //! The edge host in the real `workerd`: the answers of the native server, and nothing lost.
 
 mod faults;
+mod isolate;
 mod load;
 mod memory;
 mod package;

@@ -24,22 +24,26 @@ use super::{base64, ok, run, socket, until};
 const ALL: &str = r#"{"key":"AA==","range_end":"AA=="}"#;
 const PER_TXN: usize = 125;
 /// Each of these tests keeps a core busy, so together they would pass their time limits.
-static TURN: Mutex<()> = Mutex::const_new(());
+pub(crate) static TURN: Mutex<()> = Mutex::const_new(());
 
 /// The sizes of keys and values, in bytes.
 #[derive(Clone, Copy)]
-struct Shape(usize, usize);
+pub(crate) struct Shape(pub(crate) usize, pub(crate) usize);
 
 impl Shape {
-    fn key(self, number: usize) -> String {
+    pub(crate) fn key(self, number: usize) -> String {
         base64(format!("{number:07}{}", "k".repeat(self.0 - 7)))
     }
 
-    async fn put(self, client: &mut HttpClient, numbers: Range<usize>) -> Result<Reply> {
+    /// The transaction that writes these keys.
+    pub(crate) fn txn(self, numbers: Range<usize>) -> String {
         let value = base64("v".repeat(self.1));
         let put = |number| json!({ "request_put": { "key": self.key(number), "value": value } });
-        let txn = json!({ "success": numbers.map(put).collect::<Vec<_>>() });
-        client.post("/v3/kv/txn", &txn.to_string()).await
+        json!({ "success": numbers.map(put).collect::<Vec<_>>() }).to_string()
+    }
+
+    async fn put(self, client: &mut HttpClient, numbers: Range<usize>) -> Result<Reply> {
+        client.post("/v3/kv/txn", &self.txn(numbers)).await
     }
 
     /// Writes up to `most` keys, and returns how many the store has taken.
