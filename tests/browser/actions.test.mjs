@@ -182,6 +182,29 @@ test("in a lesson, time continues after the card of a message that has paused it
   assert.equal((await lab(page).state()).paused, true);
 });
 
+test("a late report of a pause does not undo the click that has ended it", async (t) => {
+  const page = await open(await browser(t), "#course");
+  await begin(page, "operations", "learner", { pause: false });
+  await eventually(page, "time", ({ paused }) => !paused);
+  const shown = await page.evaluate(async () => {
+    const button = () => document.querySelector("[data-testid=pause]");
+    const frame = () => new Promise(requestAnimationFrame);
+    button().click();
+    // The request leaves in a microtask, and its report waits while the page is busy.
+    for (let turn = 0; turn < 100; turn += 1) await Promise.resolve();
+    for (const end = Date.now() + 300; Date.now() < end; );
+    button().click();
+    await frame();
+    const states = new Set();
+    for (let count = 0; count < 10; count += 1) {
+      await frame();
+      states.add(button().dataset.paused);
+    }
+    return [...states];
+  });
+  assert.deepEqual(shown, ["false"]);
+});
+
 test("above a phone's keyboard, a tap opens the actions of a node or a client", async (t) => {
   const page = await open(await phone(t), "#course");
   await page.setViewportSize({ width: 390, height: 500 });

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use coracle_worker::looks::{Look, Seen};
-use coracle_worker::protocol::{Answer, End, Nanos, NodeNumber, Report, Request, Stream};
+use coracle_worker::protocol::{Answer, End, Nanos, NodeNumber, Report, Request, Speed, Stream};
 use futures_channel::oneshot;
 use js_sys::{Array, Reflect, Uint8Array};
 use wasm_bindgen::prelude::*;
@@ -42,6 +42,9 @@ struct Inner {
     readiness: RefCell<Readiness>,
     /// Whether the run of a link has yet to be repeated. Frames before its end do not count.
     awaits_replay: Cell<bool>,
+    /// The latest requested speed, until the conductor has answered the request with this id.
+    /// Frames that arrive before that were made with an earlier speed.
+    pending_speed: Cell<Option<(u64, Speed)>>,
     is_scripted: Cell<bool>,
     has_typed: Cell<bool>,
 }
@@ -76,6 +79,7 @@ impl Engine {
             commands: RefCell::default(),
             readiness: RefCell::new(Readiness::Awaited(Vec::new())),
             awaits_replay: Cell::new(moment::is_run(&address::fragment())),
+            pending_speed: Cell::new(None),
             is_scripted: Cell::new(false),
             has_typed: Cell::new(false),
         }));
@@ -91,10 +95,19 @@ impl Engine {
     }
 
     pub(crate) fn send(&self, request: Request) {
-        if matches!(request, Request::Start { .. } | Request::Load { .. }) {
-            self.0.has_typed.set(false);
+        let mut confirmation = None;
+        match request {
+            Request::Start { .. } | Request::Load { .. } => self.0.has_typed.set(false),
+            // The conductor is replaced, and answers no earlier request.
+            Request::TakeOver => self.0.pending_speed.set(None),
+            Request::Speed(speed) => {
+                let id = self.next_id();
+                self.0.pending_speed.set(Some((id, speed)));
+                confirmation = Some(Request::Look { id, look: Look::Clients });
+            }
+            _ => {}
         }
-        self.0.outbox.borrow_mut().push(request);
+        self.0.outbox.borrow_mut().extend([request].into_iter().chain(confirmation));
         if !self.0.is_leaving.replace(true) {
             let engine = self.clone();
             spawn_local(async move { engine.post() });
@@ -338,12 +351,15 @@ impl Engine {
 
     /// Passes each answer to its caller, and the other reports to the page.
     fn take(&self, mut reports: Vec<Report>) {
-        reports.retain(|report| match report {
+        reports.retain_mut(|report| match report {
             Report::Done { id, result } => self.answered(*id, result),
             Report::Output { id, stream, data } => !self.printed(*id, *stream, data),
             Report::Packet { id, .. } => !self.0.commands.borrow().contains_key(id),
             Report::Exit { id, code } => !self.ended(*id, *code),
-            Report::Frame(_) => {
+            Report::Frame(frame) => {
+                if let Some((_, speed)) = self.0.pending_speed.get() {
+                    frame.lab.speed = speed;
+                }
                 if !self.0.awaits_replay.get() {
                     self.know(Ok(()));
                 }
@@ -370,6 +386,7 @@ impl Engine {
     /// Passes an answer to its caller. Returns whether the page must show it too, because it is an
     /// error or because an experiment took another course.
     fn answered(&self, id: u64, result: &Result<Answer, String>) -> bool {
+        self.0.pending_speed.update(|pending| pending.filter(|(awaited, _)| *awaited != id));
         if let Some(sender) = self.0.looks.borrow_mut().remove(&id) {
             let _ = sender.send(result.clone());
             return false;
