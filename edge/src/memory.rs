@@ -22,6 +22,7 @@ use coracle_core::api::etcdserverpb::{
 };
 use coracle_core::api::mvccpb::KeyValue;
 use coracle_core::error::{Code, Error};
+use coracle_core::limits::MAX_TXN_OPS;
 use coracle_core::node::NodeConfig;
 use prost::Message;
 
@@ -314,11 +315,13 @@ impl Memory {
         Ok(())
     }
 
-    /// Limits the keys of a lease, because its expiry cannot be refused.
+    /// Limits the keys of a lease, because its expiry cannot be refused, and watchers must get it.
     fn check_lease(&self, node: &EdgeNode, put: &PutRequest) -> Result<(), Error> {
         let keys = node.lessor().key_count(put.lease);
         let bytes = DELETION_BYTES + EVENT_BYTES + 2 * put.key.len();
-        match keys.saturating_mul(bytes) > self.plan.reserve / 2 {
+        // The other puts of this transaction do not count yet.
+        let has_most_events = keys + MAX_TXN_OPS > self.plan.events;
+        match has_most_events || keys.saturating_mul(bytes) > self.plan.reserve / 2 {
             true => Err(exhausted(format!(
                 "this lease has {keys} keys, and the store could not delete more at once when it \
                  ends: use another lease"

@@ -1,6 +1,7 @@
 //! Tests a member without its object: the rows are in a map.
 
 mod leases;
+mod limits;
 mod sleep;
 
 use std::collections::BTreeMap;

@@ -253,3 +253,30 @@ async fn sockets_keep_no_memory_of_their_large_messages() -> Result<()> {
         watches.push(watch);
     }
 }
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn a_socket_carries_messages_of_the_documented_size() -> Result<()> {
+    const MIB: usize = 1024 * 1024;
+    let _turn = TURN.lock().await;
+    for (members, documented) in [(1, 9), (3, 5)] {
+        // Each key is a little less than a quarter of a MiB in JSON.
+        let (store, shape) = (EdgeStore::start(members, "").await?, Shape(10, 196_000));
+        let (mut client, keys) = (store.client(), 4 * documented);
+        for number in 0..keys + 2 {
+            ensure!(shape.put(&mut client, number..number + 1).await?.status.is_success(), "a put");
+        }
+        let read = async |limit: usize| {
+            let mut socket = socket(&store, "/v3/kv/range").await?;
+            let range = json!({ "key": "AA==", "range_end": "AA==", "limit": limit });
+            socket.send(Message::text(range.to_string())).await?;
+            anyhow::Ok(socket.next().await.context("a response")??.to_text()?.to_owned())
+        };
+        let text = read(keys).await?;
+        ensure!(text.len() > documented * MIB / 100 * 99, "{} bytes", text.len());
+        assert_eq!(count(&serde_json::from_str(&text)?), keys);
+        let text = read(keys + 2).await?;
+        ensure!(text.len() < 200 && text.contains("too large for a WebSocket"), "{}", text.len());
+    }
+    Ok(())
+}

@@ -1,0 +1,130 @@
+//! Reaches the limits that `docs/edge.md` states for the keys of a lease and the events of a
+//! revision.
+
+use super::*;
+
+const PER_TXN: usize = 100;
+
+/// A store with any number of members.
+trait Served {
+    fn post(&mut self, path: &str, body: Value) -> (u16, Value);
+
+    /// Writes keys of 30 bytes. Returns the first refusal, with the number of its first key.
+    fn fill(&mut self, numbers: Range<usize>, lease: u64) -> Option<(usize, Value)> {
+        let put = |number| json!({ "request_put": { "key": key(number), "lease": lease } });
+        numbers.clone().step_by(PER_TXN).find_map(|first| {
+            let puts: Vec<_> = (first..numbers.end.min(first + PER_TXN)).map(put).collect();
+            let (status, answer) = self.post("/v3/kv/txn", json!({ "success": puts }));
+            (status != 200).then_some((first, answer))
+        })
+    }
+
+    /// Opens a watch, makes a request, and returns the watch's next response.
+    fn watch(&mut self, create: Value, path: &str, body: Value) -> Value;
+}
+
+fn key(number: usize) -> String {
+    STANDARD.encode(format!("{number:030}"))
+}
+
+/// The response after the one that confirms the watch, if it is complete.
+fn second_line(text: &[u8]) -> Option<Value> {
+    let line = text.split_inclusive(|byte| *byte == b'\n').nth(1)?.strip_suffix(b"\n")?;
+    Some(serde_json::from_slice::<Value>(line).unwrap()["result"].take())
+}
+
+impl Served for Store {
+    fn post(&mut self, path: &str, body: Value) -> (u16, Value) {
+        self.call(path, "", body)
+    }
+
+    fn watch(&mut self, create: Value, path: &str, body: Value) -> Value {
+        let (watch, mut text) = (self.ask("/v3/watch", "", &create), Vec::new());
+        self.member.set_room(watch, usize::MAX);
+        let mut request = Some((path, body));
+        loop {
+            for output in self.outputs() {
+                if let Output::Piece { data, .. } = output {
+                    text.extend(data);
+                }
+            }
+            if let Some((path, body)) = request.take() {
+                self.ask(path, "", &body);
+            }
+            if let Some(response) = second_line(&text) {
+                self.member.cancel(watch);
+                return response;
+            }
+        }
+    }
+}
+
+impl Served for Group {
+    fn post(&mut self, path: &str, body: Value) -> (u16, Value) {
+        let call = self.ask(0, path, body.to_string().as_bytes());
+        while !self.answers.contains_key(&call) {
+            self.step();
+        }
+        let (status, answer, _) = self.answer(call);
+        (status, answer)
+    }
+
+    fn watch(&mut self, create: Value, path: &str, body: Value) -> Value {
+        let watch = self.ask(0, "/v3/watch", create.to_string().as_bytes());
+        self.step();
+        self.post(path, body);
+        loop {
+            if let Some(response) = second_line(&self.pieces[&watch]) {
+                self.members[0].cancel(watch);
+                return response;
+            }
+            self.step();
+        }
+    }
+}
+
+fn group() -> Group {
+    let mut group = Group::start();
+    group.leader();
+    group
+}
+
+fn watch_all() -> Value {
+    json!({ "create_request": { "key": "AA==", "range_end": "AA==" } })
+}
+
+fn check_keys_of_lease(mut store: impl Served, documented: usize) {
+    store.post("/v3/lease/grant", json!({ "TTL": 100_000, "ID": 7 }));
+    let (keys, refusal) = store.fill(0..2 * documented, 7).expect("a refusal");
+    assert!((documented..documented + 1_100).contains(&keys), "{keys}");
+    assert_eq!(refusal["code"], 8);
+    assert!(refusal["message"].as_str().unwrap().contains("use another lease"), "{refusal}");
+    assert_eq!(store.fill(keys..keys + 1, 0), None);
+    // Watchers get the end of the fullest lease.
+    let told = store.watch(watch_all(), "/v3/lease/revoke", json!({ "ID": 7 }));
+    assert_eq!(told["events"].as_array().map(Vec::len), Some(keys), "{}", told["cancel_reason"]);
+}
+
+#[test]
+fn a_lease_takes_the_documented_number_of_keys() {
+    check_keys_of_lease(Store::start(""), 28_000);
+    check_keys_of_lease(group(), 16_000);
+}
+
+fn check_events_of_revision(mut store: impl Served, documented: usize) {
+    let mut delete = |keys: usize| {
+        assert_eq!(store.fill(0..keys, 0), None);
+        let all = json!({ "key": "AA==", "range_end": "AA==" });
+        store.watch(watch_all(), "/v3/kv/deleterange", all)
+    };
+    let told = delete(documented);
+    assert_eq!(told["events"].as_array().map(Vec::len), Some(documented));
+    let told = delete(documented + 1);
+    assert!(told["canceled"] == true && told["compact_revision"].is_string(), "{told}");
+}
+
+#[test]
+fn watchers_get_the_documented_number_of_changes_in_one_revision() {
+    check_events_of_revision(Store::start(""), 65_536);
+    check_events_of_revision(group(), 16_384);
+}
