@@ -11,6 +11,12 @@ const GONE_MILLIS = 60_000;
 /** @type {Map<string, WeakRef<Tenant>>} By their objects' names; the last one to run at the end. */
 const tenants = new Map();
 
+/** The bytes of JavaScript's memory that the clients' WebSockets of all members take. */
+export function socketBytes() {
+  const running = [...tenants.values()].map((known) => known.deref()?.runner);
+  return running.reduce((sum, runner) => sum + (runner?.socketBytes ?? 0), 0);
+}
+
 /** A member, as the other members in its isolate see it. */
 export class Tenant {
   #self = new WeakRef(this);

@@ -164,12 +164,12 @@ export class Peers {
     const ended = () => link.socket === socket && link.reset();
     socket.addEventListener("close", ended);
     socket.addEventListener("error", ended);
-    socket.addEventListener("message", ({ data }) => void this.#receive(link, socket, data));
+    socket.addEventListener("message", ({ data }) => this.#receive(link, socket, data));
     for (const bytes of link.queue.splice(0)) this.#write(link, socket, bytes);
   }
 
   /** @param {Link} link @param {WebSocket} socket @param {ArrayBuffer} message */
-  async #receive(link, socket, message) {
+  #receive(link, socket, message) {
     link.heardAt = Date.now();
     const view = new DataView(message);
     const [kind, number] = [view.getUint8(0), view.getUint32(1)];
@@ -178,7 +178,14 @@ export class Peers {
       link.requests.get(number)?.(kind === ANSWER ? data : undefined);
       return void link.requests.delete(number);
     }
-    const answer = await this.host.hear(data);
+    void this.#answer(link, socket, number, this.host.hear(data));
+  }
+
+  /** Does not get the request, which would stay in memory while it waits.
+   * @param {Link} link @param {WebSocket} socket @param {number} number
+   * @param {Promise<Uint8Array | undefined>} answered */
+  async #answer(link, socket, number, answered) {
+    const answer = await answered;
     this.#write(link, socket, frame(answer ? ANSWER : NO_ANSWER, number, answer ?? new Uint8Array()));
   }
 }

@@ -65,6 +65,8 @@ export class Runner {
   /** @type {(() => void) | undefined} Set while the member sleeps and the state of all its calls
    * is saved. It prepares them to continue with the next member. */
   suspend;
+  /** The bytes of JavaScript's memory that the member's WebSockets take. */
+  socketBytes = 0;
 
   /** @param {Platform} platform @param {MemberSettings} settings */
   constructor(platform, settings) {
@@ -132,7 +134,7 @@ export class Runner {
       abort: (call) => later(() => this.#take(call)?.fail("the response was broken off")),
       toPeer: (message, to, data) => {
         const bytes = data.slice();
-        later(() => void this.#sendPeer(message, to, bytes));
+        later(() => void this.#passAnswer(message, this.platform.sendPeer?.(to, bytes)));
       },
       peerAnswer: (message, data) => {
         const bytes = data.slice();
@@ -273,10 +275,11 @@ export class Runner {
     if (reason !== undefined) waiting.fail(reason);
   }
 
-  /** @param {number} message @param {number} to @param {Uint8Array} data */
-  async #sendPeer(message, to, data) {
+  /** Does not get the message's bytes, which would stay in memory while it waits.
+   * @param {number} message @param {Promise<Uint8Array | undefined> | undefined} answered */
+  async #passAnswer(message, answered) {
     const sender = this.#program;
-    const answer = await this.platform.sendPeer?.(to, data);
+    const answer = await answered;
     // A new member uses the same numbers for other messages.
     if (sender === this.#program) this.#tell((member) => member.peerAnswered(message, answer));
   }

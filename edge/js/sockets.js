@@ -3,13 +3,22 @@
 // The platform keeps them open while it ends an idle object. Before the member sleeps, each socket
 // therefore gets the state of its stream as an attachment, from which the next object continues.
 import { UNAVAILABLE, headOf } from "./http.js";
+import { socketBytes } from "./isolate.js";
 
-/** The longest message to a client, with one member. A socket cannot send one in parts. */
-const MESSAGE_BYTES = 9 * 1024 * 1024;
+/** The longest message to a client, by the number of members. A socket cannot send one in parts.
+ * @type {Record<number, number>} */
+const MESSAGE_BYTES = { 1: 7 * 1024 * 1024, 3: 5 * 1024 * 1024 };
+/** While its pieces are joined, a message takes this many times its size. */
+const COPIES = 2;
+/** The memory for the messages and requests of all sockets in the isolate. */
+const ISOLATE_BYTES = COPIES * MESSAGE_BYTES[1];
+const BUSY = "too many messages wait on the store's WebSockets: try again";
 /** The requests of all sockets that wait for the member, with one member. */
 const WAITING_BYTES = 12 * 1024 * 1024;
 /** The runtime does not tell how fast a client reads, so a socket always has this much room. */
 const ROOM_BYTES = 256 * 1024;
+/** Shorter requests, such as renewals, are not refused for the sockets of others. */
+const SMALL_BYTES = 8 * 1024;
 const LINE_BREAK = 10;
 
 /**
@@ -17,15 +26,20 @@ const LINE_BREAK = 10;
  * @property {number} call
  * @property {object} head
  * @property {Promise<void>} fed the end of the requests that wait
- * @property {Uint8Array[]} line the pieces of the next message
+ * @property {Line} line
+ */
+
+/**
+ * @typedef {object} Line the beginning of the next message
+ * @property {string} text
+ * @property {number} bytes
  */
 
 export class Sockets {
   /** @type {Map<WebSocket, Session>} */
   #sessions = new Map();
-  /** The bytes of waiting requests, and of incomplete messages. */
+  /** The bytes of waiting requests. */
   #waiting = 0;
-  #incomplete = 0;
   #areSaved = true;
 
   /** @param {DurableObjectState} ctx @param {import("./runner.js").Runner} runner */
@@ -88,12 +102,9 @@ export class Sockets {
   /** @param {WebSocket} socket @param {object} head @param {number[]} [saved] */
   #begin(socket, head, saved) {
     const { runner } = this;
-    /** @type {Uint8Array[]} */
-    const line = [];
+    const [line, decoder] = [{ text: "", bytes: 0 }, new TextDecoder()];
     const flush = () => {
-      const decoder = new TextDecoder();
-      const texts = this.#takeLine(line).map((piece) => decoder.decode(piece, { stream: true }));
-      if (texts.length > 0) send(socket, texts.join("").replace(/\n$/, ""));
+      if (line.bytes > 0) send(socket, this.#takeLine(line));
     };
     const end = () => {
       flush();
@@ -102,8 +113,10 @@ export class Sockets {
     };
     /** @param {Uint8Array} bytes */
     const add = (bytes) => {
-      line.push(bytes);
-      this.#incomplete += bytes.length;
+      const content = bytes.at(-1) === LINE_BREAK ? bytes.subarray(0, -1) : bytes;
+      line.text += decoder.decode(content, { stream: true });
+      line.bytes += bytes.length;
+      runner.socketBytes += COPIES * bytes.length;
     };
     const call = runner.ask(
       { ...head, saved },
@@ -116,10 +129,10 @@ export class Sockets {
         piece: (bytes) => {
           add(bytes);
           if (bytes.at(-1) === LINE_BREAK) flush();
-          else if (this.#incomplete > MESSAGE_BYTES / Math.sqrt(runner.settings.members)) {
+          else if (line.bytes > MESSAGE_BYTES[runner.settings.members]) {
             const text = "the response is too large for a WebSocket: use a limit or a plain request";
             return this.#refuse(socket, text);
-          }
+          } else if (socketBytes() > ISOLATE_BYTES) return this.#refuse(socket, BUSY, UNAVAILABLE);
           runner.setRoom(call, ROOM_BYTES);
         },
         end,
@@ -130,10 +143,12 @@ export class Sockets {
     this.#sessions.set(socket, { call, head, line, fed: Promise.resolve() });
   }
 
-  /** @param {Uint8Array[]} line */
+  /** @param {Line} line */
   #takeLine(line) {
-    for (const piece of line) this.#incomplete -= piece.length;
-    return line.splice(0);
+    const { text, bytes } = line;
+    this.runner.socketBytes -= COPIES * bytes;
+    Object.assign(line, { text: "", bytes: 0 });
+    return text;
   }
 
   /** Ends a call with an error; by default, gRPC's ResourceExhausted.
@@ -152,11 +167,16 @@ export class Sockets {
     if (this.#waiting + bytes.length > WAITING_BYTES / this.runner.settings.members) {
       return this.#refuse(socket, "too many requests wait on the store's WebSockets: try again");
     }
+    if (bytes.length > SMALL_BYTES && socketBytes() + bytes.length > ISOLATE_BYTES) {
+      return this.#refuse(socket, BUSY, UNAVAILABLE);
+    }
     this.#waiting += bytes.length;
+    this.runner.socketBytes += bytes.length;
     session.fed = session.fed.then(async () => {
       await this.runner.feed(session.call, bytes, bytes.length);
       await this.runner.feed(session.call, new Uint8Array([LINE_BREAK]), 0);
       this.#waiting -= bytes.length;
+      this.runner.socketBytes -= bytes.length;
     });
   }
 

@@ -259,7 +259,7 @@ async fn sockets_keep_no_memory_of_their_large_messages() -> Result<()> {
 async fn a_socket_carries_messages_of_the_documented_size() -> Result<()> {
     const MIB: usize = 1024 * 1024;
     let _turn = TURN.lock().await;
-    for (members, documented) in [(1, 9), (3, 5)] {
+    for (members, documented) in [(1, 7), (3, 5)] {
         // Each key is a little less than a quarter of a MiB in JSON.
         let (store, shape) = (EdgeStore::start(members, "").await?, Shape(10, 196_000));
         let (mut client, keys) = (store.client(), 4 * documented);
@@ -277,6 +277,12 @@ async fn a_socket_carries_messages_of_the_documented_size() -> Result<()> {
         assert_eq!(count(&serde_json::from_str(&text)?), keys);
         let text = read(keys + 2).await?;
         ensure!(text.len() < 200 && text.contains("too large for a WebSocket"), "{}", text.len());
+        // Several at once do not fit into JavaScript's memory, and may be refused.
+        for text in try_join_all((0..6).map(|_| read(keys))).await? {
+            let answer: Value = serde_json::from_str(&text)?;
+            ensure!(count(&answer) == keys || answer["error"]["code"] == 14, "{}", answer["error"]);
+        }
+        assert_eq!(count(&serde_json::from_str(&read(keys).await?)?), keys);
     }
     Ok(())
 }
