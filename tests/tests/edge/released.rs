@@ -12,6 +12,7 @@ use coracle_tests::released::{RELEASES, check_same, destination};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::memory::{Shape, TURN};
 use super::until;
 
 /// The revision up to which [`fill`] compacts, and the revision after its last write.
@@ -139,4 +140,31 @@ async fn stores_of_this_version_are_read_completely() -> Result<()> {
         open(&release, members).await?;
     }
     Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn a_released_store_with_too_many_keys_opens_whole_and_can_be_emptied() -> Result<()> {
+    const KEYS: usize = 4_000;
+    const PART: usize = 200;
+    let _turn = TURN.lock().await;
+    let (mut store, shape) = (EdgeStore::new(3, "")?, Shape(4_000, 0));
+    unpack(Path::new("released/0387762/edge-3-full"), &store.data_dir())?;
+    store.launch()?;
+    let all = json!({ "key": "AA==", "range_end": "AA==", "count_only": true });
+    for member in 1..=3 {
+        let count = async || call(&store, member, "kv/range", all.clone()).await;
+        until("a read", async || Ok(count().await.is_ok())).await?;
+        assert_eq!(count().await?["count"], KEYS.to_string());
+    }
+    let put = async || store.client().post("/v3/kv/put", r#"{"key":"YQ=="}"#).await;
+    ensure!(put().await?.text().contains("delete some, and compact"), "the store is not full");
+    for first in (0..KEYS).step_by(PART) {
+        let range = json!({ "key": shape.key(first), "range_end": shape.key(first + PART) });
+        let deleted = call(&store, 1, "kv/deleterange", range).await?;
+        assert_eq!(deleted["deleted"], PART.to_string());
+        let compaction = json!({ "revision": deleted["header"]["revision"], "physical": true });
+        call(&store, 1, "kv/compaction", compaction).await?;
+    }
+    until("room for a key", async || Ok(put().await?.status.is_success())).await
 }
