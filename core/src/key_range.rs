@@ -4,6 +4,8 @@ use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use bytes::Bytes;
+
 /// The keys that `key` and `range_end` of a request mean (KV-01). `K` is a key, borrowed from the
 /// request or owned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +20,16 @@ pub enum KeyRange<K> {
 
 /// The bounds of a range in a map.
 pub(crate) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+
+/// The keys from the first one to before the second, or to the end if there is none.
+pub type Interval = (Bytes, Option<Bytes>);
+
+/// The keys that are in both intervals, if there are any.
+pub fn intersection(one: &Interval, other: &Interval) -> Option<Interval> {
+    let from = (&one.0).max(&other.0);
+    let end = [&one.1, &other.1].into_iter().flatten().min();
+    end.is_none_or(|end| from < end).then(|| (from.clone(), end.cloned()))
+}
 
 impl<K: AsRef<[u8]>> KeyRange<K> {
     pub fn borrowed(&self) -> KeyRange<&[u8]> {
@@ -38,6 +50,10 @@ impl<K: AsRef<[u8]>> KeyRange<K> {
 }
 
 impl<'a> KeyRange<&'a [u8]> {
+    pub fn of_interval((from, end): &'a Interval) -> KeyRange<&'a [u8]> {
+        end.as_ref().map_or(KeyRange::From(from), |end| KeyRange::Between(from, end))
+    }
+
     pub fn new(key: &'a [u8], range_end: &'a [u8]) -> KeyRange<&'a [u8]> {
         match range_end {
             [] => KeyRange::Key(key),
@@ -132,6 +148,14 @@ impl<K: Borrow<[u8]> + Ord + Clone> KeySet<K> {
         for (from, end) in other.ranges {
             self.join(from, end);
         }
+    }
+
+    /// The start and the end of each range, in order. Single keys are left out.
+    pub fn intervals(&self) -> impl Iterator<Item = (&K, Option<&K>)> {
+        self.ranges.iter().map(|(from, end)| match end {
+            End::Before(end) => (from, Some(end)),
+            End::Never => (from, None),
+        })
     }
 
     pub fn contains(&self, key: &[u8]) -> bool {

@@ -58,6 +58,7 @@ pub(crate) struct Served {
     /// The URLs of `--listen-client-http-urls`.
     http: Vec<Url>,
     metrics: Vec<Url>,
+    console: Vec<Url>,
 }
 
 impl Served {
@@ -67,6 +68,7 @@ impl Served {
             clients: config.listen_client_urls.clone(),
             http: config.listen_client_http_urls.clone(),
             metrics: config.listen_metrics_urls.clone(),
+            console: config.listen_console_urls.clone(),
         }
     }
 
@@ -85,6 +87,9 @@ impl Served {
                 false => "serving client traffic insecurely; this is strongly discouraged!",
             };
             tracing::info!(traffic, address = address(url), "{text}");
+        }
+        for url in &self.console {
+            tracing::info!(address = %url, "serving the console");
         }
         for url in &self.metrics {
             tracing::info!(address = %url, "serving metrics");

@@ -4,6 +4,7 @@
 //! everything, `front` reads calls from sockets (`net`, `tls`), `rpc` and `http` translate them for
 //! [`coracle_core::node::Node`], and `platform` provides the node's files and transport.
 //! [`ctl_client`] runs etcdctl's commands, and [`utl`] works on files while no member runs.
+//! `console` serves the page for a live cluster, and [`demo`] runs three members behind it.
 //!
 //! Invariants: only this crate knows tokio, HTTP/2 and tonic. What a request does is decided in
 //! core.
@@ -13,6 +14,7 @@ pub mod server;
 
 mod announcements;
 mod client;
+mod console;
 mod discovery;
 mod front;
 mod http;
@@ -27,6 +29,7 @@ mod platform;
 
 pub mod codec;
 pub mod ctl_client;
+pub mod demo;
 pub mod descriptors;
 pub mod grpc;
 pub mod links;

@@ -1,5 +1,5 @@
-//! The `coracle` command: `serve`, `ctl`, `utl`, `gateway`, `links`. Called as `etcd`, `etcdctl` or
-//! `etcdutl`, it behaves as that program.
+//! The `coracle` command: `demo`, `serve`, `ctl`, `utl`, `gateway`, `links`. Called as `etcd`,
+//! `etcdctl` or `etcdutl`, it behaves as that program.
 
 use std::env;
 use std::ffi::OsString;
@@ -12,7 +12,7 @@ use coracle_core::node::{ETCD_VERSION, StopReason};
 use coracle_server::config::{self, Config, ConfigError, Parsed, Warning};
 use coracle_server::logging::FATAL;
 use coracle_server::{
-    ctl_client, descriptors, links, logging, outline, refusal, sd_notify, server::Server,
+    ctl_client, demo, descriptors, links, logging, outline, refusal, sd_notify, server::Server,
     tcp_gateway, utl,
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -20,6 +20,20 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// Threads allocate and free parts of every request; `Cargo.toml` explains the choice.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+const COMMANDS: &str = "\
+Coracle is a key-value store with etcd's API.
+
+Commands:
+  demo     Start three members, and a page in which you can watch and break them
+  serve    Run a member, with etcd's flags
+  ctl      Use a cluster, as etcdctl does
+  utl      Work on a member's files and on snapshots, as etcdutl does
+  gateway  Forward TCP connections to members
+  links    Make links to this program called etcd, etcdctl and etcdutl
+
+`coracle COMMAND --help` describes a command, and `coracle --version` prints the version.
+";
 
 fn main() -> ExitCode {
     let mut given = env::args_os();
@@ -42,6 +56,7 @@ fn main() -> ExitCode {
         _ => {}
     }
     match arguments.first().map(String::as_str) {
+        Some("demo") => run_demo(&arguments[1..]),
         Some("serve") => serve(&arguments[1..]),
         Some("gateway") => gateway(&arguments[1..]),
         Some("grpc-proxy") => grpc_proxy(),
@@ -55,15 +70,30 @@ fn main() -> ExitCode {
             }
         },
         Some("outline") => print(&outline::programs()),
-        // `coracle --version`, `coracle --help`, and flags without `serve`.
+        None | Some("help" | "-h" | "-help" | "--help") => print(COMMANDS),
+        // `coracle --version`, and flags without `serve`.
         Some(flag) if flag.starts_with('-') => serve(&arguments),
-        None => serve(&["--help".to_owned()]),
         Some(other) => {
-            let usage = config::usage();
-            complain(&format!(
-                "unknown command {other:?}: try serve, ctl, utl, gateway or links\n{usage}"
-            ));
+            complain(&format!("unknown command {other:?}\n\n{COMMANDS}"));
             ExitCode::from(2)
+        }
+    }
+}
+
+fn run_demo(arguments: &[String]) -> ExitCode {
+    let options = match demo::parse(arguments) {
+        Ok(Some(options)) => options,
+        Ok(None) => return print(demo::USAGE),
+        Err(error) => {
+            complain(&format!("Error: {error}\n\n{}", demo::USAGE));
+            return ExitCode::from(2);
+        }
+    };
+    match demo::run(&options) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            complain(&format!("Error: {error:#}"));
+            ExitCode::FAILURE
         }
     }
 }

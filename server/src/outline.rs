@@ -21,9 +21,20 @@ pub fn programs() -> String {
                the program. By these names it behaves as etcd's programs do.",
         ..command("links", "Makes links by the names of etcd's programs")
     };
+    let (help, takes_value) = ("Keep data and logs in this folder.", true);
+    let fresh = "Delete the data of an earlier demo first.";
+    let demo = Outline {
+        usage: "[-- FLAGS FOR EACH MEMBER]",
+        flags: vec![
+            FlagOutline { name: "data-dir", help, takes_value, ..SWITCH },
+            FlagOutline { name: "fresh", help: fresh, ..SWITCH },
+        ],
+        ..command("demo", "Starts three members, and a page in which clicks break them")
+    };
     let program = Outline {
         flags: vec![version],
         commands: vec![
+            demo,
             config::outline(),
             Outline { name: "ctl", ..coracle_ctl::outline() },
             Outline { name: "utl", ..utl::outline() },

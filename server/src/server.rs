@@ -13,7 +13,7 @@
 //! while clients are still served.
 
 use std::convert::Infallible;
-use std::future::pending;
+use std::future::{pending, ready};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,10 +31,12 @@ use tokio_util::sync::CancellationToken;
 use crate::announcements::{self, Served};
 use crate::config::Config;
 use crate::config::urls::Url;
+use crate::console::{self, Console, Reporter};
 pub use crate::discovery::DiscoveryError;
 use crate::discovery::discover;
 use crate::front::body::{Answer, RequestBody};
 use crate::front::call::{Call, Status};
+use crate::front::slow::SlowLog;
 use crate::front::{Front, Handler, Plain, Settings};
 use crate::http::Pages;
 use crate::net::{AsyncListener, Listener, SocketOptions};
@@ -71,6 +73,8 @@ pub enum ServeError {
     Discovery(#[from] DiscoveryError),
     #[error("{0}")]
     Tracing(String),
+    #[error("cannot serve the console: {0}")]
+    Console(io::Error),
     #[error("cannot start a thread: {0}")]
     Thread(#[from] io::Error),
     #[error(transparent)]
@@ -93,7 +97,7 @@ type Bound = (Listener, Settings);
 /// A member that serves its clients and peers.
 pub struct Server {
     member: Arc<Member>,
-    /// The first serves only metrics, the second clients.
+    /// The first serves metrics and the console, the second clients.
     fronts: [Front; 2],
     node: NodeThread,
     serving: watch::Sender<bool>,
@@ -107,35 +111,21 @@ impl Server {
         let secrets = Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
         let (disk, is_new) = open_disk(&mut config).await?;
         let security = Security::new(&config).map_err(ServeError::Tls)?;
-        let options = SocketOptions { reuse_port: config.socket_reuse_port };
+        let console = console::Settings::of(&config).map_err(ServeError::Console)?;
         let max_message_bytes = config.node.max_request_bytes + GRPC_OVERHEAD_BYTES;
-        let client_settings = Settings {
-            tls: security.clients.clone(),
-            plain: false,
-            grpc: true,
-            http: match config.listen_client_http_urls[..] {
-                [] => Plain::Client,
-                _ => Plain::Nothing,
-            },
-            max_message_bytes,
-            max_concurrent_streams: config.max_concurrent_streams,
-            keepalive: config.keepalive,
-        };
-        let http_settings =
-            Settings { grpc: false, http: Plain::Client, ..client_settings.clone() };
-        let metrics_settings =
-            Settings { grpc: false, http: Plain::Metrics, ..client_settings.clone() };
-        let mut clients = listen_all(&config.listen_client_urls, &client_settings, options)?;
-        clients.extend(listen_all(&config.listen_client_http_urls, &http_settings, options)?);
-        let metrics = listen_all(&config.listen_metrics_urls, &metrics_settings, options)?;
-        let mut peers = Vec::new();
+        let max_concurrent_streams = config.max_concurrent_streams;
+        let (clients, monitoring) = listen_for_clients(&config, &security, max_message_bytes)?;
+        let options = SocketOptions { reuse_port: config.socket_reuse_port };
+        let mut listeners = Vec::new();
         for url in &config.listen_peer_urls {
-            peers.push((listen(url, options)?, acceptor(url, security.peers.as_ref())?));
+            listeners.push((listen(url, options)?, acceptor(url, security.peers.as_ref())?));
         }
-        let peers = Peers { listeners: peers, dial: security.to_peers, turn_away: is_new };
+        let slow = Arc::new(SlowLog::new(config.warning_unary_request_duration));
+        let reporter = Arc::new(Reporter { slow: slow.clone(), expiries: security.expiries });
+        let dial = security.to_peers;
+        let peers = Peers { listeners, dial, turn_away: is_new, reporter: reporter.clone() };
 
         let threads = config.front_threads;
-        let slow_request = config.warning_unary_request_duration;
         let wait_cluster_ready = config.wait_cluster_ready;
         let served = Served::of(&config);
         let reflection = config.grpc_reflection;
@@ -149,20 +139,21 @@ impl Server {
             member.clone(),
             outlook,
             is_serving,
-            slow_request,
+            slow,
             reflection,
             traces.clone(),
         ));
-        let pages = Pages::new(
+        let mut pages = Pages::new(
             member.clone(),
             router.clone(),
             &http,
             gates,
             max_message_bytes,
-            client_settings.max_concurrent_streams,
+            max_concurrent_streams,
         );
+        pages.console = console.map(|settings| Console::new(settings, member.clone(), reporter));
         let services = Arc::new(Services { router, pages });
-        let metrics = Front::start(metrics, 1, &services)?;
+        let monitoring = Front::start(monitoring, 1, &services)?;
         if timeout(wait_cluster_ready, member.published()).await.is_err() {
             // etcd's text, which process supervisors wait for.
             tracing::warn!("startEtcd: timed out waiting for the ready notification");
@@ -172,7 +163,7 @@ impl Server {
         let clients = Front::start(clients, threads, &services)?;
         tracing::info!("ready to serve client requests");
         served.announce_clients();
-        Ok(Server { member, fronts: [metrics, clients], node, serving, traces })
+        Ok(Server { member, fronts: [monitoring, clients], node, serving, traces })
     }
 
     /// Waits until the node stops by itself; returns the reason.
@@ -200,6 +191,36 @@ impl Server {
         }
         tracing::info!(local_member_id, "closed etcd server");
     }
+}
+
+/// Binds the sockets for the API, and those for metrics and the console.
+fn listen_for_clients(
+    config: &Config,
+    security: &Security,
+    max_message_bytes: usize,
+) -> Result<(Vec<Bound>, Vec<Bound>), ServeError> {
+    let options = SocketOptions { reuse_port: config.socket_reuse_port };
+    let listen = |urls: &[Url], grpc, http| {
+        let Config { max_concurrent_streams, keepalive, .. } = *config;
+        let (tls, plain) = (security.clients.clone(), false);
+        let settings = Settings {
+            tls,
+            plain,
+            grpc,
+            http,
+            max_message_bytes,
+            max_concurrent_streams,
+            keepalive,
+        };
+        listen_all(urls, &settings, options)
+    };
+    let http =
+        if config.listen_client_http_urls.is_empty() { Plain::Client } else { Plain::Nothing };
+    let mut clients = listen(&config.listen_client_urls, true, http)?;
+    clients.extend(listen(&config.listen_client_http_urls, false, Plain::Client)?);
+    let mut monitoring = listen(&config.listen_metrics_urls, false, Plain::Metrics)?;
+    monitoring.extend(listen(&config.listen_console_urls, false, Plain::Console)?);
+    Ok((clients, monitoring))
 }
 
 fn listen_all(
@@ -250,6 +271,7 @@ struct Peers {
     dial: Connector,
     /// Whether to close peers' connections until this member has started.
     turn_away: bool,
+    reporter: Arc<Reporter>,
 }
 
 /// Opens the member's folders, and takes over etcd's data if that is what they contain. A new
@@ -362,7 +384,7 @@ fn run_node(
             };
             claim(&config.data_dir, config.wal_dir.as_deref())?;
             announcements::member(&member.info(), peers.turn_away);
-            serve_peers(&member, listeners, &handshakes, &stopping);
+            serve_peers(&member, &peers.reporter, listeners, &handshakes, &stopping);
             let watched = member.clone();
             tokio::spawn(async move { watched.stop_if_superseded().await });
             member.check_before_serving().await?;
@@ -398,6 +420,7 @@ async fn turn_away(listeners: &PeerListeners) -> Infallible {
 /// Serves peers, and dials them with this member's identity from now on.
 fn serve_peers(
     member: &Arc<Member>,
+    reporter: &Arc<Reporter>,
     listeners: PeerListeners,
     handshakes: &Handshakes,
     stopping: &CancellationToken,
@@ -413,11 +436,14 @@ fn serve_peers(
         stopped.1.cancel();
     });
     // The member owns the transport, so the transport must not own the member.
-    let (weak, stopped) = (Arc::downgrade(member), deaf.clone());
+    let (weak, stopped, shared) = (Arc::downgrade(member), deaf.clone(), reporter.clone());
     let reverse = member.platform().reverse().clone();
     reverse.answer_with(move |from, request| {
         let member = weak.upgrade().filter(|_| !stopped.is_cancelled())?;
-        Some(Box::pin(async move { member.handle_peer(from, request).await }))
+        Some(match shared.answer(&member, from, &request) {
+            Some(report) => Box::pin(ready(report)),
+            None => Box::pin(async move { member.handle_peer(from, request).await }),
+        })
     });
     member.platform().set_identity(identity);
     for (listener, tls) in listeners {
@@ -427,9 +453,15 @@ fn serve_peers(
         let knows = move |id| known.others().contains(&id);
         let protocol = move || ruled.protocol();
         let version = move || crate::http::version_of(&told);
+        let reporter = reporter.clone();
         let handle = move |from, request| {
-            let member = member.clone();
-            async move { member.handle_peer(from, request).await }
+            let (report, member) = (reporter.answer(&member, from, &request), member.clone());
+            async move {
+                match report {
+                    Some(report) => report,
+                    None => member.handle_peer(from, request).await,
+                }
+            }
         };
         let (handshakes, stopping) = (handshakes.clone(), deaf.clone());
         let peers = PeerListener {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::ROOT_ROLE;
 use crate::api::authpb::permission::Type;
 use crate::api::authpb::{Permission, Role};
-use crate::key_range::{KeyRange, KeySet};
+use crate::key_range::{Interval, KeyRange, KeySet, intersection};
 
 /// A user's rights. Adjacent and overlapping permissions count as one range (AUTH-05).
 #[derive(Debug, Default)]
@@ -49,6 +49,14 @@ impl Rights {
         self.admin || self.read.covers(range)
     }
 
+    /// The parts of `within` that the user's permissions allow it to read, in order.
+    pub fn readable(&self, within: &Interval) -> Vec<Interval> {
+        let part = |(from, end): (&Bytes, Option<&Bytes>)| {
+            intersection(&(from.clone(), end.cloned()), within)
+        };
+        self.read.intervals().filter_map(part).collect()
+    }
+
     pub fn may_write(&self, range: &KeyRange<&[u8]>) -> bool {
         self.admin || self.write.covers(range)
     }
@@ -57,7 +65,7 @@ impl Rights {
 /// The keys of a permission: from the first key to before the second, or to the end if there is
 /// none. A single key is the interval up to the next possible key, so that it joins adjacent
 /// ranges.
-fn interval(permission: &Permission) -> (Bytes, Option<Bytes>) {
+fn interval(permission: &Permission) -> Interval {
     let key = permission.key.clone();
     match &permission.range_end[..] {
         [] => {

@@ -432,6 +432,15 @@ impl Backend {
         Ok(values)
     }
 
+    /// The length of the value of `key`. A large value is not read for that.
+    pub fn length(&self, bucket: Bucket, key: &[u8]) -> Result<Option<usize>, Fatal> {
+        let (mut found, database) = self.in_memory(bucket, &[key]);
+        match found.pop().flatten() {
+            Some(found) => Ok(found.map(|value| value.len())),
+            None => Ok(database.find(bucket, key)?.map(|stored| stored.length())),
+        }
+    }
+
     /// As [`Backend::get_all`] for revisions, with a locator for each large value that `view` has.
     /// Locators do not count towards `bytes`. Each entry comes with whether `view` has it.
     pub fn locate_all<K: AsRef<[u8]>>(

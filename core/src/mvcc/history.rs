@@ -7,8 +7,8 @@ use super::store::{Store, change_of, decode};
 use crate::api::mvccpb::event::EventType;
 use crate::api::mvccpb::{Event, KeyValue};
 use crate::backend::{Bucket, Pages};
-use crate::error::{Answer, Error};
-use crate::key_range::KeyRange;
+use crate::error::{Answer, Error, Fatal};
+use crate::key_range::{Interval, KeyRange};
 use crate::limits::{WATCH_BATCH_BYTES, WATCH_INDEX_LOOKS};
 
 /// All changes of one revision, in order.
@@ -17,6 +17,17 @@ pub struct RevisionEvents {
     pub revision: i64,
     /// Puts and deletes without their previous key-values.
     pub events: Vec<Event>,
+}
+
+/// The end of the events in some revisions.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct LatestEvents {
+    /// The last of the revisions.
+    pub revision: i64,
+    /// The oldest first.
+    pub events: Vec<Event>,
+    /// Whether earlier events may be missing.
+    pub has_gap: bool,
 }
 
 impl Store {
@@ -111,6 +122,48 @@ impl Store {
             return Ok(Err(Error::Compacted));
         }
         Ok(Ok(Some((found, next))))
+    }
+
+    /// The last events of `ranges` after the revision `after`: at most `limit`, and about
+    /// [`WATCH_BATCH_BYTES`]. The cost does not depend on the number of earlier ones.
+    pub fn latest_events(
+        &self,
+        ranges: &[Interval],
+        after: i64,
+        limit: usize,
+    ) -> Result<LatestEvents, Fatal> {
+        let ranges: Vec<_> = ranges.iter().map(KeyRange::of_interval).collect();
+        let revision = self.current_revision();
+        let after = after.clamp(0, revision);
+        let mut before = after.max(self.compact_revision());
+        let mut changes = loop {
+            match self.index().changes_in(&ranges, before + 1..revision + 1, WATCH_INDEX_LOOKS) {
+                Some(changes) => break changes,
+                None if before >= revision => break Vec::new(),
+                None => before = revision - (revision - before) / 8,
+            }
+        };
+        changes.sort_unstable();
+        let (mut events, mut bytes) = (Vec::new(), 0);
+        for &change in changes.iter().rev().take(limit) {
+            // A compaction may have removed the change.
+            let stored = self.backend.get(Bucket::Key, change.stored_key().as_ref())?;
+            let Some(stored) = stored.filter(|_| bytes < WATCH_BATCH_BYTES) else { break };
+            bytes += stored.len();
+            events.push(event_of(change, decode(change, stored)?));
+        }
+        events.reverse();
+        let has_gap = before > after || events.len() < changes.len();
+        Ok(LatestEvents { revision, events, has_gap })
+    }
+
+    /// At most `limit` changes of `key` before the revision `before`, the newest first.
+    pub fn changes_of_key(&self, key: &[u8], before: i64, limit: usize) -> Vec<Revision> {
+        let before = before.min(self.current_revision() + 1);
+        let index = self.index();
+        let Some(changes) = index.get(key) else { return Vec::new() };
+        let count = changes.count_since(i64::MIN) - changes.count_since(before);
+        (0..count).rev().take(limit).map(|place| changes.nth(place)).collect()
     }
 }
 

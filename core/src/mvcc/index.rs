@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::key_index::{Compacted, Generation, KeyIndex};
 use super::key_map::{Count, KeyMap, Visit};
 use super::revision::Revision;
-use crate::key_range::KeyRange;
+use crate::key_range::{Bounds, KeyRange};
 
 /// All keys with stored changes.
 #[derive(Default)]
@@ -234,6 +234,14 @@ impl Index {
             }
         }
         None
+    }
+
+    /// The keys within `bounds` in order, also deleted ones.
+    pub(super) fn within<'a>(
+        &'a self,
+        bounds: Bounds<'a>,
+    ) -> impl Iterator<Item = (&'a [u8], &'a KeyIndex)> {
+        self.keys.range(bounds)
     }
 
     /// All keys in order, also deleted ones.

@@ -84,6 +84,20 @@ impl KeyIndex {
         changes.take_while(move |change| revisions.contains(&change.main))
     }
 
+    /// The number of changes whose main revision is `revision` or later.
+    pub(super) fn count_since(&self, revision: i64) -> usize {
+        if self.newest_main < revision {
+            return 0;
+        }
+        let older = self.older();
+        1 + older.len() - older.partition_point(|change| change.main < revision)
+    }
+
+    /// The change at this place, from the oldest; the newest for all later places.
+    pub(super) fn nth(&self, place: usize) -> Revision {
+        self.older().get(place).copied().unwrap_or_else(|| self.newest())
+    }
+
     pub(super) fn generation(&self) -> Generation {
         let (lease, version) = self.more.as_ref().map_or((0, 0), |more| (more.lease, more.version));
         Generation { created: self.created, version: version | i64::from(self.version), lease }

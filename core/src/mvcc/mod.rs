@@ -58,10 +58,11 @@ mod store;
 mod tests;
 mod txn;
 mod unsorted;
+mod usage;
 
 pub(crate) use compaction::{FINISHED_COMPACTION, SCHEDULED_COMPACTION};
 pub use hash::{HashKv, HashKvSteps, HashSteps};
-pub use history::RevisionEvents;
+pub use history::{LatestEvents, RevisionEvents};
 pub use operations::Operations;
 pub use range::{View, Weight};
 pub use range_reader::RangeReader;
@@ -69,3 +70,4 @@ pub use range_stream::RangeCursor;
 pub use revision::Revision;
 pub use store::{Loaded, Store};
 pub use txn::{Changes, Committed, Deletion, WriteTxn};
+pub use usage::{PrefixUsage, Usage, UsageScan};

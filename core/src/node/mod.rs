@@ -13,6 +13,7 @@ mod bootstrap;
 mod config;
 mod incoming;
 mod info;
+mod inspect;
 mod join;
 mod leadership;
 mod long_response;

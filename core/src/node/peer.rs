@@ -108,6 +108,7 @@ impl<P: Platform> Node<P> {
                 let hash = self.own_hash(message.revision).await;
                 reply(hash.map(|hash| self.hash_kv_response(hash)), Response::HashKv)
             }
+            Request::Report(_) => error(Code::Unimplemented, "this host makes no reports"),
             Request::MoveLeader(_) => error(Code::Unimplemented, "not a request between members"),
         }
     }

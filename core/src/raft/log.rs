@@ -244,7 +244,7 @@ impl<R: AsyncRuntime> LogStore<R> {
     }
 
     /// For how long the current write has been waiting for the disk; zero without one.
-    pub(super) fn stalled_for(&self) -> Duration {
+    pub(crate) fn stalled_for(&self) -> Duration {
         let state = lock(&self.shared.state);
         match state.draining {
             true => (self.shared.host.clock)().saturating_sub(state.progress_at),

@@ -15,6 +15,7 @@ use super::settings::{
     Config, HttpConfig, KeepaliveConfig, LogOutput, TlsConfig, TlsSide, TracingConfig, Warning,
 };
 use super::sources::Values;
+use super::urls::Url;
 
 /// Longest election timeout, in milliseconds (etcd: `maxElectionMs`).
 const MAX_ELECTION_MS: u64 = 50_000;
@@ -70,7 +71,10 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
     };
     let max_streams =
         values.number_or_default("max-concurrent-streams").min(MAX_CONCURRENT_STREAMS);
+    let client_urls = [&listen_client_urls[..], &listen_client_http_urls].concat();
     Ok(Config {
+        listen_console_urls: console_urls(&values, &client_urls)?,
+        console_write: values.boolean("console-write"),
         initial_cluster_fault,
         data_dir: data_dir.into(),
         wal_dir: Some(values.text("wal-dir")).filter(|path| !path.is_empty()).map(Into::into),
@@ -109,6 +113,21 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
         warnings: std::mem::take(&mut values.warnings),
         node,
     })
+}
+
+/// The console's URLs. Where clients need TLS, the console must not be a way around it.
+fn console_urls(values: &Values, client_urls: &[Url]) -> Result<Vec<Url>, String> {
+    let urls = values.bindable("listen-console-urls")?;
+    let is_plain_for_clients = |console: &Url| {
+        client_urls.iter().all(|url| !url.secure)
+            || client_urls.iter().any(|url| !url.secure && url.is_reached_like(console))
+    };
+    match urls.iter().find(|url| !url.secure && !is_plain_for_clients(url)) {
+        Some(url) => Err(format!(
+            "--listen-console-urls has {url}, but clients need TLS at that address: use https"
+        )),
+        None => Ok(urls),
+    }
 }
 
 fn front_threads(values: &Values) -> usize {

@@ -24,6 +24,9 @@ pub struct Config {
     pub listen_client_http_urls: Vec<Url>,
     pub listen_peer_urls: Vec<Url>,
     pub listen_metrics_urls: Vec<Url>,
+    pub listen_console_urls: Vec<Url>,
+    /// Whether the console may change keys.
+    pub console_write: bool,
     pub max_concurrent_streams: u32,
     pub keepalive: KeepaliveConfig,
     pub socket_reuse_port: bool,

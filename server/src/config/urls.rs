@@ -94,6 +94,20 @@ impl Url {
         }
     }
 
+    /// Whether every caller that reaches a listener on `other` also reaches one on this URL.
+    pub(crate) fn is_reached_like(&self, other: &Url) -> bool {
+        let address = |url: &Url| match &url.address {
+            Address::Tcp { host, .. } if host == "localhost" => Some([127, 0, 0, 1].into()),
+            Address::Tcp { host, .. } => host.parse::<IpAddr>().ok(),
+            Address::Unix(_) => None,
+        };
+        match (address(self), address(other)) {
+            (Some(own), Some(other)) => own == other || own.is_unspecified() || other.is_loopback(),
+            // Each socket file has its own permissions.
+            (own, _) => own.is_some(),
+        }
+    }
+
     /// Fails if other machines cannot dial this URL.
     pub fn check_advertisable(&self) -> Result<(), String> {
         match &self.address {

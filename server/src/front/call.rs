@@ -19,7 +19,7 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use coracle_core::error::{Code, Error};
@@ -35,7 +35,7 @@ use super::counters::{CancelOnDrop, Started};
 use super::local::{LocalRequests, Mailbox};
 use super::messages::Messages;
 use super::metadata::Metadata;
-use super::slow::Watched;
+use super::slow::{SlowLog, Watched};
 use super::stream::ResponseStream;
 pub(crate) use super::wire::framed;
 use super::wire::{Inbound, Outbound, Responder};
@@ -120,9 +120,9 @@ impl Call {
         self
     }
 
-    /// Logs this unary call of the method `path` if it takes longer than `limit`.
-    pub(crate) fn watched(mut self, limit: Duration, path: &'static str) -> Call {
-        self.watched = Some(Watched::new(limit, path));
+    /// Logs this unary call of the method `path` if it is slow.
+    pub(crate) fn watched(mut self, log: Arc<SlowLog>, path: &'static str) -> Call {
+        self.watched = Some(Watched::new(log, path));
         self
     }
 

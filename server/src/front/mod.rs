@@ -26,7 +26,7 @@ mod limits;
 pub(crate) mod local;
 mod messages;
 pub(crate) mod metadata;
-mod slow;
+pub(crate) mod slow;
 mod stream;
 mod wire;
 
@@ -98,6 +98,8 @@ pub(crate) enum Plain {
     Client,
     /// Health and metrics (`--listen-metrics-urls`).
     Metrics,
+    /// The console (`--listen-console-urls`).
+    Console,
     /// None, because `--listen-client-http-urls` has its own listener.
     Nothing,
 }
@@ -176,7 +178,7 @@ async fn accept(
     // Clients without a permit wait in the listener's backlog.
     let places = match settings.http {
         Plain::Metrics => &*descriptors::METRICS,
-        Plain::Client | Plain::Nothing => &*descriptors::CLIENTS,
+        Plain::Client | Plain::Console | Plain::Nothing => &*descriptors::CLIENTS,
     };
     let mut next = 0;
     loop {

@@ -1,9 +1,14 @@
-//! Logs slow unary calls with etcd's text, including the client and the keys.
+//! Logs slow unary calls with etcd's text, including the client and the keys, and keeps the latest
+//! ones for the console.
 
 use std::any::Any;
-use std::time::{Duration, Instant};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use coracle_console::{Data, SlowRequest};
+use coracle_core::api::etcdserverpb::request_op::Request as Operation;
 use coracle_core::api::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, PutRequest, RangeRequest, RangeResponse, TxnRequest,
     TxnResponse,
@@ -15,10 +20,37 @@ use prost::Message;
 use crate::net::Remote;
 use crate::platform::Native;
 
-/// A call whose duration is measured.
-pub(super) struct Watched {
+/// The number of slow calls that are kept.
+const KEPT: usize = 10;
+/// How much of a key the console shows for a request, in bytes.
+pub(crate) const SHOWN_KEY_BYTES: usize = 128;
+
+/// The latest slow calls, the newest first.
+pub(crate) struct SlowLog {
     /// `--warning-unary-request-duration`
     limit: Duration,
+    latest: Mutex<VecDeque<SlowRequest>>,
+}
+
+impl SlowLog {
+    pub(crate) fn new(limit: Duration) -> SlowLog {
+        SlowLog { limit, latest: Mutex::default() }
+    }
+
+    pub(crate) fn latest(&self) -> Vec<SlowRequest> {
+        self.latest.lock().unwrap_or_else(PoisonError::into_inner).clone().into()
+    }
+
+    fn add(&self, request: SlowRequest) {
+        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        latest.truncate(KEPT - 1);
+        latest.push_front(request);
+    }
+}
+
+/// A call whose duration is measured.
+pub(super) struct Watched {
+    log: Arc<SlowLog>,
     path: &'static str,
     began: Instant,
     /// The encoded request, which is decoded only if the call was slow.
@@ -34,8 +66,8 @@ struct Stats {
 }
 
 impl Watched {
-    pub(super) fn new(limit: Duration, path: &'static str) -> Watched {
-        Watched { limit, path, began: Instant::now(), request: Bytes::new() }
+    pub(super) fn new(log: Arc<SlowLog>, path: &'static str) -> Watched {
+        Watched { log, path, began: Instant::now(), request: Bytes::new() }
     }
 
     pub(super) fn asks(&mut self, request: &Bytes) {
@@ -49,7 +81,7 @@ impl Watched {
         answer: Option<&Response<A, Native>>,
     ) {
         let spent = self.began.elapsed();
-        if spent <= self.limit {
+        if spent <= self.log.limit {
             return;
         }
         let remote = remote.address.map(|address| address.to_string());
@@ -66,6 +98,19 @@ impl Watched {
                 (answer.encoded_len(), Some(&range))
             }
         };
+        // These calls wait for other clients by design.
+        if !(self.path.ends_with("/Lock") || self.path.ends_with("/Campaign")) {
+            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            self.log.add(SlowRequest {
+                at_ms: now.as_millis() as u64,
+                took_ms: spent.as_millis() as u64,
+                method: self.path.rsplit('.').next().unwrap_or_default().to_owned(),
+                has_failed: answer.is_none(),
+                response_bytes: size as u64,
+                key: first_key(self.path, self.request.clone()),
+                client: remote.clone(),
+            });
+        }
         let sizes = (self.request.len(), size);
         let stats = Stats::of(self.path, self.request, answer);
         tracing::warn!(
@@ -80,6 +125,26 @@ impl Watched {
             "request stats"
         );
     }
+}
+
+/// The beginning of the first key in a request of the KV service.
+fn first_key(path: &str, request: Bytes) -> Option<Data> {
+    let key = match path.strip_prefix("/etcdserverpb.KV/")? {
+        "Range" => RangeRequest::decode(request).ok()?.key,
+        "Put" => PutRequest::decode(request).ok()?.key,
+        "DeleteRange" => DeleteRangeRequest::decode(request).ok()?.key,
+        "Txn" => {
+            let mut txn = TxnRequest::decode(request).ok()?;
+            match txn.success.into_iter().next().and_then(|first| first.request) {
+                Some(Operation::RequestRange(range)) => range.key,
+                Some(Operation::RequestPut(put)) => put.key,
+                Some(Operation::RequestDeleteRange(delete)) => delete.key,
+                _ => txn.compare.drain(..).next()?.key,
+            }
+        }
+        _ => return None,
+    };
+    Some(key[..key.len().min(SHOWN_KEY_BYTES)].into())
 }
 
 impl Stats {

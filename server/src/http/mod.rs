@@ -22,6 +22,7 @@ use coracle_gateway::health::{self, HealthCounters};
 pub(crate) use coracle_gateway::pages::version_of;
 use coracle_gateway::pages::{JSON, Query, TEXT, content, error, not_found, only_get};
 use coracle_gateway::{ErrorForm, openapi};
+use futures_util::FutureExt;
 use http::header::LOCATION;
 use http::{HeaderValue, Method, Request, Response, StatusCode, request};
 
@@ -29,6 +30,7 @@ use self::access::Access;
 use self::gateway::Gateway;
 use crate::config::HttpConfig;
 use crate::config::gates::FeatureGates;
+use crate::console::Console;
 use crate::front::body::{Answer, RequestBody, ResponseBody, whole};
 use crate::front::{Plain, Settings};
 use crate::net::Remote;
@@ -41,6 +43,8 @@ pub(crate) struct Pages {
     access: Access,
     /// `None` without `--enable-grpc-gateway`.
     gateway: Option<Arc<Gateway>>,
+    /// `None` without `--listen-console-urls`.
+    pub(crate) console: Option<Console>,
     health: HealthCounters,
     gates: FeatureGates,
     extensive_metrics: bool,
@@ -63,6 +67,7 @@ impl Pages {
         Pages {
             access: Access::new(&config.host_whitelist, &config.cors),
             gateway: config.enable_grpc_gateway.then(|| Arc::new(gateway)),
+            console: None,
             health: HealthCounters::default(),
             gates,
             extensive_metrics: config.extensive_metrics,
@@ -93,6 +98,11 @@ impl Pages {
                 let (head, _) = request.into_parts();
                 return whole_page(self.metrics_page(&head).await).into();
             }
+            Plain::Console => match &self.console {
+                // Boxed, so that its size does not add to that of every HTTP request.
+                Some(console) => return console.answer(request).boxed().await,
+                None => return whole_page(not_found()).into(),
+            },
             Plain::Client => {}
         }
         modernise(&mut request);

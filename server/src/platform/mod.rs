@@ -13,7 +13,7 @@ use coracle_core::platform::{Disk, Passwords, Platform, TokenSigner, Transport, 
 pub(crate) use self::disk::NativeDisk;
 use self::runtime::TurnRuntime;
 pub(crate) use self::transport::{
-    Handshakes, Identity, PeerListener, Reverse, TcpTransport, Traffic,
+    Handshakes, Identity, PeerListener, Reverse, TcpTransport, Traffic, read_hello,
 };
 use self::worker::ThreadWorker;
 use crate::secrets::Secrets;

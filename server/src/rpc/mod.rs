@@ -30,6 +30,7 @@ use tokio::sync::watch as watch_channel;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::front::call::{Call, Status};
+use crate::front::slow::SlowLog;
 use crate::front::unknown_method;
 use crate::platform::Native;
 use crate::traces::Traces;
@@ -120,8 +121,7 @@ pub(crate) struct Router {
     by_path: HashMap<&'static str, (&'static Method, Arc<Counters>)>,
     outlook: watch_channel::Receiver<Outlook>,
     serving: watch_channel::Receiver<bool>,
-    /// `--warning-unary-request-duration`
-    slow_request: Duration,
+    slow: Arc<SlowLog>,
     client_versions: ClientVersions,
     watch_sends: Arc<WatchSends>,
     /// `None` without `--enable-distributed-tracing`.
@@ -135,7 +135,7 @@ impl Router {
         member: Arc<Member>,
         outlook: watch_channel::Receiver<Outlook>,
         serving: watch_channel::Receiver<bool>,
-        slow_request: Duration,
+        slow: Arc<SlowLog>,
         reflection: bool,
         traces: Option<Arc<Traces>>,
     ) -> Router {
@@ -144,16 +144,7 @@ impl Router {
         let methods = SERVICES.into_iter().filter(is_on).flatten();
         let by_path = methods.map(|method| (method.path, (method, Arc::default()))).collect();
         let (client_versions, watch_sends) = Default::default();
-        Router {
-            member,
-            by_path,
-            outlook,
-            serving,
-            slow_request,
-            client_versions,
-            watch_sends,
-            traces,
-        }
+        Router { member, by_path, outlook, serving, slow, client_versions, watch_sends, traces }
     }
 
     /// Returns the work of a call, or the call with an error.
@@ -193,7 +184,7 @@ impl Router {
         };
         // Streams may last as long as their clients want.
         let call = match method.kind {
-            "unary" => call.watched(self.slow_request, method.path),
+            "unary" => call.watched(self.slow.clone(), method.path),
             _ => call,
         };
         Ok((method.run)(context, call))

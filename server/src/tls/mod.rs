@@ -11,6 +11,7 @@
 //! - `aws_lc`: calls of the C library, mainly for signatures.
 //! - `verify`: etcd's further checks: allowed names, lists of revoked certificates, addresses.
 //! - `self_signed`: `--auto-tls`.
+//! - `expiry`: when the certificates expire.
 //!
 //! The library is rustls with aws-lc-rs, because of its two providers only that one supports P-521,
 //! the curve of the keys that etcd's `--auto-tls` leaves in a data directory.
@@ -23,6 +24,7 @@
 mod accept;
 mod aws_lc;
 mod connect;
+mod expiry;
 mod files;
 mod policy;
 mod reload;
@@ -41,6 +43,7 @@ use tokio_rustls::rustls::{self, AlertDescription};
 pub(crate) use self::accept::Acceptor;
 use self::accept::Side;
 pub(crate) use self::connect::{Connector, Identity};
+pub(crate) use self::expiry::Expiries;
 pub(crate) use self::policy::Policy;
 #[cfg(test)]
 pub(crate) use self::tests::self_signed_pair;
@@ -82,6 +85,7 @@ pub(crate) struct Security {
     /// For peers, if one of the URLs uses TLS.
     pub(crate) peers: Option<Arc<Acceptor>>,
     pub(crate) to_peers: Connector,
+    pub(crate) expiries: Expiries,
 }
 
 impl Security {
@@ -100,6 +104,7 @@ impl Security {
             config.listen_client_urls.as_slice(),
             config.listen_client_http_urls.as_slice(),
             config.listen_metrics_urls.as_slice(),
+            config.listen_console_urls.as_slice(),
         ];
         let client_urls = client_urls.concat();
         let years = tls.self_signed_validity_years;
@@ -111,6 +116,7 @@ impl Security {
         let peers = with_own(&tls.peer, "peer", &config.listen_peer_urls)?;
         let serving = [&config.listen_client_urls[..], &config.listen_client_http_urls].concat();
         check_urls(&serving, &clients, "--cert-file, --key-file", "client")?;
+        check_urls(&config.listen_console_urls, &clients, "--cert-file, --key-file", "console")?;
         let has_files = !(clients.cert_file.is_empty() && clients.key_file.is_empty());
         if !has_files && config.listen_metrics_urls.iter().any(|url| url.secure) {
             let text = "client TLS key/cert (--cert-file, --key-file) must be provided for \
@@ -126,6 +132,7 @@ impl Security {
             clients: acceptor(&client_urls, &clients, Side::Clients)?,
             peers: acceptor(&config.listen_peer_urls, &peers, Side::Peers)?,
             to_peers: Connector::to_peers(&peers, &policy)?,
+            expiries: Expiries::new(&clients, &peers),
         })
     }
 }

@@ -244,7 +244,7 @@ pub struct PeerRequest {
     pub asker: ::core::option::Option<Asker>,
     #[prost(
         oneof = "peer_request::Request",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
     )]
     pub request: ::core::option::Option<peer_request::Request>,
 }
@@ -276,13 +276,16 @@ pub mod peer_request {
         MoveLeader(super::MoveLeader),
         #[prost(message, tag = "12")]
         HashKv(super::super::etcdserverpb::HashKvRequest),
+        /// Asks for the member's state, for a console. The host answers it.
+        #[prost(message, tag = "13")]
+        Report(super::Empty),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerResponse {
     #[prost(
         oneof = "peer_response::Response",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 15"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 13, 15"
     )]
     pub response: ::core::option::Option<peer_response::Response>,
 }
@@ -312,6 +315,9 @@ pub mod peer_response {
         Members(super::MembersResponse),
         #[prost(message, tag = "12")]
         HashKv(super::super::etcdserverpb::HashKvResponse),
+        /// JSON: `Report` of the crate `coracle-console`.
+        #[prost(bytes, tag = "13")]
+        Report(::prost::bytes::Bytes),
         /// An error from the table in `error`, with its gRPC code and text.
         #[prost(message, tag = "15")]
         Error(super::Status),

@@ -3,7 +3,7 @@
 use super::super::state_machine::describe;
 use super::super::types::{AsyncRuntime, Entry, LogId};
 use super::{LogStore, lock};
-use crate::trace::{Event, Note, Trace};
+use crate::trace::{Change, Event, Note, Trace};
 
 /// When a log is opened, the contents of this many entries at its end are traced.
 const DESCRIBED_AT_OPENING: u64 = 200;
@@ -29,6 +29,15 @@ impl<R: AsyncRuntime> LogStore<R> {
         for entry in self.peek(next.saturating_sub(DESCRIBED_AT_OPENING)..next) {
             tell_entry(trace, &entry);
         }
+    }
+
+    /// The index, term and content of the last `count` entries.
+    pub(crate) fn tail(&self, count: u64) -> Vec<(u64, u64, Change)> {
+        let next = lock(&self.shared.state).index.next();
+        let described = |entry: Entry| {
+            (entry.log_id.index, entry.log_id.leader_id.term, describe(&entry.payload).0)
+        };
+        self.peek(next.saturating_sub(count)..next).into_iter().map(described).collect()
     }
 
     /// Traces appended entries. Their contents are traced only by the leader that created them,

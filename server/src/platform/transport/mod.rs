@@ -48,10 +48,13 @@ use coracle_core::protocol;
 use futures_util::future::BoxFuture;
 use prost::Message;
 use socket2::SockRef;
+use tokio::io::AsyncRead;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
+use tokio_util::io::InspectReader;
 
+use self::frame::FrameReader;
 pub(crate) use self::handshakes::Handshakes;
 pub(crate) use self::listener::PeerListener;
 use self::peer::{Dialler, Peer};
@@ -73,6 +76,21 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 /// Sent bytes that stay unacknowledged this long break the connection.
 const UNACKNOWLEDGED: Duration = Duration::from_secs(3);
+
+/// Reads the [`Hello`] of a connection, for a relay; also returns all bytes that it has read.
+pub(crate) async fn read_hello(
+    stream: &mut (impl AsyncRead + Unpin),
+) -> io::Result<(Hello, Vec<u8>)> {
+    let mut read = Vec::new();
+    let mut recorded = InspectReader::new(stream, |bytes| read.extend_from_slice(bytes));
+    let hello = match FrameReader::default().next(&mut recorded, frame::MAX_HELLO).await {
+        Ok(frame) => Hello::decode(frame.payload).unwrap_or_default(),
+        // A request for a page, such as `/version`.
+        Err(error) if error.kind() == io::ErrorKind::InvalidData => Hello::default(),
+        Err(error) => return Err(error),
+    };
+    Ok((hello, read))
+}
 
 /// This member's identity among the members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -89,6 +89,11 @@ pub(crate) fn public_key(certificate: &[u8]) -> Option<Vec<u8>> {
     body(certificate)?.public_key.to_der().ok()
 }
 
+/// The last second in which a certificate is valid. The contents of other fields are not checked.
+pub(in crate::tls) fn expiry(certificate: &[u8]) -> Option<i64> {
+    aws_lc::unix_time(&body(certificate)?.validity.until.to_der().ok()?)
+}
+
 /// A certificate's encoded subject. The contents of other fields are not checked.
 pub(super) fn subject(certificate: &[u8]) -> Option<Vec<u8>> {
     body(certificate)?.subject.to_der().ok()

@@ -18,6 +18,7 @@ mod policies;
 mod revocation_list;
 
 pub(super) use self::certificate::Certificate;
+pub(super) use self::certificate::expiry;
 pub(crate) use self::certificate::public_key;
 pub(super) use self::chain::{Authorities, Purpose};
 pub(super) use self::revocation_list::RevocationList;

@@ -1,0 +1,300 @@
+//! Finds the prefixes that take the most space and get the most writes.
+//!
+//! The index has the exact number of keys and changes, but not their sizes. A [`UsageScan`] looks
+//! up the size of some changes, and takes each as the size of all changes up to the next one. It
+//! looks up all changes of a small store, and the first one of each prefix.
+
+use std::collections::VecDeque;
+use std::ops::Bound;
+
+use bytes::Bytes;
+
+use super::key_index::KeyIndex;
+use super::revision::Revision;
+use super::store::Store;
+use crate::backend::Bucket;
+use crate::error::Fatal;
+use crate::key_range::Interval;
+
+/// Writes are counted in this many of the latest revisions.
+const WRITE_REVISIONS: i64 = 10_000;
+/// The distance between two samples doubles after this many.
+const SAMPLES_PER_STRIDE: u32 = 1_000;
+/// The first change is a sample in at most this many prefixes.
+const SAMPLED_PREFIXES: u32 = 2_000;
+/// The work of one step.
+const STEP_KEYS: usize = 8_192;
+const STEP_SAMPLES: usize = 128;
+/// The longest prefix, in bytes.
+const PREFIX_BYTES: usize = 200;
+/// The length of the result's lists.
+const LISTED: usize = 8;
+
+/// The keys that begin with a prefix.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PrefixUsage {
+    /// Up to the first or the second slash after the first byte; empty for keys without one.
+    pub prefix: Bytes,
+    pub keys: u64,
+    /// Of all stored changes.
+    pub bytes: u64,
+    pub writes: u64,
+}
+
+impl PrefixUsage {
+    fn add(&mut self, other: &PrefixUsage) {
+        self.keys += other.keys;
+        self.bytes += other.bytes;
+        self.writes += other.writes;
+    }
+}
+
+/// The result of a [`UsageScan`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    pub by_bytes: Vec<PrefixUsage>,
+    pub by_writes: Vec<PrefixUsage>,
+    pub total: PrefixUsage,
+    pub is_estimate: bool,
+    /// The number of revisions in which writes were counted.
+    pub revisions: i64,
+}
+
+/// Consecutive changes with the same prefix, which count as equally large.
+struct Run {
+    /// Without its bytes.
+    usage: PrefixUsage,
+    changes: u64,
+    /// `None` if the sample of the run before applies.
+    sample: Option<Revision>,
+}
+
+/// Visits ranges of keys in steps.
+pub struct UsageScan {
+    /// What remains of the ranges.
+    ranges: VecDeque<Interval>,
+    /// The first revision whose writes count.
+    recent: i64,
+    revisions: i64,
+    sampler: Sampler,
+    runs: VecDeque<Run>,
+    prefix: Option<Bytes>,
+    /// The size of the last sample.
+    size: u64,
+    tally: Tally,
+}
+
+impl UsageScan {
+    /// `ranges` must be in order, and must not overlap. `is_exact` looks up every change.
+    pub fn new(store: &Store, ranges: Vec<Interval>, is_exact: bool) -> UsageScan {
+        let current = store.current_revision();
+        let before = (current - WRITE_REVISIONS).max(store.compact_revision()).max(1);
+        UsageScan {
+            ranges: ranges.into(),
+            recent: before + 1,
+            revisions: current - before,
+            sampler: Sampler { is_exact, ..Sampler::default() },
+            runs: VecDeque::new(),
+            prefix: None,
+            size: 0,
+            tally: Tally::default(),
+        }
+    }
+
+    /// Does a limited amount of work; returns true when all ranges are visited.
+    pub fn step(&mut self, store: &Store) -> Result<bool, Fatal> {
+        if self.runs.is_empty() {
+            self.visit_index(store);
+        }
+        let mut samples = 0;
+        while samples < STEP_SAMPLES
+            && let Some(Run { mut usage, changes, sample }) = self.runs.pop_front()
+        {
+            if let Some(sample) = sample {
+                // A compaction may have removed the change.
+                let length = store.backend.length(Bucket::Key, sample.stored_key().as_ref())?;
+                self.size = length.unwrap_or(0) as u64;
+                samples += 1;
+            }
+            usage.bytes = changes * self.size;
+            self.tally.add(&usage);
+        }
+        Ok(self.runs.is_empty() && self.ranges.is_empty())
+    }
+
+    fn visit_index(&mut self, store: &Store) {
+        let Some((from, end)) = self.ranges.pop_front() else { return };
+        let to = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let index = store.index();
+        for (visited, (key, changes)) in index.within((Bound::Included(&from), to)).enumerate() {
+            if visited >= STEP_KEYS {
+                self.ranges.push_front((Bytes::copy_from_slice(key), end.clone()));
+                return;
+            }
+            self.visit(key, changes);
+        }
+    }
+
+    fn visit(&mut self, key: &[u8], index: &KeyIndex) {
+        let own = prefix_of(key, 2);
+        let is_new = self.prefix.as_deref() != Some(own);
+        if is_new {
+            self.prefix = Some(Bytes::copy_from_slice(own));
+            self.sampler.begin_prefix();
+        }
+        let (mut at, count) = (0, index.count_since(i64::MIN));
+        while at < count {
+            let (is_sample, changes) = self.sampler.take(count - at);
+            if is_sample || is_new && at == 0 || self.runs.is_empty() {
+                let prefix = self.prefix.clone().unwrap_or_default();
+                let usage = PrefixUsage { prefix, ..PrefixUsage::default() };
+                let sample = is_sample.then(|| index.nth(at));
+                self.runs.push_back(Run { usage, changes: 0, sample });
+            }
+            at += changes;
+            let Some(run) = self.runs.back_mut() else { return };
+            run.changes += changes as u64;
+            if at == count {
+                run.usage.keys += u64::from(index.alive().is_some());
+                run.usage.writes += index.count_since(self.recent) as u64;
+            }
+        }
+    }
+
+    /// The result after the last step.
+    pub fn finish(mut self) -> Usage {
+        self.tally.close(1);
+        self.tally.close(0);
+        let Tally { total, plain, rankings: [bytes, writes], .. } = self.tally;
+        Usage {
+            by_bytes: bytes.finish(&plain),
+            by_writes: writes.finish(&plain),
+            total,
+            is_estimate: self.sampler.has_skipped,
+            revisions: self.revisions,
+        }
+    }
+}
+
+/// The beginning of `key` with up to `depth` slashes after its first byte.
+fn prefix_of(key: &[u8], depth: usize) -> &[u8] {
+    let bytes = key.iter().take(PREFIX_BYTES).enumerate().skip(1);
+    let slash = bytes.filter(|(_, byte)| **byte == b'/').take(depth).last();
+    &key[..slash.map_or(0, |(at, _)| at + 1)]
+}
+
+/// Chooses the changes whose size is looked up.
+#[derive(Default)]
+struct Sampler {
+    is_exact: bool,
+    has_skipped: bool,
+    samples: u32,
+    prefixes: u32,
+    /// The number of changes before the next sample.
+    skip: usize,
+}
+
+impl Sampler {
+    fn begin_prefix(&mut self) {
+        if self.prefixes < SAMPLED_PREFIXES {
+            (self.prefixes, self.skip) = (self.prefixes + 1, 0);
+        }
+    }
+
+    /// Takes at least one and at most `available` changes; returns whether the first is a sample,
+    /// and their number.
+    fn take(&mut self, available: usize) -> (bool, usize) {
+        let is_sample = self.skip == 0;
+        if is_sample {
+            let doublings = if self.is_exact { 0 } else { self.samples / SAMPLES_PER_STRIDE };
+            // The distances vary, because the sizes of neighbouring keys often follow a pattern.
+            let scattered = self.samples.wrapping_mul(0x9e37_79b1).rotate_left(16) as usize;
+            self.skip = 1 + scattered % (1 << doublings.min(24));
+            self.has_skipped |= self.skip > 1;
+            self.samples = self.samples.saturating_add(1);
+        }
+        let taken = self.skip.min(available);
+        self.skip -= taken;
+        (is_sample, taken)
+    }
+}
+
+/// Sums by prefix. The keys of a prefix are adjacent, so only one of each depth is open.
+struct Tally {
+    total: PrefixUsage,
+    /// The keys without a slash, which are not adjacent.
+    plain: PrefixUsage,
+    open: [PrefixUsage; 2],
+    rankings: [Ranking; 2],
+}
+
+impl Default for Tally {
+    fn default() -> Tally {
+        let (total, plain, open) = Default::default();
+        let ranking = |measure| Ranking { measure, best: Default::default() };
+        Tally { total, plain, open, rankings: [ranking(|it| it.bytes), ranking(|it| it.writes)] }
+    }
+}
+
+impl Tally {
+    fn add(&mut self, usage: &PrefixUsage) {
+        self.total.add(usage);
+        let parent = prefix_of(&usage.prefix, 1).len();
+        let depths = match parent {
+            0 => return self.plain.add(usage),
+            _ if parent == usage.prefix.len() => &[parent][..],
+            _ => &[parent, usage.prefix.len()],
+        };
+        for (depth, &length) in depths.iter().enumerate() {
+            if self.open[depth].prefix != usage.prefix[..length] {
+                self.close(depth);
+                self.open[depth].prefix = usage.prefix.slice(..length);
+            }
+            self.open[depth].add(usage);
+        }
+    }
+
+    fn close(&mut self, depth: usize) {
+        let usage = std::mem::take(&mut self.open[depth]);
+        self.rankings.iter_mut().for_each(|ranking| ranking.offer(depth, &usage));
+    }
+}
+
+/// The largest prefixes of both depths.
+struct Ranking {
+    measure: fn(&PrefixUsage) -> u64,
+    best: [Vec<PrefixUsage>; 2],
+}
+
+impl Ranking {
+    fn offer(&mut self, depth: usize, usage: &PrefixUsage) {
+        let (best, amount) = (&mut self.best[depth], (self.measure)(usage));
+        let place = best.partition_point(|other| (self.measure)(other) >= amount);
+        if amount > 0 && place < LISTED {
+            best.insert(place, usage.clone());
+            best.truncate(LISTED);
+        }
+    }
+
+    /// Lists a prefix of the second depth if it has a fiftieth of its parent, and the parent unless
+    /// these make up nine tenths of it.
+    fn finish(mut self, plain: &PrefixUsage) -> Vec<PrefixUsage> {
+        self.offer(0, plain);
+        let (measure, [parents, children]) = (self.measure, self.best);
+        let mut listed = Vec::new();
+        for parent in parents {
+            let is_own = |child: &&PrefixUsage| {
+                prefix_of(&child.prefix, 1) == parent.prefix
+                    && measure(child) * 50 >= measure(&parent)
+            };
+            let own: Vec<_> = children.iter().filter(is_own).cloned().collect();
+            if own.iter().map(measure).sum::<u64>() * 10 < measure(&parent) * 9 {
+                listed.push(parent);
+            }
+            listed.extend(own);
+        }
+        listed.sort_by_key(|usage| std::cmp::Reverse(measure(usage)));
+        listed.truncate(LISTED);
+        listed
+    }
+}

@@ -1,0 +1,104 @@
+//! What a console shows besides etcd's API. Each method with a [`Caller`] tells only what that
+//! caller could also find out with ranges and watches, at a higher cost.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::Node;
+use crate::api::coraclepb::Empty;
+use crate::api::coraclepb::peer_request::Request;
+use crate::api::coraclepb::peer_response::Response;
+use crate::auth::{Caller, Identity, Rights};
+use crate::error::{Code, Error, Fatal};
+use crate::key_range::{Interval, KeyRange};
+use crate::mvcc::{LatestEvents, Revision, Usage, UsageScan};
+use crate::platform::{Platform, TransportError, yield_now};
+use crate::trace::Change;
+
+impl<P: Platform> Node<P> {
+    /// The caller's rights on keys; `None` if it may do everything.
+    pub async fn rights(&self, by: &Caller) -> Result<Option<Arc<Rights>>, Error> {
+        let rights = self.auth.current_rights(&self.identify(by).await?)?;
+        Ok(rights.filter(|rights| !rights.is_admin()))
+    }
+
+    /// The parts of `within` that the caller may read, in order.
+    pub async fn readable(&self, by: &Caller, within: Interval) -> Result<Vec<Interval>, Error> {
+        self.readable_by(&self.identify(by).await?, within)
+    }
+
+    fn readable_by(&self, who: &Identity, within: Interval) -> Result<Vec<Interval>, Error> {
+        Ok(match self.auth.current_rights(who)? {
+            Some(rights) if !rights.is_admin() => rights.readable(&within),
+            _ => vec![within],
+        })
+    }
+
+    /// At most `limit` changes of `key` before the revision `before`, the newest first.
+    pub async fn changes_of_key(
+        &self,
+        by: &Caller,
+        key: &[u8],
+        before: i64,
+        limit: usize,
+    ) -> Result<Vec<Revision>, Error> {
+        self.auth.check_read(&self.identify(by).await?, &KeyRange::Key(key))?;
+        Ok(self.store.changes_of_key(key, before, limit))
+    }
+
+    /// The latest `limit` events after the revision `after` of the keys in `within` that the caller
+    /// may read.
+    pub async fn latest_events(
+        &self,
+        by: &Caller,
+        within: Interval,
+        after: i64,
+        limit: usize,
+    ) -> Result<LatestEvents, Error> {
+        let who = self.identify(by).await?;
+        let ranges = self.readable_by(&who, within)?;
+        let events = self.store.latest_events(&ranges, after, limit).map_err(unreadable)?;
+        self.auth.check_unchanged(&who).map(|()| events)
+    }
+
+    /// The largest and the busiest prefixes among the keys that the caller may read.
+    pub async fn usage(&self, by: &Caller, is_exact: bool) -> Result<Usage, Error> {
+        let who = self.identify(by).await?;
+        let ranges = self.readable_by(&who, (Bytes::new(), None))?;
+        let mut scan = UsageScan::new(&self.store, ranges, is_exact);
+        while !scan.step(&self.store).map_err(unreadable)? {
+            yield_now().await;
+        }
+        self.auth.check_unchanged(&who).map(|()| scan.finish())
+    }
+
+    /// The index, term and content of the last `count` entries of the log, the oldest first.
+    pub fn log_tail(&self, count: u64) -> Vec<(u64, u64, Change)> {
+        self.log.tail(count)
+    }
+
+    /// For how long the log's current write has been waiting for the disk.
+    pub fn log_stalled_for(&self) -> Duration {
+        self.log.stalled_for()
+    }
+
+    /// Asks the host of `member` to describe it. `None` if that member answers, but has no report:
+    /// a release before the console takes this request for an empty one.
+    pub async fn report_of(
+        &self,
+        member: u64,
+        timeout: Duration,
+    ) -> Result<Option<Bytes>, TransportError> {
+        Ok(match self.call_peer(member, Request::Report(Empty {}), timeout).await? {
+            Response::Report(report) => Some(report),
+            _ => None,
+        })
+    }
+}
+
+/// A damaged store stops the member when a client reads it, not here.
+fn unreadable(fatal: Fatal) -> Error {
+    Error::Other(Code::Internal, fatal.to_string())
+}

@@ -1,0 +1,169 @@
+//! The reports of members: this member's own, and those that it collects for its console.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_console::{self as console, Cluster, Disk, Entry, GetCluster, Report};
+use coracle_core::api::coraclepb::peer_request::Request;
+use coracle_core::api::coraclepb::peer_response::Response;
+use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
+use coracle_core::api::etcdserverpb::{self as pb, MemberListRequest};
+use coracle_core::auth::{Caller, Rights};
+use coracle_core::key_range::KeyRange;
+use coracle_core::platform::Platform;
+use coracle_core::trace::Change;
+use futures_util::future::join_all;
+
+use super::Console;
+use super::site::{Refusal, json};
+use crate::front::slow::{SHOWN_KEY_BYTES, SlowLog};
+use crate::rpc::Member;
+use crate::tls::Expiries;
+
+/// The number of entries at the end of the log in a report.
+const TAIL: u64 = 5;
+/// How long another member may take for its report.
+const REPORT_LIMIT: Duration = Duration::from_millis(900);
+
+/// Makes this member's report. Every member has one, because another member may have the console.
+pub(crate) struct Reporter {
+    pub(crate) slow: Arc<SlowLog>,
+    pub(crate) expiries: Expiries,
+}
+
+impl Reporter {
+    /// Answers the peer `from` if it asks for a report. The node answers all other requests.
+    pub(crate) fn answer(
+        &self,
+        member: &Member,
+        from: u64,
+        request: &PeerRequest,
+    ) -> Option<PeerResponse> {
+        let is_asked = matches!(request.request, Some(Request::Report(_)));
+        (is_asked && member.others().contains(&from))
+            .then(|| PeerResponse { response: Some(Response::Report(json(&self.report(member)))) })
+    }
+
+    /// The report for an administrator.
+    fn report(&self, member: &Member) -> Report {
+        let (info, progress) = (member.info(), member.progress());
+        let alarm = |it: &pb::AlarmMember| (it.member_id, it.alarm().as_str_name().to_owned());
+        let entry = |(index, term, change)| Entry { index, term, change: shortened(change) };
+        let mut unreachable = member.others();
+        unreachable.retain(|id| !member.platform().traffic().counts(*id).active);
+        Report {
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+            role: progress.role,
+            term: progress.term,
+            leader: Some(info.leader).filter(|leader| *leader != 0),
+            last_index: progress.last_log_index,
+            committed: progress.committed,
+            applied: progress.applied,
+            revision: progress.revision,
+            compact_revision: info.compact_revision.max(0),
+            tail: member.log_tail(TAIL).into_iter().map(entry).collect(),
+            unreachable,
+            alarms: info.alarms.iter().map(alarm).collect(),
+            keys: info.keys,
+            leases: info.leases,
+            watchers: info.watchers,
+            slow_watchers: info.slow_watchers,
+            leader_changes: info.leader_changes_seen,
+            disk: Disk {
+                size: info.db_size,
+                size_in_use: info.db_size_in_use,
+                quota: info.db_quota.try_into().ok(),
+                free: info.disk_free_bytes,
+                syncs: info.wal_fsync.count,
+                sync_seconds: info.wal_fsync.sum,
+                stalled_ms: member.log_stalled_for().as_millis() as u64,
+            },
+            slow_requests: self.slow.latest(),
+            certificates: self.expiries.get(),
+        }
+    }
+}
+
+impl Console {
+    pub(super) async fn cluster(&self, by: &Caller, asked: GetCluster) -> Result<Cluster, Refusal> {
+        let listed = self.member.member_list(by, MemberListRequest { linearizable: false }).await?;
+        let described = listed.members.into_iter().map(|it| self.describe(it, asked.is_local));
+        let mut members = join_all(described).await;
+        members.sort_by(|one, other| order(one).cmp(&order(other)));
+        if let Some(rights) = self.member.rights(by).await? {
+            let reports = members.iter_mut().filter_map(|member| member.report.as_mut());
+            reports.for_each(|report| redact(report, &rights));
+        }
+        Ok(Cluster {
+            cluster_id: self.member.cluster_id(),
+            viewpoint: self.member.member_id(),
+            now_ms: self.member.platform().unix_millis(),
+            heartbeat_ms: self.settings.heartbeat_ms,
+            election_ms: self.settings.election_ms,
+            members,
+            links: Vec::new(),
+        })
+    }
+
+    async fn describe(&self, member: pb::Member, is_local: bool) -> console::Member {
+        let (report, error) = match member.id {
+            own if own == self.member.member_id() => {
+                (Some(self.reporter.report(&self.member)), None)
+            }
+            _ if is_local => (None, None),
+            other => match self.member.report_of(other, REPORT_LIMIT).await {
+                Ok(json) => (json.and_then(|json| serde_json::from_slice(&json).ok()), None),
+                Err(error) => (None, Some(error.to_string())),
+            },
+        };
+        let pb::Member { id, name, client_ur_ls, peer_ur_ls, is_learner } = member;
+        let (client_urls, peer_urls, process) = (client_ur_ls, peer_ur_ls, None);
+        console::Member { id, name, client_urls, peer_urls, is_learner, report, error, process }
+    }
+}
+
+/// Members that have never started come last, so that adding one changes no other's number.
+fn order(member: &console::Member) -> (bool, &str, u64) {
+    (member.name.is_empty(), &member.name, member.id)
+}
+
+fn shortened(mut change: Change) -> Change {
+    match &mut change {
+        Change::Put { key, .. } => key.truncate(SHOWN_KEY_BYTES),
+        Change::DeleteRange { key, range_end } => {
+            key.truncate(SHOWN_KEY_BYTES);
+            range_end.truncate(SHOWN_KEY_BYTES);
+        }
+        _ => {}
+    }
+    change
+}
+
+/// Removes what a user without the role root cannot find out through the API.
+fn redact(report: &mut Report, rights: &Rights) {
+    for slow in &mut report.slow_requests {
+        (slow.key, slow.client) = (None, None);
+    }
+    // The rights on a shortened key are unknown.
+    let may_read = |key: &[u8], end: &[u8]| {
+        key.len().max(end.len()) < SHOWN_KEY_BYTES && rights.may_read(&KeyRange::new(key, end))
+    };
+    for entry in &mut report.tail {
+        match &mut entry.change {
+            Change::Put { key, lease } => {
+                *lease = 0;
+                if !may_read(key, &[]) {
+                    key.clear();
+                }
+            }
+            // A watcher learns the deleted keys, but not the range that a client has named.
+            Change::DeleteRange { key, range_end } => {
+                if !range_end.is_empty() || !may_read(key, range_end) {
+                    (*key, *range_end) = Default::default();
+                }
+            }
+            Change::LeaseGrant { id, .. } | Change::LeaseRevoke { id } => *id = 0,
+            _ => {}
+        }
+    }
+}

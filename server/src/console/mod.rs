@@ -1,0 +1,139 @@
+//! The console of a member (`--listen-console-urls`): the page, and the routes of
+//! [`coracle_console`].
+//!
+//! Every route passes its [`Caller`] to the node, which checks it as it does for gRPC. The console
+//! works only while it answers a request, so it costs nothing while no page is open.
+
+mod cluster;
+mod keys;
+pub(crate) mod page;
+pub(crate) mod site;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coracle_console::{
+    Edit, GetChanges, GetCluster, GetHistory, GetKey, GetSession, GetUsage, ListKeys, ListLeases,
+    LogIn, Route, Session, Token,
+};
+use coracle_core::api::etcdserverpb::AuthenticateRequest;
+use coracle_core::auth::{Caller, Credentials, Identity};
+use coracle_core::error::{Code, Error};
+use http::header::LOCATION;
+use http::{HeaderValue, Request, Response, StatusCode};
+use tokio::sync::Mutex;
+
+pub(crate) use self::cluster::Reporter;
+use self::page::Page;
+use self::site::{Call, Refusal, Site};
+use crate::config::Config;
+use crate::config::urls::Url;
+use crate::front::body::{Answer, RequestBody, whole};
+use crate::net::Remote;
+use crate::rpc::Member;
+
+/// The routes that need what a learner does not offer through the API (W-07).
+const VOTERS_ONLY: [&str; 4] = [LogIn::NAME, GetChanges::NAME, ListLeases::NAME, Edit::NAME];
+
+/// What the console takes from the configuration, before the node starts.
+pub(crate) struct Settings {
+    site: Site,
+    can_write: bool,
+    heartbeat_ms: u32,
+    election_ms: u32,
+}
+
+impl Settings {
+    /// `None` if the console is off.
+    pub(crate) fn of(config: &Config) -> std::io::Result<Option<Settings>> {
+        if config.listen_console_urls.is_empty() {
+            return Ok(None);
+        }
+        let page = Page::load()?;
+        if !page.exists() {
+            tracing::warn!("{}", page::MISSING);
+        }
+        let advertised = config.node.advertise_client_urls.iter();
+        let advertised = advertised.filter_map(|url| Some(Url::parse(url).ok()?.host().to_owned()));
+        // The default `*` of the whitelist matches no host name here.
+        let listed = config.http.host_whitelist.iter().filter(|name| *name != "*").cloned();
+        // Base64 adds a third.
+        let max_body_bytes = 2 * config.node.max_request_bytes;
+        Ok(Some(Settings {
+            site: Site::new(page, advertised.chain(listed).collect(), max_body_bytes),
+            can_write: config.console_write,
+            heartbeat_ms: config.node.heartbeat_interval.as_millis() as u32,
+            election_ms: config.node.election_timeout.as_millis() as u32,
+        }))
+    }
+}
+
+pub(crate) struct Console {
+    settings: Settings,
+    member: Arc<Member>,
+    reporter: Arc<Reporter>,
+    /// Held during a scan for [`GetUsage`], so that scans take at most one core.
+    scanning: Mutex<()>,
+}
+
+impl Console {
+    pub(crate) fn new(settings: Settings, member: Arc<Member>, reporter: Arc<Reporter>) -> Console {
+        Console { settings, member, reporter, scanning: Mutex::default() }
+    }
+
+    pub(crate) async fn answer(&self, request: Request<RequestBody>) -> Answer {
+        if request.uri().path() == "/" && request.uri().query().is_none() {
+            let mut response = Response::new(whole(""));
+            *response.status_mut() = StatusCode::FOUND;
+            response.headers_mut().insert(LOCATION, HeaderValue::from_static("?console"));
+            return response.into();
+        }
+        self.settings.site.answer(request, |call| self.route(call)).await
+    }
+
+    async fn route(&self, call: Call) -> Result<Bytes, Refusal> {
+        let by = &caller(&call);
+        if VOTERS_ONLY.contains(&call.name.as_str()) && self.member.is_learner() {
+            return Err(Error::NotSupportedForLearner.into());
+        }
+        match call.name.as_str() {
+            GetSession::NAME => call.run(|_: GetSession| self.session(by)).await,
+            LogIn::NAME => call.run(|request| self.log_in(by, request)).await,
+            GetCluster::NAME => call.run(|request| self.cluster(by, request)).await,
+            GetUsage::NAME => call.run(|request| self.usage(by, request)).await,
+            ListKeys::NAME => call.run(|request| self.list_keys(by, request)).await,
+            GetKey::NAME => call.run(|request| self.key(by, request)).await,
+            GetHistory::NAME => call.run(|request| self.history(by, request)).await,
+            GetChanges::NAME => call.run(|request| self.changes(by, request)).await,
+            ListLeases::NAME => call.run(|request| self.leases(by, request)).await,
+            Edit::NAME if self.settings.can_write => call.run(|edit| self.edit(by, edit)).await,
+            Edit::NAME => {
+                let text = "this console is read-only; start the member with --console-write";
+                Err(Refusal::new(Code::PermissionDenied, text))
+            }
+            _ => Err(Refusal::new(Code::NotFound, "a member's console has no such route")),
+        }
+    }
+
+    async fn session(&self, by: &Caller) -> Result<Session, Refusal> {
+        let user = match self.member.require_user(by).await {
+            Ok(Identity::User { name, .. }) => Some(name),
+            _ => None,
+        };
+        let (auth_enabled, can_write) = (self.member.auth_enabled(), self.settings.can_write);
+        Ok(Session { auth_enabled, user, can_write, is_demo: false })
+    }
+
+    async fn log_in(&self, by: &Caller, LogIn { name, password }: LogIn) -> Result<Token, Refusal> {
+        let request = AuthenticateRequest { name, password };
+        Ok(Token { token: self.member.authenticate(by, request).await?.token })
+    }
+}
+
+/// The connection is the browser's own, so its certificate names a user as it does for gRPC.
+fn caller(call: &Call) -> Caller {
+    let token = call.header("authorization").map(|it| it.strip_prefix("Bearer ").unwrap_or(it));
+    let remote = call.head.extensions.get::<Remote>();
+    let common_name = remote.and_then(|remote| remote.common_name.as_deref()).map(str::to_owned);
+    Caller::Client(Credentials { token: token.map(str::to_owned), common_name })
+}
