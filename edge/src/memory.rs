@@ -147,8 +147,8 @@ impl Memory {
         (self.gauge.live)().saturating_sub(self.requests.used() + self.responses.used())
     }
 
-    /// What the member's data needs: its memory, a quarter for gaps, and the memory for the end of a
-    /// lease with all keys.
+    /// What the member's data needs: its memory, a quarter for gaps, and the memory for the end of
+    /// a lease with all keys.
     pub(crate) fn for_data(&self) -> usize {
         let each = TOMBSTONE_BYTES + DELETION_BYTES + EVENT_BYTES;
         self.lasting() / 4 * 5 + (self.isolate.keys() * each).min(self.plan.reserve / 2)

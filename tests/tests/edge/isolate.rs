@@ -1,4 +1,4 @@
-//! Stores with different names share the memory of one isolate, which `tests/edge/hosted.js` limits.
+//! Stores with different names share the memory of an isolate, which `tests/edge/hosted.js` limits.
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::edge::EdgeStore;

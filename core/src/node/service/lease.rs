@@ -196,7 +196,7 @@ impl<P: Platform> Node<P> {
     }
 
     /// Records a renewal that member `from` spreads, if that is the leader. The answer is then a
-    /// `LeaseTimeToLive`, so that nobody takes it for a renewal. Earlier releases, and members
+    /// `LeaseTimeToLive`, which no member takes for a renewal. Earlier releases, and members
     /// that record no renewals, answer that they do not lead.
     pub(in crate::node) fn hear_renewal(&self, from: u64, id: i64) -> bool {
         self.leadership.role().leader == Some(from) && self.lessor.hear_renewal(id)
