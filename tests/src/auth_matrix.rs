@@ -4,12 +4,14 @@
 //! without permissions, `alice`, a user with some, and `root`. From what a row requires follows how
 //! the server answers each of them.
 
+use crate::console::{Console, data};
 use crate::grpc::{
     AuthClient, ClusterClient, ElectionClient, KvClient, LeaseClient, LockClient,
     MaintenanceClient, WatchClient,
 };
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use coracle_console::{self as console, Route};
 use coracle_core::api::authpb::{Permission, UserAddOptions, permission::Type};
 use coracle_core::api::etcdserverpb::request_op::Request as Op;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
@@ -403,7 +405,43 @@ pub const USER_EMPTY: (Code, &str) = (Code::InvalidArgument, "etcdserver: user n
 pub const BAD_TOKEN: (Code, &str) = (Code::Unauthenticated, "etcdserver: invalid auth token");
 pub const DENIED: (Code, &str) = (Code::PermissionDenied, "etcdserver: permission denied");
 
-/// All rows. One of them adds a member with `peer_url`, which must belong to an existing member.
+/// The rows of the console at `address`, whose routes require what their RPCs do. Routes that list
+/// keys need only a user, and leave out the keys that it may not read.
+pub fn console_rows(address: &str) -> Vec<Row> {
+    fn of<R: Route + Clone + Send + Sync + 'static>(address: &str, needs: Needs, asked: R) -> Row {
+        let address = address.to_owned();
+        row(R::NAME, needs, false, move |_, token| {
+            let token = token.and_then(|token| Some(token.to_str().ok()?.to_owned()));
+            let (console, asked) = (Console::new(&address).with_token(token), asked.clone());
+            async move {
+                let answer = console.try_ask(&asked).await;
+                let answer = answer.map_err(|error| Status::internal(error.to_string()))?;
+                answer.map(drop).map_err(|it| Status::new(Code::from(it.code as i32), it.message))
+            }
+        })
+    }
+    let edit = |key, value| console::Edit { key: data(key), value, mod_revision: 0 };
+    vec![
+        of(address, Nothing, console::GetSession {}),
+        of(address, Nothing, console::LogIn { name: text("alice"), password: text("secret") }),
+        of(address, User, console::GetCluster::default()),
+        of(address, User, console::GetUsage::default()),
+        of(address, User, console::ListKeys::default()),
+        of(address, User, console::GetChanges::default()),
+        of(address, Keys, console::GetKey { key: data("a/own"), revision: 0 }),
+        of(address, OtherKeys, console::GetKey { key: data("w"), revision: 0 }),
+        of(address, Keys, console::GetHistory { key: data("a/own"), before: None }),
+        of(address, OtherKeys, console::GetHistory { key: data("z/held"), before: None }),
+        of(address, OtherKeys, console::ListLeases::default()),
+        of(address, Keys, edit("a/new", Some(data("v")))),
+        of(address, OtherKeys, edit("z/new", Some(data("v")))),
+        of(address, OtherKeys, edit("z/new", None)),
+        // An edit compares the key's revision, which needs the right to read.
+        of(address, OtherKeys, edit("w", Some(data("v")))),
+    ]
+}
+
+/// The rows of all RPCs. One adds a member with `peer_url`, which must be that of a member.
 pub fn table(peer_url: &str) -> Vec<Row> {
     let tables = [
         kv_rows(),

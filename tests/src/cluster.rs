@@ -306,6 +306,11 @@ impl Cluster {
         Ok(())
     }
 
+    /// Adds flags for the members that are started from now on.
+    pub fn add_flags(&mut self, flags: &[&str]) {
+        self.extra_flags.extend(flags.iter().map(|flag| (*flag).to_owned()));
+    }
+
     /// Starts member `index` again with its data directory and ports; does not wait until it is
     /// healthy.
     pub fn restart(&mut self, index: usize) -> Result<()> {

@@ -18,6 +18,7 @@ pub mod clients;
 pub mod cluster;
 pub mod codec;
 pub mod conformance;
+pub mod console;
 pub mod edge;
 pub mod etcd3gw;
 pub mod grpc;

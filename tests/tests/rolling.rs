@@ -17,6 +17,7 @@ use coracle_core::platform::Disk;
 use coracle_tests::chaos::{Load, LoadOptions};
 use coracle_tests::check::check;
 use coracle_tests::cluster::{Cluster, Kind, http_get};
+use coracle_tests::console::Console;
 use coracle_tests::grpc::{AuthClient, ClusterClient, KvClient, MaintenanceClient};
 use coracle_tests::local_cluster::{self, LocalCluster};
 use coracle_tests::picture::{Member, Picture};
@@ -39,6 +40,18 @@ const STEPS: [(usize, Kind); 5] = [
     (1, Kind::Coracle),
 ];
 const RESUME_DEADLINE: Duration = Duration::from_secs(30);
+
+#[tokio::test]
+#[ignore = "needs a released binary: cargo xtask test upgrade"]
+async fn the_console_shows_members_of_a_release_without_one() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Released, 3)?;
+    cluster.replace_program(0, Kind::Coracle);
+    let console = Console::add_to(&mut cluster, 0, &[])?;
+    let shown = console.cluster_when(|it| it.members.iter().all(|it| it.error.is_none())).await?;
+    let reports: Vec<_> = shown.members.iter().map(|member| member.report.is_some()).collect();
+    assert_eq!(reports, [true, false, false]);
+    cluster.wait_healthy()
+}
 
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]

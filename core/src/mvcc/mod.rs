@@ -59,6 +59,8 @@ mod tests;
 mod txn;
 mod unsorted;
 mod usage;
+#[cfg(test)]
+mod usage_tests;
 
 pub(crate) use compaction::{FINISHED_COMPACTION, SCHEDULED_COMPACTION};
 pub use hash::{HashKv, HashKvSteps, HashSteps};

@@ -145,22 +145,18 @@ fn redact(report: &mut Report, rights: &Rights) {
         (slow.key, slow.client) = (None, None);
     }
     // The rights on a shortened key are unknown.
-    let may_read = |key: &[u8], end: &[u8]| {
-        key.len().max(end.len()) < SHOWN_KEY_BYTES && rights.may_read(&KeyRange::new(key, end))
-    };
+    let may_read = |key: &[u8]| key.len() < SHOWN_KEY_BYTES && rights.may_read(&KeyRange::Key(key));
     for entry in &mut report.tail {
         match &mut entry.change {
             Change::Put { key, lease } => {
                 *lease = 0;
-                if !may_read(key, &[]) {
+                if !may_read(key) {
                     key.clear();
                 }
             }
             // A watcher learns the deleted keys, but not the range that a client has named.
-            Change::DeleteRange { key, range_end } => {
-                if !range_end.is_empty() || !may_read(key, range_end) {
-                    (*key, *range_end) = Default::default();
-                }
+            Change::DeleteRange { key, range_end } if !(range_end.is_empty() && may_read(key)) => {
+                (*key, *range_end) = Default::default();
             }
             Change::LeaseGrant { id, .. } | Change::LeaseRevoke { id } => *id = 0,
             _ => {}

@@ -63,7 +63,10 @@ impl Members {
         ports: &mut Ports,
         flags: &[String],
     ) -> Result<Members> {
-        let program = env::current_exe().context("cannot find this program's file")?;
+        // The first fails where `/proc` is not mounted. A member then finds the program as the
+        // shell did.
+        let program = env::current_exe().ok().or_else(|| env::args_os().next().map(PathBuf::from));
+        let program = program.context("cannot find this program's file")?;
         let mut members = Members { program, ports: <_>::default(), members: Mutex::default() };
         let is_usual = ports.reserve_all(&CLIENT_PORTS);
         for (index, usual) in CLIENT_PORTS.into_iter().enumerate() {

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 /// Below the ports that systems give to outgoing connections, one of which could otherwise take the
 /// port of a crashed member.
-const OTHERS: Range<u16> = 20_000..32_000;
+const OTHERS: Range<u16> = 23_000..32_000;
 const ATTEMPTS: usize = 1_000;
 
 /// The ports of one demo. It holds the UDP port of each number, so that another demo does not take

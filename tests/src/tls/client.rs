@@ -141,7 +141,7 @@ pub fn post(
         token.map(|token| format!("Authorization: {token}\r\n")).unwrap_or_default();
     let request = format!(
         "POST {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{authorization}\
-         Content-Length: {}\r\n\r\n{body}",
+         Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
     let answer = exchange(&mut stream, &request)?;

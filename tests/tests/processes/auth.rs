@@ -1,5 +1,6 @@
-//! Calls every RPC without a token, with an invalid one, as a user without the permission, as a
-//! user with it, and as root; on every member and with every kind of token.
+//! Calls every RPC and every route of the console without a token, with an invalid one, as a user
+//! without the permission, as a user with it, and as root; on every member and with every kind of
+//! token.
 //!
 //! One table ([`coracle_tests::auth_matrix`]) lists what each RPC requires, from which the five
 //! results follow. Rows whose rule is as old as etcd 3.5.1 are also tested with etcd.
@@ -9,6 +10,7 @@ use coracle_core::api::etcdserverpb::*;
 use coracle_tests::auth_matrix::*;
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::grpc::{AuthClient, KvClient, LeaseClient};
+use coracle_tests::running::free_port;
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::tls::server::Server;
 use coracle_tests::tls::{self, channel};
@@ -29,12 +31,20 @@ async fn auth_06_etcd_has_the_same_rules() {
 }
 
 async fn matrix(kind: Kind) -> Result<()> {
-    let cluster = Cluster::start_with(kind, 1, &FLAGS)?;
+    let console = format!("127.0.0.1:{}", free_port()?);
+    let listen = format!("--listen-console-urls=http://{console}");
+    let own: &[&str] = if kind == Kind::Coracle { &[&listen, "--console-write"] } else { &[] };
+    let cluster = Cluster::start_with(kind, 1, &[&FLAGS[..], own].concat())?;
     let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     prepare(&channel).await?;
     let peer_url = format!("http://{}", cluster.peer_address(0));
-    let mut wrong = Vec::new();
-    for row in table(&peer_url).into_iter().filter(|row| row.old || kind == Kind::Coracle) {
+    let (mut rows, mut wrong) = (console_rows(&console), Vec::new());
+    // Only the demo has faults.
+    for route in coracle_console::ROUTES.iter().filter(|route| **route != "fault") {
+        ensure!(rows.iter().any(|row| row.name == *route), "the route {route} has no row");
+    }
+    rows.extend(table(&peer_url));
+    for row in rows.into_iter().filter(|row| row.old || kind == Kind::Coracle) {
         for (asker, expected) in ASKERS.into_iter().zip(expected(row.needs)) {
             let token = token_of(asker, &channel).await?;
             let error = (row.ask)(channel.clone(), token).await.err();

@@ -321,7 +321,7 @@ fn greeting_of_0040950(from: u8, to: u8) -> Vec<u8> {
 }
 
 /// The next frame from `stream`; `None` when it ends.
-async fn frame_from(reader: &mut frame::FrameReader, stream: &mut TcpStream) -> Option<Frame> {
+async fn frame_from(reader: &mut FrameReader, stream: &mut TcpStream) -> Option<Frame> {
     reader.next(stream, frame::MAX_FRAME).await.ok()
 }
 
@@ -334,7 +334,7 @@ async fn a_member_of_the_first_release_may_call_while_the_cluster_uses_its_proto
         serve_with(protocol, AsyncListener::Tcp(listener), Traffic::default(), stopping.clone());
         let request = frame::encode(7, frame::Kind::Request, &read_index()).unwrap();
         stream.write_all(&[greeting_of_0040950(1, 2), request.to_vec()].concat()).await.unwrap();
-        let mut reader = frame::FrameReader::default();
+        let mut reader = FrameReader::default();
         let hello = frame_from(&mut reader, &mut stream).await.expect("a greeting");
         // Release 0040950 refuses every protocol except 1, and logs the number.
         assert_eq!(frame::decode::<Hello>(hello.payload).unwrap().protocol, protocol);
@@ -349,7 +349,7 @@ async fn a_member_of_the_first_release_is_called_while_the_cluster_uses_its_prot
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
-            let mut reader = frame::FrameReader::default();
+            let mut reader = FrameReader::default();
             frame_from(&mut reader, &mut stream).await.expect("a greeting");
             stream.write_all(&greeting_of_0040950(2, 1)).await.unwrap();
             let Some(request) = frame_from(&mut reader, &mut stream).await else { continue };

@@ -1,0 +1,252 @@
+//! Tests a member's console through its routes. `auth.rs` has their rows in the matrix of rights,
+//! and `tests/browser` tests the page.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use coracle_console::*;
+use coracle_core::api::etcdserverpb::{CompactionRequest, LeaseGrantRequest, PutRequest};
+use coracle_core::trace::Change;
+use coracle_tests::auth_matrix::{self, delete, put, token_of, with_token};
+use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::console::{Console, data};
+use coracle_tests::grpc::{KvClient, LeaseClient};
+use coracle_tests::running::free_port;
+use coracle_tests::tls::pki::Pki;
+use coracle_tests::tls::server::{Server, refusal};
+use coracle_tests::tls::{channel, client};
+use http::Method;
+use tonic::transport::Channel;
+
+async fn start(flags: &[&str]) -> Result<(Cluster, Console, Channel)> {
+    let address = format!("127.0.0.1:{}", free_port()?);
+    let listen = format!("--listen-console-urls=http://{address}");
+    let flags = [&[&listen, "--unsafe-no-fsync", "--bcrypt-cost=4"], flags].concat();
+    let cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+    let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
+    Ok((cluster, Console::new(&address), channel))
+}
+
+/// The keys, and the folders with their counts, on all pages.
+async fn listed(console: &Console, prefix: &[u8]) -> Result<Vec<String>> {
+    let (mut request, mut names) = (ListKeys { prefix: prefix.into(), from: None }, Vec::new());
+    loop {
+        let page = console.ask(&request).await?;
+        names.extend(page.items.iter().map(|item| match item {
+            Item::Folder { prefix, count } => format!("{} {count}", prefix.escape_ascii()),
+            Item::Key(kv) => kv.key.escape_ascii().to_string(),
+        }));
+        let Some(next) = page.next else { return Ok(names) };
+        request.from = Some(next);
+    }
+}
+
+fn edit(key: &str, value: Option<&str>, mod_revision: i64) -> Edit {
+    Edit { key: data(key), value: value.map(data), mod_revision }
+}
+
+#[tokio::test]
+async fn keys_are_listed_by_folders_and_pages() -> Result<()> {
+    let (_cluster, console, channel) = start(&[]).await?;
+    let mut kv = KvClient::new(channel);
+    let odd: [&[u8]; 9] =
+        [b"\0", b"/", b"/a/b", b"/a/c/d", b"/a0", b"a/", b"a//b", b"\xff/x", b"\xff\xff"];
+    let many: Vec<_> = (0..230).map(|number| format!("many/{number:03}")).collect();
+    for key in odd.into_iter().chain(many.iter().map(String::as_bytes)) {
+        kv.put(PutRequest { key: Bytes::copy_from_slice(key), ..put("") }).await?;
+    }
+    let top = ["\\x00", "/", "/a/ 2", "/a0", "a/ 2", "many/ 230", "\\xff/ 1", "\\xff\\xff"];
+    assert_eq!(listed(&console, b"").await?, top);
+    assert_eq!(listed(&console, b"/a").await?, ["/a/ 2", "/a0"]);
+    assert_eq!(listed(&console, b"a/").await?, ["a/", "a// 1"]);
+    assert_eq!(listed(&console, b"\xff").await?, ["\\xff/ 1", "\\xff\\xff"]);
+    assert_eq!(listed(&console, b"many/").await?, many);
+    assert_eq!(console.ask(&ListKeys::default()).await?.count, 239);
+    Ok(())
+}
+
+#[tokio::test]
+async fn history_and_changes_include_deletions_and_name_their_gaps() -> Result<()> {
+    let (_cluster, console, channel) = start(&[]).await?;
+    let mut kv = KvClient::new(channel);
+    kv.put(put("a")).await?;
+    kv.delete_range(delete("a", "")).await?;
+    kv.put(put("a")).await?;
+    let history = async |before| {
+        let versions = console.ask(&GetHistory { key: data("a"), before }).await?.versions;
+        anyhow::Ok(versions.iter().map(|it| (it.revision, it.is_deletion)).collect::<Vec<_>>())
+    };
+    assert_eq!(history(None).await?, [(4, false), (3, true), (2, false)]);
+    assert_eq!(history(Some(3)).await?, [(2, false)]);
+    for _ in 0..150 {
+        kv.put(put("b")).await?;
+    }
+    let changes = async |prefix, after| {
+        let changes = console.ask(&GetChanges { prefix: data(prefix), after }).await?;
+        let revisions: Vec<_> = changes.events.iter().map(|it| it.kv.mod_revision).collect();
+        anyhow::Ok((revisions, changes.has_gap))
+    };
+    assert_eq!(changes("a", Some(1)).await?, (vec![2, 3, 4], false));
+    assert_eq!(changes("", Some(1)).await?, ((55..155).collect(), true));
+    assert_eq!(changes("", None).await?, (vec![], false));
+    kv.compact(CompactionRequest { revision: 100, physical: true }).await?;
+    assert_eq!(changes("a", Some(1)).await?, (vec![], true));
+    assert_eq!(history(None).await?, [(4, false)]);
+    let old = console.refusal(&GetKey { key: data("a"), revision: 2 }).await?;
+    assert_eq!(old, "etcdserver: mvcc: required revision has been compacted");
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_edit_overwrites_no_other_change_and_keeps_the_lease() -> Result<()> {
+    let (_cluster, console, channel) = start(&["--console-write"]).await?;
+    let mut kv = KvClient::new(channel.clone());
+    LeaseClient::new(channel).lease_grant(LeaseGrantRequest { ttl: 600, id: 7 }).await?;
+    assert_eq!(console.ask(&edit("a", Some("1"), 0)).await?, Edited::Done { revision: 2 });
+    kv.put(PutRequest { lease: 7, ..put("a") }).await?;
+    let current = console.ask(&GetKey { key: data("a"), revision: 0 }).await?;
+    for stale in [edit("a", Some("x"), 0), edit("a", Some("x"), 2), edit("a", None, 2)] {
+        assert_eq!(console.ask(&stale).await?, Edited::Conflict(current.clone()));
+    }
+    assert_eq!(console.ask(&edit("a", Some("2"), 3)).await?, Edited::Done { revision: 4 });
+    assert_eq!(console.ask(&ListLeases::default()).await?.leases[0].keys, [data("a")]);
+    let without_value = br#"{"key":"YQ==","mod_revision":4}"#.to_vec();
+    assert_eq!(console.send(Method::POST, "/console/edit", without_value).await?.status, 400);
+    assert_eq!(console.ask(&edit("a", None, 4)).await?, Edited::Done { revision: 5 });
+    assert_eq!(console.ask(&edit("a", Some("3"), 4)).await?, Edited::Conflict(None));
+    Ok(())
+}
+
+#[tokio::test]
+async fn other_origins_and_host_names_are_refused_and_nothing_is_written() -> Result<()> {
+    let (cluster, console, _) = start(&["--host-whitelist=ops.example,127.0.0.1"]).await?;
+    assert!(console.refusal(&edit("a", Some("1"), 0)).await?.contains("--console-write"));
+    assert!(console.refusal(&Fault::Crash(1)).await?.contains("no such route"));
+    let own = format!("http://{}", console.address);
+    for (name, value, status) in [
+        ("origin", &own[..], 200),
+        ("origin", &cluster.endpoint(0), 403),
+        ("origin", "null", 403),
+        ("sec-fetch-site", "same-site", 403),
+        ("content-type", "text/plain", 400),
+        ("host", "ops.example:80", 200),
+        ("host", "localhost.rebound.example", 421),
+    ] {
+        let asking = console.with(name, value);
+        let reply = asking.send(Method::POST, "/console/keys", b"{}".to_vec()).await?;
+        assert_eq!(reply.status, status, "{name}: {value}");
+        assert_eq!(reply.header("access-control-allow-origin"), "");
+        assert_eq!(reply.header("content-security-policy"), "frame-ancestors 'none'");
+    }
+    // The port has neither the gateway nor its permissive CORS, and the client port has no console.
+    assert_eq!(console.send(Method::POST, "/v3/kv/range", Vec::new()).await?.status, 405);
+    let client = Console::new(&cluster.client_address(0));
+    assert_eq!(client.send(Method::POST, "/console/keys", b"{}".to_vec()).await?.status, 404);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_user_learns_only_the_names_of_keys_that_it_may_read() -> Result<()> {
+    let (_cluster, console, channel) = start(&["--warning-unary-request-duration=1ns"]).await?;
+    auth_matrix::prepare(&channel).await?;
+    let root = token_of("root", &channel).await?;
+    let mut kv = KvClient::new(channel.clone());
+    for key in ["z/hidden", "a/shown"] {
+        kv.put(with_token(put(key), root.clone())).await?;
+    }
+    for (name, wanted) in [("mallory", ""), ("alice", "a"), ("root", "awz")] {
+        let log_in = LogIn { name: name.to_owned(), password: "secret".to_owned() };
+        let user = console.clone().with_token(Some(console.ask(&log_in).await?.token));
+        let report = user.cluster_when(|_| true).await?.members.remove(0).report.unwrap();
+        let logged = report.tail.into_iter().filter_map(|entry| match entry.change {
+            Change::Put { key, .. } => Some(Data(key)),
+            _ => None,
+        });
+        let mut keys: Vec<Data> = logged.collect();
+        assert!(!report.slow_requests.is_empty());
+        assert_eq!(report.slow_requests.iter().any(|it| it.client.is_some()), name == "root");
+        keys.extend(report.slow_requests.into_iter().filter_map(|slow| slow.key));
+        let usage = user.ask(&GetUsage::default()).await?;
+        keys.extend(usage.by_bytes.into_iter().chain(usage.by_writes).map(|it| it.prefix));
+        let changes = user.ask(&GetChanges { prefix: data(""), after: Some(0) }).await?;
+        keys.extend(changes.events.into_iter().map(|event| event.kv.key));
+        keys.extend(listed(&user, b"").await?.iter().map(|key| data(key)));
+        keys.extend(listed(&user, b"z/").await?.iter().map(|key| data(key)));
+        let initials: std::collections::BTreeSet<_> =
+            keys.iter().flat_map(|it| it.first()).collect();
+        assert_eq!(initials.into_iter().map(|it| char::from(*it)).collect::<String>(), wanted);
+        assert_eq!(usage.total.keys, user.ask(&ListKeys::default()).await?.count);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_console_demands_the_same_tls_and_certificates_as_the_api() -> Result<()> {
+    let (pki, address) = (Pki::new()?, format!("127.0.0.1:{}", free_port()?));
+    let files = "--cert-file=$D/server.pem --key-file=$D/server.key --trusted-ca-file=$D/ca.pem";
+    let flags = format!("{files} --client-cert-auth --listen-console-urls=https://{address}");
+    let server = Server::start(Kind::Coracle, "https", &pki.fill(&flags))?;
+    let of =
+        |name| pki.fill(&format!("--cacert=$D/ca.pem --cert=$D/{name}.pem --key=$D/{name}.key"));
+    auth_matrix::prepare(&channel::connect(&server.address, &of("root")).await?).await?;
+    let ask = |flags: &str, route, body| client::post(&address, flags, route, None, body);
+    assert!(ask(&pki.fill("--cacert=$D/ca.pem"), "/console/session", "{}").is_err());
+    assert!(ask(&of("stranger"), "/console/session", "{}").is_err());
+    assert!(Console::new(&address).ask(&GetSession {}).await.is_err());
+    for (name, status) in [("root", 200), ("alice", 403), ("nameless", 400)] {
+        assert_eq!(ask(&of(name), "/console/key", r#"{"key":"dw=="}"#)?.0, status, "{name}");
+    }
+    let shown: coracle_console::Cluster =
+        serde_json::from_str(&ask(&of("alice"), "/console/cluster", "{}")?.1)?;
+    let certificates = &shown.members[0].report.as_ref().unwrap().certificates;
+    let flags: Vec<_> = certificates.iter().map(|it| it.flag.as_str()).collect();
+    assert_eq!(flags, ["--cert-file", "--trusted-ca-file"]);
+    assert!(certificates.iter().all(|it| it.expires as u64 > shown.now_ms / 1000));
+
+    let urls = ["--listen-client-urls", "--advertise-client-urls"];
+    let urls = urls.map(|flag| format!("{flag}=https://{address}"));
+    let plain = format!("--listen-console-urls=http://127.0.0.1:{}", free_port()?);
+    let log = refusal(Kind::Coracle, &[&urls[0], &urls[1], &plain])?;
+    assert!(log.contains("clients need TLS at that address: use https"), "{log}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn one_console_shows_all_members_also_without_a_majority() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Coracle, 3)?;
+    let console = Console::add_to(&mut cluster, 0, &[])?;
+    let synced = |member: &Member| member.report.as_ref().is_some_and(|it| it.disk.syncs > 0);
+    let shown = console.cluster_when(|it| it.members.iter().all(synced)).await?;
+    assert_eq!(shown.viewpoint, shown.members[0].id);
+    cluster.kill(1)?;
+    cluster.pause(2)?;
+    let is_alone = |it: &Member| it.report.as_ref().is_some_and(|report| report.leader.is_none());
+    let shown = console.cluster_when(|it| is_alone(&it.members[0])).await?;
+    assert!(shown.members[1..].iter().all(|it| it.error.is_some() && it.report.is_none()));
+    assert_eq!(console.ask(&ListKeys::default()).await?.count, 0);
+    cluster.resume(2)
+}
+
+#[tokio::test]
+async fn readers_that_stop_reading_hold_a_bounded_amount() -> Result<()> {
+    let (_cluster, console, channel) = start(&["--max-request-bytes=4000000"]).await?;
+    let value = vec![7; 3_900_000].into();
+    KvClient::new(channel).put(PutRequest { value, ..put("a") }).await?;
+    let stall = || {
+        let mut stream = TcpStream::connect(&console.address)?;
+        let head = "POST /console/key HTTP/1.1\r\nHost: localhost\r\nContent-Length: 14\r\n";
+        write!(stream, "{head}Content-Type: application/json\r\n\r\n{{\"key\":\"YQ==\"}}")?;
+        let mut status = [0; 12];
+        stream.read_exact(&mut status)?;
+        anyhow::Ok((stream, status.ends_with(b"429")))
+    };
+    let readers = (0..10).map(|_| stall()).collect::<Result<Vec<_>>>()?;
+    // Each response has 5.2 MB.
+    let held = readers.iter().position(|(_, is_refused)| *is_refused).context("none is refused")?;
+    assert_eq!(held, 6);
+    console.cluster_when(|_| true).await?;
+    drop(readers);
+    coracle_tests::running::eventually("room", || stall().is_ok_and(|(_, is_refused)| !is_refused))
+}
