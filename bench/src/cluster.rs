@@ -383,7 +383,7 @@ pub(crate) fn revision(endpoint: SocketAddr) -> Result<i64> {
 
 /// Loopback addresses with free ports. All of them are held at once, so that they differ, and then
 /// released.
-fn free_addresses(number: usize) -> Result<Vec<SocketAddr>> {
+pub(crate) fn free_addresses(number: usize) -> Result<Vec<SocketAddr>> {
     let listeners: Vec<TcpListener> = (0..number)
         .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))
         .collect::<std::io::Result<_>>()?;

@@ -5,6 +5,7 @@
 //! | `coracle-bench summary` | runs `kubernetes`, `h2load`, `large` and `compare` |
 //! | `coracle-bench kubernetes` | measures both with objects of 2 to 20 kB, and their fairness |
 //! | `coracle-bench growth` | measures Coracle with stores of several gigabytes |
+//! | `coracle-bench console` | measures what a closed and an open console cost |
 //! | `coracle-bench load` | runs one load against the endpoints of any server |
 //! | `coracle-bench compare` | starts both servers, runs the same loads on both, writes a report |
 //! | `coracle-bench h2load` | measures both servers' CPU per operation under nghttp2's h2load |
@@ -30,6 +31,7 @@
 mod client;
 mod cluster;
 mod compare;
+mod console;
 mod h2load;
 mod kubernetes;
 mod large;
@@ -62,6 +64,8 @@ enum Command {
     Kubernetes(kubernetes::Options),
     /// Measure one member of Coracle with stores of several gigabytes.
     Growth(kubernetes::growth::Options),
+    /// Measure what the console costs at 10,000 puts a second.
+    Console(console::Options),
     /// Run one load against running members.
     Load(load::Options),
     /// Run the same loads on Coracle and etcd and write a report.
@@ -79,6 +83,7 @@ fn main() -> ExitCode {
         Command::Summary(options) => summary::main(&options),
         Command::Kubernetes(options) => kubernetes::main(&options),
         Command::Growth(options) => kubernetes::growth::main(&options),
+        Command::Console(options) => console::main(&options),
         Command::Load(options) => load::main(&options),
         Command::Compare(options) => compare::main(&options).map(drop),
         Command::H2load(options) => h2load::main(&options),

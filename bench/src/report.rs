@@ -25,6 +25,8 @@ pub(crate) const SCALE: &str = "scale";
 pub(crate) const KUBERNETES: &str = "kubernetes";
 /// The part about stores of several gigabytes.
 pub(crate) const GROWTH: &str = "growth";
+/// The part about the console.
+pub(crate) const CONSOLE: &str = "console";
 
 /// What applies to all figures of a report.
 pub(crate) struct Context {

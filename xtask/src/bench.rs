@@ -24,6 +24,9 @@ pub(crate) struct Options {
     /// Measure Coracle with stores of 1 GB and 10 GB instead. It takes 35 GB of disk.
     #[arg(long, group = "part")]
     growth: bool,
+    /// Measure what a closed and an open console cost instead.
+    #[arg(long, group = "part")]
+    console: bool,
     /// Compare only the server CPU per operation under h2load, and write nothing.
     #[arg(long, group = "part")]
     h2load: bool,
@@ -51,13 +54,14 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
     let kind = match options.rest.is_empty() {
         _ if options.kubernetes || options.fairness => "kubernetes",
         _ if options.growth => "growth",
+        _ if options.console => "console",
         _ if options.h2load => "h2load",
         _ if options.scale => "scale",
         true => "summary",
         false => "compare",
     };
     let h2load = match kind {
-        "compare" | "growth" | "scale" => None,
+        "compare" | "console" | "growth" | "scale" => None,
         _ => Some(steps.step("h2load", "the HTTP/2 load generator", setup::h2load)?),
     };
     steps.step("build", "the release binary and the load generator", || {
