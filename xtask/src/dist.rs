@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `coracle-….tar.gz`, `coracle_….deb` | packages for any Linux system and for Debian |
 //! | `coracle-….tgz` | the npm package: the edge, the client, and a store for tests |
-//! | `root/usr/local/bin/coracle` | the static binary, with links that have etcd's names |
+//! | `root/usr/local/bin/coracle` | the static binary with the page, and links by etcd's names |
 //! | `root/tmp` | an empty folder that every user can write to |
 //! | `Dockerfile` | for an image with the content of `root/` |
 //! | `coracle.service`, `kubernetes/` | a systemd unit and example manifests |
@@ -25,7 +25,7 @@ use anyhow::{Context, Result, ensure};
 use crate::package::{package, try_out};
 use crate::run::{Steps, capture, cargo, run, run_within};
 use crate::wasm::Build;
-use crate::{edge, paths, setup};
+use crate::{edge, paths, setup, www};
 
 const MUSL: &str = "x86_64-unknown-linux-musl";
 const GLIBC: &str = "x86_64-unknown-linux-gnu";
@@ -49,7 +49,10 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
     let target = steps.step("target", "a C library for static linking", || {
         if options.glibc { Ok(GLIBC) } else { target() }
     })?;
-    let binary = steps.step("build", "the static binary", || build(target))?;
+    let page = steps.step("page", "the console, the lessons and the laboratory", || {
+        www::build(Build::Published)
+    })?;
+    let binary = steps.step("build", "the static binary with the page", || build(target, &page))?;
     let dist = paths::target().join("dist");
     steps.step("lay out", "binary, links, Dockerfile, units, manifests", || {
         lay_out(&binary, &dist)
@@ -92,10 +95,11 @@ fn target() -> Result<&'static str> {
     Ok(MUSL)
 }
 
-/// Builds the binary for `target` and checks that it is static.
-fn build(target: &str) -> Result<PathBuf> {
+/// Builds the binary for `target` with the files in `page`, and checks that it is static.
+fn build(target: &str, page: &Path) -> Result<PathBuf> {
     let mut command = cargo();
     command.args(["build", "--profile=dist", "-p", "coracle-server", "--target", target]);
+    command.env("CORACLE_EMBED_PAGE", page);
     if target == GLIBC {
         command.env("RUSTFLAGS", "-C target-feature=+crt-static");
     }

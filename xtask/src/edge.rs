@@ -21,7 +21,7 @@ use clap::builder::RangedU64ValueParser;
 use crate::build::bindgen;
 use crate::run::{capture, run};
 use crate::wasm::Build;
-use crate::{demo, health, paths, setup, wasm};
+use crate::{health, paths, setup, wasm};
 
 const PACKAGE: &str = "coracle-edge";
 /// The files of `edge/js` that are deployed.
@@ -59,7 +59,7 @@ pub(crate) fn edge(options: &Options) -> Result<()> {
         options.members != 2,
         "a store has one member or three: with two, it would fail when either of them fails"
     );
-    let signals = demo::watch_signals()?;
+    let signals = crate::run::watch_signals()?;
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, options.port));
     TcpListener::bind(address).with_context(|| format!("{address} cannot be listened on"))?;
     let secret = options.secret.clone().map_or_else(new_secret, Ok)?;

@@ -1,16 +1,10 @@
-//! Checks over HTTP whether a member is healthy, with a plain socket.
+//! Checks over HTTP whether a store answers, with a plain socket.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// Whether the member at this client address is healthy: `GET /health` returns `{"health":"true"}`
-/// once the cluster has a leader and the member can commit entries through it.
-pub(crate) fn is_healthy(client: SocketAddr) -> bool {
-    answer(client).is_ok_and(|text| text.starts_with("HTTP/1.1 200") && text.contains("\"true\""))
-}
-
-/// Whether a request to this address succeeds.
+/// Whether `GET /health` at this address succeeds.
 pub(crate) fn answers(address: SocketAddr) -> bool {
     answer(address).is_ok_and(|text| text.starts_with("HTTP/1.1 200"))
 }

@@ -139,12 +139,19 @@ etcd --data-dir /tmp/data --listen-client-urls http://127.0.0.1:32791 \\
     --advertise-client-urls http://127.0.0.1:32791 --listen-peer-urls http://127.0.0.1:32792 \\
     --initial-advertise-peer-urls http://127.0.0.1:32792 \\
     --initial-cluster default=http://127.0.0.1:32792 >/tmp/log 2>&1 &
-trap 'kill $!; wait' EXIT
+trap \"kill $!; wait\" EXIT
 export ETCDCTL_ENDPOINTS=:32791
 for attempt in $(seq 50); do etcdctl endpoint health && break; sleep 0.2; done
 etcdctl put greeting hello || { cat /tmp/log; exit 1; }
 test \"$(etcdctl get --print-value-only greeting)\" = hello
 test \"$(etcdutl version | head -c 7)\" = etcdutl
+# Outside a checkout, the demo serves the page that is in the binary.
+timeout 10 coracle demo >/tmp/demo &
+for attempt in $(seq 50); do grep ^console: /tmp/demo && break; sleep 0.2; done
+port=$(sed -n 's|^console: http://127.0.0.1:\\([0-9]*\\)/.*|\\1|p' /tmp/demo)
+bash -c 'exec 3<>/dev/tcp/127.0.0.1/$0
+    printf \"GET /coracle.wasm HTTP/1.0\\r\\nHost: localhost\\r\\n\\r\\n\" >&3
+    head -n 1 <&3' $port | grep ' 200 '
 test -e /usr/lib/systemd/system/coracle.service
 getent passwd coracle
 ";

@@ -5,10 +5,13 @@ use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use signal_hook::iterator::Signals;
 
 use crate::paths;
 
@@ -66,6 +69,20 @@ pub(crate) fn wait_within(child: &mut Child, limit: Duration) -> Result<Option<E
     }
 }
 
+/// Returns a channel that receives a message for each signal that asks the program to end.
+pub(crate) fn watch_signals() -> Result<Receiver<i32>> {
+    let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP]).context("cannot catch signals")?;
+    let (sender, receiver) = mpsc::channel();
+    thread::spawn(move || {
+        for signal in signals.forever() {
+            if sender.send(signal).is_err() {
+                return;
+            }
+        }
+    });
+    Ok(receiver)
+}
+
 /// A command that runs beside others, and writes its output into a file.
 pub(crate) struct Beside {
     command: Command,
@@ -80,10 +97,6 @@ impl Beside {
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
         let child = command.spawn().map_err(|error| cannot_start(&command, error))?;
         Ok(Beside { command, child, log: log.to_owned() })
-    }
-
-    pub(crate) fn has_ended(&mut self) -> Result<bool> {
-        Ok(self.child.try_wait()?.is_some())
     }
 
     /// Waits until it ends. Prints its output if it fails.
