@@ -102,12 +102,15 @@ impl Console {
 
     pub(super) async fn history(&self, by: &Caller, get: GetHistory) -> Result<History, Refusal> {
         let before = get.before.unwrap_or(i64::MAX);
-        let changes = self.member.changes_of_key(by, &get.key, before, VERSIONS + 1).await?;
+        let mut changes = self.member.changes_of_key(by, &get.key, before, VERSIONS + 1).await?;
+        let compact_revision = self.member.info().compact_revision.max(0);
+        // The index has the compacted changes until the compaction reaches their key.
+        changes.truncate(changes.partition_point(|it| it.main > compact_revision) + 1);
         let version = |it: &Revision| Version { revision: it.main, is_deletion: it.is_tombstone() };
         Ok(History {
             versions: changes.iter().take(VERSIONS).map(version).collect(),
             has_more: changes.len() > VERSIONS,
-            compact_revision: self.member.info().compact_revision.max(0),
+            compact_revision,
         })
     }
 
