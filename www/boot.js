@@ -117,7 +117,15 @@ const keepOffline = async () => {
   tell();
 };
 
+// The console needs no workers, and no copy for visits without a network.
+const startConsole = async () => {
+  const [{ default: init }, module] = await Promise.all([import("./coracle.js"), program()]);
+  await parsed;
+  await init({ module_or_path: module });
+};
+
 const start = async () => {
+  if ("console" in document.documentElement.dataset) return startConsole();
   if (isEmbedded) {
     await parsed;
     await (await import("./frame.js")).wanted;

@@ -185,6 +185,10 @@ addEventListener("message", (message) => {
 addEventListener("fetch", (event) => {
   const { method, mode, url } = event.request;
   if (method !== "GET" || !url.startsWith(SITE)) return;
+  // The console must have the release of its server. Its tab gets no note, so that its further
+  // files come from the server too.
+  const isConsole = mode === "navigate" && new URL(url).searchParams.has("console");
+  if (isConsole || url.startsWith(`${SITE}console/`)) return;
   const file = SITE + (new URL(url).pathname.slice(new URL(SITE).pathname.length) || FRONT);
   event.respondWith(mode === "navigate" ? answerPage(event, file) : answerFile(event, file));
 });

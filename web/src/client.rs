@@ -65,10 +65,9 @@ enum Readiness {
 }
 
 impl Engine {
-    /// Takes over the conductor's worker. Calls `on_reports` with all reports except the answers to
-    /// requests of scripts and components.
-    pub(crate) fn start(on_reports: impl Fn(Vec<Report>) + 'static) -> Engine {
-        let engine = Engine(Rc::new(Inner {
+    /// An engine without a worker. It carries out no request.
+    pub(crate) fn new(on_reports: impl Fn(Vec<Report>) + 'static) -> Engine {
+        Engine(Rc::new(Inner {
             on_reports: Box::new(on_reports),
             worker: RefCell::new(None),
             outbox: RefCell::default(),
@@ -82,7 +81,13 @@ impl Engine {
             pending_speed: Cell::new(None),
             is_scripted: Cell::new(false),
             has_typed: Cell::new(false),
-        }));
+        }))
+    }
+
+    /// Takes over the conductor's worker. Calls `on_reports` with all reports except the answers to
+    /// requests of scripts and components.
+    pub(crate) fn start(on_reports: impl Fn(Vec<Report>) + 'static) -> Engine {
+        let engine = Engine::new(on_reports);
         let started = engine.clone();
         // Runs after the page has been created, which then receives the reports.
         spawn_local(async move {

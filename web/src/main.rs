@@ -11,6 +11,7 @@
 //! | [`components`] | the parts of the page |
 //! | [`pictures`] | keys, revisions, leases and the other pictures of ideas |
 //! | [`classroom`] | the front page and the lessons |
+//! | [`console`] | the view of a real cluster, which `?console` opens |
 //! | [`paint`], [`shapes`] | message dots, arcs, the clock |
 //! | [`words`] | all texts of the page |
 //! | [`state`] | the page's state, and its changes |
@@ -23,6 +24,7 @@ mod app;
 mod classroom;
 mod client;
 mod components;
+mod console;
 mod dom;
 mod hooks;
 mod paint;

@@ -1,7 +1,8 @@
-//! The three choices in the head of the page: learn, experiment, run it as a server.
+//! The choices in the head of the page: learn, experiment, run it as a server, the demo's console.
 
 use yew::prelude::*;
 
+use crate::console;
 use crate::hooks::use_slice;
 use crate::words::classroom as words;
 
@@ -25,6 +26,11 @@ pub(crate) fn Ways() -> Html {
             { way(Way::Learn, "#course", words::LEARN) }
             { way(Way::Experiment, "#laboratory", words::EXPERIMENT) }
             { way(Way::Serve, "#server", words::SERVE) }
+            if console::is_in_demo() {
+                <a href="./?console" title={words::CONSOLE.1} data-testid="to-console">
+                    { words::CONSOLE.0 }
+                </a>
+            }
         </nav>
     }
 }

@@ -34,11 +34,7 @@ pub(crate) fn Header() -> Html {
     };
     html! {
         <header class="header">
-            <svg class="logo" viewBox="0 0 32 32" aria-hidden="true">
-                <path class="logo-boat" d="M3 12h26a13 11 0 0 1-26 0z" />
-                <path class="logo-rib" d="M11 12q1 7 5 11M21 12q-1 7-5 11" />
-                <path class="logo-wave" d="M2 28q3.5-3 7 0t7 0 7 0 7 0" />
-            </svg>
+            { logo() }
             <h1>{ "Coracle" }</h1>
             <p class="tagline">{ TAGLINE }</p>
             if !(is_focused && is_lesson) {
@@ -57,6 +53,16 @@ pub(crate) fn Header() -> Html {
             }
             if !is_laboratory && !is_concealed { { tools_button(&visitor, !is_focused) } }
         </header>
+    }
+}
+
+pub(crate) fn logo() -> Html {
+    html! {
+        <svg class="logo" viewBox="0 0 32 32" aria-hidden="true">
+            <path class="logo-boat" d="M3 12h26a13 11 0 0 1-26 0z" />
+            <path class="logo-rib" d="M11 12q1 7 5 11M21 12q-1 7-5 11" />
+            <path class="logo-wave" d="M2 28q3.5-3 7 0t7 0 7 0 7 0" />
+        </svg>
     }
 }
 
@@ -86,7 +92,7 @@ fn storage_chip(note: Option<StorageReason>) -> Html {
     }
 }
 
-fn theme_button(visitor: &Visitor, theme: Theme) -> Html {
+pub(crate) fn theme_button(visitor: &Visitor, theme: Theme) -> Html {
     let (next, sign, label) = match theme {
         Theme::Auto => (Theme::Light, Icon::Auto, text::THEME_AUTO),
         Theme::Light => (Theme::Dark, Icon::Sun, text::THEME_LIGHT),

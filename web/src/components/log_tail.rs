@@ -7,7 +7,7 @@ use yew::prelude::*;
 use super::node::TERM_COLORS;
 use crate::hooks::use_slice;
 use crate::state::geometry::{ROW, Rect};
-use crate::state::logs::{self, Fate, Slot};
+use crate::state::logs::{Fate, Slot};
 use crate::words::pictures::clipped;
 use crate::words::raft as text;
 
@@ -15,6 +15,10 @@ use crate::words::raft as text;
 const LETTER: f64 = 6.7;
 const INDEX: f64 = 20.0;
 const SIGN: f64 = 16.0;
+/// The width of each digit of an index after the second one.
+const DIGIT: f64 = 5.4;
+/// From this width on, an entry has room for an index of six digits.
+const WIDE: f64 = 124.0;
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -26,7 +30,7 @@ pub(crate) struct Props {
 pub(crate) fn LogTail(props: &Props) -> Html {
     let Props { node, area } = *props;
     let rows = (area.height / ROW).round() as u64;
-    let slots = use_slice((node, rows), |state, (node, rows)| logs::tail(&state.lab, *node, *rows));
+    let slots = use_slice((node, rows), |state, (node, rows)| state.tail(*node, *rows));
     html! {
         <g class="log-tail" data-testid={format!("tail-{node}")} role="img"
             aria-label={text::tail(node, &slots)}
@@ -46,8 +50,12 @@ fn slot(slot: &Slot, row: usize, width: f64) -> Html {
     let mut class = classes!("entry", format!("is-{state}"));
     class.extend(slot.entry.map(|entry| format!("term-{}", entry.term % TERM_COLORS)));
     class.extend(text::is_internal(&slot.label).then_some("is-internal"));
-    let index = (slot.index % 1_000).to_string();
-    let left = if slot.index > 99 { INDEX + 5.0 } else { INDEX };
+    let index = match slot.index {
+        10_000.. if width < WIDE => format!("…{:03}", slot.index % 1_000),
+        1_000_000.. => format!("…{:05}", slot.index % 100_000),
+        index => index.to_string(),
+    };
+    let left = INDEX + DIGIT * index.chars().count().saturating_sub(2) as f64;
     let letters = ((width - left - SIGN) / LETTER).max(1.0) as usize;
     html! {
         <g key={slot.index} {class} data-state={state}

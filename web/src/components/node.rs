@@ -12,11 +12,14 @@ use crate::hooks::{use_slice, use_visitor};
 use crate::paint::{ARC_LENGTH, arc_id};
 use crate::shapes;
 use crate::state::geometry::Point;
+use crate::state::live::Label;
 use crate::state::{Selection, State};
 use crate::words::{self, panels, raft};
 
 /// The number of colours for terms. They repeat.
 pub(super) const TERM_COLORS: u64 = 7;
+/// The sign of a real member whose state is unknown.
+const QUESTION: &str = "M-.55 -.5A.55 .55 0 1 1 0 .05V.3M0 .95V1";
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -37,6 +40,8 @@ struct Face {
     is_inviting: bool,
     is_focused: bool,
     is_small: bool,
+    /// Only for a real member.
+    live: Option<Label>,
 }
 
 fn face(state: &State, node: &NodeNumber) -> Face {
@@ -48,6 +53,7 @@ fn face(state: &State, node: &NodeNumber) -> Face {
         is_inviting: state.invited() == Some(*node),
         is_focused: state.is_focused(),
         is_small: state.geometry.plan.is_row,
+        live: state.label(*node).cloned(),
     }
 }
 
@@ -58,6 +64,7 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
     let face = use_slice(node, face);
     let view = &face.view;
     let (role, condition) = (view.role.name(), view.condition.name());
+    let is_unknown = face.live.as_ref().is_some_and(|label| label.is_unknown);
     let mut class = classes!(
         "node",
         format!("is-{role}"),
@@ -74,10 +81,15 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
     let ring = (radius + if face.is_small { 4.0 } else { 7.0 }).to_string();
     let is_short = props.is_dense || face.is_focused;
     let votes = tally(&face).filter(|_| !props.is_crowded);
-    let label =
-        format!("{} {}", panels::node_label(view, is_short), votes.clone().unwrap_or_default());
+    let label = match &face.live {
+        Some(label) => words::console::node_label(view, label),
+        None => {
+            format!("{} {}", panels::node_label(view, is_short), votes.clone().unwrap_or_default())
+        }
+    };
     let is_crowned = view.role == Role::Leader && view.condition == Condition::Up;
     let crown = if face.is_small { (12.0, 6.5) } else { (16.0, 10.0) };
+    let badge = if is_unknown { sign(QUESTION, radius) } else { badge(&view.condition, radius) };
     let halo = radius + if face.is_small { 8.0 } else { 13.0 };
     let above = -radius - if is_crowned { 27.0 } else { 16.0 };
     html! {
@@ -105,9 +117,9 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
                     { panels::term(view.term) }{ " " }
                 </text>
                 { pips(&face, radius) }
-                { labels(view, props, is_short) }
+                { labels(&face, props, is_short) }
             }
-            { badge(&view.condition, radius) }
+            { badge }
             if let Some(votes) = votes {
                 <text class="node-votes" data-testid="votes" y={above.to_string()}>{ votes }</text>
             }
@@ -143,34 +155,42 @@ fn pips(face: &Face, radius: f64) -> Html {
 
 /// A sign beside a node that does not run.
 pub(super) fn badge(condition: &Condition, radius: f64) -> Html {
-    let sign = match condition {
+    let path = match condition {
         Condition::Up | Condition::Removed => return html! {},
         Condition::Down => shapes::CROSS,
         Condition::Paused => "M-.5 -.8V.8M.5 -.8V.8",
         Condition::Stopped(_) => "M0 -.9V.25M0 .8V.85",
         Condition::Starting => "M.7 -.5A.85 .85 0 1 0 .85 .2",
     };
+    sign(path, radius)
+}
+
+fn sign(path: &'static str, radius: f64) -> Html {
     let place = format!("translate({} {})", radius * 0.78, -radius * 0.78);
     html! {
         <g class="node-badge" transform={place}>
-            <circle r="11" /><path d={sign} transform="scale(5.5)" />
+            <circle r="11" /><path d={path} transform="scale(5.5)" />
         </g>
     }
 }
 
-fn labels(view: &NodeView, props: &Props, is_short: bool) -> Html {
-    let has_troubles = !panels::troubles(view).is_empty();
+fn labels(face: &Face, props: &Props, is_short: bool) -> Html {
+    let view = &face.view;
+    let (first, second, has_troubles) = match &face.live {
+        Some(label) => (label.short_name(), label.status.clone(), label.is_trouble),
+        None => (
+            words::role_or_condition(view).to_owned(),
+            panels::facts(view, is_short),
+            !panels::troubles(view).is_empty(),
+        ),
+    };
     let class = if has_troubles { "node-troubles" } else { "node-facts" };
     let y = props.radius + 24.0;
     html! {
         <>
-            <text class="node-role" y={y.to_string()}>
-                { words::role_or_condition(view) }{ " " }
-            </text>
+            <text class="node-role" y={y.to_string()}>{ first }{ " " }</text>
             if has_troubles || !props.is_crowded {
-                <text {class} y={(y + 14.0).to_string()}>
-                    { panels::facts(view, is_short) }{ " " }
-                </text>
+                <text {class} y={(y + 14.0).to_string()}>{ second }{ " " }</text>
             }
         </>
     }

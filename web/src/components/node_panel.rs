@@ -64,7 +64,8 @@ fn button(
 #[component]
 pub(crate) fn NodeActions(props: &Props) -> Html {
     let visitor = use_visitor();
-    let has_details = use_slice((), |state, ()| state.popover == Popover::Details);
+    let (has_details, is_live) =
+        use_slice((), |state, ()| (state.popover == Popover::Details, state.live.is_some()));
     let Some((view, wanted)) = use_slice(props.node, view) else { return html! {} };
     let (node, is_down) = (view.id, is_down(&view));
     let one = |id, words, action| button(&visitor, id, words, action);
@@ -85,10 +86,12 @@ pub(crate) fn NodeActions(props: &Props) -> Html {
                 { one("pause", text::PAUSE, Action::Pause(node)) }
             }
             { one("isolate", text::ISOLATE, Action::Isolate(node)) }
-            { for roles(&visitor, &view, |id| wanted.contains(&id)) }
-            <button data-testid="more" aria-expanded={has_details.to_string()} {onclick}>
-                { text::MORE }
-            </button>
+            if !is_live {
+                { for roles(&visitor, &view, |id| wanted.contains(&id)) }
+                <button data-testid="more" aria-expanded={has_details.to_string()} {onclick}>
+                    { text::MORE }
+                </button>
+            }
             if matches!(view.condition, Condition::Stopped(_)) && !has_details {
                 <p>{ panels::about_node(&view) }</p>
             }

@@ -25,8 +25,15 @@ const OBSTACLES: [(&str, f64); 6] = [
     ("panel", 0.5),
 ];
 
+#[derive(Properties, PartialEq)]
+pub(crate) struct Props {
+    /// Draws the content instead of the laboratory's panels.
+    #[prop_or_default]
+    pub(crate) content: Option<Callback<Selection, Html>>,
+}
+
 #[component]
-pub(crate) fn Popover() -> Html {
+pub(crate) fn Popover(props: &Props) -> Html {
     let visitor = use_visitor();
     let (selection, extent, client) = use_slice((), |state, ()| {
         let is_selected = |id| state.selection == Some(Selection::Client(id));
@@ -34,6 +41,7 @@ pub(crate) fn Popover() -> Html {
         (state.selection.clone(), state.popover, client)
     });
     let content = match selection.filter(|_| extent != Extent::Closed) {
+        Some(selection) if let Some(content) = &props.content => content.emit(selection),
         Some(Selection::Node(node)) => html! {
             <>
                 <NodeActions {node} />

@@ -91,7 +91,8 @@ pub(crate) fn RingArea() -> Html {
 fn begin(visitor: &Visitor, event: &PointerEvent) -> Drag {
     let (start, is_touch) = dom::pointer(event, AREA);
     let start = visitor.store.read().geometry.unzoomed(start);
-    let from = visitor.store.read().geometry.node_at(start);
+    let state = visitor.store.read();
+    let from = state.geometry.node_at(start).filter(|_| !state.is_read_only());
     if from.is_some() {
         dom::capture(event, AREA);
     }
@@ -180,6 +181,7 @@ fn parse_link(text: &str) -> Option<Selection> {
 fn Ring() -> Html {
     let (ring, nodes, groups) =
         use_slice((), |state, ()| (state.geometry.clone(), state.ring(), state.groups()));
+    let unknown = use_slice((), |state, ()| state.unknown_nodes());
     // The outlines of the groups show that these links are cut.
     let is_between = |a: NodeNumber, b: NodeNumber| {
         !groups.is_empty() && !groups.iter().any(|group| group.contains(&a) && group.contains(&b))
@@ -189,7 +191,8 @@ fn Ring() -> Html {
         .iter()
         .enumerate()
         .flat_map(|(index, a)| nodes[index + 1..].iter().map(move |b| (*a.min(b), *a.max(b))));
-    let links = pairs.filter(|_| !ring.plan.is_row).filter_map(|(a, b)| {
+    let is_known = |(a, b): &(_, _)| !(unknown.contains(a) && unknown.contains(b));
+    let links = pairs.filter(|pair| !ring.plan.is_row && is_known(pair)).filter_map(|(a, b)| {
         let (start, end) = (ring.place(a)?, ring.place(b)?);
         let rim = (ring.radius + 8.0) / start.distance(end).max(1.0);
         let (start, end) = (start.towards(end, rim), end.towards(start, rim));

@@ -71,6 +71,9 @@ pub(crate) fn Stage() -> Html {
 }
 
 fn caption(state: &State) -> String {
+    if let Some(live) = &state.live {
+        return live.caption.clone();
+    }
     if state.fatal.is_some() {
         return text::STOPPED.to_owned();
     }
@@ -81,13 +84,14 @@ fn caption(state: &State) -> String {
 }
 
 #[component]
-fn Caption() -> Html {
-    let (caption, is_focused, invited) =
-        use_slice((), |state, ()| (caption(state), state.is_focused(), state.invited()));
+pub(crate) fn Caption() -> Html {
+    let (caption, is_plain, invited) = use_slice((), |state, ()| {
+        (caption(state), state.is_focused() || state.live.is_some(), state.invited())
+    });
     html! {
         <p class="situation" data-testid="situation" aria-live="polite">
             <span>
-                { if is_focused { caption.into() } else { explained(&caption) } }
+                { if is_plain { caption.into() } else { explained(&caption) } }
                 if let Some(leader) = invited {
                     <strong class="invitation" data-testid="leader-hint"
                         data-node={leader.to_string()}>{ text::CLICK_THE_LEADER }</strong>

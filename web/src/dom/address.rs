@@ -43,6 +43,14 @@ pub(crate) fn push(address: &str) {
     }
 }
 
+/// Changes the fragment without a new entry in the history, and without an event.
+pub(crate) fn replace(fragment: &str) {
+    if let Ok(history) = window().history() {
+        // Browsers reject it like `push`.
+        let _ = history.replace_state_with_url(&JsValue::NULL, "", Some(&with_fragment(fragment)));
+    }
+}
+
 /// Whether [`push`] has created the present address.
 pub(crate) fn is_own() -> bool {
     window().history().and_then(|history| history.state()).is_ok_and(|state| state.is_truthy())

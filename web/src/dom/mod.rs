@@ -6,6 +6,7 @@
 //! | [`bubble`] | the selected marked element |
 //! | [`canvas`] | drawing shapes |
 //! | [`layout`] | measuring elements |
+//! | [`post`] | requests to the console's server |
 //! | [`site`] | files, what the browser remembers, the page around this one |
 //! | this file | time, sizes, focus, storage, files, listeners |
 
@@ -13,6 +14,7 @@ pub(crate) mod address;
 pub(crate) mod bubble;
 pub(crate) mod canvas;
 pub(crate) mod layout;
+pub(crate) mod post;
 mod site;
 
 pub(crate) use self::site::*;
@@ -21,7 +23,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use gloo_timers::future::TimeoutFuture;
-use js_sys::{Array, Math, Uint8Array};
+use js_sys::{Array, Math, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::{JsFuture, spawn_local};
 use web_sys::{
@@ -196,6 +198,11 @@ pub(crate) fn capture(event: &PointerEvent, id: &str) {
     }
 }
 
+/// Whether the tab is hidden.
+pub(crate) fn is_hidden() -> bool {
+    document().hidden()
+}
+
 pub(crate) fn prefers_reduced_motion() -> bool {
     matches_media("(prefers-reduced-motion: reduce)")
 }
@@ -313,6 +320,30 @@ pub(crate) fn each_animation_frame(mut callback: impl FnMut(f64) + 'static) {
         request_frame(again.borrow().as_ref());
     }));
     request_frame(slot.borrow().as_ref());
+}
+
+/// Calls back before each repaint, until this value is dropped.
+pub(crate) struct Frames(Rc<Cell<bool>>);
+
+impl Frames {
+    pub(crate) fn new(mut callback: impl FnMut() + 'static) -> Frames {
+        let is_wanted = Rc::new(Cell::new(true));
+        let frames = Frames(is_wanted.clone());
+        spawn_local(async move {
+            while is_wanted.get() {
+                callback();
+                let mut ask = |resolve, _| _ = window().request_animation_frame(&resolve);
+                let _ = JsFuture::from(Promise::new(&mut ask)).await;
+            }
+        });
+        frames
+    }
+}
+
+impl Drop for Frames {
+    fn drop(&mut self) {
+        self.0.set(false);
+    }
 }
 
 fn request_frame(callback: Option<&Closure<dyn FnMut(f64)>>) {

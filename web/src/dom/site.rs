@@ -20,6 +20,11 @@ pub(crate) fn is_embedded() -> bool {
     root().has_attribute("data-embed")
 }
 
+/// Whether the page shows the console. `www/index.html` sets the attribute.
+pub(crate) fn is_console() -> bool {
+    root().has_attribute("data-console")
+}
+
 pub(crate) fn reload() {
     let _ = window().location().reload();
 }
@@ -61,6 +66,21 @@ pub(crate) fn stored(name: &str) -> Option<String> {
 pub(crate) fn store(name: &str, text: &str) -> bool {
     let storage = window().local_storage().ok().flatten();
     storage.is_some_and(|storage| storage.set_item(name, text).is_ok())
+}
+
+/// The text that this tab has stored under a name.
+pub(crate) fn stored_in_tab(name: &str) -> Option<String> {
+    window().session_storage().ok()??.get_item(name).ok()?
+}
+
+/// Stores a text until the tab is closed, or removes it, if the browser permits that.
+pub(crate) fn store_in_tab(name: &str, text: Option<&str>) {
+    if let Ok(Some(storage)) = window().session_storage() {
+        let _ = match text {
+            Some(text) => storage.set_item(name, text),
+            None => storage.remove_item(name),
+        };
+    }
 }
 
 /// Reports a finished step to the page around this one, if that page has access.

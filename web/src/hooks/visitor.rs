@@ -8,6 +8,7 @@ use coracle_worker::protocol::{
     Action, Answer, Nanos, Network, NodeNumber, Report, Request, Settings, SlowMotion, Speed, Step,
     StorageKind,
 };
+use yew::Callback;
 use yew::platform::spawn_local;
 
 use super::store::Store;
@@ -36,6 +37,8 @@ pub(crate) struct Visitor {
     engine: Engine,
     /// The scenario that stands at a stop; none while it is on the way to one.
     pub(super) scenario: Rc<RefCell<Option<Play>>>,
+    /// In the console, it receives the actions instead of the engine.
+    on_action: Option<Callback<(Visitor, Action)>>,
 }
 
 impl PartialEq for Visitor {
@@ -68,7 +71,15 @@ impl Visitor {
             expire_notice(&reported, before);
         });
         crate::api::install(&engine);
-        Visitor { store, engine, scenario: Rc::default() }
+        Visitor { store, engine, scenario: Rc::default(), on_action: None }
+    }
+
+    /// A visitor of the console, which has no engine and no `window.coracle`.
+    pub(crate) fn of_console(on_action: Callback<(Visitor, Action)>) -> Visitor {
+        let store = Store::default();
+        store.dispatch(Msg::Theme(dom::stored_theme()));
+        let engine = Engine::new(drop);
+        Visitor { store, engine, scenario: Rc::default(), on_action: Some(on_action) }
     }
 
     pub(crate) fn engine(&self) -> &Engine {
@@ -102,6 +113,10 @@ impl Visitor {
     }
 
     pub(crate) fn act(&self, action: Action) {
+        if let Some(on_action) = &self.on_action {
+            self.close_popover();
+            return on_action.emit((self.clone(), action));
+        }
         if matches!(action, Action::Heal(_)) {
             let beyond_repair = situation::lost_disks(&self.store.read().lab);
             if let Some(sentence) = beyond_repair {
@@ -435,9 +450,10 @@ impl Visitor {
                 Some(Selection::Node(node)) if state.is_keyed => state.node(node),
                 _ => None,
             };
-            match state.is_concealed() {
-                true => crate::state::keys::concealed(key),
-                false => crate::state::keys::command(key, node),
+            match &state.live {
+                Some(live) => crate::state::keys::live(key, node, live.is_demo),
+                None if state.is_concealed() => crate::state::keys::concealed(key),
+                None => crate::state::keys::command(key, node),
             }
         };
         let Some(command) = command else { return false };

@@ -36,6 +36,8 @@ const NATURAL: (f64, f64) = (760.0, 430.0);
 const PROJECTOR: (f64, (f64, f64)) = (2.4, (400.0, 290.0));
 /// If nodes are closer than this, long labels do not fit between them.
 const LABEL_ROOM: f64 = 200.0;
+/// The room for the name of a real member.
+const NAME_WIDTH: f64 = 88.0;
 /// Nodes below this radius have only one line of text.
 const CROWDED: f64 = 23.0;
 /// Nodes up to this radius may be close together, which leaves room for their logs.
@@ -109,6 +111,8 @@ pub(crate) struct Plan {
     /// Whether the nodes are only a small row below other pictures.
     pub(crate) is_row: bool,
     pub(crate) is_projected: bool,
+    /// Whether the nodes are real members, which have names and no terminal beside them.
+    pub(crate) is_live: bool,
 }
 
 /// All lengths are in units of `zoom` CSS pixels.
@@ -192,13 +196,14 @@ impl Geometry {
         // A labelled message needs room between two nodes.
         let way = if centres.len() <= 5 && radius > PACKED { 2.0 * radius + 20.0 } else { 16.0 };
         let fits = (0..taken.len()).all(is_clear) && closest >= 2.0 * radius + way;
-        self.place_clients(&mut taken) && fits
+        (self.plan.is_live || self.place_clients(&mut taken)) && fits
     }
 
     /// The box of a node with its crown and labels, around its centre.
     fn body(&self) -> Rect {
         let (above, below) = if self.is_crowded { (22.0, 28.0) } else { (32.0, 42.0) };
-        let half = (self.radius + 10.0).max(32.0);
+        let half =
+            (self.radius + 10.0).max(if self.plan.is_live { NAME_WIDTH / 2.0 } else { 32.0 });
         let height = 2.0 * self.radius + above + below;
         Rect { x: -half, y: -self.radius - above, width: 2.0 * half, height }
     }

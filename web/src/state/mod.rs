@@ -10,6 +10,7 @@
 //! | [`groups`] | whether the network is divided |
 //! | [`feed`] | the lines of the event feed |
 //! | [`causes`] | the reasons why a node's role changes |
+//! | [`live`] | what the picture shows of a real cluster |
 //! | [`logs`] | compares the logs |
 //! | [`runs`] | commands and their output |
 //! | [`moment`] | a moment of a run as a part of an address |
@@ -29,6 +30,7 @@ pub(crate) mod flights;
 pub(crate) mod geometry;
 pub(crate) mod groups;
 pub(crate) mod keys;
+pub(crate) mod live;
 pub(crate) mod logs;
 pub(crate) mod moment;
 pub(crate) mod past;
@@ -55,6 +57,7 @@ use display::Display;
 use feed::Feed;
 use flights::{Flights, Moment};
 use geometry::{Geometry, Plan};
+use live::Live;
 use past::Past;
 use presets::Playing;
 use runs::{Run, Runs, Source};
@@ -172,6 +175,8 @@ pub(crate) struct Notice {
 pub(crate) struct State {
     /// The visible moment: the present, or an earlier one.
     pub(crate) lab: Lab,
+    /// Set in the console, where `lab` describes a real cluster.
+    pub(crate) live: Option<Live>,
     /// The present and its messages, while an earlier moment is visible.
     present: Option<(Lab, Flights)>,
     pub(crate) past: Past,
@@ -237,6 +242,7 @@ impl Default for State {
     fn default() -> State {
         State {
             lab: expected(),
+            live: None,
             present: None,
             past: Past::default(),
             is_alive: false,
@@ -293,6 +299,8 @@ fn expected() -> Lab {
 pub(crate) enum Msg {
     /// A report of the engine, and its arrival in real milliseconds.
     Reported(Report, f64),
+    /// The console has a new state of its cluster.
+    Live(Box<(Lab, Live)>),
     /// The visitor chose a speed.
     Speed(Speed),
     /// Shows an earlier moment, or the present.
@@ -357,6 +365,7 @@ impl State {
             clients: self.lab.clients.iter().map(|client| client.id).collect(),
             is_row: !self.pictures().contains(&Picture::Cluster),
             is_projected: self.is_projected,
+            is_live: self.live.is_some(),
         };
         if plan != self.geometry.plan {
             self.geometry = Rc::new(Geometry::new(plan));
@@ -366,6 +375,7 @@ impl State {
     fn change(&mut self, msg: Msg) {
         match msg {
             Msg::Reported(report, real) => self.report(report, real),
+            Msg::Live(picture) => (self.lab, self.live) = (picture.0, Some(picture.1)),
             Msg::Speed(speed) => self.choose_speed(speed),
             Msg::LookBack(time) => self.look_back(time),
             Msg::Select(selection) => self.select(selection),
@@ -671,6 +681,7 @@ impl State {
     /// The leader, if the page asks the visitor to click it.
     pub(crate) fn invited(&self) -> Option<NodeNumber> {
         match (&self.classroom.view, &self.classroom.tour) {
+            _ if self.is_read_only() => None,
             (View::Tour, Tour::Written { leader, .. }) if !needs_repair(self) => Some(*leader),
             (View::Closed, _) if !self.is_greeted && self.guide.is_none() => {
                 presets::leader(&self.lab)
@@ -681,7 +692,8 @@ impl State {
 
     /// The groups of a divided network.
     pub(crate) fn groups(&self) -> Vec<Vec<NodeNumber>> {
-        groups::groups(&self.ring(), &self.lab.links)
+        // A member does not know whether those that it cannot reach still reach each other.
+        if self.is_read_only() { Vec::new() } else { groups::groups(&self.ring(), &self.lab.links) }
     }
 
     /// One direction of a link.

@@ -17,10 +17,11 @@ pub(crate) const FRONT: &str = "Each step asks a question, and you find the answ
 /// The parts of the course, as the front matter of lessons names them.
 pub(crate) const PARTS: [&str; 3] = ["Use it", "How it works", "Run it"];
 pub(crate) const WAYS: &str = "What to do here";
-/// The three choices: their names and descriptions.
+/// The choices: their names and descriptions.
 pub(crate) const LEARN: (&str, &str) = ("Learn", "Lessons that are done on the cluster");
 pub(crate) const EXPERIMENT: (&str, &str) = ("Experiment", "The cluster with all tools, no lesson");
 pub(crate) const SERVE: (&str, &str) = ("Run a server", "The same store as a native server");
+pub(crate) const CONSOLE: (&str, &str) = ("Console", "The real members that the demo has started");
 pub(crate) const TABLE: &str = "The table of all differences";
 pub(crate) const COMPARE: &str = "Compare stores";
 pub(crate) const COMPARISON: &str = "etcd, ZooKeeper and Consul";
@@ -73,8 +74,13 @@ pub(crate) mod server {
                                     takes the place of etcd: etcd's clients, flags and commands \
                                     work with it. It needs Linux.";
     /// The commands with their descriptions, for the folder of the source code.
-    pub(crate) const STEPS: [(&str, &str); 3] = [
+    pub(crate) const STEPS: [(&str, &str); 4] = [
         ("Build it, with Rust and a C compiler:", "cargo build --release --bin coracle"),
+        (
+            "Try three real members, until Ctrl-C. A release's binary also serves this page and a \
+             console, in which a click kills a process:",
+            "target/release/coracle demo",
+        ),
         ("Start a server with one member:", "target/release/coracle serve --data-dir=data"),
         ("Write a key, in another terminal:", "target/release/coracle ctl put greeting hello"),
     ];

@@ -172,6 +172,7 @@ pub(crate) mod node {
 pub(crate) mod link {
     pub(crate) const CUT: &str = "Cut";
     pub(crate) const SLOW: &str = "Slow (200 ms)";
+    pub(crate) const VERY_SLOW: &str = "Very slow (2 s)";
     pub(crate) const LOSSY: &str = "Lose 30 % of messages";
     pub(crate) const MEND: &str = "Repair";
 }

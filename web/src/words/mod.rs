@@ -21,6 +21,7 @@
 //! | [`situation`] | the sentence above the cluster |
 //! | [`engine`] | the place of the data, and the end of the engine |
 //! | [`classroom`] | the texts around lessons |
+//! | [`console`] | the texts of the console |
 //! | [`incident`] | the texts around incidents |
 //! | this file | names of nodes, roles and messages |
 //!
@@ -28,6 +29,7 @@
 
 pub(crate) mod actions;
 pub(crate) mod classroom;
+pub(crate) mod console;
 pub(crate) mod engine;
 pub(crate) mod glossary;
 pub(crate) mod incident;

@@ -79,7 +79,7 @@ pub(super) fn found(response: &RangeResponse) -> String {
 }
 
 /// An entry of the log whose request is unknown or has no label of its own.
-pub(super) fn entry(change: &Change) -> String {
+pub fn entry(change: &Change) -> String {
     match change {
         Change::MemberPublish { .. } | Change::ClusterVersionSet { .. } => "start-up".to_owned(),
         Change::Membership { voters, .. } => format!("{} voters", voters.len()),

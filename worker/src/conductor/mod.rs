@@ -50,6 +50,7 @@ pub(crate) use self::clients::is_client;
 use self::experiment::{Experiment, Memory, RememberedNode};
 use self::history::History;
 use self::journal::Journal;
+pub use self::labels::entry as entry_label;
 use self::lesson::LessonCalls;
 use self::logs::Logs;
 use self::looks::Looks;

@@ -1,0 +1,46 @@
+//! The leases, with their remaining time and their keys.
+
+use coracle_console::{Lease, ListLeases};
+use yew::prelude::*;
+
+use super::REFRESH_MS;
+use crate::console::parts;
+use crate::console::poll::use_poll;
+use crate::words::and_more;
+use crate::words::console::keys as text;
+
+#[component]
+pub(crate) fn Leases() -> Html {
+    let starts = use_state(Vec::new);
+    let polled = use_poll(ListLeases { after: starts.last().copied() }, 0, |_, _| Some(REFRESH_MS));
+    let last = polled.value.as_ref().filter(|it| it.has_more).and_then(|it| it.leases.last());
+    html! {
+        <section class="box" aria-label={text::LEASES}>
+            if let Some(list) = &polled.value {
+                <h2>{ text::leases(list.count) }</h2>
+                { parts::failure(polled.error.as_ref()) }
+                if list.count > 0 {
+                    { parts::table("leases", &text::LEASE_COLUMNS, list.leases.iter().map(row)) }
+                }
+                { parts::pager(&starts, last.map(|lease| lease.id)) }
+            } else {
+                { parts::loading(polled.error.as_ref()) }
+            }
+        </section>
+    }
+}
+
+fn row(lease: &Lease) -> Html {
+    let more = (lease.key_count as usize).saturating_sub(lease.keys.len());
+    let percent = lease.ttl.max(0).saturating_mul(100) / lease.granted_ttl.max(1);
+    html! {
+        <tr key={lease.id}>
+            <th scope="row" class="bytes">{ format!("{:016x}", lease.id) }</th>
+            <td>{ text::time_left(lease) }{ parts::meter(percent as u64, false) }</td>
+            <td>
+                { for lease.keys.iter().map(|key| html! { <div>{ parts::key_link(key) }</div> }) }
+                if more > 0 { <small>{ and_more(more) }</small> }
+            </td>
+        </tr>
+    }
+}

@@ -1,0 +1,209 @@
+//! The console: a real cluster in the laboratory's picture, with its warnings and its keys.
+//!
+//! | module | holds |
+//! |---|---|
+//! | [`api`], [`poll`] | requests to the server |
+//! | [`observation`] | what follows from several reports |
+//! | [`picture`] | the conversion to the laboratory's state |
+//! | [`overview`] | the first screen |
+//! | [`keys`] | keys, their changes, and leases |
+//! | [`header`], [`login`], [`parts`] | the components around them |
+//! | [`place`], [`escapes`], [`diff`] | addresses, bytes as text, differences |
+//! | this file | the structure of the console, and the poll of the cluster |
+
+mod api;
+mod diff;
+mod escapes;
+mod header;
+mod keys;
+mod login;
+pub(crate) mod observation;
+mod overview;
+mod parts;
+pub(crate) mod picture;
+pub(crate) mod place;
+mod poll;
+#[cfg(test)]
+mod tests;
+
+use std::rc::Rc;
+
+use coracle_console::{GetCluster, GetSession, Session};
+use coracle_worker::protocol::Action;
+use yew::platform::spawn_local;
+use yew::prelude::*;
+
+pub(crate) use self::api::is_in_demo;
+use self::api::{Api, Error};
+use self::header::Header;
+use self::keys::{Browser, ChangeList, Leases};
+use self::login::Login;
+use self::observation::{Observation, Observer};
+use self::overview::Overview;
+use self::place::{Place, View};
+use self::poll::{use_poll, use_poller};
+use crate::components::banners::Banners;
+use crate::dom::{self, address};
+use crate::hooks::{Visitor, use_visitor};
+use crate::state::{Msg, live};
+use crate::words::console as words;
+
+/// The pause between two requests for the cluster, and for the session.
+const CLUSTER_MS: u32 = 500;
+const SESSION_MS: u32 = 2_000;
+
+#[component]
+pub(crate) fn App() -> Html {
+    let logins = use_mut_ref(|| 0_u32);
+    let update = use_force_update();
+    let api = use_memo((), |()| {
+        let logins = logins.clone();
+        Api::new(Callback::from(move |()| {
+            *logins.borrow_mut() += 1;
+            update.force_update();
+        }))
+    });
+    let visitor = use_memo((), |()| {
+        let api = Api::clone(&api);
+        Visitor::of_console(Callback::from(move |(visitor, action)| act(&api, visitor, &action)))
+    });
+    html! {
+        <ContextProvider<Visitor> context={Visitor::clone(&visitor)}>
+            <ContextProvider<Api> context={Api::clone(&api)}>
+                // With another token, the page forgets all that it has read.
+                <><Page key={*logins.borrow()} /></>
+            </ContextProvider<Api>>
+        </ContextProvider<Visitor>>
+    }
+}
+
+fn act(api: &Api, visitor: Visitor, action: &Action) {
+    let Some(fault) = live::fault(action) else { return };
+    let api = api.clone();
+    spawn_local(async move {
+        if let Err(error) = api.call(&fault).await {
+            visitor.notice(&error.sentence());
+        }
+    });
+}
+
+#[component]
+fn Page() -> Html {
+    let api = poll::use_api();
+    let place = use_state_eq(|| Place::parse(&address::fragment()));
+    use_effect_with((), {
+        let place = place.setter();
+        move |()| {
+            let listener = address::on_fragment(move || {
+                // A demo that has started again on the same port prints another token.
+                if api.take_demo_token() {
+                    dom::reload();
+                }
+                place.set(Place::parse(&address::fragment()));
+            });
+            move || drop(listener)
+        }
+    });
+    let onprefix = {
+        let place = place.clone();
+        Callback::from(move |prefix| {
+            let next = Place { prefix, ..Place::clone(&place) };
+            address::replace(&next.fragment());
+            place.set(next);
+        })
+    };
+    let polled = use_poll(GetSession {}, 0, |_, _| Some(SESSION_MS));
+    let is_locked = polled.value.as_ref().is_some_and(|it| it.auth_enabled && it.user.is_none());
+    html! {
+        <div class="console">
+            <Header session={polled.value.clone()} view={(!is_locked).then_some(place.view)} />
+            <Banners />
+            <main>
+                if let Some(session) = polled.value.filter(|_| !is_locked) {
+                    <Views {session} place={Place::clone(&place)} {onprefix} />
+                } else {
+                    if let Some(error) = &polled.error { { outage(error, None) } }
+                    if is_locked { <Login /> } else { { parts::loading(None) } }
+                }
+            </main>
+        </div>
+    }
+}
+
+#[derive(Properties, PartialEq)]
+struct ViewsProps {
+    session: Rc<Session>,
+    place: Place,
+    onprefix: Callback<coracle_console::Data>,
+}
+
+#[component]
+fn Views(props: &ViewsProps) -> Html {
+    let ViewsProps { session, place, onprefix } = props;
+    let Followed { seen, error, age } = use_cluster();
+    let is_old = error.is_some();
+    let content = match (place.view, seen) {
+        (View::Overview, Some(seen)) => html! { <Overview {seen} {is_old} {session} /> },
+        (View::Overview, None) => parts::loading(None),
+        (View::Keys, _) => {
+            html! { <Browser place={place.clone()} can_write={session.can_write} {onprefix} /> }
+        }
+        (View::Changes, _) => html! { <ChangeList prefix={place.prefix.clone()} {onprefix} /> },
+        (View::Leases, _) => html! { <Leases /> },
+    };
+    html! {
+        <>
+            if let Some(error) = &error { { outage(error, age) } }
+            <div class={classes!("views", is_old.then_some("is-old"))}>{ content }</div>
+        </>
+    }
+}
+
+/// The latest state of the cluster.
+#[derive(Clone, Default)]
+struct Followed {
+    seen: Option<Rc<Observation>>,
+    /// Why it is old, and its age in seconds.
+    error: Option<Error>,
+    age: Option<u64>,
+}
+
+/// Polls the cluster, and passes it to the picture.
+#[hook]
+fn use_cluster() -> Followed {
+    let visitor = use_visitor();
+    let followed = use_state(Followed::default);
+    let setter = followed.setter();
+    use_poller((), async move |poller| {
+        let (mut observer, mut seen, mut seen_at) = (Observer::default(), None, 0.0);
+        while let Some(result) = poller.ask(&GetCluster::default()).await {
+            let error = result.as_ref().err().cloned();
+            if let Ok(cluster) = result {
+                seen_at = dom::now();
+                seen = Some(Rc::new(observer.observe(cluster, seen_at)));
+            }
+            if let Some(seen) = &seen {
+                let (lab, mut live) = picture::picture(seen);
+                if error.is_some() {
+                    live.caption = words::old_caption(&live.caption);
+                }
+                visitor.dispatch(Msg::Live(Box::new((lab, live))));
+            }
+            let age = seen.is_some().then(|| ((dom::now() - seen_at) / 1e3).ceil() as u64);
+            setter.set(Followed { seen: seen.clone(), error, age });
+            dom::rest(CLUSTER_MS).await;
+        }
+    });
+    Followed::clone(&followed)
+}
+
+fn outage(error: &Error, age: Option<u64>) -> Html {
+    html! {
+        <div class="banner is-bad outage" data-testid="outage">
+            // Screen readers would repeat the age with each attempt.
+            <strong role="alert">{ error.sentence() }</strong>
+            if let Some(age) = age { <span>{ words::old(age) }</span> }
+            <span>{ words::RETRIES }</span>
+        </div>
+    }
+}

@@ -1,0 +1,110 @@
+//! What follows from several reports of a cluster: who lags, and how slow each disk is.
+
+use std::collections::VecDeque;
+
+use coracle_console::{Cluster, Member, Report};
+
+/// Reports are compared for this long.
+const WINDOW_MS: f64 = 10_000.0;
+/// A member lags if it has not applied what was committed this long ago. Reports of the same round
+/// cannot show a lag, because members answer at different moments.
+const LAG_MS: f64 = 1_000.0;
+
+/// The latest state of a cluster.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Observation {
+    pub(crate) cluster: Cluster,
+    /// In the order of the members.
+    pub(crate) trends: Vec<Trend>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Trend {
+    /// The number of committed entries that the member has not applied, if it lags.
+    pub(crate) lag: Option<u64>,
+    /// The number of recent syncs of its log, and their mean duration.
+    pub(crate) syncs: u64,
+    pub(crate) sync_ms: f64,
+}
+
+impl Observation {
+    pub(crate) fn members(&self) -> impl Iterator<Item = (&Member, Trend)> {
+        self.cluster.members.iter().zip(self.trends.iter().copied())
+    }
+
+    pub(crate) fn reports(&self) -> impl Iterator<Item = (&Member, &Report)> {
+        self.cluster.members.iter().filter_map(|it| Some((it, it.report.as_ref()?)))
+    }
+
+    pub(crate) fn member(&self, id: u64) -> Option<&Member> {
+        self.cluster.members.iter().find(|member| member.id == id)
+    }
+
+    /// The report of the member that has applied the most.
+    pub(crate) fn newest(&self) -> Option<&Report> {
+        self.reports().map(|(_, report)| report).max_by_key(|report| report.applied)
+    }
+
+    /// The alarms that are raised.
+    pub(crate) fn alarms(&self) -> &[(u64, String)] {
+        self.newest().map_or(&[], |report| &report.alarms)
+    }
+
+    pub(crate) fn has_alarm(&self, name: &str) -> bool {
+        self.alarms().iter().any(|(_, alarm)| alarm == name)
+    }
+
+    pub(crate) fn is_demo(&self) -> bool {
+        self.cluster.viewpoint == 0
+    }
+}
+
+/// The recent reports, the oldest first.
+#[derive(Default)]
+pub(crate) struct Observer {
+    cluster_id: u64,
+    samples: VecDeque<Sample>,
+}
+
+struct Sample {
+    at_ms: f64,
+    committed: u64,
+    /// Each member's ID, its number of syncs, and their seconds.
+    disks: Vec<(u64, u64, f64)>,
+}
+
+impl Observer {
+    /// `at_ms` is the arrival of the response, on a clock that does not jump.
+    pub(crate) fn observe(&mut self, cluster: Cluster, at_ms: f64) -> Observation {
+        let is_same = cluster.cluster_id == self.cluster_id;
+        self.samples.retain(|sample| is_same && at_ms - sample.at_ms <= WINDOW_MS);
+        self.cluster_id = cluster.cluster_id;
+        let mut seen = Observation { cluster, trends: Vec::new() };
+        let committed = seen.reports().map(|(_, report)| report.committed).max().unwrap_or(0);
+        let disks =
+            seen.reports().map(|(it, Report { disk, .. })| (it.id, disk.syncs, disk.sync_seconds));
+        self.samples.push_back(Sample { at_ms, committed, disks: disks.collect() });
+        let trend = |member: &Member| Some(self.trend(member.id, member.report.as_ref()?, at_ms));
+        seen.trends = seen.cluster.members.iter().map(|it| trend(it).unwrap_or_default()).collect();
+        seen
+    }
+
+    fn trend(&self, id: u64, report: &Report, at_ms: f64) -> Trend {
+        let is_missed = |it: &Sample| at_ms - it.at_ms >= LAG_MS && it.committed > report.applied;
+        let committed = self.samples.iter().map(|sample| sample.committed).max().unwrap_or(0);
+        let lag = self.samples.iter().any(is_missed).then(|| committed - report.applied);
+
+        let now = (report.disk.syncs, report.disk.sync_seconds);
+        let mut first = now;
+        let disks = self.samples.iter().rev().flat_map(|sample| &sample.disks);
+        for (_, syncs, seconds) in disks.filter(|disk| disk.0 == id) {
+            // The counters begin again when the member restarts.
+            if *syncs > first.0 || *seconds > first.1 {
+                break;
+            }
+            first = (*syncs, *seconds);
+        }
+        let syncs = now.0 - first.0;
+        Trend { lag, syncs, sync_ms: (now.1 - first.1) * 1e3 / syncs.max(1) as f64 }
+    }
+}

@@ -1,0 +1,92 @@
+//! What the picture needs besides a [`Lab`] to show a real cluster, and its actions there.
+
+use coracle_console::Fault;
+use coracle_worker::protocol::{Action, Condition, Lab, NodeNumber};
+
+use super::State;
+use super::logs::{self, Slot};
+
+/// The maximum number of characters of a name below a node.
+const NAME_MAX: usize = 13;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Live {
+    /// Whether actions cause faults.
+    pub(crate) is_demo: bool,
+    pub(crate) caption: String,
+    /// In the order of the nodes.
+    pub(crate) labels: Vec<Label>,
+}
+
+/// The texts below the node of a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Label {
+    pub(crate) name: String,
+    /// Its role, or what is wrong with it.
+    pub(crate) status: String,
+    pub(crate) is_trouble: bool,
+    /// Whether it has no report, although its process may be running.
+    pub(crate) is_unknown: bool,
+    pub(crate) is_lagging: bool,
+}
+
+impl Label {
+    /// A long name loses its middle, since names differ mostly at their ends.
+    pub(crate) fn short_name(&self) -> String {
+        let letters: Vec<char> = self.name.chars().collect();
+        if letters.len() <= NAME_MAX {
+            return self.name.clone();
+        }
+        let (start, end) = (&letters[..NAME_MAX / 2], &letters[letters.len() - NAME_MAX / 2..]);
+        start.iter().chain(&['…']).chain(end).collect()
+    }
+}
+
+/// The demo's fault for an action, if it has one.
+pub(crate) fn fault(action: &Action) -> Option<Fault> {
+    Some(match *action {
+        Action::Crash(node) => Fault::Crash(node),
+        Action::Restart(node) => Fault::Restart(node),
+        Action::Pause(node) => Fault::Pause(node),
+        Action::Resume(node) => Fault::Resume(node),
+        Action::Isolate(node) => Fault::Isolate(node),
+        Action::Cut(a, b) => Fault::Cut(a, b),
+        Action::Link(a, b, change) => Fault::Slow(a, b, change.delay_ms? as u32),
+        Action::Mend(a, b) => Fault::Mend(a, b),
+        Action::Heal(_) => Fault::Heal,
+        _ => return None,
+    })
+}
+
+impl State {
+    /// Whether the picture shows a real cluster that has no actions.
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.live.as_ref().is_some_and(|live| !live.is_demo)
+    }
+
+    pub(crate) fn label(&self, node: NodeNumber) -> Option<&Label> {
+        self.live.as_ref()?.labels.get(usize::from(node).checked_sub(1)?)
+    }
+
+    /// The nodes between which the state of the links is unknown.
+    pub(crate) fn unknown_nodes(&self) -> Vec<NodeNumber> {
+        let is_unknown = |node: &NodeNumber| self.label(*node).is_some_and(|it| it.is_unknown);
+        if self.is_read_only() {
+            self.ring().into_iter().filter(is_unknown).collect()
+        } else {
+            vec![]
+        }
+    }
+
+    /// The last places of a node's log.
+    pub(crate) fn tail(&self, node: NodeNumber, rows: u64) -> Vec<Slot> {
+        match self.label(node).zip(self.node(node)) {
+            Some((_, view)) if view.condition != Condition::Up => Vec::new(),
+            // Members report at different moments, so another log can be longer without a lag.
+            Some((label, view)) if !label.is_lagging => {
+                logs::tail(&Lab { nodes: vec![view.clone()], ..Lab::default() }, node, rows)
+            }
+            _ => logs::tail(&self.lab, node, rows),
+        }
+    }
+}

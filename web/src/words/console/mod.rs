@@ -1,0 +1,141 @@
+//! The texts of the console.
+//!
+//! | module | holds |
+//! |---|---|
+//! | [`caption`] | the sentence above the cluster |
+//! | [`warnings`] | what is wrong, and what to do |
+//! | [`overview`] | the labels of the first screen |
+//! | [`keys`] | the labels of keys, changes and leases |
+//! | this file | names, numbers, and the texts around all views |
+
+pub(crate) mod caption;
+pub(crate) mod keys;
+pub(crate) mod overview;
+pub(crate) mod warnings;
+
+use coracle_console::{Member, Process};
+use coracle_core::trace::Role;
+use coracle_worker::protocol::{Condition, LinkView, NodeView};
+
+use super::{list, panels, plural, role};
+use crate::console::observation::Trend;
+use crate::console::place::View;
+use crate::state::live::Label;
+
+pub(crate) const WAYS: &str = "Other pages of the demo";
+pub(crate) const VIEWS: &str = "Views of the console";
+pub(crate) const TAGLINE: &str = "Console";
+pub(crate) const DEMO_TAGLINE: &str = "Three real processes on this machine";
+pub(crate) const LOADING: &str = "Loading…";
+pub(crate) const NO_SERVER: &str = "The console's server does not answer.";
+pub(crate) const RETRIES: &str = "The page keeps trying.";
+pub(crate) const LOG_IN: &str = "Log in";
+pub(crate) const LOG_OUT: &str = "Log out";
+pub(crate) const ABOUT_LOGIN: &str =
+    "This cluster has authentication enabled. The console shows what your user may read.";
+pub(crate) const USER: &str = "User";
+pub(crate) const PASSWORD: &str = "Password";
+
+pub(crate) fn view(view: View) -> &'static str {
+    match view {
+        View::Overview => "Cluster",
+        View::Keys => "Keys",
+        View::Changes => "Changes",
+        View::Leases => "Leases",
+    }
+}
+
+pub(crate) fn unexpected(status: u16) -> String {
+    format!(
+        "This address does not answer like a console of this release (status {status}). Reload the \
+         page, or open the address of `coracle demo` or of --listen-console-urls."
+    )
+}
+
+pub(crate) fn old(seconds: u64) -> String {
+    format!("What you see is from {} ago.", duration(seconds))
+}
+
+pub(crate) fn old_caption(caption: &str) -> String {
+    format!("The present state is unknown. The last report was: {caption}")
+}
+
+pub(crate) fn name(member: &Member) -> String {
+    if member.name.is_empty() { format!("{:x}", member.id) } else { member.name.clone() }
+}
+
+fn names(members: &[&Member]) -> String {
+    list(&members.iter().map(|member| name(member)).collect::<Vec<_>>())
+}
+
+/// A member's role or problem in a few words, and whether it is a problem.
+pub(crate) fn status(member: &Member, trend: Trend) -> (String, bool) {
+    let problem = match (&member.process, &member.report) {
+        (Some(Process::Killed), _) => "killed",
+        (Some(Process::Paused(_)), _) => "paused",
+        (Some(Process::Stopped(_)), _) => "stopped",
+        (_, None) if member.error.is_none() => return ("no report".into(), false),
+        (_, None) if member.name.is_empty() => "not started",
+        (_, None) => "no answer",
+        (_, Some(it)) if it.leader.is_none() && it.role == Role::Leader => "no majority",
+        (_, Some(it)) if it.leader.is_none() && it.role != Role::Candidate => "no leader",
+        (_, Some(it)) if it.disk.stalled_ms >= warnings::STALLED_MS => "disk stalled",
+        (_, Some(_)) if trend.lag.is_some() => "lags",
+        (_, Some(_)) if member.is_learner => return (role(Role::Learner).into(), false),
+        (_, Some(it)) => return (role(it.role).into(), false),
+    };
+    (problem.into(), true)
+}
+
+/// The label of a node for screen readers, with the words of the picture in their order.
+pub(crate) fn node_label(view: &NodeView, label: &Label) -> String {
+    let term =
+        if view.condition == Condition::Up { panels::term(view.term) } else { String::new() };
+    format!("Node {} {term} {} {}", view.id, label.short_name(), label.status)
+}
+
+/// What the demo does to the messages of a link.
+pub(crate) fn about_relay(way: LinkView) -> String {
+    match way.own {
+        _ if way.cut => "No message gets through.".into(),
+        Some(own) => format!("Each message is delayed by {} ms.", own.delay_us / 1_000),
+        None => "Messages pass without a delay.".into(),
+    }
+}
+
+/// A number with commas between the thousands.
+pub(crate) fn count(number: u64) -> String {
+    match number {
+        ..1_000 => number.to_string(),
+        _ => format!("{},{:03}", count(number / 1_000), number % 1_000),
+    }
+}
+
+/// Bytes in decimal units, as etcdctl prints them.
+pub(crate) fn size(bytes: u64) -> String {
+    let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
+    match units.into_iter().find(|(unit, _)| bytes as f64 >= *unit) {
+        Some((unit, name)) => format!("{} {name}", rounded(bytes as f64 / unit)),
+        None => format!("{bytes} B"),
+    }
+}
+
+pub(crate) fn millis(millis: f64) -> String {
+    match millis < 1e3 {
+        true => format!("{} ms", rounded(millis)),
+        false => format!("{} s", rounded(millis / 1e3)),
+    }
+}
+
+fn rounded(number: f64) -> String {
+    if number < 10.0 { format!("{number:.1}") } else { format!("{number:.0}") }
+}
+
+pub(crate) fn duration(seconds: u64) -> String {
+    match seconds {
+        ..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} min", seconds / 60),
+        7_200..172_800 => plural(seconds / 3_600, "hour"),
+        _ => format!("{} days", count(seconds / 86_400)),
+    }
+}

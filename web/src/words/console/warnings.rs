@@ -1,0 +1,296 @@
+//! What is wrong with a real cluster, and what its operator can do about it.
+
+use coracle_console::{Member, Process, Report};
+
+use super::caption::{Standing, asker, no_answer, standing};
+use super::{count, duration, millis, name, names, size};
+use crate::console::observation::{Observation, Trend};
+use crate::console::picture::misses;
+use crate::words::{list, plural};
+
+/// From this mean duration of several syncs on, a disk is slow. etcd recommends 10 ms at most.
+const SLOW_SYNC_MS: f64 = 25.0;
+const SYNCS_MIN: u64 = 5;
+pub(crate) const STALLED_MS: u64 = 1_000;
+/// The percentage of the quota from which a warning appears.
+const NEARLY_FULL: u64 = 80;
+/// The free space that the log needs besides the copy of a defragmentation.
+const SPARE_BYTES: u64 = 256_000_000;
+/// A slow request causes a warning for this long.
+const RECENT_MS: u64 = 60_000;
+const EXPIRY_SECONDS: i64 = 30 * 86_400;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Severity {
+    /// Requests fail, or one more failure can make them fail.
+    Critical,
+    Warning,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Warning {
+    pub(crate) severity: Severity,
+    /// The name for tests.
+    pub(crate) kind: &'static str,
+    pub(crate) title: String,
+    pub(crate) advice: String,
+    pub(crate) commands: Vec<String>,
+}
+
+fn warning(kind: &'static str, title: String, advice: impl Into<String>) -> Warning {
+    Warning { severity: Severity::Warning, kind, title, advice: advice.into(), commands: vec![] }
+}
+
+impl Warning {
+    fn critical(self) -> Warning {
+        Warning { severity: Severity::Critical, ..self }
+    }
+
+    /// Adds a command of etcdctl for these members.
+    fn command(mut self, members: &[&Member], arguments: &str) -> Warning {
+        // Members choose their URLs, and the operator pastes the command into a shell.
+        let is_safe = |url: &&String| {
+            url.chars().all(|letter| letter.is_ascii_alphanumeric() || ":/._-[]".contains(letter))
+        };
+        let urls = members.iter().filter_map(|member| member.client_urls.iter().find(is_safe));
+        let urls = urls.map(String::as_str).collect::<Vec<_>>().join(",");
+        self.commands.push(match urls.as_str() {
+            "" => format!("etcdctl {arguments}"),
+            _ if urls.contains('[') => format!("etcdctl --endpoints='{urls}' {arguments}"),
+            _ => format!("etcdctl --endpoints={urls} {arguments}"),
+        });
+        self
+    }
+}
+
+/// All warnings, the critical ones first.
+pub(crate) fn warnings(seen: &Observation) -> Vec<Warning> {
+    let mut all: Vec<_> = [leadership(seen), corruption(seen), quota(seen), silence(seen)]
+        .into_iter()
+        .flatten()
+        .collect();
+    for (member, trend) in seen.members() {
+        match &member.report {
+            None => all.extend(absence(seen, member)),
+            Some(report) => {
+                all.extend(connections(seen, member));
+                all.extend(lag(member, trend));
+                all.extend(slow_disk(member, report, trend));
+                all.extend(free_space(member, report));
+            }
+        }
+    }
+    all.extend(certificates(seen));
+    all.extend(slow_requests(seen));
+    all.sort_by_key(|warning| warning.severity);
+    all
+}
+
+/// A member to which commands for the whole cluster can be sent, if there is one.
+fn contact(seen: &Observation) -> Vec<&Member> {
+    let led = seen.reports().filter(|(member, it)| !member.is_learner && it.leader.is_some());
+    led.map(|(member, _)| member).take(1).collect()
+}
+
+fn leadership(seen: &Observation) -> Option<Warning> {
+    let title = match standing(seen) {
+        Standing::Led(..) => return None,
+        Standing::Minority(_) if seen.is_demo() => "No majority of the members answers".into(),
+        Standing::Minority(_) => format!("{} reaches no majority", asker(seen)),
+        Standing::Unconfirmed(_) | Standing::Leaderless => "No leader is confirmed".into(),
+    };
+    if seen.is_demo() {
+        let advice = "An election takes a few seconds, and needs two members that reach each \
+                      other. “Repair everything” ends all faults.";
+        return Some(warning("leader", title, advice).critical());
+    }
+    let advice = "Ask each member directly. Start those that are down, and check the network \
+                  between their peer URLs. Restore a snapshot only if a majority is lost for good.";
+    let all: Vec<_> = seen.cluster.members.iter().collect();
+    Some(warning("leader", title, advice).critical().command(&all, "endpoint status -w table"))
+}
+
+/// A member without a report, if the reason is known.
+fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
+    let name = name(member);
+    let again = "Click it in the picture, and choose “Start again”.";
+    let removal = format!("member remove {:x}", member.id);
+    let found = match (&member.process, &member.error) {
+        (Some(Process::Killed), _) => warning("down", format!("{name} was killed"), again),
+        (Some(Process::Stopped(line)), _) => {
+            let advice = format!("{again} The last line of its log: {line}");
+            warning("down", format!("{name} has stopped by itself"), advice)
+        }
+        (Some(Process::Paused(_)), _) => {
+            let advice = "Click it in the picture, and choose “Continue”.";
+            warning("down", format!("{name} is paused"), advice)
+        }
+        (_, None) => {
+            let advice = "It answers, but its release has no console. Upgrade it to see its state.";
+            let found = warning("release", format!("{name} sends no report"), advice);
+            return Some(found.command(&[member], "endpoint status -w table"));
+        }
+        (None, Some(_)) if member.name.is_empty() => {
+            let advice = "Start it with --initial-cluster-state=existing, or remove it.";
+            warning("unstarted", format!("{name} was added, but has never started"), advice)
+                .command(&contact(seen), &removal)
+        }
+        (_, Some(_)) => return None,
+    };
+    Some(if member.is_learner { found } else { found.critical() })
+}
+
+/// The members that do not answer for an unknown reason.
+fn silence(seen: &Observation) -> Option<Warning> {
+    let is_silent = |member: &&Member| member.report.is_none() && absence(seen, member).is_none();
+    let silent: Vec<_> = seen.cluster.members.iter().filter(is_silent).collect();
+    let first = silent.first()?;
+    let advice = format!(
+        "A member may be down, overloaded or cut off. Check its process, its log and the network. \
+         The error for {}: {}.",
+        name(first),
+        first.error.as_deref()?
+    );
+    let mut found =
+        warning("silent", no_answer(seen, &silent), advice).command(&silent, "endpoint health");
+    if first.process.is_none() && matches!(standing(seen), Standing::Led(..)) {
+        found.advice += " Remove it only if it is lost for good.";
+        found = found.command(&contact(seen), &format!("member remove {:x}", first.id));
+    }
+    Some(if silent.iter().all(|member| member.is_learner) { found } else { found.critical() })
+}
+
+/// Missing connections between members that both answer. A pair is reported at the member that
+/// misses more of them.
+fn connections(seen: &Observation, member: &Member) -> Option<Warning> {
+    let cluster = &seen.cluster;
+    let missed = |from: &Member| -> Vec<&Member> {
+        let is_missed = |to: &&Member| misses(cluster, from, to) || misses(cluster, to, from);
+        seen.reports().map(|(other, _)| other).filter(is_missed).collect()
+    };
+    let rank = |member: &Member| (missed(member).len(), member.id);
+    let mut others = missed(member);
+    others.retain(|other| rank(other) < rank(member));
+    let advice = match seen.is_demo() {
+        true => "Click a cut or slow link and choose “Repair”, or use “Repair everything”.",
+        false => "Check the network, the firewall and the certificates of their peer URLs.",
+    };
+    let title = format!("{} has no connection to {}", name(member), names(&others));
+    (!others.is_empty()).then(|| warning("connection", title, advice))
+}
+
+fn lag(member: &Member, trend: Trend) -> Option<Warning> {
+    let entries = if trend.lag? == 1 { "entry" } else { "entries" };
+    let title = format!("{} lags by {} {entries}", name(member), count(trend.lag?));
+    let advice = "Its serializable reads and its watches are late. After a restart it catches up \
+                  by itself; otherwise check its disk and its link to the leader.";
+    Some(warning("lag", title, advice).command(&[member], "endpoint status -w table"))
+}
+
+fn slow_disk(member: &Member, report: &Report, trend: Trend) -> Option<Warning> {
+    let (name, stalled_ms) = (name(member), report.disk.stalled_ms);
+    if stalled_ms >= STALLED_MS {
+        let title =
+            format!("A write of {name} has waited {} for the disk", millis(stalled_ms as f64));
+        let advice = "Check the device with iostat -x and in the kernel's log. Replace the member \
+                      if its disk has failed.";
+        return Some(warning("stalled", title, advice).critical());
+    }
+    let title = format!("The disk of {name} takes {} for a sync", millis(trend.sync_ms));
+    let advice = "A sync should take less than 10 ms. Move other programs off this disk, or give \
+                  the log a faster one with --wal-dir.";
+    (trend.sync_ms >= SLOW_SYNC_MS && trend.syncs >= SYNCS_MIN)
+        .then(|| warning("slow-disk", title, advice))
+}
+
+fn free_space(member: &Member, report: &Report) -> Option<Warning> {
+    let needed = report.disk.size_in_use.saturating_add(SPARE_BYTES);
+    let free = report.disk.free.filter(|free| *free < needed)?;
+    let title = format!("The disk of {} has only {} free", name(member), size(free));
+    let advice = format!(
+        "The member stops if a write fails. Delete other files or enlarge the disk: the log and a \
+         defragmentation need about {}.",
+        size(needed)
+    );
+    Some(warning("free-space", title, advice))
+}
+
+/// The percentage of its quota that a member uses.
+pub(crate) fn percent_of_quota(report: &Report) -> Option<u64> {
+    report.disk.size.saturating_mul(100).checked_div(report.disk.quota?)
+}
+
+pub(crate) fn is_nearly_full(report: &Report) -> bool {
+    percent_of_quota(report).is_some_and(|percent| percent >= NEARLY_FULL)
+}
+
+fn quota(seen: &Observation) -> Option<Warning> {
+    let (member, report) = seen.reports().max_by_key(|(_, report)| percent_of_quota(report))?;
+    let is_raised = seen.has_alarm("NOSPACE");
+    let found = if is_raised {
+        let advice = "Delete the keys that you do not need, or raise --quota-backend-bytes. Then \
+                      discard the history, free its space, and end the alarm:";
+        warning("nospace", "The quota is used up (NOSPACE): puts are refused".into(), advice)
+            .critical()
+    } else {
+        let percent = percent_of_quota(report).filter(|_| is_nearly_full(report))?;
+        let advice = "At 100 %, puts are refused. Delete the keys that you do not need, or raise \
+                      --quota-backend-bytes. Then discard the history and free its space:";
+        warning("quota", format!("{} uses {percent} % of its quota", name(member)), advice)
+    };
+    let (contact, newest) = (contact(seen), seen.newest()?);
+    // A second compaction at the same revision fails.
+    let found = match newest.compact_revision < newest.revision {
+        true => found.command(&contact, &format!("compact --physical {}", newest.revision)),
+        false => found,
+    };
+    let found = found.command(&contact, "defrag --cluster");
+    Some(if is_raised { found.command(&contact, "alarm disarm") } else { found })
+}
+
+fn corruption(seen: &Observation) -> Option<Warning> {
+    seen.has_alarm("CORRUPT").then(|| {
+        let advice = "The members' data differs. Find the member with another hash, remove it, add \
+                      it again with an empty data folder, and then end the alarm.";
+        warning("corrupt", "The alarm CORRUPT is raised: writes are refused".into(), advice)
+            .critical()
+            .command(&contact(seen), "endpoint hashkv --cluster -w table")
+            .command(&contact(seen), "alarm disarm")
+    })
+}
+
+/// Certificates are often issued together, so one warning lists all that expire soon.
+fn certificates(seen: &Observation) -> Option<Warning> {
+    let mut soon = Vec::new();
+    for (member, report) in seen.reports() {
+        for certificate in &report.certificates {
+            let left = certificate.expires.saturating_sub((seen.cluster.now_ms / 1_000) as i64);
+            let place = format!("{} of {}", certificate.flag, name(member));
+            soon.extend((left < EXPIRY_SECONDS).then_some((left, place)));
+        }
+    }
+    let (left, first) = soon.iter().min()?;
+    let time = duration(left.unsigned_abs());
+    let when = if *left > 0 { format!("expires in {time}") } else { format!("expired {time} ago") };
+    let places: Vec<_> = soon.iter().map(|(_, place)| place.clone()).collect();
+    let advice = format!(
+        "New connections fail with an expired certificate. Renew {}. If this warning remains, \
+         restart one member at a time.",
+        list(&places)
+    );
+    let found = warning("certificate", format!("The certificate in {first} {when}"), advice);
+    Some(if *left > 0 { found } else { found.critical() })
+}
+
+fn slow_requests(seen: &Observation) -> Option<Warning> {
+    let all = seen.reports().flat_map(|(_, report)| &report.slow_requests);
+    let recent = all.filter(|it| seen.cluster.now_ms.saturating_sub(it.at_ms) < RECENT_MS);
+    let recent: Vec<_> = recent.map(|request| request.took_ms).collect();
+    let longest = millis(*recent.iter().max()? as f64);
+    // A report has only the latest ones.
+    let requests = plural(recent.len() as u64, "slow request");
+    let title = format!("At least {requests} in the last minute, up to {longest}");
+    let advice = "See the list below. Read large ranges in pages (--limit); for slow writes, check \
+                  the disks and the links.";
+    Some(warning("slow-requests", title, advice))
+}
