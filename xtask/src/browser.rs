@@ -14,7 +14,7 @@ use anyhow::Result;
 use crate::run::{cargo, run};
 use crate::setup::Browser;
 use crate::wasm::Build;
-use crate::{paths, setup, site};
+use crate::{build, paths, setup, site};
 
 /// The native test that saves an experiment for the browser to repeat, and its file.
 const EXPERIMENT_TEST: &str = "an_experiment_is_saved_for_the_browser_tests";
@@ -23,13 +23,15 @@ const EXPERIMENT: &str = "tmp/native-experiment.json";
 /// The served page, and a browser.
 pub(crate) struct Visit {
     address: SocketAddr,
+    dist: PathBuf,
     browser: Browser,
 }
 
 impl Visit {
     /// Serves the page in `dist`, and installs a browser if there is none.
     pub(crate) fn prepare(dist: &Path, build: Build) -> Result<Visit> {
-        Ok(Visit { browser: setup::browser(build)?, address: site::serve(dist, 0)? })
+        let (browser, address) = (setup::browser(build)?, site::serve(dist, 0)?);
+        Ok(Visit { address, dist: dist.to_owned(), browser })
     }
 
     /// Sets the variables through which the tests find the page and the browser.
@@ -67,6 +69,9 @@ impl Visit {
             command.env("CORACLE_LONG", "1").env("CORACLE_FIREFOX", setup::firefox()?);
         }
         self.set_environment(&mut command);
+        // The tests of the console start real members, and use them with etcdctl.
+        setup::test_tools()?.set_environment(&mut command);
+        command.env("CORACLE_BIN", build::binary("coracle")?).env("CORACLE_PAGE_DIR", &self.dist);
         run(command.args(scripts()?))
     }
 }

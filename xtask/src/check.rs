@@ -14,6 +14,7 @@
 //! | `CORACLE_NODE_MODULES` | a `node_modules` with the `etcd3` client and `playwright-core` |
 //! | `CORACLE_PROTOC` | Google's protobuf compiler |
 //! | `CORACLE_URL`, `CORACLE_CHROMIUM` | the address of the laboratory, and the browser |
+//! | `CORACLE_PAGE_DIR` | the built page, which `CORACLE_BIN` serves as its console |
 //! | `CORACLE_EDGE_APP`, `CORACLE_WORKERD` | the store for Durable Objects, and its runtime |
 //! | `CORACLE_PACKAGE` | the archive of the npm package |
 //! | `CORACLE_LONG` | set by `--long`: more seeds, longer runs |
@@ -54,7 +55,7 @@ enum Part {
     Edge,
     /// Simulated clusters run the same way natively and as WebAssembly
     Traces,
-    /// The laboratory in a browser
+    /// The laboratory and the console in a browser
     Browser,
     /// A hundred simulated clusters with faults
     Sim,
