@@ -13,6 +13,8 @@ use tokio::sync::Semaphore;
 const RESERVED: u64 = 150;
 /// The most descriptors that clients do not get.
 const MOST_RESERVED: u64 = 4096;
+/// A limit that macOS accepts. It reports an infinite hard limit, and may refuse to set that.
+const OPEN_MAX: u64 = 10_240;
 
 /// The places for connections of clients.
 pub(crate) static CLIENTS: LazyLock<Arc<Semaphore>> =
@@ -27,13 +29,15 @@ pub(crate) static NAMELESS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| places(r
 /// # Errors
 /// If that leaves none for clients; the text is etcd's.
 pub fn raise() -> io::Result<()> {
-    let mut limit = limit()?;
-    limit.rlim_cur = limit.rlim_max;
-    // SAFETY: the structure lives during the call, which only reads it.
-    if unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &limit) } != 0 {
+    let before = limit()?;
+    let set = |rlim_cur| {
+        // SAFETY: the structure lives during the call, which only reads it.
+        unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur, ..before }) == 0 }
+    };
+    if !(set(before.rlim_max) || before.rlim_cur < OPEN_MAX && set(OPEN_MAX)) {
         tracing::warn!(error = %io::Error::last_os_error(), "the limit of open files stays");
     }
-    if self::limit()?.rlim_cur <= RESERVED {
+    if limit()?.rlim_cur <= RESERVED {
         let text = "file descriptor limit of etcd process is too low; please set higher";
         return Err(io::Error::other(text));
     }

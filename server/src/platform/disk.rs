@@ -3,7 +3,8 @@
 //!
 //! Folders have mode 0700 and files 0600, as in etcd (CVE-2020-15113). What [`Disk`] promises to
 //! survive a crash is made durable here: creating or removing a file by syncing the folder, a
-//! file's content by [`File::sync`], which is `fdatasync`. Each folder is locked while it is open,
+//! file's content by [`File::sync`], which is `fdatasync`. On macOS, the standard library makes
+//! both with `F_FULLFSYNC`, which also empties the drive's cache. Each folder is locked while open,
 //! whatever path leads to it, so that two processes never write the same log or state.
 
 use std::fs::{self, DirBuilder, OpenOptions, TryLockError};
