@@ -1,5 +1,7 @@
 //! The native host: runs one node with gRPC and HTTP over TCP, and with files on disk.
 //!
+//! [`embed`] runs members inside another program.
+//!
 //! The modules in the order of a call: [`config`] has the flags, [`server`] starts and stops
 //! everything, `front` reads calls from sockets (`net`, `tls`), `rpc` and `http` translate them for
 //! [`coracle_core::node::Node`], and `platform` provides the node's files and transport.
@@ -10,6 +12,7 @@
 //! core.
 
 pub mod config;
+pub mod embed;
 pub mod server;
 
 mod announcements;
@@ -19,6 +22,7 @@ mod discovery;
 mod front;
 mod http;
 mod net;
+mod ports;
 mod rpc;
 mod secrets;
 mod tls;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use super::MEMBERS;
-use super::ports::Ports;
+use crate::ports::Ports;
 
 const IDENTITY: &str = "demo.json";
 const LOCK: &str = "demo.lock";

@@ -20,8 +20,8 @@ use tokio::net::TcpStream;
 use tokio::time::sleep;
 
 use super::folder::{Folder, Identity, name};
-use super::ports::Ports;
 use super::{CLIENT_PORTS, MEMBERS, POLL, say};
+use crate::ports::Ports;
 
 /// The limit for transferring leadership, writing all data and closing.
 const STOP_LIMIT: Duration = Duration::from_secs(15);

@@ -11,7 +11,6 @@
 mod folder;
 mod front;
 mod members;
-mod ports;
 mod relay;
 
 use std::io::Write;
@@ -27,9 +26,9 @@ use tokio::time::sleep;
 use self::folder::Folder;
 use self::front::Demo;
 use self::members::Members;
-use self::ports::Ports;
 use self::relay::Network;
 use crate::console::page::{self, Page};
+use crate::ports::Ports;
 
 const MEMBERS: usize = 3;
 /// The client ports in etcd's own examples, and the port of the page.

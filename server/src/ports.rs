@@ -1,4 +1,4 @@
-//! Chooses the demo's ports on loopback.
+//! Chooses ports on loopback, for the demo and for embedded members.
 
 use std::io;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
@@ -9,13 +9,13 @@ use std::ops::Range;
 const OTHERS: Range<u16> = 23_000..32_000;
 const ATTEMPTS: usize = 1_000;
 
-/// The ports of one demo. It holds the UDP port of each number, so that another demo does not take
-/// a TCP port that is free until a member has started.
+/// Reserved ports. It holds the UDP port of each number, so that another demo or embedded member
+/// does not take a TCP port that is free until its member has started.
 #[derive(Default)]
-pub(super) struct Ports(Vec<UdpSocket>);
+pub(crate) struct Ports(Vec<UdpSocket>);
 
 impl Ports {
-    pub(super) fn listen_on(&mut self, port: u16) -> io::Result<TcpListener> {
+    pub(crate) fn listen_on(&mut self, port: u16) -> io::Result<TcpListener> {
         let reserved = UdpSocket::bind((Ipv4Addr::LOCALHOST, port))?;
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
         listener.set_nonblocking(true)?;
@@ -24,22 +24,22 @@ impl Ports {
     }
 
     /// Listens on `usual`, or on another port if that is in use.
-    pub(super) fn listen(&mut self, usual: u16) -> io::Result<TcpListener> {
+    pub(crate) fn listen(&mut self, usual: u16) -> io::Result<TcpListener> {
         self.listen_on(usual).or_else(|_| self.listen_anywhere())
     }
 
-    pub(super) fn listen_anywhere(&mut self) -> io::Result<TcpListener> {
+    pub(crate) fn listen_anywhere(&mut self) -> io::Result<TcpListener> {
         let found = (0..ATTEMPTS).find_map(|_| self.listen_on(rand::random_range(OTHERS)).ok());
         found.ok_or_else(|| io::Error::other("127.0.0.1 has no free port"))
     }
 
     /// A port for a member.
-    pub(super) fn reserve(&mut self) -> io::Result<u16> {
+    pub(crate) fn reserve(&mut self) -> io::Result<u16> {
         Ok(self.listen_anywhere()?.local_addr()?.port())
     }
 
     /// Whether all of `ports` are free, and now reserved. Otherwise none is reserved.
-    pub(super) fn reserve_all(&mut self, ports: &[u16]) -> bool {
+    pub(crate) fn reserve_all(&mut self, ports: &[u16]) -> bool {
         let before = self.0.len();
         let are_free = ports.iter().all(|port| self.listen_on(*port).is_ok());
         if !are_free {

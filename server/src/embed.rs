@@ -1,0 +1,226 @@
+//! Runs a member or a cluster inside this process, as etcd's package `embed` does.
+//!
+//! ```
+//! use coracle_server::embed::Cluster;
+//!
+//! let cluster = Cluster::start(3, &[])?;
+//! let endpoints = cluster.endpoints(); // for any client of etcd
+//! assert_eq!(endpoints.len(), 3);
+//! drop(cluster); // stops the members and deletes their data
+//! # Ok::<(), coracle_server::embed::Error>(())
+//! ```
+//!
+//! Members have their own threads, so the caller needs no runtime and may have any. They install no
+//! signal handlers and no logger, and ignore `ETCD_…` variables.
+
+use std::io;
+use std::sync::mpsc;
+use std::thread::{self, JoinHandle};
+
+use tempfile::TempDir;
+use tokio_util::sync::CancellationToken;
+
+use crate::config::{self, Config, ConfigError, Parsed};
+use crate::ports::Ports;
+use crate::server::{ServeError, Server};
+
+/// The most members of a [`Cluster`].
+const MAX_MEMBERS: usize = 15;
+/// The flags that differ between the members of a cluster.
+const OWN_FLAGS: [&str; 9] = [
+    "name",
+    "data-dir",
+    "wal-dir",
+    "listen-client-urls",
+    "advertise-client-urls",
+    "listen-peer-urls",
+    "initial-advertise-peer-urls",
+    "initial-cluster",
+    "config-file",
+];
+
+/// Why a member has not started.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    #[error(transparent)]
+    Flags(#[from] ConfigError),
+    #[error("a cluster has 1 to {MAX_MEMBERS} members, not {0}")]
+    Size(usize),
+    #[error("--{0} differs between members; start each of them with `Member::start` to set it")]
+    OwnFlag(&'static str),
+    #[error(transparent)]
+    Serve(#[from] ServeError),
+    /// There is no port, temporary folder or thread.
+    #[error(transparent)]
+    System(#[from] io::Error),
+}
+
+/// One member. Dropping it stops it.
+pub struct Member {
+    config: Config,
+    running: Option<Running>,
+    /// Both outlive a stop, for a restart.
+    _data: Option<TempDir>,
+    _ports: Ports,
+}
+
+struct Running {
+    stopping: CancellationToken,
+    thread: JoinHandle<()>,
+}
+
+/// Receives the outcome of a start.
+type Started = mpsc::Receiver<Result<(), Error>>;
+
+impl Member {
+    /// Starts a member with the flags of `coracle serve`, and returns when it serves clients.
+    ///
+    /// Unless `flags` set them, it has free ports on 127.0.0.1, and a temporary data directory that
+    /// is deleted when the member is dropped.
+    pub fn start(flags: &[&str]) -> Result<Member, Error> {
+        let mut member = Member::prepare(flags, Ports::default())?;
+        member.restart().map(|()| member)
+    }
+
+    fn prepare(flags: &[&str], mut ports: Ports) -> Result<Member, Error> {
+        let lacks = |names: &[&str]| !names.iter().any(|name| has_flag(flags, name));
+        let mut all = Vec::new();
+        for names in [
+            ["listen-client-urls", "advertise-client-urls"],
+            ["listen-peer-urls", "initial-advertise-peer-urls"],
+        ] {
+            if lacks(&names) {
+                let url = url(ports.reserve()?);
+                all.extend(names.map(|name| format!("--{name}={url}")));
+            }
+        }
+        let data = lacks(&["data-dir"]).then(|| TempDir::with_prefix("coracle-")).transpose()?;
+        all.extend(data.iter().map(|data| format!("--data-dir={}", data.path().display())));
+        all.extend(flags.iter().map(|flag| (*flag).to_owned()));
+        let Parsed::Serve(config) = config::parse(&all, &[])? else {
+            return Err(ConfigError::Usage("--help and --version start nothing".to_owned()).into());
+        };
+        Ok(Member { config: *config, running: None, _data: data, _ports: ports })
+    }
+
+    /// The first URL for clients, such as `http://127.0.0.1:23456`. A restart keeps it.
+    pub fn endpoint(&self) -> &str {
+        self.config.node.advertise_client_urls.first().map_or("", String::as_str)
+    }
+
+    /// False after [`Member::stop`], and after the member has stopped by itself: it was removed, or
+    /// its storage has failed.
+    pub fn is_running(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| !running.thread.is_finished())
+    }
+
+    /// Transfers leadership, makes the state durable, and closes ports and files.
+    pub fn stop(&mut self) {
+        if let Some(Running { stopping, thread }) = self.running.take() {
+            stopping.cancel();
+            // A panic was printed already.
+            _ = thread.join();
+        }
+    }
+
+    /// Stops the member if it runs, and starts it with the same data and ports.
+    pub fn restart(&mut self) -> Result<(), Error> {
+        wait(self.spawn()?)
+    }
+
+    fn spawn(&mut self) -> Result<Started, Error> {
+        self.stop();
+        let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let (config, stopping) = (self.config.clone(), CancellationToken::new());
+        let ((result, started), stop) = (mpsc::channel(), stopping.clone());
+        let run = move || match runtime() {
+            Ok(runtime) => runtime.block_on(serve(config, stop, result)),
+            Err(error) => _ = result.send(Err(error.into())),
+        };
+        let thread = thread::Builder::new().name("coracle".to_owned()).spawn(run)?;
+        self.running = Some(Running { stopping, thread });
+        Ok(started)
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+/// Runs a member until it is stopped. Sending fails only if the start was given up.
+async fn serve(config: Config, stop: CancellationToken, result: mpsc::Sender<Result<(), Error>>) {
+    let server = match stop.run_until_cancelled(Server::start(config)).await {
+        Some(Ok(server)) => server,
+        Some(Err(error)) => return drop(result.send(Err(error.into()))),
+        None => return,
+    };
+    _ = result.send(Ok(()));
+    stop.run_until_cancelled(server.stopped()).await;
+    server.stop().await;
+}
+
+fn wait(started: Started) -> Result<(), Error> {
+    started.recv().map_err(|_| io::Error::other("the member's thread has panicked"))?
+}
+
+/// Members on free ports of 127.0.0.1, with temporary data. Dropping it stops them.
+pub struct Cluster {
+    pub members: Vec<Member>,
+}
+
+impl Cluster {
+    /// Starts `size` members, each with these further flags, and returns when they serve clients.
+    pub fn start(size: usize, flags: &[&str]) -> Result<Cluster, Error> {
+        if !(1..=MAX_MEMBERS).contains(&size) {
+            return Err(Error::Size(size));
+        }
+        if let Some(name) = OWN_FLAGS.into_iter().find(|name| has_flag(flags, name)) {
+            return Err(Error::OwnFlag(name));
+        }
+        let (mut peers, mut initial) = (Vec::new(), Vec::new());
+        for number in 1..=size {
+            let mut ports = Ports::default();
+            let (name, url) = (format!("member-{number}"), url(ports.reserve()?));
+            initial.push(format!("{name}={url}"));
+            peers.push((name, url, ports));
+        }
+        let prepare = |(name, url, ports)| {
+            let own = [
+                format!("--name={name}"),
+                format!("--listen-peer-urls={url}"),
+                format!("--initial-advertise-peer-urls={url}"),
+                format!("--initial-cluster={}", initial.join(",")),
+            ];
+            Member::prepare(&[&own.each_ref().map(String::as_str), flags].concat(), ports)
+        };
+        let mut members = peers.into_iter().map(prepare).collect::<Result<Vec<_>, _>>()?;
+        // A member is ready only after an election, so all must run before the first wait.
+        let started = members.iter_mut().map(Member::spawn).collect::<Result<Vec<_>, _>>()?;
+        started.into_iter().try_for_each(wait).map(|()| Cluster { members })
+    }
+
+    /// The URL for clients of each member, whether it runs or not.
+    pub fn endpoints(&self) -> Vec<String> {
+        self.members.iter().map(|member| member.endpoint().to_owned()).collect()
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        // All at once, so that leadership is not passed from one to the next.
+        let running = self.members.iter().filter_map(|member| member.running.as_ref());
+        running.for_each(|running| running.stopping.cancel());
+    }
+}
+
+fn url(port: u16) -> String {
+    format!("http://127.0.0.1:{port}")
+}
+
+fn has_flag(flags: &[&str], name: &str) -> bool {
+    let names = flags.iter().filter_map(|flag| flag.strip_prefix('-')?.split('=').next());
+    names.map(|given| given.trim_start_matches('-')).any(|given| given == name)
+}

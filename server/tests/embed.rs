@@ -1,0 +1,79 @@
+//! Tests members inside this process.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use coracle_server::embed::{Cluster, Error, Member};
+
+fn post(endpoint: &str, path: &str, json: &str) -> Result<String> {
+    let mut stream = TcpStream::connect(endpoint.trim_start_matches("http://"))?;
+    write!(stream, "POST {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{json}", json.len())?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    ensure!(response.contains(" 200 "), "{response}");
+    Ok(response)
+}
+
+/// Repeats `attempt` until it succeeds, as a client does during an election.
+fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let began = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if began.elapsed() < Duration::from_secs(60) => {}
+            result => return result,
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+fn put(endpoint: &str) -> Result<String> {
+    eventually(|| post(endpoint, "/v3/kv/put", r#"{"key": "YQ==", "value": "b25l"}"#))
+}
+
+fn has_key(endpoint: &str) -> Result<bool> {
+    Ok(eventually(|| post(endpoint, "/v3/kv/range", r#"{"key": "YQ=="}"#))?.contains("b25l"))
+}
+
+/// The threads and open files of this process; both are 0 without `/proc`.
+fn resources() -> [usize; 2] {
+    ["task", "fd"].map(|kind| fs::read_dir(format!("/proc/self/{kind}")).map_or(0, Iterator::count))
+}
+
+/// One test, because it counts the threads of the whole process. It runs inside a runtime, as the
+/// tests of most users do.
+#[tokio::test]
+async fn members_start_restart_and_leave_nothing_behind() -> Result<()> {
+    // tokio opens two sockets for signals once in a process.
+    drop(Member::start(&[])?);
+    let before = resources();
+
+    let mut cluster = Cluster::start(3, &["--quota-backend-bytes=10000000"])?;
+    let endpoints = cluster.endpoints();
+    cluster.members[0].stop();
+    assert!(!cluster.members[0].is_running() && post(&endpoints[0], "/version", "").is_err());
+    put(&endpoints[1])?;
+    cluster.members[0].restart()?;
+    assert!(has_key(&endpoints[0])?);
+    drop(cluster);
+
+    let folder = tempfile::tempdir()?;
+    let flags = ["--data-dir", folder.path().to_str().unwrap()];
+    let member = Member::start(&flags)?;
+    put(member.endpoint())?;
+    assert!(matches!(Member::start(&flags), Err(Error::Serve(_))));
+    drop(member);
+    assert!(has_key(Member::start(&flags)?.endpoint())?);
+    assert!(!has_key(Member::start(&[])?.endpoint())?);
+
+    assert!(matches!(Member::start(&["--unheard-of"]), Err(Error::Flags(_))));
+    assert!(matches!(Cluster::start(0, &[]), Err(Error::Size(0))));
+    assert!(matches!(Cluster::start(3, &flags), Err(Error::OwnFlag("data-dir"))));
+    eventually(|| {
+        let after = resources();
+        ensure!(after[0] <= before[0] && after[1] <= before[1], "{before:?} have become {after:?}");
+        Ok(())
+    })
+}
