@@ -559,8 +559,8 @@ fn free_ports(count: usize) -> Result<Vec<u16>> {
 /// Waits until the member at `address` (`host:port`) accepts another change of the membership.
 ///
 /// etcd answers a change before its Raft counts it as applied, and silently drops a change that
-/// arrives in between (M-2). Its Raft confirms a linearizable read only afterwards. The member must
-/// have a quorum; it may deny the read.
+/// arrives in between (DIFF-M2). Its Raft confirms a linearizable read only afterwards. The member
+/// must have a quorum; it may deny the read.
 pub fn await_last_change(address: &str) -> Result<()> {
     http_request(address, "POST /v3/kv/range", r#"{"key":"AA=="}"#).map(drop)
 }

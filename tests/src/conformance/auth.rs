@@ -6,7 +6,7 @@
 //! token that this server issued to the user.
 //!
 //! Requests that newer releases reject and 3.5.1 does not are left out here. The table in
-//! `tests/auth.rs` tests them with Coracle alone (AUTH-06; U-1 to U-6 of
+//! `tests/auth.rs` tests them with Coracle alone (AUTH-06; DIFF-U1 to DIFF-U6 of
 //! `docs/differences.md`).
 
 use std::collections::BTreeMap;
@@ -125,7 +125,8 @@ impl AuthGenerator {
             _ => self.use_keys(),
         };
         let ask = match ask {
-            // U-2: for callers without a valid token, 3.5.1 reports a missing permission instead.
+            // DIFF-U2: for callers without a valid token, 3.5.1 reports a missing permission
+            // instead.
             Ask::Watch(watch) if asker.is_empty() || asker == "nonsense" => {
                 let WatchCreateRequest { key, range_end, .. } = watch;
                 Ask::Range(RangeRequest { key, range_end, ..Default::default() })
@@ -133,9 +134,9 @@ impl AuthGenerator {
             // 3.5.1 takes a caller without a token for the user without a name, who may read its
             // own entry.
             Ask::UserGet(request) if request.name.is_empty() => Ask::UserList,
-            // U-1: 3.5.1 lets every caller revoke a lease without keys.
+            // DIFF-U1: 3.5.1 lets every caller revoke a lease without keys.
             Ask::LeaseRevoke if asker != "root" => Ask::RoleList,
-            // U-7: 3.5.1 does not list the permission of the role root for all keys.
+            // DIFF-U7: 3.5.1 does not list the permission of the role root for all keys.
             Ask::RoleGet(request) if request.role == "root" => Ask::RoleList,
             ask => ask,
         };
@@ -183,7 +184,7 @@ impl AuthGenerator {
 
     /// Like [`AuthGenerator::range`], but always with the same end for a key. When a user has two
     /// permissions whose ranges begin alike, 3.5.1 replaces only the first and then holds the other
-    /// one twice (U-6).
+    /// one twice (DIFF-U6).
     fn granted_range(&mut self) -> (Bytes, Bytes) {
         let first = self.dice.below(KEYS.len());
         let end = match first % 4 {
@@ -369,7 +370,7 @@ impl TokenHolders {
             let grant = LeaseGrantRequest { id: LEASE, ttl: 9_000 }.encode_to_vec();
             _ = self.send(Protocol::Grpc, "root", "/v3/lease/grant", grant).await?;
         }
-        // U-5: 3.5.1 checks tokens even while authentication is disabled.
+        // DIFF-U5: 3.5.1 checks tokens even while authentication is disabled.
         if matches!(ask, Ask::Disable) {
             self.tokens.clear();
         }
@@ -399,7 +400,8 @@ impl TokenHolders {
             *header = json!({ "revision": header["revision"] });
         }
         if let (Ask::Watch(_), Some(reply)) = (ask, reply.as_object_mut()) {
-            // U-2: for a rejected watcher, 3.5.1 returns the watch id 0 and always the same reason.
+            // DIFF-U2: for a rejected watcher, 3.5.1 returns the watch id 0 and always the same
+            // reason.
             reply.remove("watch_id");
             reply.remove("cancel_reason");
         }

@@ -9,9 +9,9 @@ use super::operation::{Answer, Operation};
 /// The documented response to `operation` on a store at `revision`; `None` if etcd 3.5.1 can be
 /// asked.
 ///
-/// S-1: etcd 3.5.1 does not check sort options, and an unknown sort target crashes it. Newer
-/// releases check first whether the key is empty. W-3: etcd 3.5.1 accepts negative start revisions
-/// of watches.
+/// DIFF-S1: etcd 3.5.1 does not check sort options, and an unknown sort target crashes it. Newer
+/// releases check first whether the key is empty. DIFF-W3: etcd 3.5.1 accepts negative start
+/// revisions of watches.
 pub fn answer(operation: &Operation, revision: i64) -> Option<Answer> {
     let message = match operation {
         Operation::Range(request) if unknown_sort(request) => match request.key.is_empty() {

@@ -120,7 +120,7 @@ impl Everything {
     }
 
     /// A watcher of past revisions with random options. It avoids deletions at the compacted
-    /// revision (W-2) and negative start revisions (W-3).
+    /// revision (DIFF-W2) and negative start revisions (DIFF-W3).
     fn watch_in_json(&mut self, model: &Model) -> Operation {
         let mut request = self.generator.watch_request(model);
         let past = self.dice.between(1, model.revision);

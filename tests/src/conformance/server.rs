@@ -150,7 +150,7 @@ impl Server {
     /// Makes a call, and repeats it if it is a membership change without a response.
     ///
     /// etcd's Raft silently drops a membership change that follows another one too soon, and the
-    /// caller waits in vain (M-2). The generator's changes are all invalid, so repeating them
+    /// caller waits in vain (DIFF-M2). The generator's changes are all invalid, so repeating them
     /// changes nothing.
     async fn call_patiently(&mut self, operation: Operation, protocol: Protocol) -> Result<Answer> {
         let may_be_dropped = matches!(

@@ -52,7 +52,7 @@ struct Watcher {
     compacted: bool,
     /// The number of the tape's entries that were already compared.
     compared: usize,
-    /// Deletions at this revision are not counted (W-2).
+    /// Deletions at this revision are not counted (DIFF-W2).
     ignored_deletions: Option<i64>,
 }
 

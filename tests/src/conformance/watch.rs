@@ -45,7 +45,7 @@ struct Inbox {
     canceled: Option<WatchResponse>,
     /// The last received revision, and whether its response was a fragment that others follow.
     last: Option<(i64, bool)>,
-    /// Deletions at this revision are dropped (W-2 in `docs/differences.md`).
+    /// Deletions at this revision are dropped (DIFF-W2 in `docs/differences.md`).
     ignored_deletions: Option<i64>,
 }
 

@@ -160,7 +160,7 @@ async fn users(connection: &Connection, text: &mut String) -> Result<()> {
     }
     for role in client.role_list(AuthRoleListRequest {}).await?.into_inner().roles {
         write!(text, "role {role}:")?;
-        // U-7: the permission of this role is not stored, and not every release lists it.
+        // DIFF-U7: the permission of this role is not stored, and not every release lists it.
         if role == "root" {
             writeln!(text)?;
             continue;

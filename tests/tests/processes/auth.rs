@@ -330,7 +330,7 @@ async fn signed_in(kind: Kind) -> Result<()> {
             Some(user) => token_of(user, &nameless).await?,
             None => None,
         };
-        // U-5: 3.5.1 takes a caller without a name for a user without permissions.
+        // DIFF-U5: 3.5.1 takes a caller without a name for a user without permissions.
         let is_old_rule = kind == Kind::Etcd && expected == Some(USER_EMPTY);
         let expected = if is_old_rule { Some(DENIED) } else { expected };
         let put = KvClient::new(channel).put(with_token(put(key), token)).await;

@@ -79,8 +79,8 @@ const FREQUENT: [&str; 24] = [
     "watch settle",
     "watch in JSON",
 ];
-/// Among some hundred hashes, etcd 3.5.1 disagrees with itself about one (H-1). More differences
-/// would be Coracle's.
+/// Among some hundred hashes, etcd 3.5.1 disagrees with itself about one (DIFF-H1). More
+/// differences would be Coracle's.
 const HASHES_PER_DIFFERENT_ONE: u64 = 10;
 /// The lowest percentage of operations that must succeed.
 const LEAST_SUCCESS: u64 = 60;

@@ -8,7 +8,7 @@
 //! | `cluster has a downgrade job in progress` | `services.rs` |
 //! | errors of users, roles, tokens and permissions | the tests of authentication |
 //!
-//! `docs/errors.md` lists which test provokes which error (see `provoked.rs`).
+//! `docs/errors.md` names a test for each error.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //!
 //! | variable | effect |
 //! |---|---|
-//! | `UPDATE_TRANSCRIPTS=1` | replays the sessions against etcd and rewrites the files |
+//! | `CORACLE_BLESS=1` | replays the sessions against etcd and rewrites the files |
 //! | `CORACLE_SUBJECT=etcd` | replays them against etcd, to check that they are repeatable |
 //! | `TRANSCRIPT=name` | replays only this one |
 
@@ -63,7 +63,7 @@ fn paths() -> Result<Vec<PathBuf>> {
 
 fn check(path: &Path) -> Result<()> {
     let expected = fs::read_to_string(path).context("reading a transcript")?;
-    if env::var_os("UPDATE_TRANSCRIPTS").is_some() {
+    if env::var_os("CORACLE_BLESS").is_some() {
         let recorded = play(Kind::Etcd, &expected)?;
         return fs::write(path, recorded).context("writing a transcript");
     }

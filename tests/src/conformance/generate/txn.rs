@@ -108,8 +108,8 @@ impl Generator {
         if let Some(fresh) = &mut style.fresh {
             request.key = fresh.pop().unwrap_or(request.key);
         }
-        // T-1: a put with such an option crashes etcd if the same transaction has deleted its key
-        // before.
+        // DIFF-T1: a put with such an option crashes etcd if the same transaction has deleted its
+        // key before.
         let ignore = if style.fresh.is_some() { 4 } else { 0 };
         match self.dice.weighted(&[75, 15, ignore, ignore, 3]) {
             0 => {}

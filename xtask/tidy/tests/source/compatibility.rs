@@ -4,7 +4,7 @@
 //! `tests/requirements.txt` lists the behaviour, and the names of tests contain its labels
 //! (`kv_01_...` covers KV-01). The test fails if the page differs from the generated one, if a
 //! requirement has neither a test nor a reason, or if a label or a named test does not exist.
-//! `UPDATE_COMPATIBILITY=1` writes the page.
+//! `CORACLE_BLESS=1` writes the page.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -37,7 +37,7 @@ impl Requirement {
             (_, _, false) if self.proofs.is_empty() => "not done",
             (_, _, false) => "in part",
             (_, false, true) => "differs",
-            _ => "fulfilled",
+            _ => "tested",
         }
     }
 }
@@ -58,14 +58,14 @@ fn every_requirement_has_a_proof_or_a_reason() -> Result<()> {
 fn the_page_says_what_the_tests_prove() -> Result<()> {
     let page = root().join("docs/compatibility.md");
     let text = render(&requirements()?);
-    if std::env::var_os("UPDATE_COMPATIBILITY").is_some() {
+    if std::env::var_os("CORACLE_BLESS").is_some() {
         fs::write(&page, &text)?;
     }
     let written = fs::read_to_string(&page).context("docs/compatibility.md")?;
     ensure!(
         written == text,
         "docs/compatibility.md is not what requirements and tests say: write it by \
-         `UPDATE_COMPATIBILITY=1 cargo test -p coracle-tidy`"
+         `CORACLE_BLESS=1 cargo test -p coracle-tidy`"
     );
     Ok(())
 }
@@ -195,7 +195,9 @@ fn sources() -> Result<Vec<(String, String)>> {
 fn render(requirements: &[Requirement]) -> String {
     let mut text = String::from(
         "# Compatibility with etcd\n\n\
-         This page lists etcd's behaviour, and the tests that show that Coracle has it.\n\
+         This page lists etcd's behaviour, and the tests that compare Coracle with it.\n\
+         \"Tested\" means that the named tests pass. They may cover only some cases of their \
+         requirement; [differences](differences.md) has all known deviations.\n\
          The labels also occur in comments and in the names of tests.\n\
          A test generates the page from `tests/requirements.txt` and the names of the tests.\n\n",
     );
@@ -203,9 +205,9 @@ fn render(requirements: &[Requirement]) -> String {
     // Writing to a string cannot fail.
     let _ = writeln!(
         text,
-        "{} requirements: {} are fulfilled, {} with a difference, {} in part, {} not.",
+        "{} requirements: {} tested, {} with a difference, {} done in part, {} not done.",
         requirements.len(),
-        count("fulfilled"),
+        count("tested"),
         count("differs"),
         count("in part"),
         count("not done"),

@@ -3,6 +3,7 @@
 
 mod compatibility;
 mod flags_page;
+mod licenses;
 mod provoked;
 mod tidy;
 

@@ -1,0 +1,59 @@
+//! Checks that the licence of each dependency lets Coracle be distributed under Apache-2.0.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use spdx::{Expression, ParseMode};
+
+use crate::root;
+
+/// Permissive licences. A crate with several may be used if one choice has only these.
+const ALLOWED: [&str; 11] = [
+    "0BSD",
+    "Apache-2.0",
+    "BSD-2-Clause",
+    "BSD-3-Clause",
+    "BSL-1.0",
+    "CC0-1.0",
+    "ISC",
+    "MIT",
+    "MIT-0",
+    "Unicode-3.0",
+    "Zlib",
+];
+/// The crates that are distributed, and their targets.
+const PRODUCTS: [(&str, &str); 3] = [
+    ("coracle-server", "x86_64-unknown-linux-musl"),
+    ("coracle-web", "wasm32-unknown-unknown"),
+    ("coracle-edge", "wasm32-unknown-unknown"),
+];
+
+fn is_allowed(license: &str) -> bool {
+    Expression::parse_mode(license, ParseMode::LAX).is_ok_and(|expression| {
+        expression.evaluate(|part| part.license.id().is_some_and(|id| ALLOWED.contains(&id.name)))
+    })
+}
+
+#[test]
+fn all_dependencies_have_permissive_licenses() -> Result<()> {
+    let mut refused = BTreeSet::new();
+    for (package, target) in PRODUCTS {
+        let mut tree = Command::new(env!("CARGO"));
+        tree.current_dir(root()).args(["tree", "--locked", "--edges=normal", "--prefix=none"]);
+        let output = tree.args(["--format={l}|{p}", "-p", package, "--target", target]).output()?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let listed = String::from_utf8(output.stdout)?;
+        ensure!(listed.lines().count() > 50, "cargo lists too few crates:\n{listed}");
+        let is_refused = |line: &&str| !is_allowed(line.split('|').next().unwrap_or_default());
+        refused.extend(listed.lines().filter(is_refused).map(str::to_owned));
+    }
+    ensure!(refused.is_empty(), "these licences are not in ALLOWED: {refused:#?}");
+    Ok(())
+}
+
+#[test]
+fn a_license_that_must_be_accepted_too_counts() {
+    assert!(is_allowed("MIT/Apache-2.0") && is_allowed("ISC AND (GPL-3.0-only OR MIT)"));
+    assert!(!is_allowed("MIT AND GPL-3.0-only") && !is_allowed(""));
+}
