@@ -31,5 +31,5 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
-      - run: cargo check --locked -p xtask
+      - run: cargo check --locked -p coracle-xtask
       - run: cargo test --locked --test embed --test version
