@@ -201,7 +201,9 @@ impl Geometry {
 
     /// The box of a node with its crown and labels, around its centre.
     fn body(&self) -> Rect {
-        let (above, below) = if self.is_crowded { (22.0, 28.0) } else { (32.0, 42.0) };
+        let above = if self.is_crowded { 22.0 } else { 32.0 };
+        // A real member can have a problem below its name.
+        let below = if self.is_crowded && !self.plan.is_live { 28.0 } else { 42.0 };
         let half =
             (self.radius + 10.0).max(if self.plan.is_live { NAME_WIDTH / 2.0 } else { 32.0 });
         let height = 2.0 * self.radius + above + below;

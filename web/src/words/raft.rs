@@ -122,7 +122,13 @@ pub(crate) fn call(call: &Call, is_running: bool) -> [String; 3] {
 
 /// The label of a link that is slow or loses messages.
 pub(crate) fn link(delay_us: u32, loss_ppm: u32) -> Option<String> {
-    let delay = (delay_us >= 50_000).then(|| format!("{} ms", delay_us / 1000));
+    let delay = match delay_us {
+        ..50_000 => None,
+        2_000_000.. if delay_us.is_multiple_of(1_000_000) => {
+            Some(format!("{} s", delay_us / 1_000_000))
+        }
+        _ => Some(format!("{} ms", delay_us / 1000)),
+    };
     let loss = (loss_ppm >= 10_000).then(|| format!("{} % lost", loss_ppm / 10_000));
     delay.into_iter().chain(loss).reduce(|delay, loss| format!("{delay}, {loss}"))
 }
