@@ -8,7 +8,6 @@ pub mod api;
 pub mod apply;
 pub mod auth;
 pub mod backend;
-pub mod bugs;
 pub mod cluster;
 pub mod error;
 pub mod humanize;

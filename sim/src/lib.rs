@@ -17,8 +17,6 @@
 
 #![forbid(unsafe_code)]
 
-#[cfg(feature = "bugs")]
-pub mod bugs;
 pub mod check;
 pub mod cluster;
 pub mod commands;

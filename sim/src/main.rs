@@ -54,15 +54,9 @@ struct Options {
     /// The folder for traces and experiments.
     #[arg(long, default_value = "target/sim-failures")]
     folder: PathBuf,
-    /// Runs with this deliberate bug.
-    #[cfg(feature = "bugs")]
+    /// Starts no seed after a failure, and neither shrinks nor writes it.
     #[arg(long)]
-    bug: Option<String>,
-    /// Runs seeds with each deliberate bug until one detects it, and updates the table in
-    /// docs/testing.md.
-    #[cfg(feature = "bugs")]
-    #[arg(long)]
-    bugs: bool,
+    until_failure: bool,
 }
 
 impl Options {
@@ -86,35 +80,6 @@ struct Progress {
 
 fn main() -> ExitCode {
     let options = Options::parse();
-    #[cfg(feature = "bugs")]
-    match prepare_bugs(&options) {
-        Ok(None) => {}
-        Ok(Some(code)) => return code,
-        Err(text) => {
-            eprintln!("error: {text}");
-            return ExitCode::FAILURE;
-        }
-    }
-    run_seeds(&options)
-}
-
-/// Switches on the bug of `--bug`, or runs `--bugs`.
-#[cfg(feature = "bugs")]
-fn prepare_bugs(options: &Options) -> Result<Option<ExitCode>, String> {
-    use coracle_sim::bugs::{find_all, switch_on_by_name};
-    if let Some(name) = &options.bug {
-        switch_on_by_name(name)?;
-    }
-    if !options.bugs {
-        return Ok(None);
-    }
-    let page = std::path::Path::new("docs/testing.md");
-    let (all, missed) = find_all(options.jobs(), options.seeds, options.bug.as_deref(), page)?;
-    println!("{all} bugs were searched for, and {missed} were not detected.");
-    Ok(Some(if missed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }))
-}
-
-fn run_seeds(options: &Options) -> ExitCode {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     let first = options.seed.unwrap_or_else(|| now.unwrap_or_default().as_secs() * 1_000);
     let seeds = options.seeds();
@@ -124,10 +89,11 @@ fn run_seeds(options: &Options) -> ExitCode {
     let start = Instant::now();
     std::thread::scope(|scope| {
         for _ in 0..jobs {
-            scope.spawn(|| work(options, first, &progress));
+            scope.spawn(|| work(&options, first, &progress));
         }
     });
     let (failed, took) = (progress.failed.load(Ordering::Relaxed), start.elapsed());
+    let seeds = seeds.min(progress.next.load(Ordering::Relaxed));
     let rate = seeds as f64 / took.max(Duration::from_millis(1)).as_secs_f64();
     println!(
         "{seeds} seeds ran, from {first} on, in {:.0} s, {rate:.1} a second: {failed} violations.",
@@ -140,7 +106,7 @@ fn run_seeds(options: &Options) -> ExitCode {
 }
 
 fn work(options: &Options, first: u64, progress: &Progress) {
-    loop {
+    while !options.until_failure || progress.failed.load(Ordering::Relaxed) == 0 {
         let place = progress.next.fetch_add(1, Ordering::Relaxed);
         if place >= options.seeds() {
             return;
@@ -153,7 +119,7 @@ fn work(options: &Options, first: u64, progress: &Progress) {
         if !outcome.violations.is_empty() {
             let number = progress.failed.fetch_add(1, Ordering::Relaxed);
             let _one = progress.printing.lock().unwrap_or_else(PoisonError::into_inner);
-            tell(options, &plan, &outcome, number < TOLD);
+            tell(options, &plan, &outcome, number < TOLD && !options.until_failure);
         } else if options.write {
             let _one = progress.printing.lock().unwrap_or_else(PoisonError::into_inner);
             write(options, &plan);
@@ -164,6 +130,7 @@ fn work(options: &Options, first: u64, progress: &Progress) {
 /// Prints which property a run broke, how to reproduce it, and which faults cause it.
 fn tell(options: &Options, plan: &Plan, outcome: &Outcome, in_full: bool) {
     let first = &outcome.violations[0];
+    // `cargo xtask sim --bugs` reads this line.
     println!("\nSeed {} breaks {first}", plan.seed);
     let nodes = options.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
     println!("  cargo xtask sim --seed {} --minutes {}{nodes}", plan.seed, options.minutes);

@@ -1,10 +1,11 @@
 //! `cargo xtask sim`: tests whole clusters with faults from a seed.
 //!
-//! This builds the simulator `coracle-sim` (`sim/`) and runs it with the given options. With
-//! deliberate bugs, it is built into a separate folder, because no other build may contain them.
+//! This builds the simulator `coracle-sim` (`sim/`) and runs it with the given options.
+
+mod bugs;
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -44,8 +45,8 @@ pub(crate) struct Options {
     /// Run with a deliberate bug; docs/testing.md lists their names.
     #[arg(long)]
     bug: Option<String>,
-    /// Search for each deliberate bug, or for that of --bug, and write into docs/testing.md how
-    /// many seeds were needed.
+    /// Search for each deliberate bug, or for that of --bug, in --seeds seeds [default: 500], and
+    /// write the score into docs/testing.md.
     #[arg(long, conflicts_with = "seed")]
     bugs: bool,
 }
@@ -53,7 +54,13 @@ pub(crate) struct Options {
 /// Builds the simulator and runs it. The simulator has already printed why it failed, so the error
 /// contains nothing more.
 pub(crate) fn sim(options: &Options) -> Result<()> {
-    let mut command = Command::new(build(options.bugs || options.bug.is_some())?);
+    if options.bugs {
+        return bugs::score(options);
+    }
+    let mut command = match &options.bug {
+        Some(name) => bugs::simulator_with(name)?,
+        None => Command::new(build(paths::root(), &paths::target())?),
+    };
     command.current_dir(paths::root());
     let mut add = |name: &str, value: Option<String>| {
         if let Some(value) = value {
@@ -65,10 +72,8 @@ pub(crate) fn sim(options: &Options) -> Result<()> {
     add("--minutes", options.minutes.map(|minutes| minutes.to_string()));
     add("--nodes", options.nodes.map(|nodes| nodes.to_string()));
     add("--jobs", options.jobs.map(|jobs| jobs.to_string()));
-    add("--bug", options.bug.clone());
     command.args(options.no_shrink.then_some("--no-shrink"));
     command.args(options.write.then_some("--write"));
-    command.args(options.bugs.then_some("--bugs"));
     let status = command.status().context("the simulator does not start")?;
     match status.success() {
         true => Ok(()),
@@ -130,14 +135,10 @@ pub(crate) fn compare_with_wasm() -> Result<()> {
     Ok(())
 }
 
-fn build(with_bugs: bool) -> Result<PathBuf> {
+/// Builds the simulator of the workspace in `source`, and returns the program's path.
+fn build(source: &Path, target: &Path) -> Result<PathBuf> {
     let mut command = cargo();
-    command.args(["build", "--package", "coracle-sim", "--profile", PROFILE]);
-    let mut target = paths::target();
-    if with_bugs {
-        target = target.join("sim-bugs");
-        command.args(["--features", "bugs", "--target-dir"]).arg(&target);
-    }
-    run(&mut command)?;
+    command.current_dir(source).args(["build", "--package", "coracle-sim", "--profile", PROFILE]);
+    run(command.arg("--target-dir").arg(target))?;
     Ok(target.join(PROFILE).join("coracle-sim"))
 }

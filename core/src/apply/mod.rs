@@ -44,7 +44,6 @@ use crate::api::etcdserverpb::AlarmType;
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::auth::{AuthStore, Identity, LoadedAuth};
 use crate::backend::Backend;
-use crate::bugs::{Bug, is_on};
 use crate::cluster::{Alarms, ClusterVersion, Members, NoVersion};
 use crate::error::{Answer, Code, Error, Fatal};
 use crate::lease::Lessor;
@@ -153,9 +152,7 @@ impl Applier {
             restored.adopt()
         });
         replaced.remove()?;
-        if !is_on(Bug::LostLeases) {
-            self.lessor.restore(leases, attachments);
-        }
+        self.lessor.restore(leases, attachments);
         self.members.reload()?;
         self.alarms.reload()?;
         self.version.reload()?;

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use super::context::ApplyContext;
 use super::header;
 use crate::api::etcdserverpb::{PutRequest, PutResponse};
-use crate::bugs::{Bug, is_on};
 use crate::error::{Answer, Error};
 use crate::mvcc::{Committed, WriteTxn};
 
@@ -48,7 +47,7 @@ pub(super) fn put_in(
     }
     let old_lease = txn.put(request.key.clone(), value, lease);
     if old_lease != lease {
-        if old_lease != 0 && !is_on(Bug::KeptLease) {
+        if old_lease != 0 {
             context.leases.detach(old_lease, &request.key);
         }
         if lease != 0 {

@@ -21,7 +21,6 @@ use crate::api::etcdserverpb::{
     TxnResponse,
 };
 use crate::api::mvccpb::KeyValue;
-use crate::bugs::{Bug, is_on};
 use crate::error::{Answer, Error, Fatal};
 use crate::key_range::{KeyRange, KeySet};
 use crate::mvcc::{Committed, Store, View, WriteTxn};
@@ -160,7 +159,6 @@ fn compares(compare: &Compare, kv: &KeyValue) -> bool {
             TargetUnion::CreateRevision(revision) => Some(*revision),
             _ => None,
         })),
-        Ok(CompareTarget::Mod) if is_on(Bug::IgnoredGuard) => Ordering::Equal,
         Ok(CompareTarget::Mod) => kv.mod_revision.cmp(&number(|union| match union {
             TargetUnion::ModRevision(revision) => Some(*revision),
             _ => None,

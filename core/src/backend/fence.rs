@@ -4,7 +4,6 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
-use crate::bugs::{Bug, is_on};
 use crate::platform::{Disk, File};
 
 /// A disk whose files no longer change after [`FencedDisk::fence_off`], even through open files.
@@ -112,9 +111,6 @@ impl File for FencedFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        if is_on(Bug::UnsyncedState) {
-            return Ok(());
-        }
         self.fence.pass(|| self.file.sync())
     }
 }

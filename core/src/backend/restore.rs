@@ -9,7 +9,6 @@ use super::database::Database;
 use super::layer::Layer;
 use super::snapshot::{END, FRAME_HEADER, RECORD_HEADER};
 use super::{BackendOptions, Bucket, Entries, files, own};
-use crate::bugs::{Bug, is_on};
 use crate::error::Fatal;
 use crate::limits::{MAX_REQUEST_BYTES, PEER_SNAPSHOT_CHUNK_BYTES};
 use crate::platform::Disk;
@@ -123,7 +122,7 @@ impl Restorer {
             };
             let (key, value) = (payload.split_to(key), payload.split_to(value));
             self.records += 1;
-            if !own::is_own(bucket, &key) || is_on(Bug::LeadersIdentity) {
+            if !own::is_own(bucket, &key) {
                 self.record(bucket, key, value)?;
             }
         }
@@ -158,8 +157,7 @@ impl Restorer {
         if !self.ended || !self.partial.is_empty() {
             return Err(damaged("it ended early"));
         }
-        let own = if is_on(Bug::LeadersIdentity) { Vec::new() } else { take(&mut self.own) };
-        for (key, value) in own {
+        for (key, value) in take(&mut self.own) {
             self.record(Bucket::Meta, key, value)?;
         }
         self.complete()
@@ -170,9 +168,6 @@ impl Restorer {
             return Err(Fatal::Invariant("a restorer finishes once".into()));
         };
         let number = self.number;
-        if is_on(Bug::EarlyComplete) {
-            files::mark_complete(&*self.disk, number)?;
-        }
         // This commit also makes the staged ones durable.
         let committed = database.commit_packed(&self.layer)?;
         drop(database);

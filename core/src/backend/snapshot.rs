@@ -12,7 +12,6 @@ use bytes::Bytes;
 
 use super::database::Database;
 use super::{Bucket, Contents, Entries, Locator, Stored, Visit, own};
-use crate::bugs::{Bug, is_on};
 use crate::error::Fatal;
 use crate::limits::PEER_SNAPSHOT_CHUNK_BYTES;
 
@@ -154,7 +153,6 @@ impl Iterator for Chunks {
                     false => value,
                     true => match self.receiver.iter().find(|(own, _)| *own == key) {
                         Some((_, value)) => value.clone(),
-                        None if is_on(Bug::LeadersIdentity) => value,
                         None => continue,
                     },
                 };

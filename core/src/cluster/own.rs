@@ -5,7 +5,6 @@ use bytes::Bytes;
 use super::Members;
 use crate::api::etcdserverpb::Member;
 use crate::backend::{Backend, Bucket, Contents, own};
-use crate::bugs::{Bug, is_on};
 use crate::error::{Fatal, hex};
 
 /// The IDs of this member and its cluster.
@@ -57,8 +56,7 @@ pub enum Verdict {
 /// because either may have changed since the last start. The only member of a cluster always
 /// matches.
 pub fn judge(member_id: u64, members: &Members, name: &str, peer_urls: &[String]) -> Verdict {
-    let stored = members.get(member_id).filter(|_| !is_on(Bug::LeadersIdentity));
-    let Some(stored) = stored else { return Verdict::Right };
+    let Some(stored) = members.get(member_id) else { return Verdict::Right };
     let others: Vec<Member> =
         members.list().into_iter().filter(|member| member.id != member_id).collect();
     let mut peer_urls = peer_urls.to_vec();

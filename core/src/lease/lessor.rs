@@ -12,7 +12,6 @@ use super::clock::Clock;
 use super::renewals::{Renewals, Renewed};
 use crate::api::coraclepb::LeaseRecord;
 use crate::api::etcdserverpb::LeaseCheckpoint;
-use crate::bugs::{Bug, is_on};
 use crate::error::Error;
 use crate::limits::MAX_LEASE_TTL;
 
@@ -109,7 +108,7 @@ impl Lessor {
         attachments: impl IntoIterator<Item = (i64, Bytes)>,
     ) -> Lessor {
         let lessor = Lessor::default();
-        lessor.restore(records, attachments.into_iter().filter(|_| !is_on(Bug::LostAttachments)));
+        lessor.restore(records, attachments);
         lessor
     }
 
@@ -257,11 +256,8 @@ impl Lessor {
     /// plus `extend` (one election timeout), because it could not be renewed without a leader.
     pub fn promote(&self, now: Duration, extend: Duration) {
         let mut state = self.lock();
-        let left = |lease: &Lease| match is_on(Bug::ShortLease) {
-            true => lease.left() / 2,
-            false => lease.left().saturating_add(extend),
-        };
-        let left = state.leases.iter().map(|(&id, lease)| (id, left(lease)));
+        let left =
+            state.leases.iter().map(|(&id, lease)| (id, lease.left().saturating_add(extend)));
         state.clock = Some(Clock::promoted(now, left));
         state.clocks += 1;
         state.unclocked.clear();
@@ -301,12 +297,10 @@ impl Lessor {
         let State { leases, clock, checkpointing, unstored, renewals, .. } = &mut *state;
         let Some(clock) = clock else { return Renewal::NotPrimary };
         let Some(lease) = leases.get(&id) else { return Renewal::NotFound };
-        let has_ended = clock.deadline(id).is_some_and(|deadline| deadline <= now);
-        if has_ended && !is_on(Bug::RevivedLease) {
+        if clock.deadline(id).is_some_and(|deadline| deadline <= now) {
             return Renewal::Expired;
         }
-        let ttl = if is_on(Bug::LongLease) { lease.ttl * 2 } else { lease.ttl };
-        clock.set(id, now, now.saturating_add(seconds(ttl)));
+        clock.set(id, now, now.saturating_add(seconds(lease.ttl)));
         unstored.as_mut().map(|unstored| unstored.insert(id));
         renewals.iter_mut().for_each(|renewals| renewals.renew(id));
         let clear_checkpoint = lease.remaining_ttl > 0 || checkpointing.contains(&id);

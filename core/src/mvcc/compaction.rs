@@ -17,7 +17,6 @@ use super::index::CompactFrom;
 use super::revision::Revision;
 use super::store::{NEVER_COMPACTED, Store, change_of};
 use crate::backend::{Backend, Bucket, Contents};
-use crate::bugs::{Bug, is_on};
 use crate::error::{Error, Fatal};
 use crate::limits::{COMPACTION_BATCH, RANGE_SLICE_KEYS};
 
@@ -80,9 +79,7 @@ impl Store {
         if revision > self.current_revision() {
             return Err(Error::FutureRev);
         }
-        if !is_on(Bug::ForgottenCompaction) {
-            self.record(SCHEDULED_COMPACTION, revision);
-        }
+        self.record(SCHEDULED_COMPACTION, revision);
         let mut compaction = self.compaction.lock().unwrap_or_else(PoisonError::into_inner);
         self.compacted.store(revision, Ordering::Release);
         match compaction.as_mut() {

@@ -8,7 +8,6 @@ use std::ops::Range;
 
 use super::revision::{Revision, SubAndKind};
 use crate::api::mvccpb::KeyValue;
-use crate::bugs::{Bug, is_on};
 
 /// The changes of one key since the last compaction; never empty.
 ///
@@ -152,10 +151,6 @@ impl KeyIndex {
             Some((_, generation)) => {
                 Generation { version: generation.version + 1, lease, ..generation }
             }
-            None if is_on(Bug::KeptVersion) => {
-                let puts = before.map_or(0, |key| key.older().len() as i64);
-                Generation { created: main, version: puts + 1, lease }
-            }
             None => Generation { created: main, version: 1, lease },
         }
     }
@@ -188,8 +183,7 @@ impl KeyIndex {
         limit: usize,
         dropped: &mut Vec<Revision>,
     ) -> Compacted {
-        let before = if is_on(Bug::LostDeletion) { revision + 1 } else { revision };
-        let forgotten = |change: Revision| change.is_tombstone() && change.main < before;
+        let forgotten = |change: Revision| change.is_tombstone() && change.main < revision;
         let older = self.older();
         if self.newest_main <= revision {
             let count = older.len();
@@ -207,8 +201,7 @@ impl KeyIndex {
         let Some(last) = up_to.checked_sub(1) else {
             return Compacted::Fully;
         };
-        let is_needless = forgotten(older[last]) || is_on(Bug::CompactionOfLive);
-        let count = if is_needless { up_to } else { last };
+        let count = if forgotten(older[last]) { up_to } else { last };
         self.forget(count.min(limit), dropped);
         if count > limit { Compacted::Partly } else { Compacted::Fully }
     }

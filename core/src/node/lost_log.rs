@@ -8,7 +8,6 @@
 use super::Node;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::append_entries_response::Kind;
-use crate::bugs::{Bug, is_on};
 use crate::platform::Platform;
 
 impl<P: Platform> Node<P> {
@@ -25,9 +24,8 @@ impl<P: Platform> Node<P> {
     ) -> Result<pb::AppendEntriesResponse, String> {
         let acknowledged = message.prev_log_id.filter(|_| message.entries.is_empty());
         let answer = self.consensus.append_entries(message).await?;
-        let goes_on = is_on(Bug::FrozenMember) || is_on(Bug::RepeatedRefusals);
         match acknowledged {
-            Some(entry) if answer.kind() == Kind::Conflict && !goes_on => {
+            Some(entry) if answer.kind() == Kind::Conflict => {
                 tracing::warn!("leader {leader:x} has an acknowledgement of entry {}", entry.index);
                 let fatal = self.log.lacks(entry).await;
                 if self.shared.applied.get() >= entry.index {

@@ -32,7 +32,6 @@ use futures_util::future::{Either, select};
 use super::Node;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::apply::Outcome;
-use crate::bugs::{Bug, is_on};
 use crate::limits::MAX_QUEUED_MEMBER_CHANGES;
 use crate::notify::Notify;
 use crate::platform::Platform;
@@ -160,7 +159,7 @@ impl<P: Platform> Node<P> {
         let changes_voters = match change {
             _ if self.forgetting.load(Ordering::Acquire) => false,
             MemberChange::Voter(id) => voters.insert(id),
-            MemberChange::Remove(id) => !is_on(Bug::UnfinishedRemoval) && voters.remove(&id),
+            MemberChange::Remove(id) => voters.remove(&id),
             MemberChange::Learner => false,
         };
         if !changes_voters || voters.is_empty() {
@@ -222,10 +221,7 @@ impl<P: Platform> Node<P> {
         // A member that has joined knows first members that the log has not recorded yet.
         listed.extend(in_raft.iter().filter_map(|id| self.members.get(*id)));
         let voters = listed.iter().filter(|member| !member.is_learner);
-        let mut voters: BTreeSet<u64> = voters.map(|member| member.id).collect();
-        if is_on(Bug::UnfinishedRemoval) {
-            voters.extend(&status.voters);
-        }
+        let voters: BTreeSet<u64> = voters.map(|member| member.id).collect();
         // After `--force-new-cluster`, the table still has the lost members.
         if self.forgetting.load(Ordering::Acquire) || voters.is_empty() {
             return (status.voters.clone(), in_raft);

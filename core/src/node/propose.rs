@@ -17,7 +17,6 @@ use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::api::coraclepb::{Command, Propose, ProposeResponse, ProposeResult, Status};
 use crate::apply::{self, Outcome, Reply};
 use crate::auth::Identity;
-use crate::bugs::{Bug, is_on};
 use crate::error::{Code, Error};
 use crate::limits;
 use crate::platform::{Platform, TransportError};
@@ -63,9 +62,6 @@ impl<P: Platform> Node<P> {
     /// Raft receives the request. It is tried once and not forwarded, because it follows from what
     /// only the leader of that term knows.
     pub(super) async fn propose_as_leader(&self, term: u64, request: CommandRequest) -> Outcome {
-        if is_on(Bug::ExpireAlone) {
-            return self.propose(&Identity::Internal, request).await;
-        }
         let encoded = self.encode(self.next_command_id(), &Identity::Internal, request)?;
         let proposed = async {
             // Like a client's write, it waits for the end of a change of the voters.
@@ -171,11 +167,7 @@ impl<P: Platform> Node<P> {
         let applied_here = self.shared.forwarded.register(id);
         let forgotten = ForgetOnDrop { node: self, id };
         let message = PeerMessage::Propose(Propose { commands: vec![command] });
-        let patience = match is_on(Bug::ForwardAgain) {
-            true => self.config.election_timeout,
-            false => self.request_timeout(),
-        };
-        let attempt = match self.call_peer(leader, message, patience).await {
+        let attempt = match self.call_peer(leader, message, self.request_timeout()).await {
             Ok(PeerAnswer::Propose(answer)) => match answer.results.into_iter().next() {
                 Some(ProposeResult { error: None, .. }) => None,
                 Some(ProposeResult { error: Some(status), .. }) => refusal(status),
@@ -185,7 +177,6 @@ impl<P: Platform> Node<P> {
             Err(TransportError::Unreachable(_)) | Err(TransportError::Refused(_)) => {
                 Some(Attempt::Refused)
             }
-            Err(_) if is_on(Bug::ForwardAgain) => Some(Attempt::Refused),
             // The leader may have appended the command: wait, within the deadline, until it is
             // applied here.
             Ok(_) | Err(TransportError::Timeout(_)) | Err(TransportError::Broken(_)) => None,

@@ -11,7 +11,6 @@ use super::Node;
 use crate::api::coraclepb::ReadIndex;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
-use crate::bugs::{Bug, is_on};
 use crate::error::Error;
 use crate::humanize::humanize_duration;
 use crate::notify::Notify;
@@ -135,14 +134,11 @@ impl<P: Platform> Node<P> {
                     "timed out waiting for read index response (local node might have slow network)"
                 );
             }
-            if is_on(Bug::LateReader) {
-                batch.extend(self.read_index.take());
-            }
             let Ok(index) = result else {
                 tell(batch, &result);
                 continue;
             };
-            if self.shared.applied.get() >= index || is_on(Bug::ReadBeforeApply) {
+            if self.shared.applied.get() >= index {
                 self.consensus.note_confirmed();
                 tell(batch, &result);
                 continue;
@@ -209,9 +205,6 @@ impl<P: Platform> Node<P> {
 
     /// Answers a follower's question for a linearizable read.
     pub(super) async fn handle_read_index(&self) -> Result<u64, Error> {
-        if is_on(Bug::ReadOfFormerLeader) {
-            return Ok(self.consensus.committed());
-        }
         match self.consensus.read_index(self.config.lease_reads).await {
             Ok(index) => Ok(index),
             Err(ProposeError::NotAccepted | ProposeError::Unknown) => Err(Error::NotLeader),

@@ -39,7 +39,6 @@ use crate::api::coraclepb as pb;
 use crate::api::coraclepb::append_entries_response::Kind;
 use crate::apply::Outcome;
 use crate::backend::Restorer;
-use crate::bugs::{Bug, is_on};
 use crate::trace::{self, Event, Note};
 
 /// Why a proposal has no outcome.
@@ -167,9 +166,6 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// of a leader's lease, by this member's clock. This is linearizable only if the clocks of all
     /// members run at the same speed, and this process is not paused before the read.
     pub async fn read_index(&self, by_lease: bool) -> Result<u64, ProposeError> {
-        if is_on(Bug::ReadAlone) && self.status().is_leader {
-            return Ok(self.committed());
-        }
         if self.network.followers.has_resigned(self.term()) {
             return Err(ProposeError::NotAccepted);
         }

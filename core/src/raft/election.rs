@@ -23,7 +23,6 @@ use openraft::{AsyncRuntime, ServerState};
 use super::consensus::Consensus;
 use super::options::ConsensusOptions;
 use super::types::{NO_MEMBER, TypeConfig};
-use crate::bugs::{Bug, is_on};
 use crate::meters::Meters;
 use crate::trace::{Event, Trace};
 
@@ -135,9 +134,6 @@ fn soon(election_timeout: Duration) -> Range<Duration> {
 
 /// A duration in `range`, in whole milliseconds, chosen by a random number.
 fn draw(range: Range<Duration>, random: u64) -> Duration {
-    if is_on(Bug::EqualTimers) {
-        return range.start;
-    }
     let width = u64::try_from((range.end - range.start).as_millis()).unwrap_or(u64::MAX);
     range.start + Duration::from_millis(random % width.max(1))
 }

@@ -55,7 +55,6 @@ use openraft::{OptionalSend, RaftLogReader};
 use super::only_voter::OnlyVoter;
 use super::types::{AsyncRuntime, Entry, LeaderId, LogId, NO_MEMBER, TypeConfig, Vote};
 use crate::backend::Backend;
-use crate::bugs::{Bug, is_on};
 use crate::error::Fatal;
 use crate::platform::{Disk, Worker};
 use crate::trace::{Event, Trace};
@@ -421,18 +420,11 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStore<R> {
                 committed: vote.committed,
             });
         }
-        if is_on(Bug::ForgottenVote) {
-            lock(&self.shared.state).vote = Some(vote);
-            return Ok(());
-        }
-        let change = |state: &mut State<R>| {
+        self.submit_and_wait(|state| {
             state.vote = Some(vote);
             Ok(Request::Vote(vote))
-        };
-        if is_on(Bug::EarlyVote) {
-            return self.submit(IOFlushed::noop(), change);
-        }
-        self.submit_and_wait(change).await
+        })
+        .await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
@@ -464,10 +456,6 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStore<R> {
                 term: last.log_id.leader_id.term,
             });
             self.tell_appended(&entries);
-        }
-        if is_on(Bug::EarlyAck) {
-            callback.io_completed(Ok(()));
-            return self.submit(IOFlushed::noop(), |state| state.append(entries));
         }
         self.submit(callback, |state| state.append(entries))
     }

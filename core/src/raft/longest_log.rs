@@ -21,7 +21,6 @@ use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::etcdserverpb::Member;
-use crate::bugs::{Bug, is_on};
 use crate::platform::{PeerTarget, TransportError};
 
 /// For how many election timeouts this member refuses candidates in favour of a longer log.
@@ -136,9 +135,6 @@ impl NetworkFactory {
     /// Whether this member may help the sender of `request`, which may be itself, to become leader.
     pub(super) async fn may_elect<R: AsyncRuntime>(&self, request: &pb::VoteRequest) -> bool {
         let candidate = request.vote.map_or(0, |vote| vote.node_id);
-        if is_on(Bug::AnyElection) {
-            return true;
-        }
         // The candidate cannot wait longer than an election timeout.
         for _ in 0..LOOKS / 4 {
             if self.is_whole() || request.leadership_transfer {

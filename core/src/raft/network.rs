@@ -42,7 +42,6 @@ use crate::api::coraclepb as pb;
 use crate::api::coraclepb::append_entries_response::Kind;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
-use crate::bugs::{Bug, is_on};
 use crate::cluster::{MemberIdentity, Members};
 use crate::humanize::humanize_bytes;
 use crate::meters::Meters;
@@ -177,21 +176,12 @@ impl Network {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
         let heartbeat = rpc.entries.is_empty();
-        let mut leader_commit = rpc.leader_commit;
-        if is_on(Bug::CommitWhatIsSent) {
-            leader_commit = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
-        }
-        if is_on(Bug::CommitOldTerms) {
-            let known = rpc.entries.iter().map(|entry| entry.log_id).chain(rpc.prev_log_id);
-            let older = known.filter(|id| id.leader_id.term < rpc.vote.leader_id.term).max();
-            leader_commit = leader_commit.max(older);
-        }
-        self.factory.only_voter.tell(leader_commit.map_or(0, |commit| commit.index));
+        self.factory.only_voter.tell(rpc.leader_commit.map_or(0, |commit| commit.index));
         let request = Request::AppendEntries(pb::AppendEntries {
             vote: Some(rpc.vote.into()),
             prev_log_id: rpc.prev_log_id.map(Into::into),
             entries: rpc.entries.into_iter().map(Into::into).collect(),
-            leader_commit: leader_commit.map(Into::into),
+            leader_commit: rpc.leader_commit.map(Into::into),
             quorum_silence_millis: self.factory.followers.quorum_silence.load(Ordering::Relaxed),
             call_back: self.factory.followers.call_back.load(Ordering::Relaxed),
         });
@@ -217,9 +207,7 @@ impl Network {
             Kind::PartialSuccess => {
                 AppendEntriesResponse::PartialSuccess(answer.matching.map(LogId::from))
             }
-            Kind::Conflict if is_on(Bug::IgnoredConflict) => AppendEntriesResponse::Success,
             Kind::Conflict => AppendEntriesResponse::Conflict,
-            Kind::HigherVote if is_on(Bug::IgnoredVote) => AppendEntriesResponse::Success,
             Kind::HigherVote => match answer.vote {
                 Some(vote) => AppendEntriesResponse::HigherVote(vote.into()),
                 None => return Err(unexpected("a higher vote without a vote")),
@@ -251,10 +239,7 @@ impl Network {
         if contact.silence(self.factory.meters.now()) < election_timeout {
             longest = longest.max(contact.round_trip * 2) + transfer(SLOWEST_LINK_RATE);
         }
-        self.patience = match is_on(Bug::HastyLeader) {
-            true => shortest,
-            false => wanted.min(longest).max(shortest),
-        };
+        self.patience = wanted.min(longest).max(shortest);
         answer.map_err(|error| self.raft_error(RPCTypes::AppendEntries, error))
     }
 
@@ -302,10 +287,6 @@ impl Network {
         let (term, last_log_id) = (rpc.vote.leader_id.term, rpc.last_log_id);
         let ballot = &self.factory.ballot;
         ballot.asked(term, pre_vote, self.target);
-        let timeout = match is_on(Bug::ImpatientCandidate) {
-            true => self.factory.options.election_timeout / 20,
-            false => timeout,
-        };
         let request = vote_request(rpc);
         let may_lead = self.factory.may_elect::<R>(&request);
         let request = if pre_vote { Request::PreVote(request) } else { Request::Vote(request) };
@@ -366,7 +347,7 @@ impl Network {
         let remote_peer_id = format!("{:x}", self.target);
         tracing::info!(snapshot_index, remote_peer_id, "sending database snapshot");
         let receiver = MemberIdentity { member_id: self.target, ..self.factory.own };
-        let own = if is_on(Bug::LeadersIdentity) { Vec::new() } else { vec![receiver.record()] };
+        let own = vec![receiver.record()];
         let mut chunks = view.chunks_for(own, self.factory.options.snapshot_chunk_bytes);
         loop {
             let data = match chunks.next() {
@@ -433,7 +414,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network {
         let is_refused = is_conflict || matches!(answer, Err(RPCError::Network(_)));
         if is_refused && last.is_some() {
             let pause = self.refusals.pause(vote, previous);
-            if !pause.is_zero() && !is_on(Bug::RepeatedRefusals) {
+            if !pause.is_zero() {
                 R::sleep(pause).await;
             }
         }

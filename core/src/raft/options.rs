@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
 
-use crate::bugs::{Bug, is_on};
-
 /// Raft's timing and log retention.
 #[derive(Clone, Copy, Debug)]
 pub struct ConsensusOptions {
@@ -53,9 +51,7 @@ pub(super) fn config(options: &ConsensusOptions) -> Config {
         election_timeout_min: election.saturating_mul(2),
         max_payload_entries: options.payload_entries,
         // With 0, openraft would make snapshots endlessly, without new entries.
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(
-            options.snapshot_count.max(u64::from(!is_on(Bug::EmptySnapshots))),
-        ),
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_count.max(1)),
         // Purges come from `Consensus::purge_log`.
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: options.snapshot_catchup_entries,

@@ -20,7 +20,6 @@ use super::snapshot::{self, RaftSnapshot};
 use super::types::{LogId, Payload, StoredMembership, TypeConfig};
 use crate::api::coraclepb::Command;
 use crate::apply::{self, Applier, Outcome, Reply};
-use crate::bugs::{Bug, is_on};
 use crate::error::Fatal;
 use crate::meters::Meters;
 use crate::platform::Worker;
@@ -169,11 +168,6 @@ impl StateMachine {
         group: &mut Group<R>,
         long_keys: Option<usize>,
     ) -> Result<(), Fatal> {
-        if is_on(Bug::SwappedEntries)
-            && let [(one, _), (other, _), ..] = group.make_contiguous()
-        {
-            std::mem::swap(&mut one.payload, &mut other.payload);
-        }
         let mut answers = Vec::with_capacity(group.len());
         {
             // After an error in the middle the batch stays open, so none of it ever becomes
@@ -224,10 +218,7 @@ impl StateMachine {
                 answers.push((responder, outcome));
             }
             let backend = &self.applier.backend;
-            let is_odd = self.applied.is_some_and(|id| id.index % 2 == 1);
-            if !(is_odd && is_on(Bug::StaleAppliedIndex)) {
-                snapshot::store_applied(backend, self.applied, &self.membership, &self.log);
-            }
+            snapshot::store_applied(backend, self.applied, &self.membership, &self.log);
             batch.end();
         }
         self.shared.applied.advance(self.applied.map_or(0, |id| id.index));

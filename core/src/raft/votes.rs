@@ -8,15 +8,11 @@ use openraft::raft::{VoteRequest, VoteResponse};
 use super::consensus::Consensus;
 use super::types::{LogId, TypeConfig};
 use crate::api::coraclepb as pb;
-use crate::bugs::{Bug, is_on};
 use crate::trace::VoteRefusal;
 
 impl<R: AsyncRuntime> Consensus<R> {
     /// Answers a candidate's request for a vote.
     pub async fn vote(&self, mut message: pb::VoteRequest) -> Result<pb::VoteResponse, String> {
-        if is_on(Bug::VoteWithoutLog) {
-            message.last_log_id = Some(pb::LogId { term: u64::MAX, index: u64::MAX, node_id: 0 });
-        }
         let asked = message;
         if self.keeps_lease_from(&message) {
             self.tell_refused(&asked, false, VoteRefusal::KeepsPromise);
@@ -37,12 +33,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         message.leadership_transfer = true;
         let begun = self.timer.meters.now();
         let answer = self.raft.vote(vote_request(message)?).await;
-        let mut answer = answer.map(vote_response).map_err(|error| error.to_string())?;
-        if is_on(Bug::VoteTwice)
-            && asked.vote.map(|vote| vote.term) == answer.vote.map(|vote| vote.term)
-        {
-            (answer.vote, answer.granted) = (asked.vote, true);
-        }
+        let answer = answer.map(vote_response).map_err(|error| error.to_string())?;
         if answer.granted {
             self.timer.note_vote(asked.vote.map_or(0, |vote| vote.node_id), begun);
         } else {
@@ -53,10 +44,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     /// Answers a member that asks whether it would win an election.
-    pub async fn pre_vote(&self, mut message: pb::VoteRequest) -> Result<pb::VoteResponse, String> {
-        if is_on(Bug::VoteWithoutLog) {
-            message.last_log_id = Some(pb::LogId { term: u64::MAX, index: u64::MAX, node_id: 0 });
-        }
+    pub async fn pre_vote(&self, message: pb::VoteRequest) -> Result<pb::VoteResponse, String> {
         let has_leader = self.keeps_lease_from(&message)
             || self.hears_leader()
             || self.timer.has_voted(self.options.election_timeout);

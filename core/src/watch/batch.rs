@@ -14,7 +14,6 @@ use super::previous::PreviousValues;
 use super::watcher::Watcher;
 use crate::api::etcdserverpb::{ResponseHeader, WatchResponse};
 use crate::api::mvccpb::Event;
-use crate::bugs::{Bug, is_on};
 use crate::error::{Error, Fatal};
 use crate::limits::{GRPC_OVERHEAD_BYTES, RANGE_STEP_BYTES, WATCH_RESPONSE_EVENTS};
 use crate::mvcc::encoded::field_length;
@@ -153,9 +152,6 @@ impl Batch {
                 break;
             }
             let event = self.event(place, watcher.prev_kv, hub, is_large)?;
-            if is_on(Bug::SplitRevision) && !events.is_empty() {
-                break;
-            }
             let length = event.encoded_len();
             bytes += length + FRAMING_BYTES;
             work += EVENT_WORK + event.prev_kv.as_ref().map_or(0, |_| LOOKUP_WORK + length);

@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use super::hub::Hub;
 use super::{RevisionEvents, revision_bytes};
-use crate::bugs::{Bug, is_on};
 use crate::error::{Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::limits::{WATCH_BATCH_REVISIONS, WATCH_FIRST_READ_REVISIONS, WATCH_RESPONSE_EVENTS};
@@ -146,8 +145,7 @@ pub(super) fn read_past(
         };
         // A read may end early, because its size is limited. Only one that finds nothing or reaches
         // `until` is complete.
-        let complete =
-            is_on(Bug::ShortHistory) || read.last().is_none_or(|last| last.revision + 1 >= until);
+        let complete = read.last().is_none_or(|last| last.revision + 1 >= until);
         let mut cut = false;
         for entry in read.into_iter().take_while(|entry| entry.revision < until) {
             bytes += revision_bytes(&entry);

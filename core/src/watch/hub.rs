@@ -12,7 +12,6 @@ use super::catch_up::LargeRevisions;
 use super::interests::Interests;
 use super::previous::SharedPrevious;
 use super::{History, RevisionEvents, WatchOptions, WatchStream, revision_bytes};
-use crate::bugs::{Bug, is_on};
 use crate::key_range::KeyRange;
 use crate::limits::RANGE_SLICE_KEYS;
 
@@ -199,7 +198,7 @@ impl Hub {
         state.published = revision;
         state.awaiting.clear();
         let streams: Vec<_> = state.streams.values().cloned().collect();
-        if revision >= missed && !is_on(Bug::EventsLostBySnapshot) {
+        if revision >= missed {
             streams.iter().for_each(|stream| {
                 stream.mark(missed);
             });

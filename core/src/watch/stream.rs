@@ -14,7 +14,6 @@ use super::interests::Interests;
 use super::watcher::Watcher;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
 use crate::api::etcdserverpb::{ResponseHeader, WatchCreateRequest, WatchRequest, WatchResponse};
-use crate::bugs::{Bug, is_on};
 use crate::error::{Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::limits::{
@@ -399,9 +398,6 @@ impl WatchStream {
                     if watcher.synced && watcher.next <= entry.revision && watcher.passes(event) {
                         let events = found.entry(*serial).or_default();
                         events.push_back(Place::new(index, place));
-                        if is_on(Bug::EventTwice) && entry.revision % 50 == 0 {
-                            events.push_back(Place::new(index, place));
-                        }
                         total += 1;
                     }
                 });

@@ -5,7 +5,6 @@ use crate::api::etcdserverpb as pb;
 use crate::api::validate;
 use crate::apply::{self, Reply};
 use crate::auth::Caller;
-use crate::bugs::{Bug, is_on};
 use crate::error::{Error, Fatal};
 use crate::node::Node;
 use crate::node::propose::mismatch;
@@ -24,11 +23,7 @@ impl<P: Platform> Node<P> {
         let who = self.identify(by).await?;
         match self.propose(&who, CommandRequest::Put(request)).await? {
             Reply::Put(mut response) => {
-                let revision = match is_on(Bug::HeaderOfNow) {
-                    true => self.store.current_revision(),
-                    false => revision_of(&response.header),
-                };
-                response.header = Some(self.header(revision));
+                response.header = Some(self.header(revision_of(&response.header)));
                 Ok(response)
             }
             other => Err(mismatch(other)),

@@ -7,7 +7,6 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::etcdserverpb::{LeaseCheckpointRequest, LeaseRevokeRequest};
-use crate::bugs::{Bug, is_on};
 use crate::limits;
 use crate::node::Node;
 use crate::platform::Platform;
@@ -33,14 +32,12 @@ impl<P: Platform> Node<P> {
             let now = self.platform.monotonic();
             self.lessor.tick(now);
             let expired = self.lessor.expired(now, limits::LEASE_REVOKE_RATE);
-            // A leader that lost its quorum must not revoke leases that a newer leader keeps alive.
             self.meters.leases_expired.add(expired.len() as u64);
             for id in &expired {
                 self.trace.emit(|| Event::LeaseExpired { id: *id });
             }
-            let is_confirmed =
-                is_on(Bug::ExpireAlone) || !expired.is_empty() && self.linearize().await.is_ok();
-            if is_confirmed {
+            // A leader that lost its quorum must not revoke leases that a newer leader keeps alive.
+            if !expired.is_empty() && self.linearize().await.is_ok() {
                 self.revoke_all(term, expired).await;
             }
             let now = self.platform.monotonic();

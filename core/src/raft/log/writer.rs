@@ -8,7 +8,6 @@ use super::metrics::Counters;
 use super::record::{
     Change, LogBase, entry_bytes, push_committed, push_entry, push_purge, push_truncate, push_vote,
 };
-use crate::bugs::{Bug, is_on};
 use crate::error::Fatal;
 use crate::humanize::humanize_duration;
 use crate::wal::{Batch, Kind, Position, Wal};
@@ -83,9 +82,7 @@ impl Writer {
         self.wal.write(&mut self.batch, || before.encode())?;
         counters.count_written(self.batch.len(), clock().saturating_sub(start));
         let start = clock();
-        if !is_on(Bug::UnsyncedLog) {
-            self.wal.sync()?;
-        }
+        self.wal.sync()?;
         let took = clock().saturating_sub(start);
         counters.count_sync(took, count);
         if took > SLOW_SYNC {
@@ -114,7 +111,6 @@ impl Writer {
                     ids.push(entry.log_id);
                 }
             }
-            Request::Truncate(_) if is_on(Bug::LostTruncation) => {}
             Request::Truncate(after) => {
                 push_truncate(&mut self.batch, *after);
                 self.base.apply(&Change::Truncate(*after));
@@ -130,8 +126,7 @@ impl Writer {
     /// Removes the segments whose entries are all purged, durably.
     pub(super) fn remove_purged(&mut self) -> Result<(), Fatal> {
         let Some(purged) = self.base.purged else { return Ok(()) };
-        let slack = if is_on(Bug::EarlyPurge) { 10 } else { 0 };
-        let needed = self.highest.iter().find(|(_, highest)| **highest > purged.index + slack);
+        let needed = self.highest.iter().find(|(_, highest)| **highest > purged.index);
         // Segments without entries are removed together with the ones before them.
         let needed = needed.map_or(u64::MAX, |(segment, _)| *segment);
         self.highest.retain(|segment, _| *segment >= needed);
