@@ -43,6 +43,8 @@ pub struct Cluster {
     membership: Rc<RefCell<Membership>>,
     /// A fault that waits for a step of a membership change.
     trigger: Option<Trigger>,
+    /// A fault that waits for the revocation of a lease.
+    revocation_fault: Option<Fault>,
     /// While the faults of all other nodes last: the nodes that were healed.
     healed: Option<BTreeSet<NodeNumber>>,
 }
@@ -121,6 +123,7 @@ impl Cluster {
             active,
             membership,
             trigger: None,
+            revocation_fault: None,
             healed: None,
         }
     }
@@ -165,7 +168,7 @@ impl Cluster {
         let leads = |node: &&NodeView| node.role == Role::Leader && node.condition == Condition::Up;
         let leader = state.nodes.iter().filter(leads).max_by_key(|node| node.term);
         let chosen = match victim {
-            Victim::Leader => leader.or(state.nodes.first()),
+            Victim::Leader | Victim::RevokingLeader => leader.or(state.nodes.first()),
             Victim::Node(place) => state.nodes.get(usize::from(place) % state.nodes.len().max(1)),
         };
         chosen.map(|node| node.id)
@@ -202,6 +205,10 @@ impl Cluster {
 
     /// Starts `fault`, unless the cluster is not guaranteed to survive it in its present state.
     pub fn begin(&mut self, fault: Fault) {
+        if fault.victim == Victim::RevokingLeader {
+            self.revocation_fault = Some(Fault { victim: Victim::Leader, ..fault });
+            return;
+        }
         let state = self.state();
         let Some(node) = self.victim(fault.victim, &state) else { return };
         if !self.may_begin(fault.kind, &state) {
@@ -228,6 +235,16 @@ impl Cluster {
             let pause = Fault { kind: Kind::Pause, end: fault.middle(), ..fault };
             self.strike(pause, other, &[], &state);
         }
+    }
+
+    /// Begins the fault that waits for a revocation, if a follower has appended one since the last
+    /// call. Returns the lease and that follower.
+    pub fn check_revocation(&mut self) -> Option<(i64, NodeNumber)> {
+        let revocation = self.checks.borrow_mut().replicated_revocation.take()?;
+        let now = self.lab.conductor.now() / MILLISECOND;
+        let fault = self.revocation_fault.take().filter(|fault| now < fault.end)?;
+        self.begin(fault);
+        Some(revocation)
     }
 
     fn strike(&mut self, fault: Fault, node: NodeNumber, others: &[NodeNumber], state: &Lab) {

@@ -23,6 +23,9 @@ pub struct Fault {
 pub enum Victim {
     /// The leader when the fault begins, or the first node if there is none.
     Leader,
+    /// The leader, as soon as a follower has appended its revocation of a lease. The fault begins
+    /// only then, and clients try to renew that lease.
+    RevokingLeader,
     /// One of the nodes that exist when the fault begins, by its position.
     Node(u8),
 }
@@ -182,6 +185,7 @@ impl fmt::Display for Fault {
         }
         match self.victim {
             Victim::Leader => write!(f, "the leader")?,
+            Victim::RevokingLeader => write!(f, "the next leader that revokes a lease")?,
             Victim::Node(place) => write!(f, "existing node {}", place + 1)?,
         }
         write!(f, " {} ({})", self.kind.words(), self.amount)

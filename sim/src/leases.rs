@@ -1,6 +1,7 @@
 //! Checks leases: none expires too early, and none outlives its TTL without renewals.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 
 use coracle_worker::protocol::{MILLISECOND, Nanos};
 
@@ -25,13 +26,16 @@ pub struct Lease {
     pub touched: Nanos,
     /// Number of renewals in progress.
     pub renewals: u32,
+    /// When each successful call to renew it began and ended.
+    pub confirmed: Vec<RangeInclusive<Nanos>>,
     /// When a client first requested to revoke it.
     pub revoked: Option<Nanos>,
 }
 
 impl Lease {
     pub fn granted(id: i64, ttl: u64, started: Nanos, ended: Nanos) -> Lease {
-        Lease { id, ttl, renewed: started, touched: ended, renewals: 0, revoked: None }
+        let confirmed = Vec::new();
+        Lease { id, ttl, renewed: started, touched: ended, renewals: 0, confirmed, revoked: None }
     }
 }
 

@@ -8,7 +8,7 @@
 //! | [`cluster`], [`space`] | the nodes, their faults, and the operator who repairs them |
 //! | [`load`], [`watchers`], [`commands`], [`users`] | the clients, which use etcdctl |
 //! | [`run`] | runs a plan and checks the result |
-//! | [`check`], [`raft`], [`leases`], [`durability`], [`probes`] | the checks |
+//! | [`check`], [`raft`], [`leases`], [`renewals`], [`durability`], [`probes`] | the checks |
 //! | [`membership`] | the lists of members that the nodes show |
 //! | [`shrink`], [`report`], [`panics`] | turn a failure into something that can be examined |
 //!
@@ -30,6 +30,7 @@ pub mod panics;
 pub mod plan;
 pub mod probes;
 pub mod raft;
+pub mod renewals;
 pub mod report;
 pub mod run;
 pub mod shrink;

@@ -369,6 +369,16 @@ impl Load {
         due.max(now + RETRY_PAUSE)
     }
 
+    /// Makes the waiting clients that keep a lease alive renew lease `id` instead, at `node`.
+    pub fn renew_now(&mut self, id: i64, node: NodeNumber, now: Nanos) {
+        let Some(place) = self.leases.iter().position(|lease| lease.id == id) else { return };
+        for client in &mut self.clients {
+            if client.does != Work::Anything && client.next.is_some() {
+                *client = Client { node, next: Some(now), does: Work::KeepLease(Some(place)) };
+            }
+        }
+    }
+
     /// Records the lease that `command` was granted, if it succeeded. Returns its position.
     pub fn note_grant(&mut self, command: &Command, now: Nanos) -> Option<usize> {
         let (id, ttl) = command.text().as_deref().and_then(granted_lease)?;
@@ -383,6 +393,7 @@ impl Load {
         // etcdctl also succeeds if the lease has expired.
         if command.text().is_some_and(|text| text.contains("keepalived")) {
             lease.renewed = lease.renewed.max(command.started);
+            lease.confirmed.push(command.started..=now);
         }
     }
 

@@ -1,5 +1,7 @@
 //! What a seed determines before a run starts: the settings, the faults and the load.
 
+mod scenario;
+
 use coracle_core::platform::SplitMix64;
 use coracle_worker::protocol::{Network, NodeNumber, Settings, StorageKind, Tuning};
 
@@ -52,7 +54,10 @@ impl Plan {
         let clients = 2 + random.below(5) as u32;
         let pause = mostly_large(&mut random, 30, 600);
         let has_users = random.chance(15);
-        Plan { seed, settings, millis, checks_liveness, faults, clients, pause, has_users }
+        let mut plan =
+            Plan { seed, settings, millis, checks_liveness, faults, clients, pause, has_users };
+        scenario::add(&mut plan, &mut random);
+        plan
     }
 
     /// The longest time that a cluster of healthy members may take to recover, in milliseconds:

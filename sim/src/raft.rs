@@ -7,10 +7,11 @@ use bytes::Bytes;
 use coracle_core::api::coraclepb::peer_request::Request;
 use coracle_core::api::coraclepb::peer_response::Response;
 use coracle_core::api::coraclepb::{PeerRequest, PeerResponse, Vote, append_entries_response};
-use coracle_core::trace::{Change, Event, Role};
+use coracle_core::trace::{Change, Event, Note, Role};
 use coracle_worker::protocol::{Body, Nanos, NodeNumber, Packet};
 use prost::Message;
 
+use crate::renewals::Renewals;
 use crate::violation::{Property, Violation};
 
 /// Votes and refusals are shorter than this; longer messages are not decoded.
@@ -30,6 +31,9 @@ pub struct RaftChecks {
     nodes: BTreeMap<NodeNumber, Node>,
     /// When each lease was revoked, by a client or by the leader.
     pub revoked: BTreeMap<i64, Nanos>,
+    /// The lease whose revocation a follower has last appended, and that follower.
+    pub replicated_revocation: Option<(i64, NodeNumber)>,
+    pub renewals: Renewals,
     pub violations: Vec<Violation>,
 }
 
@@ -94,11 +98,18 @@ impl RaftChecks {
             let known = &mut self.nodes.entry(node).or_default().term;
             *known = (*known).max(*term);
         }
+        self.renewals.look(self.nodes.get(&node).map_or(0, |node| node.term), at, event);
         let broken = match event {
             Event::Role { role: Role::Leader, term, .. } => self.led(node, *term),
             Event::Appended { last, term, .. } => self.appended(node, *last, *term),
             Event::Truncated { after } => {
                 self.truncated(node, *after);
+                None
+            }
+            Event::Note(Note::Entry { term, change: Change::LeaseRevoke { id }, .. })
+                if self.leaders.get(term) != Some(&node) && !self.revoked.contains_key(id) =>
+            {
+                self.replicated_revocation = Some((*id, node));
                 None
             }
             Event::SnapshotInstalled { index } => {

@@ -150,6 +150,9 @@ impl<'a> Run<'a> {
         self.listen();
         self.cluster.check_trigger();
         let now = self.now();
+        if let Some((lease, follower)) = self.cluster.check_revocation() {
+            self.load.renew_now(lease, follower, now);
+        }
         if let Some(fault) = self.plan.faults.get(self.next_fault)
             && fault.begin * MILLISECOND <= now
         {

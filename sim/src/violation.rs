@@ -32,6 +32,7 @@ properties! {
     OrderedWatches "watches";
     LeasesNotEarly "leases, never early";
     LeasesNotEndless "leases, never endless";
+    LeaseRenewals "lease renewals";
     EqualStates "equal states";
     RunningMembers "running members";
     Recovery "recovery";

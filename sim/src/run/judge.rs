@@ -102,10 +102,9 @@ impl<'a> Run<'a> {
             round_trip: self.plan.round_trip_us() * 1_000,
             now: self.cluster.lab.conductor.now(),
         };
-        match leases::check(&self.load.leases, &conditions) {
-            found if found.is_empty() => Ok(()),
-            found => Err(found),
-        }
+        let mut found = leases::check(&self.load.leases, &conditions);
+        found.extend(self.load.leases.iter().filter_map(|lease| checks.renewals.check(lease)));
+        if found.is_empty() { Ok(()) } else { Err(found) }
     }
 
     /// Grants a lease and renews it once. Returns its TTL in seconds.

@@ -1,0 +1,47 @@
+//! Series of faults, with suitable settings, for situations that independent faults rarely produce.
+
+use coracle_core::platform::SplitMix64;
+
+use super::{CALM_START, Plan, change_time};
+use crate::fault::{Fault, Kind, Victim};
+
+/// Adds a scenario to some of the plans that have several nodes and no deceived member.
+pub(super) fn add(plan: &mut Plan, random: &mut SplitMix64) {
+    if plan.settings.nodes < 3 || plan.faults.iter().any(|fault| fault.kind.deceives()) {
+        return;
+    }
+    let election = u64::from(plan.settings.election_ms);
+    match random.below(100) {
+        // The next leader has a revocation in its log, and is asked to renew the lease. With a slow
+        // disk, it is confirmed as the leader well before it applies that entry.
+        0..12 => {
+            plan.settings.disk_latency_us = plan.settings.election_ms * 100;
+            repeat(plan, random, Kind::Crash, Victim::RevokingLeader, 2_000 + 4 * election);
+        }
+        // The others commit a leader's entry without its knowledge, and it then receives a snapshot
+        // instead, while its client still waits.
+        12..30 if election <= 1_200 => {
+            plan.settings.snapshot_count = 1 + random.below(4) as u32;
+            plan.settings.tuning.catchup_entries = Some(0);
+            repeat(plan, random, Kind::Deaf, Victim::Leader, 500 + 3 * election);
+        }
+        // Clients write and leases expire between the two entries of a change.
+        30..40 => {
+            let length = change_time(&plan.settings);
+            repeat(plan, random, Kind::FailedChange, Victim::Leader, length);
+        }
+        _ => {}
+    }
+}
+
+/// Adds faults of `length` milliseconds, with time for recovery between them.
+fn repeat(plan: &mut Plan, random: &mut SplitMix64, kind: Kind, victim: Victim, length: u64) {
+    let pause = 1_000 + 2 * u64::from(plan.settings.election_ms);
+    let mut begin = CALM_START + random.below(pause);
+    while begin + length < plan.millis {
+        let amount = kind.draw_amount(random);
+        plan.faults.push(Fault { kind, begin, end: begin + length, victim, amount });
+        begin += length + pause + random.below(pause);
+    }
+    plan.faults.sort_by_key(|fault| fault.begin);
+}
