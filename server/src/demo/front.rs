@@ -14,7 +14,7 @@ use coracle_console::{
 };
 use coracle_core::error::Code;
 use coracle_core::limits::MAX_REQUEST_BYTES;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, join_all, select_ok};
 use http::Request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -140,8 +140,9 @@ impl Demo {
 
     /// The page must open while no member answers, because it has the buttons that restart them.
     async fn session(&self, call: &Call) -> Result<Session, Refusal> {
-        let asked = async { self.ask(self.addressed(call)?, call, &GetSession {}).await };
-        Ok(Session { can_write: true, is_demo: true, ..asked.await.unwrap_or_default() })
+        let asked = (0..MEMBERS).map(|index| Box::pin(self.ask(index, call, &GetSession {})));
+        let session = select_ok(asked).await.map(|(first, _)| first).unwrap_or_default();
+        Ok(Session { can_write: true, is_demo: true, ..session })
     }
 
     /// The demo's members come first, also after they were removed, so their numbers never change.
