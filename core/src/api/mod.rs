@@ -30,4 +30,5 @@ pub mod coraclepb {
 }
 
 pub mod loggable;
+mod rpcs;
 pub mod validate;

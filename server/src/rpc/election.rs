@@ -3,19 +3,11 @@
 use coracle_core::api::v3electionpb::LeaderRequest;
 use coracle_core::auth::Caller;
 
-use super::{Context, Method, method, requires_leader, unary};
+use super::{Context, requires_leader};
 use crate::front::call::{Call, Responses, Status};
 
-pub(super) const METHODS: [Method; 5] = [
-    unary!("v3electionpb.Election" "Campaign" campaign_in),
-    unary!("v3electionpb.Election" "Proclaim" proclaim),
-    unary!("v3electionpb.Election" "Leader" leader),
-    method!("v3electionpb.Election" "Observe" "server_stream" observe),
-    unary!("v3electionpb.Election" "Resign" resign),
-];
-
 /// Sends every leader until the client leaves.
-async fn observe(context: Context, call: Call) {
+pub(super) async fn observe(context: Context, call: Call) {
     let required = requires_leader(&call);
     let by = context.caller(&call);
     let (mut requests, mut responses) = call.stream();

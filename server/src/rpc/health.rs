@@ -12,9 +12,9 @@ use super::{Context, Method, method};
 use crate::front::call::Call;
 
 pub(super) const METHODS: [Method; 3] = [
-    method!("grpc.health.v1.Health" "Check" "unary" check),
-    method!("grpc.health.v1.Health" "List" "unary" list),
-    method!("grpc.health.v1.Health" "Watch" "server_stream" watch),
+    method!("grpc.health.v1.Health" "Check" by_host check),
+    method!("grpc.health.v1.Health" "List" by_host list),
+    method!("grpc.health.v1.Health" "Watch" server_stream watch),
 ];
 
 /// The only service with a status: the empty name, which means the whole server.

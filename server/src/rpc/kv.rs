@@ -6,20 +6,11 @@ use coracle_core::node::Response;
 use coracle_core::platform::yield_now;
 use futures_util::TryFutureExt;
 
-use super::{Context, Method, method, unary};
+use super::Context;
 use crate::front::call::Call;
 
-pub(super) const METHODS: [Method; 6] = [
-    method!("etcdserverpb.KV" "Range" "unary" range),
-    method!("etcdserverpb.KV" "RangeStream" "server_stream" range_stream),
-    method!("etcdserverpb.KV" "Put" "unary" put),
-    method!("etcdserverpb.KV" "DeleteRange" "unary" delete_range),
-    method!("etcdserverpb.KV" "Txn" "unary" txn),
-    unary!("etcdserverpb.KV" "Compact" compact),
-];
-
 /// KV.Range. A learner may lack acknowledged writes, so it answers only serializable ranges (W-07).
-async fn range(context: Context, call: Call) {
+pub(super) async fn range(context: Context, call: Call) {
     let by = context.caller(&call);
     call.traced(async |request: RangeRequest| {
         if !request.serializable && context.is_learner() {
@@ -30,23 +21,23 @@ async fn range(context: Context, call: Call) {
     .await;
 }
 
-async fn put(context: Context, call: Call) {
+pub(super) async fn put(context: Context, call: Call) {
     let by = context.caller(&call);
     call.traced(|request| context.member.put(&by, request).map_ok(Response::Whole)).await;
 }
 
-async fn delete_range(context: Context, call: Call) {
+pub(super) async fn delete_range(context: Context, call: Call) {
     let by = context.caller(&call);
     call.respond_to(|request| context.member.delete_range_in_pieces(&by, request)).await;
 }
 
-async fn txn(context: Context, call: Call) {
+pub(super) async fn txn(context: Context, call: Call) {
     let by = context.caller(&call);
     call.traced(|request| context.member.txn_in_pieces(&by, request)).await;
 }
 
 /// Sends the range in pieces, as fast as the client reads them.
-async fn range_stream(context: Context, call: Call) {
+pub(super) async fn range_stream(context: Context, call: Call) {
     let by = context.caller(&call);
     let (mut requests, mut responses) = call.stream::<RangeRequest>();
     let request = match requests.first().await {

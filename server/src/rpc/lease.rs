@@ -3,19 +3,11 @@
 use coracle_core::api::etcdserverpb::LeaseKeepAliveRequest;
 use coracle_core::auth::Caller;
 
-use super::{Context, Method, credentials, method, requires_leader, unary};
+use super::{Context, credentials, requires_leader};
 use crate::front::call::{Call, Requests, Responses, Status};
 
-pub(super) const METHODS: [Method; 5] = [
-    unary!("etcdserverpb.Lease" "LeaseGrant" lease_grant),
-    unary!("etcdserverpb.Lease" "LeaseRevoke" lease_revoke),
-    method!("etcdserverpb.Lease" "LeaseKeepAlive" "bidi_stream" lease_keep_alive),
-    unary!("etcdserverpb.Lease" "LeaseTimeToLive" lease_time_to_live),
-    unary!("etcdserverpb.Lease" "LeaseLeases" lease_leases),
-];
-
 /// Answers each request in order, until the client finishes its side (LEASE-05).
-async fn lease_keep_alive(context: Context, call: Call) {
+pub(super) async fn lease_keep_alive(context: Context, call: Call) {
     let required = requires_leader(&call);
     // Read even if authentication is disabled, because it may be enabled while the stream is open.
     let by = credentials(&call);

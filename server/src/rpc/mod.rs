@@ -1,16 +1,14 @@
-//! etcd's gRPC services, with one file per service, named as in `rpc.proto`.
+//! etcd's gRPC services, from core's table of RPCs, and gRPC's own for health and reflection.
 //!
-//! A service is a table of [`Method`]s. Each method only translates a call and forwards it to the
-//! [`Node`], which decides what the request does, the same for every host. Methods that are in no
-//! table are answered with `Unimplemented`, as clients expect of a server that lacks them.
+//! The file of a service has its calls that are more than a request and a whole response. A
+//! [`Method`] only translates a call and forwards it to the [`Node`], which decides what the
+//! request does, the same for every host. Unknown methods are answered with `Unimplemented`, as
+//! clients expect of a server that lacks them.
 
-mod auth;
-mod cluster;
 mod election;
 mod health;
 mod kv;
 mod lease;
-mod lock;
 mod maintenance;
 mod messages;
 mod reflection;
@@ -29,6 +27,11 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch as watch_channel;
 use tokio::time::{MissedTickBehavior, interval};
 
+use self::election::observe;
+use self::kv::{delete_range, put, range, range_stream, txn};
+use self::lease::lease_keep_alive;
+use self::maintenance::snapshot;
+use self::watch::watch;
 use crate::front::call::{Call, Status};
 use crate::front::slow::SlowLog;
 use crate::front::unknown_method;
@@ -60,51 +63,41 @@ pub(crate) struct Context {
     watch_sends: Arc<WatchSends>,
 }
 
-/// A unary method that forwards to the node's method.
-macro_rules! unary {
-    ($service:literal $name:literal $method:ident) => {
-        $crate::rpc::Method {
-            service: $service,
-            name: $name,
-            path: concat!("/", $service, "/", $name),
-            kind: "unary",
-            run: |context, call| {
-                Box::pin(async move {
-                    let by = context.caller(&call);
-                    call.unary(|request| context.member.$method(&by, request)).await;
-                })
-            },
-        }
-    };
-}
-
-/// A method of any kind, written as a function of context and call.
+/// A method of a kind in core's table. If a client resets a call, its future is dropped.
 macro_rules! method {
-    ($service:literal $name:literal $kind:literal $function:ident) => {
-        $crate::rpc::Method {
-            service: $service,
-            name: $name,
-            path: concat!("/", $service, "/", $name),
-            kind: $kind,
-            run: |context, call| Box::pin($function(context, call)),
-        }
+    ($service:literal $name:literal unary $method:ident) => {
+        $crate::rpc::method!(@ $service $name "unary", |context, call| {
+            Box::pin(async move {
+                let by = context.caller(&call);
+                call.unary(|request| context.member.$method(&by, request)).await;
+            })
+        })
+    };
+    ($service:literal $name:literal by_host $function:ident) => {
+        $crate::rpc::method!(@ $service $name "unary", |context, call| {
+            Box::pin($function(context, call))
+        })
+    };
+    ($service:literal $name:literal $kind:ident $function:ident) => {
+        $crate::rpc::method!(@ $service $name stringify!($kind), |context, call| {
+            Box::pin($function(context, call))
+        })
+    };
+    (@ $service:literal $name:literal $kind:expr, $run:expr) => {{
+        let path = concat!("/", $service, "/", $name);
+        $crate::rpc::Method { service: $service, name: $name, path, kind: $kind, run: $run }
+    }};
+}
+use method;
+
+macro_rules! methods {
+    ($($service:literal { $($name:literal $kind:ident $function:ident $($path:literal)*;)* })*) => {
+        &[$($(method!($service $name $kind $function),)*)*]
     };
 }
-use {method, unary};
 
-const SERVICES: [&[Method]; 11] = [
-    &kv::METHODS,
-    &watch::METHODS,
-    &lease::METHODS,
-    &cluster::METHODS,
-    &maintenance::METHODS,
-    &auth::METHODS,
-    &lock::METHODS,
-    &election::METHODS,
-    &health::METHODS,
-    &reflection::V1,
-    &reflection::V1_ALPHA,
-];
+const SERVICES: [&[Method]; 4] =
+    [coracle_core::rpcs!(methods), &health::METHODS, &reflection::V1, &reflection::V1_ALPHA];
 
 /// The methods that a learner answers (W-07); of `Range`, only serializable requests.
 const LEARNERS_SERVE: [&str; 5] = [

@@ -23,11 +23,11 @@ use crate::front::call::{Call, Status};
 
 pub(super) const V1: [Method; 1] = [method!(
     "grpc.reflection.v1.ServerReflection"
-    "ServerReflectionInfo" "bidi_stream" reflect
+    "ServerReflectionInfo" bidi_stream reflect
 )];
 pub(super) const V1_ALPHA: [Method; 1] = [method!(
     "grpc.reflection.v1alpha.ServerReflection"
-    "ServerReflectionInfo" "bidi_stream" reflect
+    "ServerReflectionInfo" bidi_stream reflect
 )];
 
 /// The descriptors of gRPC's own services, a `FileDescriptorSet`.

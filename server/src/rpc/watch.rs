@@ -14,16 +14,14 @@ use coracle_core::meters::Distribution;
 use coracle_core::node::NodeWatch;
 use prost::Message;
 
-use super::{Context, Method, credentials, method, requires_leader};
+use super::{Context, credentials, requires_leader};
 use crate::front::call::{Call, Requests, Responses, Status};
 use crate::platform::Native;
-
-pub(super) const METHODS: [Method; 1] = [method!("etcdserverpb.Watch" "Watch" "bidi_stream" watch)];
 
 /// Responses that are sent before other streams of the connection get their turn (WATCH-21).
 const BURST: usize = 64;
 
-async fn watch(context: Context, call: Call) {
+pub(super) async fn watch(context: Context, call: Call) {
     let required = requires_leader(&call);
     let by = credentials(&call);
     let (requests, mut responses) = call.stream();

@@ -52,7 +52,10 @@ struct Replies {
 
 impl Replies {
     fn send(&self, message: &impl Message) {
-        let data = message.encode_to_vec();
+        self.send_encoded(message.encode_to_vec());
+    }
+
+    fn send_encoded(&self, data: Vec<u8>) {
         self.shared.send(self.client, Body::RpcReply { call: self.call, data });
     }
 
@@ -169,12 +172,6 @@ async fn serve(
     }
     let first = requests.next().await;
     let data = first.ok_or((UNIMPLEMENTED_STREAM, "a call without a request".to_owned()))?;
-    /// Passes the request to the node's method for it.
-    macro_rules! unary {
-        ($method:ident) => {
-            replies.send(&node.$method(by, decode(data)?).await.map_err(failure)?)
-        };
-    }
     match method {
         Method::Range => {
             let request: RangeRequest = decode(data)?;
@@ -183,48 +180,15 @@ async fn serve(
             }
             replies.send(&node.range(by, request).await.map_err(failure)?);
         }
-        Method::Put => unary!(put),
-        Method::DeleteRange => unary!(delete_range),
-        Method::Txn => unary!(txn),
-        Method::Compact => unary!(compact),
-        Method::LeaseGrant => unary!(lease_grant),
-        Method::LeaseRevoke => unary!(lease_revoke),
-        Method::LeaseTimeToLive => unary!(lease_time_to_live),
-        Method::LeaseLeases => unary!(lease_leases),
-        Method::MemberAdd => unary!(member_add),
-        Method::MemberRemove => unary!(member_remove),
-        Method::MemberUpdate => unary!(member_update),
-        Method::MemberList => unary!(member_list),
-        Method::MemberPromote => unary!(member_promote),
-        Method::Alarm => unary!(alarm),
-        Method::Status => unary!(status),
-        Method::Defragment => unary!(defragment),
-        Method::HashKv => unary!(hash_kv),
-        Method::MoveLeader => unary!(move_leader),
-        Method::AuthEnable => unary!(auth_enable),
-        Method::AuthDisable => unary!(auth_disable),
-        Method::AuthStatus => unary!(auth_status),
-        Method::Authenticate => unary!(authenticate),
-        Method::UserAdd => unary!(user_add),
-        Method::UserGet => unary!(user_get),
-        Method::UserList => unary!(user_list),
-        Method::UserDelete => unary!(user_delete),
-        Method::UserChangePassword => unary!(user_change_password),
-        Method::UserGrantRole => unary!(user_grant_role),
-        Method::UserRevokeRole => unary!(user_revoke_role),
-        Method::RoleAdd => unary!(role_add),
-        Method::RoleGet => unary!(role_get),
-        Method::RoleList => unary!(role_list),
-        Method::RoleDelete => unary!(role_delete),
-        Method::RoleGrantPermission => unary!(role_grant_permission),
-        Method::RoleRevokePermission => unary!(role_revoke_permission),
         Method::Snapshot => snapshot(node, by, data, replies).await?,
         Method::Metrics => {
             let sync_time = replies.shared.lock().sync_time;
             replies.send(&super::metrics::text(&node, sync_time));
         }
-        // Handled above.
-        Method::Watch | Method::LeaseKeepAlive => {}
+        _ => {
+            let response = node.call(by, method.name(), data.into()).await;
+            replies.send_encoded(response.map_err(failure)?);
+        }
     }
     Ok(())
 }

@@ -4,6 +4,7 @@ mod auth;
 mod cluster;
 mod concurrency;
 pub(super) mod election;
+mod encoded;
 mod kv;
 mod lease;
 mod lock;
