@@ -35,7 +35,7 @@ const isEmbedded = "embed" in document.documentElement.dataset;
 
 // In Firefox, a worker sometimes stops for good if it creates a worker while another one is being
 // terminated. There, the page creates the nodes' workers for the conductor
-// (worker/src/browser/connection.rs).
+// (worker/src/connection.rs).
 const createsNodes = navigator.userAgent.includes("Gecko/");
 
 /** @type {(script: string) => string} */

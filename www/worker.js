@@ -31,7 +31,7 @@ onmessage = ({ data }) => {
   if ("spares" in data) {
     const { spares: length } = /** @type {Prepare} */ (data);
     const options = /** @type {WorkerOptions} */ ({ type: "module", name: "node" });
-    // The program takes them from here (worker/src/browser/connection.rs). If this fails, it tries
+    // The program takes them from here (worker/src/connection.rs). If this fails, it tries
     // again, and reports the error.
     try {
       self.spares = Array.from({ length }, () => new Worker(self.script, options));

@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 use coracle_core::platform::SplitMix64;
 use coracle_core::trace::Role;
-use coracle_worker::protocol::{
+use coracle_lab::protocol::{
     Action, Condition, Fault as DiskFault, HungFiles, Lab, MILLISECOND, Nanos, NetworkChange,
     NodeNumber, NodeView, Settings,
 };

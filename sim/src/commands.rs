@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use coracle_worker::protocol::{Nanos, NodeNumber, Report, Stream};
+use coracle_lab::protocol::{Nanos, NodeNumber, Report, Stream};
 use prost::Message;
 
 use crate::laboratory::Laboratory;

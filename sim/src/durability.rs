@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use coracle_core::trace::{Change, Event, Note};
-use coracle_worker::protocol::{Nanos, NodeNumber};
+use coracle_lab::protocol::{Nanos, NodeNumber};
 
 use crate::membership::{Voter, is_majority};
 use crate::violation::{Property, Violation};

@@ -8,9 +8,9 @@ use std::io;
 use std::sync::Arc;
 
 use coracle_core::platform::{Disk, MemoryDisk};
-use coracle_worker::conductor::{Boot, Conductor, DiskImage, Task};
-use coracle_worker::node::{NodeProcess, step_bytes};
-use coracle_worker::protocol::{
+use coracle_lab::conductor::{Boot, Conductor, DiskImage, Task};
+use coracle_lab::node::{NodeProcess, step_bytes};
+use coracle_lab::protocol::{
     Action, Answer, Frame, Lab, Nanos, NodeNumber, NodeView, Report, Request, Settings, Speed,
     StepOutput, StorageKind, Stream,
 };
@@ -154,9 +154,9 @@ impl Laboratory {
                     return;
                 }
                 // Encoded as bytes, like between the workers of the page.
-                let bytes = coracle_worker::encode(&input).expect("inputs can be encoded");
+                let bytes = coracle_lab::encode(&input).expect("inputs can be encoded");
                 let output = step_bytes(process, &bytes).expect("the process takes its input");
-                let output = coracle_worker::decode(&output).expect("outputs can be decoded");
+                let output = coracle_lab::decode(&output).expect("outputs can be decoded");
                 self.conductor.stepped(node, output);
             }
         }
@@ -363,7 +363,7 @@ impl Laboratory {
 /// The leader of the newest term, if all running nodes agree on it.
 pub fn leader_of(lab: &Lab) -> Option<NodeNumber> {
     use coracle_core::trace::Role;
-    use coracle_worker::protocol::Condition;
+    use coracle_lab::protocol::Condition;
     let up = || lab.nodes.iter().filter(|node| node.condition == Condition::Up);
     let leader = up().find(|node| node.role == Role::Leader)?.id;
     up().all(|node| node.leader == Some(leader)).then_some(leader)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use coracle_worker::protocol::{MILLISECOND, Nanos};
+use coracle_lab::protocol::{MILLISECOND, Nanos};
 
 use crate::violation::{Property, Violation};
 

@@ -9,7 +9,7 @@ use coracle_core::api::etcdserverpb::{
     DeleteRangeResponse, PutResponse, RangeResponse, ResponseHeader, TxnResponse,
 };
 use coracle_core::platform::SplitMix64;
-use coracle_worker::protocol::{MILLISECOND, Nanos, NodeNumber};
+use coracle_lab::protocol::{MILLISECOND, Nanos, NodeNumber};
 
 use crate::check::{Answer, Guard, Operation, Outcome, Request, Write};
 use crate::commands::{Command, Line};

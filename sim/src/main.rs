@@ -8,10 +8,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use alloc_metrics::MetricAlloc;
 use clap::Parser;
+use coracle_lab::protocol::NodeNumber;
 use coracle_sim::panics::catch;
 use coracle_sim::shrink::shrink;
 use coracle_sim::{Outcome, Plan, carry_out, report};
-use coracle_worker::protocol::NodeNumber;
 use mimalloc::MiMalloc;
 
 /// The simulator makes many small allocations; with this allocator it is twice as fast as with

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::trace::{Change, Event, Note};
-use coracle_worker::node::{NodeProcess, number_at};
-use coracle_worker::protocol::{Nanos, NodeNumber, StepOutput};
+use coracle_lab::node::{NodeProcess, number_at};
+use coracle_lab::protocol::{Nanos, NodeNumber, StepOutput};
 
 /// A listed member that is not a learner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 mod scenario;
 
 use coracle_core::platform::SplitMix64;
-use coracle_worker::protocol::{Network, NodeNumber, Settings, StorageKind, Tuning};
+use coracle_lab::protocol::{Network, NodeNumber, Settings, StorageKind, Tuning};
 
 use crate::fault::{Fault, Kind, LASTING, Victim, logarithmic, mostly_large};
 

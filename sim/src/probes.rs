@@ -7,7 +7,7 @@
 use bytes::Bytes;
 use coracle_core::error::Error;
 use coracle_core::trace::Role;
-use coracle_worker::protocol::{Lab, MILLISECOND, Nanos, NodeNumber};
+use coracle_lab::protocol::{Lab, MILLISECOND, Nanos, NodeNumber};
 
 use crate::check::{Request, Write};
 use crate::commands::{Command, Line};

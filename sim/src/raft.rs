@@ -8,7 +8,7 @@ use coracle_core::api::coraclepb::peer_request::Request;
 use coracle_core::api::coraclepb::peer_response::Response;
 use coracle_core::api::coraclepb::{PeerRequest, PeerResponse, Vote, append_entries_response};
 use coracle_core::trace::{Change, Event, Note, Role};
-use coracle_worker::protocol::{Body, Nanos, NodeNumber, Packet};
+use coracle_lab::protocol::{Body, Nanos, NodeNumber, Packet};
 use prost::Message;
 
 use crate::renewals::Renewals;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use coracle_core::trace::Event;
-use coracle_worker::protocol::Nanos;
+use coracle_lab::protocol::Nanos;
 
 use crate::leases::Lease;
 use crate::violation::{Property, Violation};

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use coracle_worker::protocol::{MessageKind, Record, Request, What};
+use coracle_lab::protocol::{MessageKind, Record, Request, What};
 
 use crate::laboratory::Laboratory;
 use crate::plan::Plan;

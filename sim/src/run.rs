@@ -6,7 +6,7 @@ mod liveness;
 use std::collections::BTreeMap;
 
 use alloc_metrics::thread_metrics;
-use coracle_worker::protocol::{Condition, Lab, MILLISECOND, Nanos, NodeNumber, NodeView};
+use coracle_lab::protocol::{Condition, Lab, MILLISECOND, Nanos, NodeNumber, NodeView};
 
 use crate::check::Report;
 use crate::cluster::Cluster;

@@ -1,7 +1,7 @@
 //! What the operator does when the quota is exhausted, according to etcd's documentation: compact,
 //! defragment each member, and disarm the alarm.
 
-use coracle_worker::protocol::NodeNumber;
+use coracle_lab::protocol::NodeNumber;
 
 use crate::commands::{Command, Commands, Line};
 use crate::laboratory::Laboratory;

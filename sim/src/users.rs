@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use coracle_core::platform::SplitMix64;
-use coracle_worker::protocol::{MILLISECOND, Nanos, NodeNumber};
+use coracle_lab::protocol::{MILLISECOND, Nanos, NodeNumber};
 
 use crate::check::{Request, Write};
 use crate::commands::{Command, Commands, Line};

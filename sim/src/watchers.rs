@@ -12,7 +12,7 @@ use coracle_core::api::etcdserverpb::WatchResponse as Reply;
 use coracle_core::api::mvccpb::event::EventType;
 use coracle_core::api::mvccpb::{Event, KeyValue};
 use coracle_core::platform::SplitMix64;
-use coracle_worker::protocol::{MILLISECOND, Nanos, NodeNumber};
+use coracle_lab::protocol::{MILLISECOND, Nanos, NodeNumber};
 use prost::Message;
 
 use crate::check::{WatchLog, WatchResponse};

@@ -3,10 +3,10 @@
 use std::env;
 use std::process::Command;
 
+use coracle_lab::protocol::{Action, Answer, NetworkChange, Request};
 use coracle_sim::fault::{Fault, Kind, LASTING, Victim};
 use coracle_sim::laboratory::{Laboratory, settings};
 use coracle_sim::{Plan, Run};
-use coracle_worker::protocol::{Action, Answer, NetworkChange, Request};
 
 /// This environment variable makes the test process print only the trace's hash.
 const IS_SECOND: &str = "CORACLE_PRINT_TRACE_HASH";

@@ -4,8 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use coracle_worker::looks::{Look, Seen};
-use coracle_worker::protocol::{Answer, End, Nanos, NodeNumber, Report, Request, Speed, Stream};
+use coracle_lab::looks::{Look, Seen};
+use coracle_lab::protocol::{Answer, End, Nanos, NodeNumber, Report, Request, Speed, Stream};
 use futures_channel::oneshot;
 use js_sys::{Array, Reflect, Uint8Array};
 use wasm_bindgen::prelude::*;
@@ -125,7 +125,7 @@ impl Engine {
         let worker = self.0.worker.borrow();
         let Some(worker) = &*worker else { return };
         // Encoding our own types cannot fail.
-        if let Ok(bytes) = coracle_worker::encode(&self.0.outbox.take()) {
+        if let Ok(bytes) = coracle_lab::encode(&self.0.outbox.take()) {
             let array = Uint8Array::from(bytes.as_slice());
             let _ = worker.post_message_with_transfer(&array, &Array::of1(&array.buffer()));
         }
@@ -439,6 +439,6 @@ impl Engine {
 }
 
 fn reports(message: &Uint8Array) -> Vec<Report> {
-    let read = coracle_worker::decode(&message.to_vec());
+    let read = coracle_lab::decode(&message.to_vec());
     read.unwrap_or_else(|error| vec![Report::Fatal(End::OtherBuild(error))])
 }

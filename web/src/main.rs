@@ -36,7 +36,7 @@ mod words;
 fn main() {
     #[cfg(target_arch = "wasm32")]
     if web_sys::window().is_none() {
-        return coracle_worker::browser::main();
+        return coracle_worker::main();
     }
     app::start();
 }

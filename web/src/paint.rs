@@ -2,7 +2,7 @@
 //! the popover. This happens before each repaint and without Yew, which would compare the whole
 //! page sixty times a second.
 
-use coracle_worker::protocol::{MessageKind, NodeNumber, Speed};
+use coracle_lab::protocol::{MessageKind, NodeNumber, Speed};
 
 use crate::components::popover::Placer;
 use crate::dom::canvas::{Canvas, Ink, Shape};

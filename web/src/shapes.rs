@@ -2,7 +2,7 @@
 //! colours.
 
 use coracle_core::trace::Role;
-use coracle_worker::protocol::MessageKind;
+use coracle_lab::protocol::MessageKind;
 
 /// The kinds of messages in the order of the legend.
 pub(crate) const KINDS: [MessageKind; 10] = [

@@ -1,45 +1,45 @@
-//! The laboratory's engine: real nodes in virtual time.
+//! Runs the laboratory in a browser: each node in a Web Worker, and the conductor in another one.
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`protocol`] | the messages between page, conductor and nodes |
-//! | [`conductor`] | virtual time, the network, the visitor's actions |
-//! | [`looks`] | queries about the laboratory's state, with stable JSON formats |
-//! | `client` | the terminal's commands and changes of the membership |
-//! | [`shell`] | finds the commands in a text that is pasted into the terminal |
-//! | [`node`] | a process that runs the store's node, as a function of its inputs |
-//! | [`outlook`] | whether the cluster can commit a write |
-//! | `trouble` | what can make a write fail although its nodes reach each other |
-//! | `browser` | the browser's part: Web Workers, the file system, messages |
+//! | [`conductor`] | the conductor's worker, which runs [`coracle_lab::conductor::Conductor`] |
+//! | [`processes`] | creates, calls and ends the nodes' workers |
+//! | [`connection`] | the connection to one of them |
+//! | [`storage`] | where the disks are stored, and which tab may use them |
+//! | [`node`] | a node's worker, which runs [`coracle_lab::node::NodeProcess`] |
+//! | [`opfs`] | a disk in the browser's file system |
+//! | [`wire`] | the messages between the conductor's worker and a node's |
+//! | [`scope`] | JavaScript's functions for all workers |
+//!
+//! The page compiles the program once and sends it to the conductor's worker, which sends it to the
+//! nodes' workers. Only this module uses the browser's API.
 
+#![cfg(target_arch = "wasm32")]
 #![forbid(unsafe_code)]
 
-#[cfg(target_arch = "wasm32")]
-pub mod browser;
-mod client;
-pub mod conductor;
-pub mod looks;
-pub mod node;
-pub mod outlook;
-pub mod protocol;
-pub mod shell;
-mod trouble;
+mod conductor;
+mod connection;
+mod node;
+mod opfs;
+mod processes;
+mod scope;
+mod storage;
+mod wire;
 
-pub use client::{replicas, split_words};
-pub use shell::{ShellCommand, split_commands};
+use coracle_lab::protocol::StorageKind;
 
-/// Encodes a message between conductor and node.
-///
-/// # Errors
-/// If the format cannot represent `message`. It can represent all messages of [`protocol`].
-pub fn encode<T: serde::Serialize>(message: &T) -> Result<Vec<u8>, String> {
-    postcard::to_stdvec(message).map_err(|error| error.to_string())
-}
+/// The names of the conductor's worker: with disks in the browser's file system, and without.
+pub const CONDUCTOR: &str = "conductor";
+pub const CONDUCTOR_IN_MEMORY: &str = "conductor-in-memory";
+/// The same for a page that opens with a lesson, which starts a cluster of its own.
+pub const CONDUCTOR_FOR_LESSON: &str = "conductor-for-lesson";
 
-/// Decodes a message that [`encode`] has written.
-///
-/// # Errors
-/// If the bytes are not an encoded `T`.
-pub fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    postcard::from_bytes(bytes).map_err(|error| error.to_string())
+/// The start of every worker.
+pub fn main() {
+    match scope::worker().name().as_str() {
+        CONDUCTOR => conductor::main(StorageKind::Browser, false),
+        CONDUCTOR_IN_MEMORY => conductor::main(StorageKind::Memory, false),
+        CONDUCTOR_FOR_LESSON => conductor::main(StorageKind::Memory, true),
+        _ => node::main(),
+    }
 }

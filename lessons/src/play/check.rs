@@ -3,8 +3,8 @@
 
 use std::cell::{Cell, RefCell};
 
-use coracle_worker::looks::{Look, Seen};
-use coracle_worker::protocol::{Action, Lab, NodeNumber, SETTLE_MS, Settings};
+use coracle_lab::looks::{Look, Seen};
+use coracle_lab::protocol::{Action, Lab, NodeNumber, SETTLE_MS, Settings};
 
 use super::facts::Facts;
 use super::goals::{Progress, Ran};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use coracle_core::trace::Role;
-use coracle_worker::protocol::{Condition as State, Lab, NodeNumber, NodeView};
+use coracle_lab::protocol::{Condition as State, Lab, NodeNumber, NodeView};
 
 use super::miss::{Check, Miss, counted};
 use super::nodes::{Beginning, is_called, leader, node, term, up};

@@ -1,8 +1,8 @@
 //! Checks conditions about keys, leases and watches, which only the nodes know.
 
-use coracle_worker::looks::Condition;
-use coracle_worker::looks::condition::fits;
-use coracle_worker::protocol::Nanos;
+use coracle_lab::looks::Condition;
+use coracle_lab::looks::condition::fits;
+use coracle_lab::protocol::Nanos;
 
 use super::Laboratory;
 

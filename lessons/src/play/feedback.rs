@@ -3,8 +3,8 @@
 use coracle_core::api::etcdserverpb::request_op::Request as Operation;
 use coracle_core::api::etcdserverpb::response_op::Response as Outcome;
 use coracle_core::api::etcdserverpb::{RangeRequest, RangeResponse};
-use coracle_worker::conductor::is_tool;
-use coracle_worker::protocol::{Condition, Lab, Method, NodeView};
+use coracle_lab::conductor::is_tool;
+use coracle_lab::protocol::{Condition, Lab, Method, NodeView};
 
 use super::goals::Ran;
 use super::miss::{counted, shown};
@@ -127,7 +127,7 @@ pub(super) fn of_change(before: &Lab, now: &Lab) -> Option<String> {
             () => None,
         })
     };
-    let of_client = |client: &coracle_worker::protocol::ClientView| {
+    let of_client = |client: &coracle_lab::protocol::ClientView| {
         let was = before.clients.iter().find(|was| was.id == client.id)?;
         of_condition(&shown(client.name.as_bytes()), &was.condition, &client.condition)
     };

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use coracle_worker::protocol::{Lab, MILLISECOND, Nanos, NodeNumber};
+use coracle_lab::protocol::{Lab, MILLISECOND, Nanos, NodeNumber};
 
 use super::facts::Facts;
 use super::judge::{self, Attempt, Judge};

@@ -1,6 +1,6 @@
 //! Decides whether one condition holds, and says what is missing if it does not.
 
-use coracle_worker::protocol::{Lab, MILLISECOND, Nanos, NodeNumber};
+use coracle_lab::protocol::{Lab, MILLISECOND, Nanos, NodeNumber};
 
 use super::facts::Facts;
 use super::goals::Ran;

@@ -34,8 +34,8 @@ mod transcript;
 mod variant;
 mod writes;
 
-use coracle_worker::looks::{Look, Seen};
-use coracle_worker::protocol::{Action, Lab, Nanos, NodeNumber, Settings};
+use coracle_lab::looks::{Look, Seen};
+use coracle_lab::protocol::{Action, Lab, Nanos, NodeNumber, Settings};
 
 pub use self::facts::Facts;
 use self::goals::Ran;

@@ -1,7 +1,7 @@
 //! Finds the nodes behind names such as `leader`.
 
 use coracle_core::trace::Role;
-use coracle_worker::protocol::{Condition, Lab, NodeNumber, NodeView};
+use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView};
 
 /// The state at the beginning of a step, for goals about changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

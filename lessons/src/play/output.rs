@@ -1,7 +1,7 @@
 //! Conditions about the words of a command line and its output, for goals whose subject they are.
 
-use coracle_worker::protocol::NodeNumber;
-use coracle_worker::split_words;
+use coracle_lab::protocol::NodeNumber;
+use coracle_lab::split_words;
 
 use super::goals::Ran;
 use crate::condition::Condition;

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use coracle_core::api::etcdserverpb::{RangeRequest, RangeResponse};
 use coracle_core::api::mvccpb::KeyValue;
-use coracle_worker::looks::activity::KeyRange;
+use coracle_lab::looks::activity::KeyRange;
 
 use super::miss::{Check, Miss, counted, first, need, shown};
 use super::transcript::{Call, Transcript, Watcher, range};

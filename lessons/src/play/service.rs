@@ -2,7 +2,7 @@
 //! sentences name symptoms, and no causes.
 
 use coracle_core::trace::Role;
-use coracle_worker::protocol::{ClientStatus, ClientView, Condition as State, Lab, NodeView};
+use coracle_lab::protocol::{ClientStatus, ClientView, Condition as State, Lab, NodeView};
 
 use super::miss::{Check, Miss, counted, shown};
 use super::nodes::up;

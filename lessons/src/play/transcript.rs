@@ -9,8 +9,8 @@ use coracle_core::api::etcdserverpb::{
     RangeResponse, RequestOp, ResponseHeader, TxnRequest, TxnResponse, WatchRequest, WatchResponse,
 };
 use coracle_core::api::mvccpb::event::EventType;
-use coracle_worker::looks::activity::KeyRange;
-use coracle_worker::protocol::{Body, Method, Nanos, NodeNumber};
+use coracle_lab::looks::activity::KeyRange;
+use coracle_lab::protocol::{Body, Method, Nanos, NodeNumber};
 
 /// The maximum number of calls and of watchers. Earlier ones are dropped.
 const CALLS_MAX: usize = 100;

@@ -1,7 +1,7 @@
 //! The details of an incident, which follow from the seed of its cluster.
 
 use coracle_core::platform::SplitMix64;
-use coracle_worker::protocol::{Lab, NodeNumber};
+use coracle_lab::protocol::{Lab, NodeNumber};
 
 use super::nodes::leader;
 use crate::lesson::Task;

@@ -9,7 +9,7 @@ use coracle_core::api::etcdserverpb::Compare;
 use coracle_core::api::etcdserverpb::compare::{CompareResult, TargetUnion};
 use coracle_core::api::etcdserverpb::request_op::Request as Operation;
 use coracle_core::api::etcdserverpb::response_op::Response as Outcome;
-use coracle_worker::protocol::Method;
+use coracle_lab::protocol::Method;
 
 use super::miss::{Check, Miss, counted, first, need, shown};
 use super::transcript::{Call, range};

@@ -194,7 +194,7 @@ fn part_of_action(value: Value, shape: char) -> Option<Value> {
 
 #[cfg(all(test, feature = "play"))]
 mod tests {
-    use coracle_worker::protocol::Action;
+    use coracle_lab::protocol::Action;
 
     use super::*;
 

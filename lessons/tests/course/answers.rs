@@ -12,11 +12,11 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{env, fs};
 
+use coracle_lab::split_commands;
 use coracle_lessons::lesson::{Step, Text, plain};
 use coracle_lessons::play::check::{Verdict, play};
 use coracle_lessons::read::script;
 use coracle_lessons::script::{Command, Instruction};
-use coracle_worker::split_commands;
 use futures_util::FutureExt;
 use serde::Deserialize;
 use serde_yaml_ng::Value;

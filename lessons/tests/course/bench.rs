@@ -3,15 +3,15 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use coracle_lab::looks::{Look, Seen};
+use coracle_lab::protocol::{
+    Action, Answer, Lab, LessonMode, NodeNumber, Report, Request, Settings, Stream,
+};
 use coracle_lessons::play::check::Terminal;
 use coracle_lessons::play::goals::Ran;
 use coracle_lessons::play::{Laboratory, Transcript};
 use coracle_lessons::script::{Command, runs_on};
 use coracle_sim::laboratory;
-use coracle_worker::looks::{Look, Seen};
-use coracle_worker::protocol::{
-    Action, Answer, Lab, LessonMode, NodeNumber, Report, Request, Settings, Stream,
-};
 
 use crate::is_verbose;
 

@@ -2,7 +2,7 @@
 //! client gives up.
 
 use coracle_core::platform::SplitMix64;
-use coracle_worker::protocol::{Action, CLIENT, Lab, MILLISECOND, Nanos};
+use coracle_lab::protocol::{Action, CLIENT, Lab, MILLISECOND, Nanos};
 
 use super::Cluster;
 use crate::fault::{Fault, Kind, Victim, logarithmic};

@@ -2,7 +2,7 @@
 
 use coracle_core::platform::SplitMix64;
 use coracle_core::trace::Role;
-use coracle_worker::protocol::{Action, Condition, Lab, NodeNumber, NodeView};
+use coracle_lab::protocol::{Action, Condition, Lab, NodeNumber, NodeView};
 
 use super::Cluster;
 use crate::fault::Fault;

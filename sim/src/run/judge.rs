@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use coracle_core::api::etcdserverpb::RangeResponse;
 use coracle_core::api::mvccpb::Event;
-use coracle_worker::protocol::{Answer, Condition, MILLISECOND, Nanos, NodeNumber, Request};
+use coracle_lab::protocol::{Answer, Condition, MILLISECOND, Nanos, NodeNumber, Request};
 
 use super::Run;
 use crate::check::{self, Final, History, Report, Write, check};

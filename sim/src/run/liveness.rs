@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use coracle_core::platform::SplitMix64;
-use coracle_worker::protocol::{MILLISECOND, Nanos, NodeNumber, NodeView};
+use coracle_lab::protocol::{MILLISECOND, Nanos, NodeNumber, NodeView};
 
 use super::{ROUND, Run};
 use crate::probes::{Probe, Probes};

@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use anyhow::Result;
-use coracle_worker::conductor::Boot;
-use coracle_worker::protocol::{Action, Condition, Lab, NetworkChange, NodeView, Report, Request};
+use coracle_lab::conductor::Boot;
+use coracle_lab::protocol::{Action, Condition, Lab, NetworkChange, NodeView, Report, Request};
 
 use super::archive::write;
 use crate::laboratory::{Laboratory, leader_of, settings};

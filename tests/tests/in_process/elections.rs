@@ -1,8 +1,8 @@
 //! Tests elections on slow networks and disks, where a leader must be elected whenever etcd elects
 //! one, and elections with a member that lost a part of its log.
 
+use coracle_lab::protocol::{Action, Fault, Network, NodeNumber, Settings};
 use coracle_tests::laboratory::{Laboratory, leader_of, settings};
-use coracle_worker::protocol::{Action, Fault, Network, NodeNumber, Settings};
 
 /// A leader must be elected within this multiple of the election timeout, in virtual time.
 const TIMEOUTS: u64 = 20;

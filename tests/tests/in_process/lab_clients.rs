@@ -1,8 +1,8 @@
 //! Clients in the laboratory's picture: what becomes of them, and of what they have, when they or
 //! their nodes fail.
 
+use coracle_lab::protocol::{Action, Answer, ClientStatus, ClientView, Condition, Request};
 use coracle_tests::laboratory::{Laboratory, settings};
-use coracle_worker::protocol::{Action, Answer, ClientStatus, ClientView, Condition, Request};
 use serde_json::{Value, json};
 
 fn add(lab: &mut Laboratory, client: Value) {

@@ -1,7 +1,7 @@
 //! The operator's tools in the laboratory's terminal, and the applications that show their effect.
 
+use coracle_lab::protocol::{Action, Answer, ClientStatus, Request};
 use coracle_tests::laboratory::{Laboratory, settings};
-use coracle_worker::protocol::{Action, Answer, ClientStatus, Request};
 use serde_json::{Value, json};
 
 fn add(lab: &mut Laboratory, client: Value) {

@@ -1,11 +1,11 @@
 //! The laboratory's engine without a browser: real nodes in virtual time.
 
 use coracle_core::trace::Event;
-use coracle_tests::laboratory::{Laboratory, leader_of, settings};
-use coracle_worker::conductor::Boot;
-use coracle_worker::protocol::{
+use coracle_lab::conductor::Boot;
+use coracle_lab::protocol::{
     Action, Answer, Condition, Lab, Network, NetworkChange, Record, Report, Request, Settings, What,
 };
+use coracle_tests::laboratory::{Laboratory, leader_of, settings};
 use serde_json::json;
 
 fn hashes(lab: &Lab) -> Vec<u32> {

@@ -3,9 +3,9 @@
 use std::io::Write;
 
 use coracle_core::platform::SplitMix64;
+use coracle_lab::conductor::Boot;
+use coracle_lab::protocol::{Action, Answer, NetworkChange, Report, Request};
 use coracle_tests::laboratory::{Laboratory, settings};
-use coracle_worker::conductor::Boot;
-use coracle_worker::protocol::{Action, Answer, NetworkChange, Report, Request};
 use flate2::Compression;
 use flate2::write::DeflateEncoder;
 

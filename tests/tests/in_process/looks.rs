@@ -1,8 +1,8 @@
 //! Looking at the laboratory's cluster, and running until something holds.
 
+use coracle_lab::looks::Look;
+use coracle_lab::protocol::{Action, Answer, Request};
 use coracle_tests::laboratory::{Laboratory, leader_of, settings};
-use coracle_worker::looks::Look;
-use coracle_worker::protocol::{Action, Answer, Request};
 use serde_json::{Value, json};
 
 /// What `window.coracle` would give.

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use coracle_core::trace::Role;
+use coracle_lab::conductor::DiskImage;
+use coracle_lab::protocol::{Action, Condition, Lab, NodeNumber, NodeView, Settings};
 use coracle_tests::laboratory::{Laboratory, leader_of, settings};
-use coracle_worker::conductor::DiskImage;
-use coracle_worker::protocol::{Action, Condition, Lab, NodeNumber, NodeView, Settings};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};

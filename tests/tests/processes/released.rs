@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
+use coracle_lab::protocol::{Answer, Request};
 use coracle_tests::laboratory::{Laboratory, settings};
 use coracle_tests::programs;
 use coracle_tests::released::archive::{read, unpack};
@@ -17,7 +18,6 @@ use coracle_tests::released::{
     ALONE, CLUSTER, KILLED, RELEASES, STOPPED, Stored, check_same, destination,
     stored_term_and_data, term_and_data,
 };
-use coracle_worker::protocol::{Answer, Request};
 use tempfile::TempDir;
 
 /// The oldest data, which has no clusters of three voters.

@@ -1,6 +1,6 @@
 //! Parses the argument of `act`, which has one property for each action, and describes mistakes.
 
-use coracle_worker::protocol::Action;
+use coracle_lab::protocol::Action;
 use serde_json::Value;
 
 /// All actions that `act` accepts, each with an example of its value.

@@ -1,7 +1,7 @@
 //! The calls that read the state of the laboratory, and those that wait for a condition.
 
-use coracle_worker::looks::{Look, Seen, State};
-use coracle_worker::protocol::{Answer, Lab, MILLISECOND, Request, Speed};
+use coracle_lab::looks::{Look, Seen, State};
+use coracle_lab::protocol::{Answer, Lab, MILLISECOND, Request, Speed};
 use js_sys::{Function, Promise};
 use serde_json::{Map, Value};
 use wasm_bindgen::prelude::*;

@@ -14,8 +14,8 @@ mod values;
 use std::future::Future;
 use std::pin::Pin;
 
-use coracle_worker::looks::State;
-use coracle_worker::protocol::{Answer, NodeNumber, Request, Settings, Speed};
+use coracle_lab::looks::State;
+use coracle_lab::protocol::{Answer, NodeNumber, Request, Settings, Speed};
 use js_sys::{Function, Object, Promise, Reflect};
 use serde::{Deserialize, Serialize};
 use wasm_bindgen::prelude::*;

@@ -5,13 +5,13 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use coracle_lab::looks::{Look, Seen};
+use coracle_lab::protocol::{Action, Lab, NodeNumber, Request, Settings};
 use coracle_lessons::Lesson;
 use coracle_lessons::lesson::{Step, Task};
 use coracle_lessons::play::check::{Terminal, check};
 use coracle_lessons::play::{self, Laboratory};
 use coracle_lessons::script::Command;
-use coracle_worker::looks::{Look, Seen};
-use coracle_worker::protocol::{Action, Lab, NodeNumber, Request, Settings};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 

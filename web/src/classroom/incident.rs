@@ -3,8 +3,8 @@
 
 use std::rc::Rc;
 
+use coracle_lab::protocol::{ClientStatus, ClientView, Condition, Lab};
 use coracle_lessons::play::VARIANTS;
-use coracle_worker::protocol::{ClientStatus, ClientView, Condition, Lab};
 use yew::prelude::*;
 
 use super::load::link;

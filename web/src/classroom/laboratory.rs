@@ -1,11 +1,11 @@
 //! The engine as used for the preparation of a step. The terminal does not show these commands.
 
-use coracle_lessons::play::Laboratory;
-use coracle_lessons::script::Command;
-use coracle_worker::looks::{Look, Seen};
-use coracle_worker::protocol::{
+use coracle_lab::looks::{Look, Seen};
+use coracle_lab::protocol::{
     Action, Answer, Lab, LessonMode, NodeNumber, Request, Settings, Speed,
 };
+use coracle_lessons::play::Laboratory;
+use coracle_lessons::script::Command;
 
 use crate::client::Engine;
 use crate::hooks::Visitor;

@@ -2,11 +2,11 @@
 
 use std::rc::Rc;
 
+use coracle_lab::protocol::{Lab, LessonMode, Nanos};
 use coracle_lessons::Lesson;
 use coracle_lessons::lesson::{Entry, Step, Task};
 use coracle_lessons::play::goals::Progress;
 use coracle_lessons::play::{Facts, Player};
-use coracle_worker::protocol::{Lab, LessonMode, Nanos};
 
 use super::check::Check;
 use super::record::Solved;

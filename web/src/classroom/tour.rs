@@ -4,10 +4,10 @@
 //! into an empty store that neither the visitor nor a script has touched, and does not follow the
 //! writes of a script or a replay: its read would change their experiment.
 
+use coracle_lab::outlook::{Outlook, outlook};
+use coracle_lab::protocol::{Action, Condition, Lab, MILLISECOND, Nanos, NodeNumber};
+use coracle_lab::split_words;
 use coracle_lessons::play::leader;
-use coracle_worker::outlook::{Outlook, outlook};
-use coracle_worker::protocol::{Action, Condition, Lab, MILLISECOND, Nanos, NodeNumber};
-use coracle_worker::split_words;
 use yew::prelude::*;
 
 use super::state::{Change, View};
@@ -243,7 +243,7 @@ fn action(visitor: &Visitor, tour: &Tour, needs_repair: bool) -> Html {
 #[cfg(test)]
 mod tests {
     use coracle_core::trace::Role;
-    use coracle_worker::protocol::NodeView;
+    use coracle_lab::protocol::NodeView;
 
     use super::*;
 

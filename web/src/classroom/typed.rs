@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
+use coracle_lab::protocol::NodeNumber;
 use coracle_lessons::play::Transcript;
 use coracle_lessons::play::goals::Ran;
-use coracle_worker::protocol::NodeNumber;
 
 use crate::state::runs::{Run, Runs, Source};
 

@@ -2,10 +2,10 @@
 
 use std::rc::Rc;
 
+use coracle_lab::protocol::{Answer, Lab, Request, Settings, Speed, StorageKind};
 use coracle_lessons::play::goals::Ran;
 use coracle_lessons::play::{self, Facts, Laboratory, Player};
 use coracle_lessons::script::Instruction;
-use coracle_worker::protocol::{Answer, Lab, Request, Settings, Speed, StorageKind};
 use yew::platform::spawn_local;
 
 use super::check::CHECK;

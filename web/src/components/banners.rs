@@ -1,7 +1,7 @@
 //! Important messages: violated guarantees, a stopped engine, the place of the disks, and failed
 //! actions.
 
-use coracle_worker::protocol::StorageReason;
+use coracle_lab::protocol::StorageReason;
 use yew::prelude::*;
 
 use super::icon::{Icon, icon};

@@ -1,6 +1,6 @@
 //! The client's forms. Each builds a command line of etcdctl, shows it, and runs it.
 
-use coracle_worker::protocol::NodeNumber;
+use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
 use super::forms::{Form, Operation};

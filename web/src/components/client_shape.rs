@@ -1,6 +1,6 @@
 //! A client in the picture.
 
-use coracle_worker::protocol::{ClientView, Condition, NodeNumber};
+use coracle_lab::protocol::{ClientView, Condition, NodeNumber};
 use yew::prelude::*;
 
 use super::node::badge;

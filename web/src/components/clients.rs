@@ -1,7 +1,7 @@
 //! The clients beside the nodes, which a lesson or a script has added: what each does and has
 //! printed, and buttons to pause, crash and disconnect it.
 
-use coracle_worker::protocol::{Action, ClientView, Condition, NodeNumber};
+use coracle_lab::protocol::{Action, ClientView, Condition, NodeNumber};
 use yew::prelude::*;
 
 use crate::hooks::{use_slice, use_visitor};

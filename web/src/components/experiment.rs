@@ -1,6 +1,6 @@
 //! The settings of the experiment: seed, size and disks; starting again, saving and loading.
 
-use coracle_worker::protocol::{MAX_NODES, StorageKind, StorageReason};
+use coracle_lab::protocol::{MAX_NODES, StorageKind, StorageReason};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 

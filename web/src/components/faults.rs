@@ -1,6 +1,6 @@
 //! Settings of the whole network: its behaviour, scenarios, more nodes, and healing.
 
-use coracle_worker::protocol::{Action, MAX_NODES, Network, NetworkChange};
+use coracle_lab::protocol::{Action, MAX_NODES, Network, NetworkChange};
 use yew::prelude::*;
 
 use super::icon::{Icon, icon};

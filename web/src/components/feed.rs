@@ -3,7 +3,7 @@
 
 use std::rc::Rc;
 
-use coracle_worker::protocol::NodeNumber;
+use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
 use super::explained::marked;

@@ -1,6 +1,6 @@
 //! One form for each operation, described by its fields.
 
-use coracle_worker::protocol::NodeNumber;
+use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
 use super::output::Output;

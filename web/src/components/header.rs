@@ -1,6 +1,6 @@
 //! The head of the page: its name, the place of the disks, the theme, the help.
 
-use coracle_worker::protocol::{StorageKind, StorageReason};
+use coracle_lab::protocol::{StorageKind, StorageReason};
 use yew::prelude::*;
 
 use super::icon::{Icon, icon};

@@ -1,7 +1,7 @@
 //! The details of the selected node or command. The actions of what is selected are beside it, in
 //! the popover.
 
-use coracle_worker::protocol::NodeNumber;
+use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
 use super::node_panel::NodePanel;

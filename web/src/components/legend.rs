@@ -1,6 +1,6 @@
 //! Explains the shapes on the canvas.
 
-use coracle_worker::protocol::MessageKind;
+use coracle_lab::protocol::MessageKind;
 use yew::prelude::*;
 
 use crate::hooks::{use_slice, use_visitor};

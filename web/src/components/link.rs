@@ -1,6 +1,6 @@
 //! A link between two nodes. It can be cut in one or both directions, or have its own settings.
 
-use coracle_worker::protocol::{LinkView, NodeNumber};
+use coracle_lab::protocol::{LinkView, NodeNumber};
 use yew::prelude::*;
 
 use crate::hooks::{use_slice, use_visitor};

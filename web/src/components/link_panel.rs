@@ -1,6 +1,6 @@
 //! The panel of a link: cut it, make it slow or lossy, mend it.
 
-use coracle_worker::protocol::{Action, NetworkChange, NodeNumber};
+use coracle_lab::protocol::{Action, NetworkChange, NodeNumber};
 use yew::prelude::*;
 
 use crate::hooks::{use_slice, use_visitor};

@@ -1,7 +1,7 @@
 //! The end of a node's log, beside the node. An entry is dashed until the node knows that it is
 //! committed, and filled from then on.
 
-use coracle_worker::protocol::NodeNumber;
+use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
 use super::node::TERM_COLORS;

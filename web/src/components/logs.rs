@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use coracle_worker::looks::{LogOf, Look, Seen};
+use coracle_lab::looks::{LogOf, Look, Seen};
 use yew::prelude::*;
 
 use super::cells::{Arrow, Cells, Place, cell};

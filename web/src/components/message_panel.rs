@@ -1,6 +1,6 @@
 //! The panel of a message: its fields, and actions while it has not arrived.
 
-use coracle_worker::protocol::{Action, Flight, MILLISECOND};
+use coracle_lab::protocol::{Action, Flight, MILLISECOND};
 use yew::prelude::*;
 
 use super::legend::glyph;

@@ -1,7 +1,7 @@
 //! The messages that have not arrived, as a list of buttons while time is paused. The list is an
 //! alternative to clicking on the dots.
 
-use coracle_worker::protocol::{CLIENT, Flight, Speed};
+use coracle_lab::protocol::{CLIENT, Flight, Speed};
 use yew::prelude::*;
 
 use super::legend::glyph;

@@ -4,8 +4,8 @@
 //! [`crate::paint`] draws the length of the arc, which changes with every frame.
 
 use coracle_core::trace::Role;
-use coracle_worker::outlook;
-use coracle_worker::protocol::{Condition, NodeNumber, NodeView};
+use coracle_lab::outlook;
+use coracle_lab::protocol::{Condition, NodeNumber, NodeView};
 use yew::prelude::*;
 
 use crate::hooks::{use_slice, use_visitor};

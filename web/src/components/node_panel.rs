@@ -1,7 +1,7 @@
 //! The actions of a node: the frequent ones for its popover, and the others with its state.
 
 use coracle_core::trace::Role;
-use coracle_worker::protocol::{Action, Condition, NodeNumber, NodeView};
+use coracle_lab::protocol::{Action, Condition, NodeNumber, NodeView};
 use yew::prelude::*;
 
 use super::explained::explained;

@@ -1,6 +1,6 @@
 //! A selection of one node, or of none.
 
-use coracle_worker::protocol::NodeNumber;
+use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
 use crate::dom;

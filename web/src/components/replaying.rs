@@ -1,6 +1,6 @@
 //! The progress of a repeated run.
 
-use coracle_worker::protocol::MILLISECOND;
+use coracle_lab::protocol::MILLISECOND;
 use yew::prelude::*;
 
 use crate::hooks::use_slice;

@@ -3,7 +3,7 @@
 //! This file handles all clicks and drags, because a dot can be over a link, and a drag ends at
 //! another node than it began.
 
-use coracle_worker::protocol::{Action, CLIENT, NodeNumber};
+use coracle_lab::protocol::{Action, CLIENT, NodeNumber};
 use yew::prelude::*;
 
 use super::client_shape::ClientShape;

@@ -1,7 +1,7 @@
 //! The stage: the chosen pictures, the caption of the cluster, and the controls below them.
 
+use coracle_lab::protocol::{Action, NetworkChange, Request, Speed};
 use coracle_lessons::lesson::Picture;
-use coracle_worker::protocol::{Action, NetworkChange, Request, Speed};
 use yew::prelude::*;
 
 use super::banners::Violations;

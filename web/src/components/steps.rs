@@ -1,7 +1,7 @@
 //! The panel that shows the steps of a command in the cluster, and the button that opens it.
 
-use coracle_worker::looks::requests::{Request, Step};
-use coracle_worker::looks::{Look, RequestsOf, Seen};
+use coracle_lab::looks::requests::{Request, Step};
+use coracle_lab::looks::{Look, RequestsOf, Seen};
 use yew::prelude::*;
 
 use super::explained::marked;

@@ -1,7 +1,7 @@
 //! The panel that compares the keys of the nodes at any revision, with leases and watches.
 
-use coracle_worker::looks::{Keys, KeysOf, Lease, Look, NodeOf, Seen, Watch};
-use coracle_worker::protocol::NodeNumber;
+use coracle_lab::looks::{Keys, KeysOf, Lease, Look, NodeOf, Seen, Watch};
+use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
 use super::cells::{Arrow, Cells, Place, cell};

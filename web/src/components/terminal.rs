@@ -6,7 +6,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use coracle_worker::protocol::NodeNumber;
+use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
 use super::icon::{Icon, icon};

@@ -4,8 +4,8 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use coracle_worker::protocol::{Nanos, NodeNumber, Report, Stream};
-use coracle_worker::shell::{self, COMMANDS_MAX, Kind, Next, ShellCommand, TRANSACTION_PARTS};
+use coracle_lab::protocol::{Nanos, NodeNumber, Report, Stream};
+use coracle_lab::shell::{self, COMMANDS_MAX, Kind, Next, ShellCommand, TRANSACTION_PARTS};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 

@@ -1,8 +1,8 @@
 //! The terminal as a client in the picture: its latest call, the node that it has asked, and the
 //! answer.
 
-use coracle_worker::looks::activity::Call;
-use coracle_worker::protocol::CLIENT;
+use coracle_lab::looks::activity::Call;
+use coracle_lab::protocol::CLIENT;
 use yew::prelude::*;
 
 use crate::hooks::use_slice;

@@ -1,6 +1,6 @@
 //! Time: pause, steps, speed, the virtual clock.
 
-use coracle_worker::protocol::{Speed, Step};
+use coracle_lab::protocol::{Speed, Step};
 use yew::prelude::*;
 
 use super::icon::{Icon, icon};

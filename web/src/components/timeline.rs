@@ -1,6 +1,6 @@
 //! The timeline, which shows elections, faults and commands, and selects earlier moments.
 
-use coracle_worker::protocol::MILLISECOND;
+use coracle_lab::protocol::MILLISECOND;
 use yew::prelude::*;
 
 use super::icon::{Icon, icon};

@@ -6,7 +6,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use coracle_console::{DEMO_MEMBER, DEMO_TOKEN, Failure, GetCluster, GetSession, Route};
-use coracle_worker::protocol::NodeNumber;
+use coracle_lab::protocol::NodeNumber;
 use yew::Callback;
 
 use crate::dom::{self, address, post};

@@ -29,7 +29,7 @@ mod tests;
 use std::rc::Rc;
 
 use coracle_console::{GetCluster, GetSession, Session};
-use coracle_worker::protocol::Action;
+use coracle_lab::protocol::Action;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 

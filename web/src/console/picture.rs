@@ -2,8 +2,8 @@
 
 use coracle_console::{Cluster, Member, Process, Report};
 use coracle_core::trace::Role;
-use coracle_worker::conductor::entry_label;
-use coracle_worker::protocol::{
+use coracle_lab::conductor::entry_label;
+use coracle_lab::protocol::{
     Condition, Lab, LinkView, LogView, MILLISECOND, Network, NodeNumber, NodeView, Refusal,
 };
 

@@ -1,6 +1,6 @@
 //! Plays ready-made scenarios on the page's cluster.
 
-use coracle_worker::protocol::{Answer, NodeNumber, Request, Speed};
+use coracle_lab::protocol::{Answer, NodeNumber, Request, Speed};
 use yew::platform::spawn_local;
 
 use super::Visitor;

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use coracle_worker::looks::{Look, Seen};
+use coracle_lab::looks::{Look, Seen};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 

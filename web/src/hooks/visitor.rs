@@ -3,8 +3,8 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use coracle_worker::looks::{Look, Seen};
-use coracle_worker::protocol::{
+use coracle_lab::looks::{Look, Seen};
+use coracle_lab::protocol::{
     Action, Answer, Nanos, Network, NodeNumber, Report, Request, Settings, SlowMotion, Speed, Step,
     StorageKind,
 };

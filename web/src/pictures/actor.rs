@@ -1,7 +1,7 @@
 //! A client or a command of the terminal in a picture. A click on a client opens its actions.
 
-use coracle_worker::looks::activity::Origin;
-use coracle_worker::protocol::{ClientView, Condition, NodeNumber};
+use coracle_lab::looks::activity::Origin;
+use coracle_lab::protocol::{ClientView, Condition, NodeNumber};
 use yew::prelude::*;
 
 use super::scene::Scene;

@@ -2,11 +2,11 @@
 
 use std::rc::Rc;
 
+use coracle_lab::looks::activity::{Activity, Transaction};
+use coracle_lab::looks::history::History;
+use coracle_lab::looks::{Key, KeysOf, Lease, Look, NodeOf, Seen};
+use coracle_lab::protocol::{Condition, Nanos};
 use coracle_lessons::lesson::Picture;
-use coracle_worker::looks::activity::{Activity, Transaction};
-use coracle_worker::looks::history::History;
-use coracle_worker::looks::{Key, KeysOf, Lease, Look, NodeOf, Seen};
-use coracle_worker::protocol::{Condition, Nanos};
 use yew::platform::spawn_local;
 
 use super::scene::written_keys;

@@ -1,7 +1,7 @@
 //! The keys in their order, with the range that the terminal's latest request covers.
 
-use coracle_worker::looks::activity::{Call, KeyRange};
-use coracle_worker::protocol::Method;
+use coracle_lab::looks::activity::{Call, KeyRange};
+use coracle_lab::protocol::Method;
 use yew::prelude::*;
 
 use super::scene::Scene;

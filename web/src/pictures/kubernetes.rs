@@ -1,9 +1,9 @@
 //! The objects below `/registry/`, by namespace: the deployments and ReplicaSets that say what is
 //! wanted, the pods that exist, and the controllers between them.
 
-use coracle_worker::looks::Key;
-use coracle_worker::protocol::{ClientView, Program};
-use coracle_worker::replicas;
+use coracle_lab::looks::Key;
+use coracle_lab::protocol::{ClientView, Program};
+use coracle_lab::replicas;
 use yew::prelude::*;
 
 use super::scene::Scene;

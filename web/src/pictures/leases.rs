@@ -1,8 +1,8 @@
 //! Leases: the client that renews each, its remaining time, and its keys.
 
-use coracle_worker::looks::Lease;
-use coracle_worker::looks::activity::LeaseUse;
-use coracle_worker::protocol::{ClientView, Program};
+use coracle_lab::looks::Lease;
+use coracle_lab::looks::activity::LeaseUse;
+use coracle_lab::protocol::{ClientView, Program};
 use yew::prelude::*;
 
 use super::scene::Scene;

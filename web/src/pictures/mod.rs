@@ -27,8 +27,8 @@ mod storage;
 mod transaction;
 mod watchers;
 
+use coracle_lab::protocol::{ClientView, Program};
 use coracle_lessons::lesson::Picture;
-use coracle_worker::protocol::{ClientView, Program};
 use yew::prelude::*;
 
 use self::scene::Scene;

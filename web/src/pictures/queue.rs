@@ -1,9 +1,9 @@
 //! Locks and elections as queues. A place is a key `NAME/LEASE` that belongs to this lease, and its
 //! create revision is both its rank and its fencing token.
 
-use coracle_worker::looks::Key;
-use coracle_worker::looks::activity::Origin;
-use coracle_worker::protocol::{ClientStatus, ClientView, Condition, Program};
+use coracle_lab::looks::Key;
+use coracle_lab::looks::activity::Origin;
+use coracle_lab::protocol::{ClientStatus, ClientView, Condition, Program};
 use yew::prelude::*;
 
 use super::scene::Scene;

@@ -1,9 +1,9 @@
 //! Keys over revisions: a bar for each version, the compacted part, and where the latest read and
 //! the watchers stand.
 
-use coracle_worker::looks::activity::{KeyRange, Watcher};
-use coracle_worker::looks::history::{KeyHistory, Version};
-use coracle_worker::protocol::Method;
+use coracle_lab::looks::activity::{KeyRange, Watcher};
+use coracle_lab::looks::history::{KeyHistory, Version};
+use coracle_lab::protocol::Method;
 use yew::prelude::*;
 
 use super::scene::Scene;

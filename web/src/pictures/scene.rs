@@ -3,12 +3,12 @@
 
 use std::rc::Rc;
 
+use coracle_lab::looks::activity::{Activity, Call, Origin, Reply};
+use coracle_lab::looks::history::History;
+use coracle_lab::looks::{Key, Lease};
+use coracle_lab::protocol::{ClientView, Condition, Nanos, NodeNumber};
 use coracle_lessons::lesson::{Step, Text};
 use coracle_lessons::script::{Command, Instruction};
-use coracle_worker::looks::activity::{Activity, Call, Origin, Reply};
-use coracle_worker::looks::history::History;
-use coracle_worker::looks::{Key, Lease};
-use coracle_worker::protocol::{ClientView, Condition, Nanos, NodeNumber};
 
 use crate::state::State;
 

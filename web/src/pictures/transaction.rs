@@ -2,9 +2,9 @@
 
 use std::cmp::Ordering;
 
+use coracle_lab::looks::Key;
+use coracle_lab::looks::activity::{Comparison, Operand, Operator, Transaction};
 use coracle_lessons::script::Command;
-use coracle_worker::looks::Key;
-use coracle_worker::looks::activity::{Comparison, Operand, Operator, Transaction};
 use yew::prelude::*;
 
 use super::contents::{COMPARISONS_MAX, latest};

@@ -1,7 +1,7 @@
 //! Watchers, each with the events that have reached it.
 
-use coracle_worker::looks::activity::{WatchEvent, Watcher};
-use coracle_worker::protocol::{ClientView, Condition};
+use coracle_lab::looks::activity::{WatchEvent, Watcher};
+use coracle_lab::protocol::{ClientView, Condition};
 use yew::prelude::*;
 
 use super::scene::Scene;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use coracle_core::trace::{Event, Note, Role};
-use coracle_worker::protocol::{Action, MILLISECOND, Nanos, NodeNumber, Record, What};
+use coracle_lab::protocol::{Action, MILLISECOND, Nanos, NodeNumber, Record, What};
 
 use crate::words::{Names, trace};
 

@@ -1,9 +1,9 @@
 //! Which pictures and controls the page shows. A lesson and the tour show only those that the step
 //! needs, until the visitor opens all tools.
 
+use coracle_lab::protocol::{SlowMotion, Speed};
 use coracle_lessons::lesson::{PICTURES_MAX, Picture, Task};
 use coracle_lessons::script::Instruction;
-use coracle_worker::protocol::{SlowMotion, Speed};
 
 use super::State;
 use crate::classroom::state::{Cluster, View};

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use coracle_core::trace::{Change, Event, Note, Role};
-use coracle_worker::protocol::{Action, Frame, MessageKind, Nanos, NodeNumber, Record, What};
+use coracle_lab::protocol::{Action, Frame, MessageKind, Nanos, NodeNumber, Record, What};
 
 use super::causes::Causes;
 use crate::words::labels::feed as text;
@@ -272,7 +272,7 @@ impl Feed {
 
 #[cfg(test)]
 mod tests {
-    use coracle_worker::protocol::{Lab, MILLISECOND, Message, NodeView};
+    use coracle_lab::protocol::{Lab, MILLISECOND, Message, NodeView};
 
     use super::*;
 

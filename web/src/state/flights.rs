@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use coracle_worker::protocol::{Flight, Frame, MILLISECOND, MessageKind, Nanos, PacketId};
+use coracle_lab::protocol::{Flight, Frame, MILLISECOND, MessageKind, Nanos, PacketId};
 
 use super::geometry::{Geometry, Point};
 
@@ -200,7 +200,7 @@ fn is_heartbeat(flight: &Flight) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use coracle_worker::protocol::{Lab, Message};
+    use coracle_lab::protocol::{Lab, Message};
 
     use super::*;
 

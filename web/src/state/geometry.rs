@@ -7,7 +7,7 @@
 
 use std::f64::consts::TAU;
 
-use coracle_worker::protocol::{CLIENT, NodeNumber};
+use coracle_lab::protocol::{CLIENT, NodeNumber};
 
 /// The radius of a node, and the rows and width of its log, from the best layout.
 const SIZES: [(f64, u64, f64); 15] = [

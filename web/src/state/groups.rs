@@ -1,6 +1,6 @@
 //! Determines whether cut links divide the network into groups.
 
-use coracle_worker::protocol::{LinkView, NodeNumber};
+use coracle_lab::protocol::{LinkView, NodeNumber};
 
 /// The groups into which cut links divide the nodes, in the order of the ring. Empty if all nodes
 /// are connected, or if the cut links are not exactly those between groups.

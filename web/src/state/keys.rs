@@ -1,6 +1,6 @@
 //! The functions of keys. `words::labels::keys::ALL` is the list for visitors.
 
-use coracle_worker::protocol::{Action, Condition, NodeNumber, NodeView};
+use coracle_lab::protocol::{Action, Condition, NodeNumber, NodeView};
 
 /// The function of a key.
 #[derive(Clone, Debug, PartialEq)]

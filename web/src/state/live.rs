@@ -1,7 +1,7 @@
 //! What the picture needs besides a [`Lab`] to show a real cluster, and its actions there.
 
 use coracle_console::Fault;
-use coracle_worker::protocol::{Action, Condition, Lab, NodeNumber};
+use coracle_lab::protocol::{Action, Condition, Lab, NodeNumber};
 
 use super::State;
 use super::logs::{self, Slot};

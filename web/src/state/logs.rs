@@ -1,8 +1,8 @@
 //! Compares the logs of the nodes: the entries of each node, and their states.
 
 use coracle_core::trace::Role;
-use coracle_worker::outlook;
-use coracle_worker::protocol::{Condition, Lab, NodeNumber, NodeView};
+use coracle_lab::outlook;
+use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView};
 
 /// The number of visible indexes.
 const COLUMNS: u64 = 40;
@@ -137,7 +137,7 @@ fn committed_term(nodes: &[&NodeView], index: u64) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use coracle_worker::protocol::LogView;
+    use coracle_lab::protocol::LogView;
 
     use super::*;
 

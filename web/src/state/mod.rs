@@ -44,11 +44,11 @@ pub(crate) mod stores;
 use std::mem;
 use std::rc::Rc;
 
-use coracle_lessons::lesson::Picture;
-use coracle_worker::protocol::{
+use coracle_lab::protocol::{
     Answer, Condition, Flight, Frame, Lab, LinkView, Nanos, NodeNumber, NodeView, PacketId, Record,
     Report, Settings, Speed, StorageKind, StorageReason, What,
 };
+use coracle_lessons::lesson::Picture;
 
 use crate::classroom::state::{Change, Classroom, View};
 use crate::classroom::tour::{Tour, needs_repair};
@@ -705,7 +705,7 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use coracle_worker::protocol::MILLISECOND;
+    use coracle_lab::protocol::MILLISECOND;
 
     use super::*;
 

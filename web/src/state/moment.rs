@@ -13,7 +13,7 @@ const PREFIX: &str = "#run=";
 /// The maximum size of a run. A short compressed text could otherwise expand to gigabytes.
 const TEXT_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// Converts a run, which is the answer to [`Request::Link`](coracle_worker::protocol::Request).
+/// Converts a run, which is the answer to [`Request::Link`](coracle_lab::protocol::Request).
 pub(crate) fn to_fragment(run: &str) -> String {
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::best());
     // Writing to a vector cannot fail.

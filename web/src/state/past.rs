@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use coracle_worker::protocol::{Flight, Lab, MILLISECOND, Nanos};
+use coracle_lab::protocol::{Flight, Lab, MILLISECOND, Nanos};
 
 const MOMENTS_MAX: usize = 2_000;
 /// The interval between moments without an event.

@@ -4,7 +4,7 @@
 //! they depend on which node leads. The engine records them like a visitor's actions.
 
 use coracle_core::trace::Role;
-use coracle_worker::protocol::{Action, Condition, Lab, MILLISECOND, Nanos, NodeNumber};
+use coracle_lab::protocol::{Action, Condition, Lab, MILLISECOND, Nanos, NodeNumber};
 
 use crate::words::labels::scenarios;
 
@@ -178,7 +178,7 @@ fn groups(lab: &Lab, leader_in_majority: bool) -> Option<Vec<Vec<NodeNumber>>> {
 
 #[cfg(test)]
 mod tests {
-    use coracle_worker::protocol::NodeView;
+    use coracle_lab::protocol::NodeView;
 
     use super::*;
 

@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
+use coracle_lab::protocol::{Body, Nanos, NodeNumber, Stream};
 use coracle_lessons::play::Transcript;
-use coracle_worker::protocol::{Body, Nanos, NodeNumber, Stream};
 
 use crate::words::labels::terminal::ABANDONED;
 

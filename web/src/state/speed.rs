@@ -1,6 +1,6 @@
 //! The speeds that a visitor can select.
 
-use coracle_worker::protocol::Speed;
+use coracle_lab::protocol::Speed;
 
 use crate::words::labels::time::FULL_SPEED;
 

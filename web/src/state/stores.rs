@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use coracle_worker::looks::{Key, Keys};
-use coracle_worker::protocol::NodeNumber;
+use coracle_lab::looks::{Key, Keys};
+use coracle_lab::protocol::NodeNumber;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Table {

@@ -1,6 +1,6 @@
 //! Sentences for the visitor's actions.
 
-use coracle_worker::protocol::{Action, FIRST_CLIENT, NetworkChange, NodeNumber, Program};
+use coracle_lab::protocol::{Action, FIRST_CLIENT, NetworkChange, NodeNumber, Program};
 
 use super::{command_line, list, node, nodes};
 

@@ -1,7 +1,7 @@
 //! The texts of the classroom: the front page, goals, hints.
 
+use coracle_lab::protocol::{ClientStatus, ClientView, Condition};
 use coracle_lessons::script::Instruction;
-use coracle_worker::protocol::{ClientStatus, ClientView, Condition};
 use serde_json::{Map, Value};
 
 pub(crate) const TITLE: &str = "Lessons";

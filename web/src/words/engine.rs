@@ -1,6 +1,6 @@
 //! The texts about the place of the cluster's data, and about the end of the engine.
 
-use coracle_worker::protocol::{End, StorageReason};
+use coracle_lab::protocol::{End, StorageReason};
 
 /// The error of requests after the end of the engine.
 pub(crate) const STOPPED: &str = "the engine has stopped";

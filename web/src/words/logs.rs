@@ -1,6 +1,6 @@
 //! The texts of the panel that compares the logs.
 
-use coracle_worker::protocol::NodeNumber;
+use coracle_lab::protocol::NodeNumber;
 
 use super::{node, node_first};
 use crate::state::logs::{Entry, Fate};

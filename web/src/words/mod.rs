@@ -50,7 +50,7 @@ pub(crate) mod tour;
 pub(crate) mod trace;
 
 use coracle_core::trace::Role;
-use coracle_worker::protocol::{
+use coracle_lab::protocol::{
     CLIENT, Condition, FIRST_CLIENT, Lab, MessageKind, NodeNumber, NodeView,
 };
 

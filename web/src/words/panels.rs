@@ -1,7 +1,7 @@
 //! Descriptions of nodes, links and messages.
 
 use coracle_core::trace::Role;
-use coracle_worker::protocol::{Condition, Flight, LinkView, Message, NodeNumber, NodeView};
+use coracle_lab::protocol::{Condition, Flight, LinkView, Message, NodeNumber, NodeView};
 
 use super::{kind, node, node_first, role_or_condition};
 

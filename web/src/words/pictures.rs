@@ -75,9 +75,9 @@ pub(crate) fn outdated(is_past: bool) -> &'static str {
 }
 
 pub(crate) mod keys {
-    use coracle_worker::looks::activity::{Call, KeyRange};
-    use coracle_worker::looks::history::History;
-    use coracle_worker::protocol::Method;
+    use coracle_lab::looks::activity::{Call, KeyRange};
+    use coracle_lab::looks::history::History;
+    use coracle_lab::protocol::Method;
 
     use super::{plural, short};
 
@@ -127,8 +127,8 @@ pub(crate) mod keys {
 }
 
 pub(crate) mod revisions {
-    use coracle_worker::looks::Key;
-    use coracle_worker::looks::history::{History, KeyHistory, Version};
+    use coracle_lab::looks::Key;
+    use coracle_lab::looks::history::{History, KeyHistory, Version};
 
     use super::{DELETED, NOT_WRITTEN, short, value};
 
@@ -192,7 +192,7 @@ pub(crate) mod revisions {
 }
 
 pub(crate) mod leases {
-    use coracle_worker::looks::Lease;
+    use coracle_lab::looks::Lease;
 
     use super::plural;
 
@@ -242,8 +242,8 @@ pub(crate) mod leases {
 }
 
 pub(crate) mod watchers {
-    use coracle_worker::looks::activity::Watcher;
-    use coracle_worker::protocol::NodeNumber;
+    use coracle_lab::looks::activity::Watcher;
+    use coracle_lab::protocol::NodeNumber;
 
     use super::{plural, short};
 
@@ -289,7 +289,7 @@ pub(crate) mod watchers {
 }
 
 pub(crate) mod transaction {
-    use coracle_worker::looks::activity::{Comparison, Operand, Operator, Reply};
+    use coracle_lab::looks::activity::{Comparison, Operand, Operator, Reply};
 
     use super::short;
 
@@ -355,7 +355,7 @@ pub(crate) mod transaction {
 }
 
 pub(crate) mod queue {
-    use coracle_worker::looks::Key;
+    use coracle_lab::looks::Key;
 
     use super::short;
 

@@ -1,8 +1,8 @@
 //! The labels in the picture of the cluster: entries, messages, votes, and the terminal's call.
 
 use coracle_core::trace::Role;
-use coracle_worker::looks::activity::Call;
-use coracle_worker::protocol::{Flight, Lab, MILLISECOND, MessageKind, NodeNumber};
+use coracle_lab::looks::activity::Call;
+use coracle_lab::protocol::{Flight, Lab, MILLISECOND, MessageKind, NodeNumber};
 
 use super::pictures::clipped;
 use super::plural;

@@ -2,8 +2,8 @@
 //! have a wrong view of the cluster.
 
 use coracle_core::trace::Role;
-use coracle_worker::outlook::{Outlook, Trouble, Voters, outlook, voters};
-use coracle_worker::protocol::{Condition, Lab, NodeNumber, NodeView, Refusal};
+use coracle_lab::outlook::{Outlook, Trouble, Voters, outlook, voters};
+use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView, Refusal};
 
 use super::nodes;
 

@@ -1,8 +1,8 @@
 //! Compares the caption's promise that writes work with real puts in clusters with faults.
 
 use coracle_core::platform::SplitMix64;
+use coracle_lab::protocol::{Action, HungFiles, NetworkChange, NodeNumber, Settings};
 use coracle_sim::laboratory::{Laboratory, settings};
-use coracle_worker::protocol::{Action, HungFiles, NetworkChange, NodeNumber, Settings};
 
 use super::*;
 

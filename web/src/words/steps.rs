@@ -1,6 +1,6 @@
 //! Sentences for the steps of a command in the cluster.
 
-use coracle_worker::looks::requests::{Passed, Request, Step};
+use coracle_lab::looks::requests::{Passed, Request, Step};
 
 use super::{list, node, node_first, nodes};
 

@@ -1,7 +1,7 @@
 //! The texts of the panel that compares the keys.
 
-use coracle_worker::looks::{Key, Lease, Watch};
-use coracle_worker::protocol::NodeNumber;
+use coracle_lab::looks::{Key, Lease, Watch};
+use coracle_lab::protocol::NodeNumber;
 
 use super::{bytes, node, node_first, plural};
 use crate::state::stores::Cell;

@@ -1,7 +1,7 @@
 //! Tests sentences of the event feed, and of the text above the cluster.
 
 use coracle_core::trace::{Change, Event, Role};
-use coracle_worker::protocol::{
+use coracle_lab::protocol::{
     Action, LinkView, Loss, Message, NetworkChange, NodeView, Record, Refusal, What,
 };
 

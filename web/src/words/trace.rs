@@ -1,7 +1,7 @@
 //! Sentences for the records of the trace.
 
 use coracle_core::trace::{Change, Event, Role};
-use coracle_worker::protocol::{Loss, Message, MessageKind, NodeNumber, Record, What};
+use coracle_lab::protocol::{Loss, Message, MessageKind, NodeNumber, Record, What};
 
 use super::{Names, actions, bytes, node, node_first, nodes, notes, plural};
 use crate::state::causes::Order;

@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::rc::Rc;
 
 use coracle_console::{Member, Session, SlowRequest};
-use coracle_worker::protocol::Action;
+use coracle_lab::protocol::Action;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 

@@ -1,7 +1,7 @@
 //! The content of the popover for a real member or link.
 
 use coracle_console::{Data, Edit, Edited, Member};
-use coracle_worker::protocol::NodeNumber;
+use coracle_lab::protocol::NodeNumber;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 

@@ -8,12 +8,12 @@
 use std::collections::BTreeSet;
 
 use coracle_core::trace::{Event, Note};
-use coracle_lessons::play::leader;
-use coracle_worker::looks::{EventsOf, Look, Seen};
-use coracle_worker::protocol::{
+use coracle_lab::looks::{EventsOf, Look, Seen};
+use coracle_lab::protocol::{
     Action, Answer, Frame, Lab, Nanos, NodeNumber, Record, Request, Settings, Speed, StorageKind,
     What,
 };
+use coracle_lessons::play::leader;
 
 use super::Tab;
 use super::feed::{Feed, Filter, is_event};

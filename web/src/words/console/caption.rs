@@ -3,8 +3,8 @@
 
 use coracle_console::{Member, Process};
 use coracle_core::trace::Role;
-use coracle_worker::outlook::{Outlook, outlook};
-use coracle_worker::protocol::{Condition, Lab, NodeView};
+use coracle_lab::outlook::{Outlook, outlook};
+use coracle_lab::protocol::{Condition, Lab, NodeView};
 
 use super::{name, names};
 use crate::console::observation::Observation;

@@ -15,7 +15,7 @@ pub(crate) mod warnings;
 
 use coracle_console::{Member, Process};
 use coracle_core::trace::Role;
-use coracle_worker::protocol::{Condition, LinkView, NodeView};
+use coracle_lab::protocol::{Condition, LinkView, NodeView};
 
 use super::{list, panels, plural, role};
 use crate::console::observation::Trend;

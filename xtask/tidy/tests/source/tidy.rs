@@ -16,8 +16,8 @@ const LINE_COLUMNS_MAX: usize = 100;
 /// 70.
 const FUNCTION_LINES_MAX: usize = 78;
 /// All folders with Rust code.
-const PACKAGES: [&str; 12] = [
-    "crates", "core", "ctl", "edge", "server", "lessons", "sim", "tests", "bench", "xtask",
+const PACKAGES: [&str; 13] = [
+    "crates", "core", "ctl", "edge", "server", "lessons", "sim", "tests", "bench", "xtask", "lab",
     "worker", "web",
 ];
 

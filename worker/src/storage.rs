@@ -19,10 +19,10 @@ use web_sys::{
     MessageEvent,
 };
 
-use super::opfs::{self, Folder};
-use super::scope;
-use crate::conductor::DiskImage;
-use crate::protocol::{MAX_NODES, NodeNumber, Report, StorageKind, StorageReason};
+use crate::opfs::{self, Folder};
+use crate::scope;
+use coracle_lab::conductor::DiskImage;
+use coracle_lab::protocol::{MAX_NODES, NodeNumber, Report, StorageKind, StorageReason};
 
 const LOCK: &str = "coracle";
 /// A tab that wants the lock sends this question over a channel with the name of the lock, and the
@@ -36,7 +36,7 @@ const QUESTIONS_MAX: u32 = 150;
 const LOCK_PATIENCE_MS: u32 = 400;
 
 /// The disks of all nodes.
-pub(super) enum Storage {
+pub(crate) enum Storage {
     Browser(Disks),
     /// In memory, for this reason.
     Memory(StorageReason),
@@ -44,7 +44,7 @@ pub(super) enum Storage {
 
 /// The laboratory's folder in the browser's file system, locked against other tabs.
 #[derive(Clone)]
-pub(super) struct Disks {
+pub(crate) struct Disks {
     site: Folder,
     memory: Rc<Memory>,
 }
@@ -52,7 +52,7 @@ pub(super) struct Disks {
 impl Storage {
     /// Opens the browser's file system if possible. With `steal`, takes it from another tab. Calls
     /// `lost` when another tab takes it.
-    pub(super) async fn open(steal: bool, lost: impl FnOnce() + 'static) -> Storage {
+    pub(crate) async fn open(steal: bool, lost: impl FnOnce() + 'static) -> Storage {
         let refused = |error| Storage::Memory(StorageReason::Refused(scope::text(&error)));
         match lock(steal, lost).await {
             Ok(true) => {}
@@ -63,7 +63,7 @@ impl Storage {
     }
 
     /// The report for the page, if the visitor wants this kind of storage.
-    pub(super) fn report(&self, wanted: StorageKind) -> Report {
+    pub(crate) fn report(&self, wanted: StorageKind) -> Report {
         Report::Storage(match (wanted, self) {
             (StorageKind::Memory, _) => StorageReason::Asked,
             (StorageKind::Browser, Storage::Browser(_)) => StorageReason::Browser,
@@ -172,17 +172,17 @@ impl Disks {
     }
 
     /// The folder of a node's disk.
-    pub(super) fn folder(node: NodeNumber) -> String {
+    pub(crate) fn folder(node: NodeNumber) -> String {
         format!("node-{node}")
     }
 
     /// Deletes a node's disk.
-    pub(super) async fn discard(&self, node: NodeNumber) -> Result<(), JsValue> {
+    pub(crate) async fn discard(&self, node: NodeNumber) -> Result<(), JsValue> {
         self.site.remove(&Disks::folder(node)).await
     }
 
     /// The content of all disks, while no node runs.
-    pub(super) async fn images(&self) -> Result<BTreeMap<NodeNumber, DiskImage>, JsValue> {
+    pub(crate) async fn images(&self) -> Result<BTreeMap<NodeNumber, DiskImage>, JsValue> {
         let images = try_join_all((1..=MAX_NODES).map(|node| async move {
             Ok::<_, JsValue>(self.image(node).await?.map(|image| (node, image)))
         }));
@@ -207,16 +207,16 @@ impl Disks {
     }
 
     /// The text that the conductor stored last.
-    pub(super) fn remembered(&self) -> Option<String> {
+    pub(crate) fn remembered(&self) -> Option<String> {
         self.memory.read()
     }
 
-    pub(super) fn remember(&self, text: &str) -> Result<(), JsValue> {
+    pub(crate) fn remember(&self, text: &str) -> Result<(), JsValue> {
         self.memory.write(text)
     }
 
     /// Closes the files, so that another tab can open them.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.memory.copies.iter().for_each(FileSystemSyncAccessHandle::close);
     }
 }

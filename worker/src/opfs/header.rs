@@ -38,7 +38,7 @@ pub(super) fn decode(header: &[u8]) -> Option<String> {
 }
 
 /// Splits a pooled file into its name and its data.
-pub(in crate::browser) fn split(file: &[u8]) -> Option<(String, &[u8])> {
+pub(crate) fn split(file: &[u8]) -> Option<(String, &[u8])> {
     let name = decode(&file[..file.len().min(HEADER_BYTES)])?;
     Some((name, file.get(HEADER_BYTES..).unwrap_or_default()))
 }

@@ -15,11 +15,11 @@ use futures_util::future::select;
 use gloo_timers::future::TimeoutFuture;
 use wasm_bindgen_futures::spawn_local;
 
-use super::processes::{Outcome, Processes};
-use super::storage::Storage;
-use super::{scope, wire};
-use crate::conductor::{Boot, Conductor};
-use crate::protocol::{End, Report, Request, Settings, StorageKind, StorageReason};
+use crate::processes::{Outcome, Processes};
+use crate::storage::Storage;
+use crate::{scope, wire};
+use coracle_lab::conductor::{Boot, Conductor};
+use coracle_lab::protocol::{End, Report, Request, Settings, StorageKind, StorageReason};
 
 /// Milliseconds between two frames, at normal and at full speed.
 const FRAME_MS: f64 = 1000.0 / 60.0;
@@ -76,7 +76,7 @@ impl Inbox {
 
 /// Starts the loop. `disks` is where the disks are stored, if the browser permits it. With
 /// `expects_start`, the page will replace the first cluster at once.
-pub(super) fn main(disks: StorageKind, expects_start: bool) {
+pub(crate) fn main(disks: StorageKind, expects_start: bool) {
     scope::on_panic(|panic| {
         tell(vec![Report::Fatal(End::Broken(panic))]);
     });

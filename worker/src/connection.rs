@@ -8,10 +8,10 @@ use js_sys::{Array, Function, Object, Reflect, Uint8Array};
 use wasm_bindgen::prelude::*;
 use web_sys::{MessageChannel, MessagePort, Worker, WorkerOptions, WorkerType};
 
-use super::scope;
+use crate::scope;
 
 /// Dropping it terminates the worker.
-pub(super) enum Connection {
+pub(crate) enum Connection {
     Direct(Worker),
     ThroughPage {
         messages: MessagePort,
@@ -22,7 +22,7 @@ pub(super) enum Connection {
 
 impl Connection {
     /// Creates a worker, and sends it the program.
-    pub(super) fn open(on_message: &Function, on_error: &Function) -> Result<Connection, JsValue> {
+    pub(crate) fn open(on_message: &Function, on_error: &Function) -> Result<Connection, JsValue> {
         let start = Object::new();
         Reflect::set(&start, &"module".into(), &wasm_bindgen::module())?;
         let Some(page) = scope::worker_maker() else {
@@ -44,7 +44,7 @@ impl Connection {
     }
 
     /// Sends the bytes; `moved` lists the buffers that are moved instead of copied.
-    pub(super) fn post(&self, bytes: &Uint8Array, moved: &Array) -> Result<(), JsValue> {
+    pub(crate) fn post(&self, bytes: &Uint8Array, moved: &Array) -> Result<(), JsValue> {
         match self {
             Connection::Direct(worker) => worker.post_message_with_transfer(bytes, moved),
             Connection::ThroughPage { messages, .. } => {

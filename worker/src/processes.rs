@@ -10,19 +10,19 @@ use gloo_timers::future::TimeoutFuture;
 use wasm_bindgen::prelude::*;
 use web_sys::{Event, MessageEvent};
 
-use super::connection::Connection;
-use super::scope;
-use super::storage::Disks;
-use super::wire::{self, Boot, FromNode, ToNode};
-use crate::conductor::{DiskImage, Task};
-use crate::looks::{Look, Seen};
-use crate::protocol::{NodeNumber, StepInput, StepOutput};
+use crate::connection::Connection;
+use crate::scope;
+use crate::storage::Disks;
+use crate::wire::{self, Boot, FromNode, ToNode};
+use coracle_lab::conductor::{DiskImage, Task};
+use coracle_lab::looks::{Look, Seen};
+use coracle_lab::protocol::{NodeNumber, StepInput, StepOutput};
 
 /// How long to wait for the disk of a node that has panicked, in milliseconds.
 const LAST_WORDS_MS: u32 = 1_000;
 
 /// The result of a task that has one.
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     /// The output of a step, or the reason why the node has ended.
     Stepped(NodeNumber, Result<StepOutput, String>),
     Seen(NodeNumber, Result<Seen, String>),
@@ -30,7 +30,7 @@ pub(super) enum Outcome {
 
 /// The workers of all nodes, and the disks in memory of nodes without a worker.
 #[derive(Default)]
-pub(super) struct Processes {
+pub(crate) struct Processes {
     /// The browser's file system, or `None` if disks are in memory.
     disks: RefCell<Option<Disks>>,
     running: RefCell<BTreeMap<NodeNumber, Rc<Process>>>,
@@ -41,19 +41,19 @@ pub(super) struct Processes {
 
 impl Processes {
     /// Creates workers for this number of nodes, which load while the conductor reads the disks.
-    pub(super) fn prepare(&self, count: NodeNumber) {
+    pub(crate) fn prepare(&self, count: NodeNumber) {
         // If this fails, the worker is created when it is needed, which reports the error.
         self.spares.borrow_mut().extend((0..count).filter_map(|_| Process::make().ok()));
     }
 
     /// Sets where the disks of later nodes are stored.
-    pub(super) fn store_in(&self, disks: Option<Disks>) {
+    pub(crate) fn store_in(&self, disks: Option<Disks>) {
         self.disks.replace(disks);
     }
 
     /// Carries out all tasks: those of one node in their order, and those of different nodes in
     /// parallel.
-    pub(super) async fn perform(&self, tasks: Vec<Task>) -> Vec<Outcome> {
+    pub(crate) async fn perform(&self, tasks: Vec<Task>) -> Vec<Outcome> {
         let mut of_nodes: BTreeMap<NodeNumber, Vec<Task>> = BTreeMap::new();
         for task in tasks {
             match &task {
@@ -173,7 +173,7 @@ impl Processes {
     }
 
     /// Terminates all workers immediately, and closes the disks.
-    pub(super) fn end(&self) {
+    pub(crate) fn end(&self) {
         for (_, process) in std::mem::take(&mut *self.running.borrow_mut()) {
             process.state.died("it was ended".to_owned());
         }

@@ -9,10 +9,10 @@ use web_sys::{
     Worker,
 };
 
-use super::wire;
+use crate::wire;
 
 /// This worker.
-pub(super) fn worker() -> DedicatedWorkerGlobalScope {
+pub(crate) fn worker() -> DedicatedWorkerGlobalScope {
     js_sys::global().unchecked_into()
 }
 
@@ -24,29 +24,29 @@ fn host() -> DedicatedWorkerGlobalScope {
 }
 
 /// The address of this worker's script, which belongs to the same release as this program.
-pub(super) fn script() -> String {
+pub(crate) fn script() -> String {
     let script = js_sys::Reflect::get(&js_sys::global(), &"script".into());
     script.ok().and_then(|script| script.as_string()).unwrap_or_default()
 }
 
 /// The port to the page if the page creates the nodes' workers.
-pub(super) fn worker_maker() -> Option<MessagePort> {
+pub(crate) fn worker_maker() -> Option<MessagePort> {
     js_sys::Reflect::get(&js_sys::global(), &"workerMaker".into()).ok()?.dyn_into().ok()
 }
 
 /// A worker that `www/worker.js` created for a node during the download, if there is one left.
-pub(super) fn spare_worker() -> Option<Worker> {
+pub(crate) fn spare_worker() -> Option<Worker> {
     let spares = js_sys::Reflect::get(&js_sys::global(), &"spares".into()).ok()?;
     spares.dyn_into::<js_sys::Array>().ok()?.pop().dyn_into().ok()
 }
 
 /// Milliseconds since the start of the worker.
-pub(super) fn now() -> f64 {
+pub(crate) fn now() -> f64 {
     worker().performance().map_or(0.0, |clock| clock.now())
 }
 
 /// Calls `take` with each later message to this worker.
-pub(super) fn listen(mut take: impl FnMut(JsValue) + 'static) {
+pub(crate) fn listen(mut take: impl FnMut(JsValue) + 'static) {
     let listener = Closure::<dyn FnMut(MessageEvent)>::new(move |event: MessageEvent| {
         take(event.data());
     });
@@ -56,7 +56,7 @@ pub(super) fn listen(mut take: impl FnMut(JsValue) + 'static) {
 }
 
 /// Sends a message to the other end.
-pub(super) fn post<T: Serialize>(message: &T) {
+pub(crate) fn post<T: Serialize>(message: &T) {
     // A message that cannot be encoded or sent is lost. An error would be lost in the same way.
     if let Ok((bytes, moved)) = wire::write(message) {
         let _ = host().post_message_with_transfer(&bytes, &moved);
@@ -64,13 +64,13 @@ pub(super) fn post<T: Serialize>(message: &T) {
 }
 
 /// Calls `tell` with the message if this worker panics.
-pub(super) fn on_panic(tell: impl Fn(String) + Send + Sync + 'static) {
+pub(crate) fn on_panic(tell: impl Fn(String) + Send + Sync + 'static) {
     std::panic::set_hook(Box::new(move |panic| tell(panic.to_string())));
 }
 
 /// Lets the worker receive messages. A message channel is used because a timer would take several
 /// milliseconds.
-pub(super) async fn breathe() {
+pub(crate) async fn breathe() {
     let Ok(channel) = MessageChannel::new() else {
         return;
     };
@@ -83,7 +83,7 @@ pub(super) async fn breathe() {
 }
 
 /// The browser's text of an error.
-pub(super) fn text(error: &JsValue) -> String {
+pub(crate) fn text(error: &JsValue) -> String {
     match error.dyn_ref::<js_sys::Error>() {
         Some(error) => format!("{}: {}", error.name(), error.message()),
         None => error.as_string().unwrap_or_else(|| "an error without a text".to_owned()),
@@ -91,7 +91,7 @@ pub(super) fn text(error: &JsValue) -> String {
 }
 
 /// The text of an error event. If a script cannot be loaded, the event has none.
-pub(super) fn message(event: &Event) -> String {
+pub(crate) fn message(event: &Event) -> String {
     match (event.dyn_ref::<ErrorEvent>(), event.dyn_ref::<MessageEvent>()) {
         (Some(event), _) => event.message(),
         // From the page, which received the error event.
@@ -101,7 +101,7 @@ pub(super) fn message(event: &Event) -> String {
 }
 
 /// The name of a `DOMException` or another error, or an empty string.
-pub(super) fn name(error: &JsValue) -> String {
+pub(crate) fn name(error: &JsValue) -> String {
     js_sys::Reflect::get(error, &"name".into())
         .ok()
         .and_then(|name| name.as_string())

@@ -5,12 +5,12 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use wasm_bindgen::{JsCast, JsValue};
 
-use crate::conductor::DiskImage;
-use crate::looks::{Look, Seen};
-use crate::protocol::{StepInput, StepOutput};
+use coracle_lab::conductor::DiskImage;
+use coracle_lab::looks::{Look, Seen};
+use coracle_lab::protocol::{StepInput, StepOutput};
 
 #[derive(Serialize, Deserialize)]
-pub(super) enum ToNode {
+pub(crate) enum ToNode {
     Boot(Boot),
     Step(StepInput),
     /// Asks for everything on the disk.
@@ -20,15 +20,15 @@ pub(super) enum ToNode {
 
 /// The first thing that a node's worker is told.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Boot {
+pub(crate) struct Boot {
     /// The folder of its disk in the browser's file system; `None` is a disk in memory.
-    pub(super) folder: Option<String>,
+    pub(crate) folder: Option<String>,
     /// What the disk shall hold; `None` leaves it as it is.
-    pub(super) image: Option<DiskImage>,
+    pub(crate) image: Option<DiskImage>,
 }
 
 #[derive(Serialize, Deserialize)]
-pub(super) enum FromNode {
+pub(crate) enum FromNode {
     /// Its disk is open: it takes steps now.
     Ready,
     Stepped(StepOutput),
@@ -39,16 +39,16 @@ pub(super) enum FromNode {
 }
 
 /// A message; a text instead of one is a worker's cry for help.
-pub(super) fn read<T: DeserializeOwned>(message: &JsValue) -> Result<T, String> {
+pub(crate) fn read<T: DeserializeOwned>(message: &JsValue) -> Result<T, String> {
     if let Some(text) = message.as_string() {
         return Err(text);
     }
-    crate::decode(&message.dyn_ref::<Uint8Array>().ok_or("a message without bytes")?.to_vec())
+    coracle_lab::decode(&message.dyn_ref::<Uint8Array>().ok_or("a message without bytes")?.to_vec())
 }
 
 /// A message as bytes, and the list that says that they move there instead of being copied.
-pub(super) fn write<T: Serialize>(message: &T) -> Result<(Uint8Array, Array), String> {
-    let array = Uint8Array::from(crate::encode(message)?.as_slice());
+pub(crate) fn write<T: Serialize>(message: &T) -> Result<(Uint8Array, Array), String> {
+    let array = Uint8Array::from(coracle_lab::encode(message)?.as_slice());
     let moved = Array::of1(&array.buffer());
     Ok((array, moved))
 }

@@ -11,11 +11,11 @@ use super::pool::{self, Place};
 
 /// The disk of the node in this worker.
 #[derive(Clone)]
-pub(in crate::browser) struct OpfsDisk(());
+pub(crate) struct OpfsDisk(());
 
 impl OpfsDisk {
     /// Opens the disk in this folder. Each worker has only one.
-    pub(in crate::browser) async fn open(folder: &str) -> Result<OpfsDisk, String> {
+    pub(crate) async fn open(folder: &str) -> Result<OpfsDisk, String> {
         match pool::open(folder).await {
             Ok(()) => Ok(OpfsDisk(())),
             Err(error) => Err(format!("its disk does not open: {}", scope::text(&error))),
@@ -23,12 +23,12 @@ impl OpfsDisk {
     }
 
     /// Whether few unused files remain.
-    pub(in crate::browser) fn is_short(&self) -> bool {
+    pub(crate) fn is_short(&self) -> bool {
         pool::is_short()
     }
 
     /// Creates more unused files.
-    pub(in crate::browser) async fn refill(&self) -> Result<(), JsValue> {
+    pub(crate) async fn refill(&self) -> Result<(), JsValue> {
         pool::refill().await
     }
 }

@@ -19,10 +19,10 @@ const PAUSE_MS: u32 = 10;
 
 /// A folder of the browser's file system.
 #[derive(Clone)]
-pub(in crate::browser) struct Folder(FileSystemDirectoryHandle);
+pub(crate) struct Folder(FileSystemDirectoryHandle);
 
 /// The folder that contains all files of the laboratory.
-pub(in crate::browser) async fn site() -> Result<Folder, JsValue> {
+pub(crate) async fn site() -> Result<Folder, JsValue> {
     let navigator = scope::worker().navigator();
     // Undefined if the page was loaded over plain HTTP, or if the browser is too old.
     let storage = js_sys::Reflect::get(&navigator, &"storage".into())?;
@@ -34,11 +34,7 @@ pub(in crate::browser) async fn site() -> Result<Folder, JsValue> {
 }
 
 impl Folder {
-    pub(in crate::browser) async fn folder(
-        &self,
-        name: &str,
-        create: bool,
-    ) -> Result<Folder, JsValue> {
+    pub(crate) async fn folder(&self, name: &str, create: bool) -> Result<Folder, JsValue> {
         let options = FileSystemGetDirectoryOptions::new();
         options.set_create(create);
         let promise = self.0.get_directory_handle_with_options(name, &options);
@@ -53,7 +49,7 @@ impl Folder {
     }
 
     /// Opens a file exclusively. Returns `None` if it does not exist and `create` is false.
-    pub(in crate::browser) async fn open(
+    pub(crate) async fn open(
         &self,
         name: &str,
         create: bool,
@@ -73,7 +69,7 @@ impl Folder {
     }
 
     /// Reads a file and closes it. Returns `None` if it does not exist.
-    pub(in crate::browser) async fn read(&self, name: &str) -> Result<Option<Vec<u8>>, JsValue> {
+    pub(crate) async fn read(&self, name: &str) -> Result<Option<Vec<u8>>, JsValue> {
         let file = match self.file(name, false).await {
             Err(error) if scope::name(&error) == "NotFoundError" => return Ok(None),
             file => file?,
@@ -84,7 +80,7 @@ impl Folder {
     }
 
     /// Removes a folder and its content, if it exists.
-    pub(in crate::browser) async fn remove(&self, name: &str) -> Result<(), JsValue> {
+    pub(crate) async fn remove(&self, name: &str) -> Result<(), JsValue> {
         let options = FileSystemRemoveOptions::new();
         options.set_recursive(true);
         let mut tries = TRIES;

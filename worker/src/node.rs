@@ -6,12 +6,12 @@ use std::sync::Arc;
 use coracle_core::platform::{Disk, MemoryDisk};
 use wasm_bindgen_futures::spawn_local;
 
-use super::opfs::OpfsDisk;
-use super::scope;
-use super::wire::{self, Boot, FromNode, ToNode};
-use crate::conductor::DiskImage;
-use crate::node::NodeProcess;
-use crate::protocol::StepInput;
+use crate::opfs::OpfsDisk;
+use crate::scope;
+use crate::wire::{self, Boot, FromNode, ToNode};
+use coracle_lab::conductor::DiskImage;
+use coracle_lab::node::NodeProcess;
+use coracle_lab::protocol::StepInput;
 
 const NO_DISK: &str = "it was asked for something before it had a disk";
 
@@ -37,7 +37,7 @@ impl Storage {
     }
 }
 
-pub(super) fn main() {
+pub(crate) fn main() {
     scope::on_panic(|panic| scope::post(&FromNode::Died(format!("it panicked: {panic}"))));
     scope::listen(|message| match wire::read(&message) {
         Ok(ToNode::Boot(boot)) => spawn_local(async {

@@ -1,0 +1,41 @@
+//! The messages between the page, the conductor and the nodes.
+//!
+//! The page and the conductor exchange lists of [`Request`]s and [`Report`]s; the conductor and a
+//! node exchange [`StepInput`]s and [`StepOutput`]s. All messages are encoded with
+//! [`crate::encode`], so that the bytes can be transferred between workers without a copy. Virtual
+//! time is in nanoseconds since the start of the experiment.
+//!
+//! The JSON form of an [`Action`] is the argument of `window.coracle.act`, and saved experiments
+//! contain it.
+
+mod action;
+mod node;
+mod report;
+mod request;
+mod settings;
+mod view;
+
+pub use self::action::*;
+pub use self::node::*;
+pub use self::report::*;
+pub use self::request::*;
+pub use self::settings::*;
+pub use self::view::*;
+
+/// Virtual time, in nanoseconds since the start.
+pub type Nanos = u64;
+pub const MILLISECOND: Nanos = 1_000_000;
+
+/// A node of the laboratory, from 1 to 9. 0 is the client that runs the terminal's commands.
+pub type NodeNumber = u8;
+pub const CLIENT: NodeNumber = 0;
+pub const MAX_NODES: NodeNumber = 9;
+/// The number of the first client in the picture.
+pub const FIRST_CLIENT: NodeNumber = 11;
+pub const MAX_CLIENTS: NodeNumber = 5;
+
+/// A client's call: the client, and its number for the call.
+pub type ClientCall = (NodeNumber, u64);
+
+/// The number of a message on the virtual network, in the order of sending.
+pub type PacketId = u64;

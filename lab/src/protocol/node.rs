@@ -1,0 +1,216 @@
+//! The messages between the conductor and a node.
+
+use coracle_core::trace::{Event, Role};
+use serde::{Deserialize, Serialize};
+
+use super::{ClientCall, Fault, HungFiles, Nanos, NodeNumber, Refusal, Tuning};
+
+/// The settings of a node's process.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct NodeSetup {
+    pub number: NodeNumber,
+    pub seed: u64,
+    /// How many times the node was started before. It distinguishes the calls of its processes.
+    pub incarnation: u32,
+    /// The numbers of the cluster's members, as far as they are known at the start.
+    pub initial: Vec<NodeNumber>,
+    /// Whether it joins an existing cluster.
+    pub existing: bool,
+    pub heartbeat_ms: u32,
+    pub election_ms: u32,
+    pub snapshot_count: u32,
+    pub tuning: Tuning,
+    pub disk: DiskFaults,
+    /// A change of the disk before the node opens it.
+    pub tamper: Option<Tamper>,
+    /// The same as `--force-new-cluster`.
+    pub force_new_cluster: bool,
+    /// Whether a command has deleted its data. It then asks the others if it has run before.
+    pub is_wiped: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskFaults {
+    pub latency_us: u32,
+    pub full: bool,
+    pub hung: HungFiles,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Tamper {
+    Wipe,
+    TearLog,
+    CorruptLog,
+    PutBack,
+    FlipBit(u32),
+}
+
+/// The inputs of a process between two moments.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct StepInput {
+    /// The start of the step. Timers that ended before, while the process was paused, are due now.
+    pub from: Nanos,
+    /// In order of time.
+    pub inputs: Vec<(Nanos, Input)>,
+    /// The end of the step. Everything that is due then belongs to this step.
+    pub until: Nanos,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Input {
+    Start(Box<NodeSetup>),
+    Packet {
+        from: NodeNumber,
+        body: Body,
+    },
+    Disk(DiskFaults),
+    /// The clock runs at this rate from now on, in thousandths.
+    Clock {
+        permille: u32,
+    },
+    Elect,
+    /// Transfer the leadership to the node with this number.
+    Transfer {
+        to: NodeNumber,
+    },
+    /// Add [`NodeView::store_hash`] to the output.
+    Hash,
+    Fault(Fault),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct StepOutput {
+    pub packets: Vec<Packet>,
+    pub events: Vec<(Nanos, Event)>,
+    /// For events that belong to a client's call: the index of the event, and the call.
+    pub callers: Vec<(u32, ClientCall)>,
+    /// Lines for the node's log about what is not an event. They are not part of the trace.
+    pub warnings: Vec<(Nanos, String)>,
+    /// When the process must run again, unless an input arrives before.
+    pub next: Option<Nanos>,
+    pub status: NodeStatus,
+}
+
+/// The state of a node at the end of a step.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct NodeStatus {
+    pub member: u64,
+    pub role: Role,
+    pub term: u64,
+    /// A member id.
+    pub leader: Option<u64>,
+    pub voters: Vec<u64>,
+    pub last_index: u64,
+    pub commit: u64,
+    pub applied: u64,
+    pub revision: i64,
+    pub election: Option<(Nanos, Nanos)>,
+    pub disk_busy_until: Nanos,
+    pub uncommitted_since: Option<Nanos>,
+    pub refusal: Option<Refusal>,
+    pub stopped: Option<Stopped>,
+    pub store_hash: Option<u32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stopped {
+    Removed,
+    Failed(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Packet {
+    pub at: Nanos,
+    pub to: NodeNumber,
+    pub body: Body,
+}
+
+/// The payload of a message: a message of the peer protocol, or an RPC of etcd.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Body {
+    PeerRequest {
+        call: u64,
+        /// The sender's member id.
+        member: u64,
+        /// The member id that the receiver must have; 0 if the sender does not know it.
+        to: u64,
+        data: Vec<u8>,
+    },
+    PeerAnswer {
+        call: u64,
+        data: Vec<u8>,
+    },
+    /// Opens an RPC with its first request.
+    Rpc {
+        call: u64,
+        method: Method,
+        data: Vec<u8>,
+    },
+    /// Another request of a stream.
+    RpcRequest {
+        call: u64,
+        data: Vec<u8>,
+    },
+    /// The client sends no more requests.
+    RpcHalfClose {
+        call: u64,
+    },
+    /// The client has cancelled the call.
+    RpcCancel {
+        call: u64,
+    },
+    RpcReply {
+        call: u64,
+        data: Vec<u8>,
+    },
+    /// The end of an RPC. An error consists of gRPC's code and a text.
+    RpcEnd {
+        call: u64,
+        error: Option<(u32, String)>,
+    },
+    /// The same as [`Body::Rpc`], with the client's identity.
+    RpcBy {
+        call: u64,
+        method: Method,
+        data: Vec<u8>,
+        who: Who,
+    },
+}
+
+/// The identity of a client.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Who {
+    /// A user that has logged in, with the token from a node.
+    User(String),
+    /// The laboratory itself, which may change the membership even if authentication is enabled.
+    Operator,
+}
+
+macro_rules! methods {
+    ($($method:ident)*) => {
+        /// The RPCs that the laboratory's clients use.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        pub enum Method {
+            $($method,)*
+        }
+
+        impl Method {
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Method::$method => stringify!($method),)*
+                }
+            }
+        }
+    };
+}
+
+methods! {
+    Range Put DeleteRange Txn Compact Watch
+    LeaseGrant LeaseRevoke LeaseKeepAlive LeaseTimeToLive LeaseLeases
+    MemberAdd MemberRemove MemberUpdate MemberList MemberPromote
+    Alarm Status Defragment HashKv MoveLeader Snapshot
+    AuthEnable AuthDisable AuthStatus Authenticate
+    UserAdd UserGet UserList UserDelete UserChangePassword UserGrantRole UserRevokeRole
+    RoleAdd RoleGet RoleList RoleDelete RoleGrantPermission RoleRevokePermission
+    Metrics
+}

@@ -1,0 +1,147 @@
+//! The requests of the page to the conductor.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Action, Nanos, NodeNumber, Settings};
+use crate::looks::Look;
+
+/// A request of the page. A [`Report`] with the same `id` answers it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Request {
+    /// Ends the running experiment and begins another one.
+    Start {
+        settings: Settings,
+    },
+    /// Takes the disks from the other tab that uses them, and begins again with them.
+    TakeOver,
+    Act {
+        id: u64,
+        action: Action,
+    },
+    /// Runs a command line of etcdctl. With `advance`, paused time advances until the command ends.
+    /// `input` is the complete standard input, as lines; without it, [`Request::Input`] may follow.
+    Exec {
+        id: u64,
+        line: String,
+        node: Option<NodeNumber>,
+        input: Option<Vec<String>>,
+        advance: bool,
+    },
+    /// A line for the standard input of a running command, or `None` for the end of the input.
+    Input {
+        id: u64,
+        line: Option<String>,
+    },
+    /// Ctrl-C.
+    Interrupt {
+        id: u64,
+    },
+    /// Advances time by this number of virtual milliseconds at full speed, and then pauses it.
+    Run {
+        id: u64,
+        millis: f64,
+    },
+    Speed(Speed),
+    SlowMotion(SlowMotion),
+    Lesson(LessonMode),
+    /// Lets the messages that are shown in slow motion arrive at once. Later requests wait for
+    /// that, so that a command does not overtake the one before it.
+    CatchUp,
+    /// Handles the next event, or all events until a message arrives, and then pauses time.
+    Step(Step),
+    /// The tab was shown or hidden. The time of a hidden tab is paused.
+    Visible(bool),
+    State {
+        id: u64,
+    },
+    /// Answers a query without changing anything.
+    Look {
+        id: u64,
+        look: Look,
+    },
+    /// Checks whether a condition holds now: the text of a [`crate::looks::Condition`].
+    Holds {
+        id: u64,
+        condition: String,
+    },
+    /// Advances time until a condition holds, for at most `limit_ms` virtual milliseconds, and then
+    /// pauses it.
+    Until {
+        id: u64,
+        condition: String,
+        limit_ms: f64,
+    },
+    /// Lets time go on at this speed until a condition holds, or without one for `limit_ms` virtual
+    /// milliseconds, and then pauses it. The visitor can pause time and change its speed meanwhile;
+    /// the run ends at the same virtual moment.
+    Show {
+        id: u64,
+        condition: Option<String>,
+        limit_ms: f64,
+        speed: Speed,
+    },
+    TraceHash {
+        id: u64,
+    },
+    Save {
+        id: u64,
+    },
+    /// Saves the experiment, up to now or to an earlier moment, as a text that is short enough for
+    /// a link after compression.
+    Link {
+        id: u64,
+        until: Option<Nanos>,
+    },
+    /// Begins again, and repeats the run up to an earlier moment. The rest of the run is discarded,
+    /// and time is paused.
+    GoBack {
+        id: u64,
+        until: Nanos,
+    },
+    /// Begins again from a saved experiment, repeats it, and pauses time at its end.
+    Load {
+        id: u64,
+        experiment: String,
+    },
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub enum Speed {
+    #[default]
+    Paused,
+    /// Virtual seconds per real second: 0.001 to 4.
+    Rate(f64),
+    /// At full speed.
+    Full,
+}
+
+/// For which commands of the terminal time slows down, besides elections.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SlowMotion {
+    /// Time does not slow down at all.
+    #[default]
+    Off,
+    Writes,
+    /// Reads and writes.
+    All,
+}
+
+/// Whether a lesson judges the terminal's commands. It then gets [`Report::Packet`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum LessonMode {
+    #[default]
+    Off,
+    Running,
+    /// Time passes only while a command waits for its answer, and for [`SETTLE_MS`] after an action
+    /// or a packet of the terminal. Requests that advance time by a given amount are not affected.
+    Waiting,
+}
+
+/// See [`LessonMode::Waiting`].
+pub const SETTLE_MS: u32 = 300;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Step {
+    Event,
+    Message,
+}

@@ -1,0 +1,116 @@
+//! The settings of an experiment.
+
+use serde::{Deserialize, Serialize};
+
+use super::NodeNumber;
+use crate::looks::json::decimal;
+
+/// The settings of an experiment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Settings {
+    /// A decimal string in JSON, because JavaScript's numbers are exact only up to 2^53.
+    #[serde(with = "decimal")]
+    pub seed: u64,
+    pub nodes: NodeNumber,
+    pub heartbeat_ms: u32,
+    pub election_ms: u32,
+    /// Applied entries between two raft snapshots. After a snapshot, a fifth as many remain in the
+    /// log.
+    pub snapshot_count: u32,
+    pub network: Network,
+    pub disk_latency_us: u32,
+    pub storage: StorageKind,
+    pub tuning: Tuning,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            seed: 1,
+            nodes: 3,
+            heartbeat_ms: 100,
+            election_ms: 600,
+            snapshot_count: 1_000,
+            network: Network::default(),
+            disk_latency_us: 500,
+            storage: StorageKind::Browser,
+            tuning: Tuning::default(),
+        }
+    }
+}
+
+/// Settings that the page does not offer. Saved runs of the simulator use them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Tuning {
+    /// The number of entries that remain in the log after a snapshot; by default a fifth of
+    /// `snapshot_count`.
+    pub catchup_entries: Option<u32>,
+    /// The same as `--quota-backend-bytes`: 0 is the default quota.
+    pub quota_bytes: i64,
+    /// The maximum size of a file of the log.
+    pub segment_bytes: u32,
+    pub pre_vote: bool,
+    pub lease_reads: bool,
+    /// The same as `--backend-batch-interval`.
+    pub batch_interval_ms: u32,
+    /// Whether internal limits are so low that the code behind them runs often.
+    pub low_limits: bool,
+    /// Whether nodes store their unsynced writes, so that [`Fault::PowerLoss`] can remove them.
+    pub loses_unsynced: bool,
+}
+
+impl Default for Tuning {
+    fn default() -> Tuning {
+        Tuning {
+            catchup_entries: None,
+            quota_bytes: 0,
+            // etcd's 64 MiB are too much for a browser.
+            segment_bytes: 1024 * 1024,
+            pre_vote: true,
+            lease_reads: false,
+            batch_interval_ms: 100,
+            low_limits: false,
+            loses_unsynced: false,
+        }
+    }
+}
+
+/// Where the disks of the nodes are stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StorageKind {
+    /// In the browser's file system (OPFS), where they survive a reload.
+    #[default]
+    Browser,
+    Memory,
+}
+
+/// The settings of all links without own settings. Chances are in millionths.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Network {
+    pub delay_us: u32,
+    /// A random part of this time is added to the delay, so messages can overtake each other.
+    pub jitter_us: u32,
+    pub loss_ppm: u32,
+    pub duplicate_ppm: u32,
+}
+
+impl Default for Network {
+    fn default() -> Network {
+        Network { delay_us: 10_000, jitter_us: 4_000, loss_ppm: 0, duplicate_ppm: 0 }
+    }
+}
+
+/// Changes of a [`Network`], with JavaScript's types. Missing values do not change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct NetworkChange {
+    pub delay_ms: Option<f64>,
+    pub jitter_ms: Option<f64>,
+    /// Probabilities from 0 to 1.
+    pub loss: Option<f64>,
+    pub duplicate: Option<f64>,
+}

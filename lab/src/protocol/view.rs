@@ -1,0 +1,244 @@
+//! The state of the laboratory, its messages and its trace, as the page shows them.
+
+use coracle_core::trace::{Event, Role};
+use serde::{Deserialize, Serialize};
+
+use super::{Action, ClientStatus, Nanos, Network, NodeNumber, PacketId, Program, Speed};
+
+/// The laboratory at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Lab {
+    pub time: Nanos,
+    /// The end of the run that is being repeated.
+    pub repeated_until: Option<Nanos>,
+    pub speed: Speed,
+    pub seed: u64,
+    pub nodes: Vec<NodeView>,
+    pub clients: Vec<ClientView>,
+    pub links: Vec<LinkView>,
+    pub network: Network,
+    /// The directions of links that block calls or have a limited bandwidth.
+    pub hindered: Vec<(NodeNumber, NodeNumber)>,
+    pub heartbeat_ms: u32,
+    pub election_ms: u32,
+    /// Guarantees of Raft and etcd that were violated, in words. Each is a bug of Coracle.
+    pub violations: Vec<String>,
+}
+
+impl Lab {
+    /// Whether time is paused.
+    pub fn is_paused(&self) -> bool {
+        self.speed == Speed::Paused
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Condition {
+    /// Its worker is starting.
+    #[default]
+    Starting,
+    Up,
+    Paused,
+    /// Crashed.
+    Down,
+    /// It has stopped by itself. Contains the reason.
+    Stopped(String),
+    /// It was removed from the cluster.
+    Removed,
+}
+
+impl Condition {
+    /// The name in `window.coracle`.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Condition::Starting => "starting",
+            Condition::Up => "up",
+            Condition::Paused => "paused",
+            Condition::Down => "down",
+            Condition::Stopped(_) => "stopped",
+            Condition::Removed => "removed",
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct NodeView {
+    pub id: NodeNumber,
+    pub member: u64,
+    pub condition: Condition,
+    pub role: Role,
+    pub term: u64,
+    pub leader: Option<NodeNumber>,
+    /// The members that vote, as this node knows them.
+    pub voters: Vec<u64>,
+    pub last_index: u64,
+    pub commit: u64,
+    pub applied: u64,
+    pub revision: i64,
+    /// When it last heard its leader (or its timer began), and when it will stand for election.
+    pub election: Option<(Nanos, Nanos)>,
+    /// The nodes that granted it a vote in its current term.
+    pub votes: Vec<NodeNumber>,
+    /// The member for which it voted in its current term.
+    pub voted_for: Option<NodeNumber>,
+    /// It lost its disk, and can only start again as a new member.
+    pub disk_lost: bool,
+    pub disk_full: bool,
+    pub disk_latency_us: u32,
+    /// When its disk ends the latest sync that it has begun; `Nanos::MAX` while the disk hangs.
+    pub disk_busy_until: Nanos,
+    /// For a leader: since when it has had entries to commit, without committing any.
+    pub uncommitted_since: Option<Nanos>,
+    /// Why it rejects all puts, if it does.
+    pub refusal: Option<Refusal>,
+    /// The speed of its clock in thousandths; 1000 is correct.
+    pub clock_permille: u32,
+    /// HashKV at its revision. Only the answer to [`Request::State`] contains it.
+    pub store_hash: Option<u32>,
+    pub log: LogView,
+    /// The labels of the last [`TAIL`] entries of its log. Only reports for a page have them.
+    pub tail: Vec<String>,
+}
+
+/// Why a node rejects all puts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Refusal {
+    /// Its database has reached the quota, or the alarm NOSPACE is raised.
+    NoSpace,
+    /// The alarm CORRUPT is raised.
+    Corrupt,
+}
+
+/// The number of entries at the end of a log that have labels.
+pub const TAIL: u64 = 5;
+
+/// Which entries a node's log has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogView {
+    /// The index of the first entry. A snapshot contains the effect of all earlier ones.
+    pub first: u64,
+    /// The terms of the entries, oldest first, each with the index after its last entry.
+    pub terms: Vec<(u64, u64)>,
+    /// All entries before this index are synced.
+    pub durable: u64,
+}
+
+impl LogView {
+    /// The index that the next entry will have.
+    pub fn next(&self) -> u64 {
+        self.terms.last().map_or(self.first, |(_, end)| *end)
+    }
+
+    /// The term of the entry at `index`, if it is in the log.
+    pub fn term(&self, index: u64) -> Option<u64> {
+        if index < self.first {
+            return None;
+        }
+        self.terms.iter().find(|(_, end)| index < *end).map(|(term, _)| *term)
+    }
+}
+
+/// A client in the picture.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ClientView {
+    pub id: NodeNumber,
+    pub name: String,
+    /// Up, paused or down.
+    pub condition: Condition,
+    pub does: Program,
+    pub status: ClientStatus,
+    /// The latest lines of its output.
+    pub lines: Vec<String>,
+}
+
+/// One direction of a link that is cut or has own settings.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkView {
+    pub from: NodeNumber,
+    pub to: NodeNumber,
+    pub cut: bool,
+    pub own: Option<Network>,
+}
+
+/// A message that has not arrived.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Flight {
+    pub id: PacketId,
+    pub from: NodeNumber,
+    pub to: NodeNumber,
+    pub sent: Nanos,
+    /// When it arrives or is lost.
+    pub arrives: Nanos,
+    pub message: Message,
+    /// The entry or the terminal's call that it carries, in a few words. It may be empty.
+    pub label: String,
+    /// Whether the network loses it.
+    pub lost: bool,
+}
+
+/// A description of a message: its kind, and its fields in the order in which the page shows them.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Message {
+    pub kind: MessageKind,
+    pub answer: bool,
+    pub fields: Vec<(String, String)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MessageKind {
+    /// An append without entries.
+    Heartbeat,
+    Append,
+    PreVote,
+    Vote,
+    Snapshot,
+    TransferLeader,
+    /// A follower forwards a client's proposal.
+    Propose,
+    ReadIndex,
+    /// All other messages between members.
+    Other,
+    /// A client's request or the answer to it.
+    Client,
+}
+
+/// One line of the trace.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Record {
+    pub at: Nanos,
+    /// The node of the event, or [`CLIENT`] for events of the network and the visitor.
+    pub node: NodeNumber,
+    pub what: What,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum What {
+    Node(Event),
+    Sent {
+        id: PacketId,
+        to: NodeNumber,
+        message: Message,
+    },
+    Delivered {
+        id: PacketId,
+        from: NodeNumber,
+    },
+    Lost {
+        id: PacketId,
+        to: NodeNumber,
+        why: Loss,
+    },
+    Acted(Action),
+    /// An action failed. Contains the reason.
+    Failed(String),
+    Violation(String),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Loss {
+    Chance,
+    Cut,
+    Down,
+    Visitor,
+}
