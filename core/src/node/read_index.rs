@@ -109,7 +109,7 @@ impl<P: Platform> Node<P> {
         let _open = CloseOnDrop(&self.read_index);
         loop {
             self.read_index.arrived.notified().await;
-            let mut batch = self.read_index.take();
+            let batch = self.read_index.take();
             if batch.is_empty() {
                 continue;
             }
