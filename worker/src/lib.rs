@@ -12,7 +12,7 @@
 //! | [`scope`] | JavaScript's functions for all workers |
 //!
 //! The page compiles the program once and sends it to the conductor's worker, which sends it to the
-//! nodes' workers. Only this module uses the browser's API.
+//! nodes' workers. The engine itself does not use the browser's API.
 
 #![cfg(target_arch = "wasm32")]
 #![forbid(unsafe_code)]

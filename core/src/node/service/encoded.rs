@@ -11,8 +11,8 @@ use crate::node::Node;
 use crate::platform::Platform;
 
 impl<P: Platform> Node<P> {
-    /// Carries out the unary RPC `name`, such as `Put`; returns its whole response. Names are unique
-    /// across services, and their case does not matter.
+    /// Carries out the unary RPC `name`, such as `Put`; returns its whole response. Names are
+    /// unique across services, and their case does not matter.
     pub async fn call(
         self: &Arc<Self>,
         by: &Caller,
