@@ -135,7 +135,7 @@ impl Store {
         let ranges: Vec<_> = ranges.iter().map(KeyRange::of_interval).collect();
         let revision = self.current_revision();
         let after = after.clamp(0, revision);
-        let mut before = after.max(self.compact_revision());
+        let mut before = after.max(self.compact_revision() - 1);
         let mut changes = loop {
             match self.index().changes_in(&ranges, before + 1..revision + 1, WATCH_INDEX_LOOKS) {
                 Some(changes) => break changes,

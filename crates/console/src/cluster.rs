@@ -45,6 +45,13 @@ pub struct Member {
     pub process: Option<Process>,
 }
 
+impl Member {
+    /// Whether it counts toward the majority.
+    pub fn is_voter(&self) -> bool {
+        !self.is_learner && self.process != Some(Process::Removed)
+    }
+}
+
 /// What a member says about itself. It travels between members, so later releases may only add
 /// fields.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -140,6 +147,8 @@ pub enum Process {
     Killed,
     /// It has ended by itself. Contains the last line of its log.
     Stopped(String),
+    /// A user has removed it from the cluster.
+    Removed,
 }
 
 /// Both directions between two of the demo's members, by their numbers. `a` is the smaller one.

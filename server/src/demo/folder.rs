@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
@@ -46,6 +46,11 @@ impl Folder {
             anyhow!("another demo uses {}; end it, or choose another --data-dir", path.display())
         })?;
         let folder = Folder { path, temporary, _lock: lock };
+        // A release without the file of the identity has left logs beside the data.
+        let is_demos = folder.path.join(IDENTITY).exists() || folder.log(0).exists();
+        if let Some(data) = (0..MEMBERS).map(|index| folder.data(index)).find(|it| it.exists()) {
+            ensure!(is_demos, "{} is not from a demo; choose another --data-dir", data.display());
+        }
         if fresh {
             let data = (0..MEMBERS).map(|index| folder.data(index)).filter(|data| data.exists());
             for data in data {

@@ -223,21 +223,28 @@ impl Demo {
     }
 }
 
-/// Completes members that have not answered from the cluster's list, and appends those that a user
-/// has added.
+/// Completes the demo's members from the cluster's list, and appends those that a user has added.
 fn add_listed(members: &mut Vec<Member>, list: &[Member]) {
-    for listed in list {
-        match members.iter_mut().find(|it| it.id == listed.id) {
-            Some(own) if own.report.is_some() => {}
-            Some(own) => {
-                let (name, error, process) =
-                    (own.name.clone(), own.error.take(), own.process.take());
-                *own = Member { name, error, process, ..listed.clone() };
+    for own in members.iter_mut().filter(|_| !list.is_empty()) {
+        // The ID is unknown until a member is dialled, and the name until it has started once.
+        let is_same =
+            |it: &&Member| if own.id == 0 { it.name == own.name } else { it.id == own.id };
+        let (id, name, process) = (own.id, own.name.clone(), own.process.clone());
+        match list.iter().find(is_same) {
+            Some(_) if own.report.is_some() => {}
+            Some(listed) => {
+                *own = Member { name, error: own.error.take(), process, ..listed.clone() }
             }
+            None if id == 0 && matches!(process, Some(Process::Running(_))) => {}
             None => {
-                let error = Some("the demo has not started it".to_owned());
-                members.push(Member { error, ..listed.clone() });
+                *own = Member { id, name, process: Some(Process::Removed), ..Member::default() }
             }
+        }
+    }
+    for listed in list {
+        if members.iter().all(|own| own.id != listed.id) {
+            let error = Some("the demo has not started it".to_owned());
+            members.push(Member { error, ..listed.clone() });
         }
     }
 }

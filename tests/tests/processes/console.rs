@@ -93,6 +93,7 @@ async fn history_and_changes_include_deletions_and_name_their_gaps() -> Result<(
     assert_eq!(changes("", None).await?, (vec![], false));
     kv.compact(CompactionRequest { revision: 100, physical: true }).await?;
     assert_eq!(changes("a", Some(1)).await?, (vec![], true));
+    assert_eq!(changes("", Some(99)).await?, ((100..155).collect(), false));
     assert_eq!(history(None).await?, [(4, false)]);
     let old = console.refusal(&GetKey { key: data("a"), revision: 2 }).await?;
     assert_eq!(old, "etcdserver: mvcc: required revision has been compacted");

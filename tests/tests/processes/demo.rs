@@ -10,6 +10,7 @@ use anyhow::{Context, Result};
 use coracle_console::*;
 use coracle_tests::cluster::http_get;
 use coracle_tests::console::{Console, data};
+use coracle_tests::http::HttpClient;
 use coracle_tests::programs;
 use coracle_tests::running::{Running, eventually};
 use rustix::process::{Pid, Signal, kill_process};
@@ -174,6 +175,22 @@ async fn data_stays_in_its_folder_and_no_member_outlives_a_killed_demo() -> Resu
     Ok(())
 }
 
+#[tokio::test]
+async fn a_removed_member_keeps_its_number_and_does_not_count() -> Result<()> {
+    let folder = TempDir::new()?;
+    let demo = Demo::start(folder.path(), &["--", "--strict-reconfig-check=false"])?;
+    let leader = usize::from(demo.leader_of(&[1, 2, 3]).await?) - 1;
+    let (members, removed) = (demo.console.cluster_when(|_| true).await?.members, (leader + 1) % 3);
+    let request = format!(r#"{{"ID": "{}"}}"#, members[removed].id);
+    let mut client = HttpClient::new(members[leader].client_urls[0].trim_start_matches("http://"));
+    let reply = client.post("/v3/cluster/member/remove", &request).await?;
+    assert!(reply.status.is_success(), "{}", reply.text());
+    let is_removed = |it: &Cluster| it.members[removed].process == Some(Process::Removed);
+    let members = demo.console.cluster_when(is_removed).await?.members;
+    assert_eq!((members.len(), members.iter().filter(|it| it.is_voter()).count()), (3, 2));
+    Ok(())
+}
+
 fn error(output: &Output) -> String {
     assert!(!output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -196,8 +213,10 @@ fn help_and_wrong_arguments_are_short_and_name_the_way_out() -> Result<()> {
     let help = Command::new(programs::coracle()?).arg("--help").output()?;
     let help = String::from_utf8(help.stdout)?;
     assert!(help.lines().count() < 20 && help.contains("  demo "), "{help}");
+    fs::create_dir_all(folder.path().join("own/member-2"))?;
     for (arguments, text) in [
         (&["--quota-backend-bytes=1"][..], "flags for the members follow `--`"),
+        (&["--data-dir=own", "--fresh"], "own/member-2 is not from a demo"),
         (&["--data-dir"], "--data-dir needs a folder"),
         (&["--", "--unheard-of"], "flag provided but not defined: -unheard-of"),
     ] {

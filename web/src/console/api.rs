@@ -33,6 +33,12 @@ pub(crate) enum Error {
 }
 
 impl Error {
+    /// Whether the request may succeed later, or may have been carried out: gRPC's codes for a
+    /// cancellation, an unknown cause, a timeout, and an unavailable server.
+    pub(crate) fn is_uncertain(&self) -> bool {
+        !matches!(self, Error::Failed(failure) if ![1, 2, 4, 14].contains(&failure.code))
+    }
+
     pub(crate) fn sentence(&self) -> String {
         match self {
             Error::NoAnswer => words::NO_SERVER.into(),

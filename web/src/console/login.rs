@@ -1,17 +1,21 @@
 //! The form with which a user logs in.
 
 use coracle_console::LogIn;
+use coracle_lab::protocol::Action;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
-use super::parts::problem;
+use super::is_in_demo;
+use super::parts::{button, problem};
 use super::poll::use_api;
 use crate::dom;
+use crate::hooks::use_visitor;
 use crate::words::console as words;
+use crate::words::labels::faults::HEAL;
 
 #[component]
 pub(super) fn Login() -> Html {
-    let api = use_api();
+    let (api, visitor) = (use_api(), use_visitor());
     let typed = use_mut_ref(LogIn::default);
     let error = use_state(|| None::<String>);
     let input = |field: fn(&mut LogIn) -> &mut String| {
@@ -29,6 +33,11 @@ pub(super) fn Login() -> Html {
             spawn_local(async move {
                 match api.call(&request).await {
                     Ok(response) => api.set_user_token(Some(response.token)),
+                    Err(failure) if failure.is_uncertain() => {
+                        let reason = failure.sentence();
+                        let reason = reason.trim_end_matches('.');
+                        error.set(Some(format!("{reason}. {}", words::LOGIN_NEEDS_LEADER)));
+                    }
                     Err(failure) => error.set(Some(failure.sentence())),
                 }
             });
@@ -48,6 +57,8 @@ pub(super) fn Login() -> Html {
             </label>
             { problem(error.as_deref()) }
             <button class="primary">{ words::LOG_IN }</button>
+            // The faults that prevent a log-in must be repairable without one.
+            if is_in_demo() { { button("heal", HEAL, move || visitor.act(Action::Heal(true))) } }
         </form>
     }
 }

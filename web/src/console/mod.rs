@@ -123,7 +123,11 @@ fn Page() -> Html {
                     <Views {session} place={Place::clone(&place)} {onprefix} />
                 } else {
                     if let Some(error) = &polled.error { { outage(error, None) } }
-                    if is_locked { <Login /> } else { { parts::loading(None) } }
+                    if is_locked {
+                        <Login />
+                    } else if polled.error.is_none() {
+                        { parts::loading(None) }
+                    }
                 }
             </main>
         </div>
@@ -142,6 +146,8 @@ fn Views(props: &ViewsProps) -> Html {
     let ViewsProps { session, place, onprefix } = props;
     let Followed { seen, error, age } = use_cluster();
     let is_old = error.is_some();
+    let is_stale =
+        place.view != View::Overview && seen.as_ref().is_some_and(|it| it.may_be_stale());
     let content = match (place.view, seen) {
         (View::Overview, Some(seen)) => html! { <Overview {seen} {is_old} {session} /> },
         (View::Overview, None) => parts::loading(None),
@@ -154,6 +160,9 @@ fn Views(props: &ViewsProps) -> Html {
     html! {
         <>
             if let Some(error) = &error { { outage(error, age) } }
+            if is_stale && !is_old {
+                <p class="banner is-bad outage" role="alert">{ words::MAY_BE_STALE }</p>
+            }
             <div class={classes!("views", is_old.then_some("is-old"))}>{ content }</div>
         </>
     }

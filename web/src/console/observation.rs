@@ -54,6 +54,12 @@ impl Observation {
         self.alarms().iter().any(|(_, alarm)| alarm == name)
     }
 
+    /// Whether the member that answers for keys has no leader. The demo prefers one that has.
+    pub(crate) fn may_be_stale(&self) -> bool {
+        let answers = |member: &Member| self.is_demo() || member.id == self.cluster.viewpoint;
+        !self.reports().any(|(member, report)| answers(member) && report.leader.is_some())
+    }
+
     pub(crate) fn is_demo(&self) -> bool {
         self.cluster.viewpoint == 0
     }

@@ -49,7 +49,16 @@ pub(super) fn table(
 }
 
 pub(super) fn key_link(key: &[u8]) -> Html {
-    html! { <a class="bytes" href={Place::of_key(key).fragment()}>{ escapes::line(key) }</a> }
+    html! { <a class="bytes" href={Place::of_key(key).fragment()}>{ key_name(key) }</a> }
+}
+
+/// A key in a list. A long one loses its middle, since keys differ mostly at their ends.
+pub(super) fn key_name(key: &[u8]) -> String {
+    const END: usize = 100;
+    match key.len() > 3 * END {
+        true => [&key[..END], &key[key.len() - END..]].map(escapes::line).join(" … "),
+        false => escapes::line(key),
+    }
 }
 
 /// A bar that shows a percentage. The number is beside it as text.

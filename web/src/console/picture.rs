@@ -43,6 +43,7 @@ pub(crate) fn label(member: &Member, trend: Trend) -> Label {
 fn condition(member: &Member) -> Condition {
     match &member.process {
         Some(Process::Killed) => Condition::Down,
+        Some(Process::Removed) => Condition::Removed,
         Some(Process::Paused(_)) => Condition::Paused,
         Some(Process::Stopped(reason)) => Condition::Stopped(reason.clone()),
         _ if member.report.is_some() => Condition::Up,
@@ -65,7 +66,7 @@ fn node(seen: &Observation, id: NodeNumber, (member, trend): (&Member, Trend)) -
         role: if member.is_learner { Role::Learner } else { report.role },
         term: report.term,
         leader: report.leader.and_then(|leader| number(cluster, leader)),
-        voters: cluster.members.iter().filter(|it| !it.is_learner).map(|it| it.id).collect(),
+        voters: cluster.members.iter().filter(|it| it.is_voter()).map(|it| it.id).collect(),
         last_index: report.last_index,
         commit: report.committed,
         applied: report.applied,

@@ -188,3 +188,20 @@ fn critical_warnings_come_first() {
     assert_eq!(warnings(&seen)[2].title, "The certificate in --cert-file of m1 expires in 12 days");
     assert!(warnings(&seen)[3].title.starts_with("At least 1 slow request "));
 }
+
+#[test]
+fn a_member_that_was_removed_from_the_demo_does_not_count() {
+    let mut cluster = Cluster { viewpoint: 0, ..cluster(3) };
+    cluster.members.iter_mut().for_each(|member| member.process = Some(Process::Running(9)));
+    (cluster.members[1].process, cluster.members[1].report) = (Some(Process::Removed), None);
+    assert!(caption(&cluster).contains("It reaches all 2 voting"), "{}", caption(&cluster));
+    assert_eq!(warnings(&observe(&cluster)), []);
+}
+
+#[test]
+fn keys_may_be_stale_if_the_answering_member_has_no_leader() {
+    let mut cluster = cluster(3);
+    report(&mut cluster, 2).leader = None;
+    assert!(!observe(&cluster).may_be_stale());
+    assert!(observe(&Cluster { viewpoint: 2, ..cluster }).may_be_stale());
+}

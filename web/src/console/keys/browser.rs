@@ -133,7 +133,7 @@ fn item(item: &Item, place: &Place) -> Html {
         <li key={target.fragment()}>
             <a href={target.fragment()} aria-current={(target == *place).then_some("true")}
                 class={classes!(matches!(item, Item::Folder { .. }).then_some("is-folder"))}>
-                <span class="bytes">{ escapes::line(short) }</span>
+                <span class="bytes">{ parts::key_name(short) }</span>
                 <span class="bytes preview">{ preview }</span>
                 <span class="faint">{ amount }</span>
             </a>

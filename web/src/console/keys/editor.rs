@@ -102,7 +102,8 @@ pub(super) fn Editor(Props { name, base, onend }: &Props) -> Html {
                         draft.borrow_mut().conflict = Some((edit.key, newer.map(Rc::new)));
                     }
                     Err(error) => {
-                        draft.borrow_mut().problem = Some(text::failed_edit(&error.sentence()));
+                        draft.borrow_mut().problem =
+                            Some(text::failed_edit(&error.sentence(), error.is_uncertain()));
                     }
                 }
                 draft.borrow_mut().is_saving = false;

@@ -104,7 +104,8 @@ fn Deletion(DeletionProps { kv, onend }: &DeletionProps) -> Html {
                 match api.call(&edit).await {
                     Ok(Edited::Done { .. }) => onend.emit(None),
                     Ok(Edited::Conflict(_)) => problem.set(Some(text::NOT_DELETED.into())),
-                    Err(error) => problem.set(Some(text::failed_edit(&error.sentence()))),
+                    Err(error) => problem
+                        .set(Some(text::failed_edit(&error.sentence(), error.is_uncertain()))),
                 }
             });
         }

@@ -76,7 +76,7 @@ pub(super) enum Standing<'a> {
 }
 
 fn voters(seen: &Observation) -> impl Iterator<Item = &Member> {
-    seen.cluster.members.iter().filter(|member| !member.is_learner)
+    seen.cluster.members.iter().filter(|member| member.is_voter())
 }
 
 pub(super) fn standing(seen: &Observation) -> Standing<'_> {
@@ -108,7 +108,7 @@ fn verdict(seen: &Observation) -> String {
     let (count, asker) = (voters(seen).count(), asker(seen));
     match standing(seen) {
         Standing::Minority(reached) if seen.is_demo() => {
-            format!("Only {reached} of {count} voting members can be reached: writes may fail.")
+            format!("Only {reached} of {count} voting members can be reached: that is no majority.")
         }
         Standing::Minority(reached) => format!(
             "{asker} reaches no majority, only {reached} of {count} voting members: writes through \

@@ -81,8 +81,9 @@ pub(crate) fn confirm_deletion(revision: i64) -> String {
     format!("Delete the key as of revision {revision}?")
 }
 
-pub(crate) fn failed_edit(reason: &str) -> String {
-    format!("The change was not confirmed: {reason}")
+pub(crate) fn failed_edit(reason: &str, is_uncertain: bool) -> String {
+    let outcome = if is_uncertain { "was not confirmed" } else { "was refused" };
+    format!("The change {outcome}: {reason}")
 }
 
 pub(crate) fn compacted(revision: i64) -> String {

@@ -33,6 +33,10 @@ pub(crate) const LOG_IN: &str = "Log in";
 pub(crate) const LOG_OUT: &str = "Log out";
 pub(crate) const ABOUT_LOGIN: &str =
     "This cluster has authentication enabled. The console shows what your user may read.";
+pub(crate) const LOGIN_NEEDS_LEADER: &str = "A log-in needs a leader, as in etcd. Check that a \
+                                             majority of the members runs and is connected.";
+pub(crate) const MAY_BE_STALE: &str = "The member that answers has no leader. What you see may be \
+                                       outdated, and edits fail.";
 pub(crate) const USER: &str = "User";
 pub(crate) const PASSWORD: &str = "Password";
 
@@ -71,6 +75,7 @@ fn names(members: &[&Member]) -> String {
 /// A member's role or problem in a few words, and whether it is a problem.
 pub(crate) fn status(member: &Member, trend: Trend) -> (String, bool) {
     let problem = match (&member.process, &member.report) {
+        (Some(Process::Removed), _) => return ("removed".into(), false),
         (Some(Process::Killed), _) => "killed",
         (Some(Process::Paused(_)), _) => "paused",
         (Some(Process::Stopped(_)), _) => "stopped",

@@ -84,14 +84,18 @@ pub(crate) fn ago(millis: u64) -> String {
 
 pub(crate) fn about_usage(usage: &Usage) -> String {
     let bytes = if usage.is_estimate { "Bytes are estimated from a sample, and" } else { "Bytes" };
-    let revisions = count(usage.revisions.unsigned_abs());
-    format!("{bytes} include the history. Writes are those of the last {revisions} revisions.")
+    let writes = match usage.revisions.unsigned_abs() {
+        0 => "Writes count from the last compaction".to_owned(),
+        1 => "Writes are those of the last revision".to_owned(),
+        revisions => format!("Writes are those of the last {} revisions", count(revisions)),
+    };
+    format!("{bytes} include the history. {writes}.")
 }
 
 pub(crate) fn process_id(process: &Process) -> Option<String> {
     match process {
         Process::Running(id) | Process::Paused(id) => Some(id.to_string()),
-        Process::Killed | Process::Stopped(_) => None,
+        Process::Killed | Process::Stopped(_) | Process::Removed => None,
     }
 }
 

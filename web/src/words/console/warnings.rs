@@ -100,8 +100,8 @@ fn leadership(seen: &Observation) -> Option<Warning> {
         Standing::Unconfirmed(_) | Standing::Leaderless => "No leader is confirmed".into(),
     };
     if seen.is_demo() {
-        let advice = "An election takes a few seconds, and needs two members that reach each \
-                      other. “Repair everything” ends all faults.";
+        let advice = "An election takes a few seconds. It needs a majority of the voting members, \
+                      and fails over cut or very slow links. “Repair everything” ends all faults.";
         return Some(warning("leader", title, advice).critical());
     }
     let advice = "Ask each member directly. Start those that are down, and check the network \
@@ -116,6 +116,7 @@ fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
     let again = "Click it in the picture, and choose “Start again”.";
     let removal = format!("member remove {:x}", member.id);
     let found = match (&member.process, &member.error) {
+        (Some(Process::Removed), _) => return None,
         (Some(Process::Killed), _) => warning("down", format!("{name} was killed"), again),
         (Some(Process::Stopped(line)), _) => {
             let advice = format!("{again} The last line of its log: {line}");
@@ -132,8 +133,13 @@ fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
         }
         (None, Some(_)) if member.name.is_empty() => {
             let advice = "Start it with --initial-cluster-state=existing, or remove it.";
-            warning("unstarted", format!("{name} was added, but has never started"), advice)
-                .command(&contact(seen), &removal)
+            let title = format!("{name} was added, but has never started");
+            match contact(seen)[..] {
+                [] => {
+                    warning("unstarted", title, "Start it with --initial-cluster-state=existing.")
+                }
+                ref contact => warning("unstarted", title, advice).command(contact, &removal),
+            }
         }
         (_, Some(_)) => return None,
     };
@@ -142,7 +148,7 @@ fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
 
 /// The members that do not answer for an unknown reason.
 fn silence(seen: &Observation) -> Option<Warning> {
-    let is_silent = |member: &&Member| member.report.is_none() && absence(seen, member).is_none();
+    let is_silent = |member: &&Member| member.error.is_some() && absence(seen, member).is_none();
     let silent: Vec<_> = seen.cluster.members.iter().filter(is_silent).collect();
     let first = silent.first()?;
     let advice = format!(
