@@ -140,7 +140,8 @@ impl Demo {
 
     /// The page must open while no member answers, because it has the buttons that restart them.
     async fn session(&self, call: &Call) -> Result<Session, Refusal> {
-        let asked = (0..MEMBERS).map(|index| Box::pin(self.ask(index, call, &GetSession {})));
+        let asked =
+            (0..MEMBERS).map(|index| Box::pin(self.ask(index, call, &GetSession {}, REPORT_LIMIT)));
         let session = select_ok(asked).await.map(|(first, _)| first).unwrap_or_default();
         Ok(Session { can_write: true, is_demo: true, ..session })
     }
@@ -150,7 +151,7 @@ impl Demo {
         let report = |index| async move {
             match self.members.process(index) {
                 Process::Paused(_) => Err(Refusal::new(Code::Unavailable, "it is paused")),
-                _ => self.ask(index, call, &GetCluster { is_local: true }).await,
+                _ => self.ask(index, call, &GetCluster { is_local: true }, REPORT_LIMIT).await,
             }
         };
         let (mut members, mut views) = (Vec::new(), Vec::new());
@@ -163,7 +164,7 @@ impl Demo {
                 Ok(view) => {
                     let own = view.members.iter().find(|it| it.id == view.viewpoint);
                     member = own.cloned().unwrap_or(member);
-                    views.push((member.report.as_ref().map(|report| report.applied), view));
+                    views.push((member.report.as_ref().map(|report| report.applied), index, view));
                 }
             }
             // A member that answers without a process of the demo was restarted by hand.
@@ -174,7 +175,12 @@ impl Demo {
         if let Some(leader) = members.iter().position(leads) {
             self.preferred.store(leader, Ordering::Relaxed);
         }
-        let newest = views.into_iter().max_by_key(|(applied, _)| *applied).unwrap_or_default().1;
+        let (_, index, mut newest) = views.into_iter().max_by_key(|it| it.0).unwrap_or_default();
+        // The demo reaches members that a user has added only through one of its own.
+        if newest.members.iter().any(|listed| members.iter().all(|own| own.id != listed.id)) {
+            let all = self.ask(index, call, &GetCluster::default(), 2 * REPORT_LIMIT).await;
+            newest = all.unwrap_or(newest);
+        }
         add_listed(&mut members, &newest.members);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let (now_ms, links) = (now.as_millis() as u64, self.network.links());
@@ -186,8 +192,9 @@ impl Demo {
         index: usize,
         call: &Call,
         request: &R,
+        limit: Duration,
     ) -> Result<R::Response, Refusal> {
-        let response = self.pass_on(index, call, &json(request), REPORT_LIMIT).await?;
+        let response = self.pass_on(index, call, &json(request), limit).await?;
         serde_json::from_slice(&response).map_err(|it| Refusal::new(Code::Internal, it.to_string()))
     }
 
@@ -233,7 +240,13 @@ fn add_listed(members: &mut Vec<Member>, list: &[Member]) {
         match list.iter().find(is_same) {
             Some(_) if own.report.is_some() => {}
             Some(listed) => {
-                *own = Member { name, error: own.error.take(), process, ..listed.clone() }
+                *own = Member {
+                    name,
+                    error: own.error.take(),
+                    process,
+                    report: None,
+                    ..listed.clone()
+                }
             }
             None if id == 0 && matches!(process, Some(Process::Running(_))) => {}
             None => {
@@ -243,8 +256,7 @@ fn add_listed(members: &mut Vec<Member>, list: &[Member]) {
     }
     for listed in list {
         if members.iter().all(|own| own.id != listed.id) {
-            let error = Some("the demo has not started it".to_owned());
-            members.push(Member { error, ..listed.clone() });
+            members.push(listed.clone());
         }
     }
 }

@@ -12,7 +12,7 @@ use coracle_tests::cluster::http_get;
 use coracle_tests::console::{Console, data};
 use coracle_tests::http::HttpClient;
 use coracle_tests::programs;
-use coracle_tests::running::{Running, eventually};
+use coracle_tests::running::{Running, eventually, free_port};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -176,7 +176,7 @@ async fn data_stays_in_its_folder_and_no_member_outlives_a_killed_demo() -> Resu
 }
 
 #[tokio::test]
-async fn a_removed_member_keeps_its_number_and_does_not_count() -> Result<()> {
+async fn a_removed_member_keeps_its_number_and_an_added_one_is_shown() -> Result<()> {
     let folder = TempDir::new()?;
     let demo = Demo::start(folder.path(), &["--", "--strict-reconfig-check=false"])?;
     let leader = usize::from(demo.leader_of(&[1, 2, 3]).await?) - 1;
@@ -188,6 +188,20 @@ async fn a_removed_member_keeps_its_number_and_does_not_count() -> Result<()> {
     let is_removed = |it: &Cluster| it.members[removed].process == Some(Process::Removed);
     let members = demo.console.cluster_when(is_removed).await?.members;
     assert_eq!((members.len(), members.iter().filter(|it| it.is_voter()).count()), (3, 2));
+
+    let [peer, own] = [free_port()?, free_port()?].map(|port| format!("http://127.0.0.1:{port}"));
+    let request = format!(r#"{{"peerURLs": ["{peer}"], "isLearner": true}}"#);
+    let reply = client.post("/v3/cluster/member/add", &request).await?;
+    assert!(reply.status.is_success(), "{}", reply.text());
+    let voters = members.iter().filter(|it| it.is_voter());
+    let initial: String = voters.map(|it| format!("{}={},", it.name, it.peer_urls[0])).collect();
+    let mut added = Command::new(programs::coracle()?);
+    added.current_dir(folder.path()).args(["serve", "--name=added", "--log-level=fatal"]);
+    added.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
+    added.args(["--listen-client-urls", &own, "--advertise-client-urls", &own]);
+    added.arg(format!("--initial-cluster={initial}added={peer}"));
+    let _added = Running(added.arg("--initial-cluster-state=existing").spawn()?);
+    demo.console.cluster_when(|it| it.members.get(3).is_some_and(|it| it.report.is_some())).await?;
     Ok(())
 }
 
