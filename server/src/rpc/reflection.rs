@@ -194,7 +194,7 @@ mod tests {
         let told: HashSet<_> =
             POOL.services().map(|service| service.full_name().to_owned()).collect();
         let served: HashSet<_> =
-            super::super::SERVICES.iter().map(|methods| methods[0].service.to_owned()).collect();
+            super::super::SERVICES.into_iter().flatten().map(|it| it.service.to_owned()).collect();
         assert_eq!(told, served);
     }
 }
