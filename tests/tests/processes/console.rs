@@ -218,6 +218,10 @@ async fn the_console_demands_the_same_tls_and_certificates_as_the_api() -> Resul
 async fn one_console_shows_all_members_also_without_a_majority() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 3)?;
     let console = Console::add_to(&mut cluster, 0, &[])?;
+    // A member that has restarted as a follower has not synced its log before the next write.
+    KvClient::new(Channel::from_shared(cluster.endpoint(0))?.connect().await?)
+        .put(put("a"))
+        .await?;
     let synced = |member: &Member| member.report.as_ref().is_some_and(|it| it.disk.syncs > 0);
     let shown = console.cluster_when(|it| it.members.iter().all(synced)).await?;
     assert_eq!(shown.viewpoint, shown.members[0].id);
@@ -226,7 +230,7 @@ async fn one_console_shows_all_members_also_without_a_majority() -> Result<()> {
     let is_alone = |it: &Member| it.report.as_ref().is_some_and(|report| report.leader.is_none());
     let shown = console.cluster_when(|it| is_alone(&it.members[0])).await?;
     assert!(shown.members[1..].iter().all(|it| it.error.is_some() && it.report.is_none()));
-    assert_eq!(console.ask(&ListKeys::default()).await?.count, 0);
+    assert_eq!(console.ask(&ListKeys::default()).await?.count, 1);
     cluster.resume(2)
 }
 
