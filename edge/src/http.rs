@@ -202,7 +202,7 @@ async fn gateway(
     }
     let answer = async {
         let message = body.next(&call).await?.unwrap_or_default();
-        let hold = context.memory.admit(node, method.name(), &message).await?;
+        let hold = context.memory.admit(node, method.name(), &message, context.now()).await?;
         if ranges::METHODS.contains(&method.name()) {
             return ranges::answer(&request, &call, message, (body, hold), reply).await;
         }

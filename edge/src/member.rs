@@ -339,6 +339,9 @@ impl Member {
             self.sleep.note_request(now);
         }
         self.executor.advance_to(now);
+        if self.node().is_some() {
+            peers::notify_if_crowded(&self.context);
+        }
         let next = loop {
             self.executor.run_until_idle();
             match self.executor.next_timer() {

@@ -13,6 +13,7 @@
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::range_request::SortTarget;
@@ -51,7 +52,7 @@ const CHANGE_BYTES: usize = 32;
 const LEASE_BYTES: usize = 384;
 /// While a message is converted, it takes this many times its size.
 pub(crate) const COPIES: usize = 3;
-/// A deletion that takes no more than this is always admitted, so that a full store can be emptied.
+/// A deletion that takes no more than this need not be split, so that a full store can be emptied.
 const SMALL_DELETION_BYTES: usize = 2 * MIB;
 /// Values of a read are measured up to this size. A larger read is sent in pieces.
 const MEASURED_BYTES: usize = 64 * KIB;
@@ -194,6 +195,7 @@ impl Memory {
         node: &EdgeNode,
         name: &str,
         request: &Bytes,
+        now: Duration,
     ) -> Result<Option<Hold>, Error> {
         let need = self.measure(node, name, request.clone())?;
         if need.grows && self.is_full(node) {
@@ -204,6 +206,7 @@ impl Memory {
         }
         if need.grows {
             self.check_isolate(0)?;
+            self.isolate.check_peers(now)?;
         }
         if need.writes && need.response > self.plan.response {
             return Err(exhausted(format!(
@@ -219,9 +222,11 @@ impl Memory {
             _ => self.plan.budget / 2,
         };
         if deletion + response <= SMALL_BYTES {
+            self.check_tombstones(node, need.deleted_keys)?;
             return Ok(None);
         }
         let hold = self.responses.acquire(deletion + response).await?;
+        self.check_tombstones(node, need.deleted_keys)?;
         // A part of the memory is always in gaps that are too small.
         let size = self.isolate.allowance().max((self.gauge.size)()).min(self.plan.share);
         let free = (size / 8 * 7).saturating_sub((self.gauge.live)());
@@ -241,6 +246,25 @@ impl Memory {
             self.check_isolate(2 * sorted)?;
         }
         Ok(Some(hold))
+    }
+
+    /// Refuses a deletion while the tombstones of earlier ones take the memory for it. A store keeps
+    /// room for all its tombstones, so this happens only if an earlier release has filled it.
+    fn check_tombstones(&self, node: &EdgeNode, deleted_keys: usize) -> Result<(), Error> {
+        // The last quarter is for the deletion itself, and for gaps.
+        let fits = self.lasting() <= self.plan.share / 4 * 3;
+        if deleted_keys == 0 || fits {
+            return Ok(());
+        }
+        let info = node.info();
+        if info.compact_revision == info.revision {
+            return Ok(());
+        }
+        Err(exhausted(format!(
+            "the store's history leaves no memory for a deletion: compact to revision {}, and try \
+             again",
+            info.revision
+        )))
     }
 
     /// The memory for the time of a deletion of so many keys, which have `bytes` together.

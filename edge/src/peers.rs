@@ -20,7 +20,8 @@ use futures_util::future::{BoxFuture, Shared};
 use openraft_rt::AsyncRuntime;
 use prost::Message;
 
-use crate::member::Context;
+use crate::isolate::NOTICE_TTL;
+use crate::member::{Context, TAG};
 use crate::outbox::{Outbox, Output};
 use crate::restore;
 
@@ -41,12 +42,12 @@ pub(crate) struct Letter {
     member_id: u64,
     #[prost(fixed64, tag = "2")]
     cluster_id: u64,
-    #[prost(oneof = "Content", tags = "3, 4, 5, 6, 7")]
+    #[prost(oneof = "Content", tags = "3, 4, 5, 6, 7, 8")]
     pub(crate) content: Option<Content>,
 }
 
-/// Either a request of the node, whose response is a [`PeerResponse`], or a step of the restoration
-/// with this number (see [`restore`]), whose response is an error message or empty.
+/// A request of the node, whose response is a [`PeerResponse`]; a step of the restoration with this
+/// number (see [`restore`]), whose response is an error message or empty; or a notice.
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(crate) enum Content {
     #[prost(message, tag = "3")]
@@ -59,6 +60,9 @@ pub(crate) enum Content {
     Adopt(u64),
     #[prost(fixed64, tag = "7")]
     Forget(u64),
+    /// The sender has reached its allowance ([`crate::isolate`]). Earlier releases ignore it.
+    #[prost(message, tag = "8")]
+    Crowded(()),
 }
 
 /// A part of the snapshot that is being restored.
@@ -200,6 +204,10 @@ pub(crate) async fn hear(context: &Context, message: u64, data: Bytes) -> Vec<u8
     };
     let request = match content {
         Content::Request(request) => request,
+        Content::Crowded(()) => {
+            context.memory.isolate.receive_notice(context.now());
+            return Vec::new();
+        }
         part => return restore::take_part(context, message, part).err().unwrap_or_default().into(),
     };
     let Ok(node) = context.node().await else { return Vec::new() };
@@ -216,6 +224,21 @@ pub(crate) async fn hear(context: &Context, message: u64, data: Bytes) -> Vec<u8
         counts.sent += answer.len() as u64;
     });
     answer
+}
+
+/// Tells the other members if this one has reached its allowance.
+pub(crate) fn notify_if_crowded(context: &Context) {
+    let memory = &context.memory;
+    if memory.check_isolate(0).is_ok() || !memory.isolate.take_notice(context.now()) {
+        return;
+    }
+    for to in context.others() {
+        let peers = context.peers.clone();
+        context.executor.spawn(TAG, async move {
+            // The next notice replaces a lost one.
+            let _ = peers.send(to, Content::Crowded(()), NOTICE_TTL).await;
+        });
+    }
 }
 
 /// Whether members of any cluster, or of none, may send this request.

@@ -277,7 +277,7 @@ pub(crate) fn take_part(context: &Context, message: u64, part: Content) -> Resul
     let is_present =
         |number| context.restoration().as_ref().is_some_and(|present| present.number == number);
     match part {
-        Content::Request(_) => {}
+        Content::Request(_) | Content::Crowded(()) => {}
         Content::Piece(Piece { restoration, offset, data }) => {
             if offset > 0 && !is_present(restoration) {
                 return Err("another snapshot came between".to_owned());

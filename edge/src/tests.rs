@@ -4,6 +4,7 @@ mod leases;
 mod limits;
 mod sleep;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
@@ -83,7 +84,11 @@ impl Rows for MapRows {
     }
 }
 
-const GAUGE: Gauge = Gauge { live: || 0, size: || 0 };
+thread_local! {
+    /// What each member of a test takes for its allocated bytes.
+    static LIVE_BYTES: Cell<usize> = const { Cell::new(0) };
+}
+const GAUGE: Gauge = Gauge { live: || LIVE_BYTES.get(), size: || 0 };
 
 fn content(file: &dyn File) -> Vec<u8> {
     let mut bytes = vec![1; file.len().unwrap() as usize];

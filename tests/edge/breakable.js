@@ -6,6 +6,7 @@
 //   hibernate  removes the object from memory when it sleeps
 //   cut        drops all messages between the member and the others
 //   mend       ends `cut`
+//   hoard      keeps so many bytes in JavaScript that the isolate passes its limit
 //   usage      answers with the object's starts and rows, and the memory of all modules
 import { CallDepth, memory, meterStorage, recordOf, runningRecord } from "./hosted.js";
 import worker, { Member as Deployed } from "./worker.js";
@@ -14,6 +15,7 @@ import unsafe from "workerd:unsafe";
 /** Members that are being evicted. New requests wait, and then start a new object. */
 const evicted = new Set();
 let unanswered = 0;
+const hoarded = [];
 
 // Only a step sets timers with a delay, so they belong to the object that has last used its storage.
 const realSetTimeout = setTimeout;
@@ -136,6 +138,7 @@ const actions = {
   hibernate,
   cut: ({ id }) => void Object.assign(recordOf(id), { isCut: true }),
   mend: ({ id }) => void Object.assign(recordOf(id), { isCut: false }),
+  hoard: () => void hoarded.push(new Uint8Array(127e6)),
   usage: ({ id }) => {
     const { starts, rowsRead, rowsWritten } = recordOf(id);
     const hasModule = recordOf(id).hasModule?.();

@@ -3,8 +3,8 @@
 //
 // An object that passes a limit ends, and writes a line that fails the test (tests/src/edge.rs).
 
-/** An isolate has 128 MB. The runtime does not tell the size of JavaScript's heap, so a fixed part
- * is set aside for it. */
+/** An isolate has 128 MB. A script cannot read the size of JavaScript's heap, so a fixed part is
+ * set aside for it, and tests/src/edge/heap.rs watches the sum from outside. */
 const MODULE_BYTES = 128e6 - 16e6;
 /** The longest chain of calls. The Worker that receives a client's request is the first. */
 const DEPTH = 16;

@@ -3,6 +3,8 @@
 //! The step `edge` of `cargo xtask test` says where both are: `CORACLE_EDGE_APP` is the folder that
 //! is deployed, `CORACLE_WORKERD` the program.
 
+mod heap;
+
 use std::fs;
 use std::net::TcpStream;
 use std::os::unix::fs::symlink;
@@ -131,20 +133,25 @@ impl EdgeStore {
         );
         fs::write(&variables, text + &self.variables)?;
         let log = fs::File::options().create(true).append(true).open(self.log())?;
+        let inspector = format!("127.0.0.1:{}", free_port()?);
         let mut command = Command::new(&self.workerd);
         command
             .args(["serve", "--experimental", "--env-file"])
             .arg(&variables)
             .arg(format!("--socket-addr=http={}", self.address()))
+            .arg(format!("--inspector-addr={inspector}"))
             .arg("--data-dir")
             .arg(self.data_dir())
             .arg("--verbose")
             .arg(self.folder.path().join(CONFIGURATION))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
-            .stderr(log);
+            .stderr(log.try_clone()?);
         self.process = Some(Running(command.spawn().context("workerd does not start")?));
-        eventually("workerd's port", || TcpStream::connect(self.address()).is_ok())
+        for address in [&self.address(), &inspector] {
+            eventually("workerd's port", || TcpStream::connect(address).is_ok())?;
+        }
+        heap::watch(inspector, self.client(), log)
     }
 
     /// Kills the process, if there is one, and starts it with the same data.

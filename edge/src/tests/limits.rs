@@ -1,5 +1,4 @@
-//! Reaches the limits that `docs/edge.md` states for the keys of a lease and the events of a
-//! revision.
+//! Reaches the limits that `docs/edge.md` states for leases, events and memory.
 
 use super::*;
 
@@ -127,4 +126,44 @@ fn check_events_of_revision(mut store: impl Served, documented: usize) {
 fn watchers_get_the_documented_number_of_changes_in_one_revision() {
     check_events_of_revision(Store::start(""), 65_536);
     check_events_of_revision(group(), 16_384);
+}
+
+#[test]
+fn a_store_beyond_its_limit_deletes_only_after_a_compaction() {
+    let mut group = group();
+    assert_eq!(group.fill(0..3, 0), None);
+    LIVE_BYTES.set(30 << 20);
+    for number in 0..3 {
+        let (_, refusal) = group.post("/v3/kv/deleterange", json!({ "key": key(number) }));
+        let advice = format!("compact to revision {}, and try again", number + 2);
+        assert!(refusal["message"].as_str().unwrap().ends_with(&advice), "{refusal}");
+        assert_eq!(group.post("/v3/kv/compaction", json!({ "revision": number + 2 })).0, 200);
+        let (_, answer) = group.post("/v3/kv/deleterange", json!({ "key": key(number) }));
+        assert_eq!(answer["deleted"], "1");
+    }
+}
+
+#[test]
+fn no_member_adds_data_while_the_isolate_of_another_has_no_room() {
+    let mut group = group();
+    let put = put("MQ==").to_string();
+    let put_at = |group: &mut Group, place| {
+        let call = group.ask(place, "/v3/kv/put", put.as_bytes());
+        group.answer(call).1
+    };
+    for crowded in 0..3 {
+        group.members[crowded].set_allowance(Some(0));
+        group.step();
+        let end = group.now + 10_000;
+        while group.now < end {
+            let refused = (0..3).filter(|place| put_at(&mut group, *place)["code"] == 14).count();
+            assert_eq!(refused, 3);
+        }
+        group.insist((crowded + 1) % 3, "/v3/kv/deleterange", &json!({ "key": "YQ==" }));
+        group.members[crowded].set_allowance(None);
+        for place in 0..3 {
+            let (_, took) = group.insist(place, "/v3/kv/put", &json!({ "key": "YQ==" }));
+            assert!(took < 3_000, "{took} ms");
+        }
+    }
 }
