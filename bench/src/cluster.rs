@@ -70,6 +70,11 @@ impl Programs {
         &self.folder
     }
 
+    /// The same programs with a subfolder, for a cluster that runs beside another of its kind.
+    pub(crate) fn inside(&self, name: &str) -> Programs {
+        Programs { folder: self.folder.join(name), ..self.clone() }
+    }
+
     /// The program that works on the files of this system: `etcdutl`, from etcd's folder, or
     /// `coracle utl`.
     pub(crate) fn utility(&self, system: System) -> Command {
