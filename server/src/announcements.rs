@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use coracle_core::node::{ETCD_VERSION, NodeInfo};
+use coracle_net::urls::Url;
 
 use crate::config::Config;
-use crate::config::urls::Url;
 
 /// Logs the configuration, with etcd's names.
 pub(crate) fn starting(config: &Config) {

@@ -9,13 +9,12 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use coracle_core::node::{ETCD_VERSION, StopReason};
+use coracle_logging::{self as logging, FATAL};
 use coracle_server::config::{self, Config, ConfigError, Parsed, Warning};
-use coracle_server::logging::FATAL;
-use coracle_server::{
-    ctl_client, demo, descriptors, links, logging, outline, refusal, sd_notify, server::Server,
-    tcp_gateway, utl,
-};
+use coracle_server::server::Server;
+use coracle_server::{demo, descriptors, links, outline, refusal, sd_notify};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use {coracle_tcp_gateway as tcp_gateway, coracle_utl as utl};
 
 /// Threads allocate and free parts of every request; `Cargo.toml` explains the choice.
 #[global_allocator]
@@ -65,7 +64,7 @@ fn main() -> ExitCode {
         Some("links") => match links::make(&arguments[1..]) {
             Ok(made) => print(&made),
             Err(error) => {
-                complain(&format!("Error: {error}"));
+                print_error(&format!("Error: {error}"));
                 ExitCode::FAILURE
             }
         },
@@ -74,7 +73,7 @@ fn main() -> ExitCode {
         // `coracle --version`, and flags without `serve`.
         Some(flag) if flag.starts_with('-') => serve(&arguments),
         Some(other) => {
-            complain(&format!("unknown command {other:?}\n\n{COMMANDS}"));
+            print_error(&format!("unknown command {other:?}\n\n{COMMANDS}"));
             ExitCode::from(2)
         }
     }
@@ -85,14 +84,14 @@ fn run_demo(arguments: &[String]) -> ExitCode {
         Ok(Some(options)) => options,
         Ok(None) => return print(demo::USAGE),
         Err(error) => {
-            complain(&format!("Error: {error}\n\n{}", demo::USAGE));
+            print_error(&format!("Error: {error}\n\n{}", demo::USAGE));
             return ExitCode::from(2);
         }
     };
     match demo::run(&options) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            complain(&format!("Error: {error:#}"));
+            print_error(&format!("Error: {error:#}"));
             ExitCode::FAILURE
         }
     }
@@ -110,14 +109,14 @@ fn serve(arguments: &[String]) -> ExitCode {
     let config = match config::parse(arguments, &environment) {
         Ok(Parsed::Serve(config)) => *config,
         Ok(Parsed::Help { usage, flags }) => {
-            complain(usage);
+            print_error(usage);
             return print(&flags);
         }
         Ok(Parsed::Version) => return print(&version()),
         Err(error) => return refuse(&error),
     };
     if let Err(error) = logging::start(&config.log) {
-        complain(&error.to_string());
+        print_error(&error.to_string());
         return ExitCode::FAILURE;
     }
     let data_dir = config.data_dir.clone();
@@ -133,10 +132,10 @@ fn serve(arguments: &[String]) -> ExitCode {
 /// Runs a command of etcdctl, or of etcdutl if etcdctl once had it. `arguments` are `given` as
 /// text.
 fn ctl(arguments: &[String], given: Vec<OsString>) -> ExitCode {
-    match utl::asked_of_etcdctl(arguments) {
-        None => ctl_client::run(given),
+    match utl::from_etcdctl_arguments(arguments) {
+        None => coracle_ctl_native::run(given),
         Some(words) => {
-            complain("Deprecated: this is a command of `etcdutl` now.\n");
+            print_error("Deprecated: this is a command of `etcdutl` now.\n");
             utl::run(&words)
         }
     }
@@ -147,7 +146,7 @@ fn gateway(arguments: &[String]) -> ExitCode {
         Ok(Some(config)) => config,
         Ok(None) => return print(tcp_gateway::USAGE),
         Err(error) => {
-            complain(&format!("Error: {error}\n{}", tcp_gateway::USAGE));
+            print_error(&format!("Error: {error}\n{}", tcp_gateway::USAGE));
             return ExitCode::FAILURE;
         }
     };
@@ -164,7 +163,7 @@ fn gateway(arguments: &[String]) -> ExitCode {
 
 /// etcd's only command that is missing here.
 fn grpc_proxy() -> ExitCode {
-    complain(
+    print_error(
         "Error: there is no grpc-proxy in this program: watchers and leases cost a member little \
          enough without one. etcd's own works in front of it, with the same flags.",
     );
@@ -178,13 +177,13 @@ const REMOVED_AND_FORCED: &str = "--force-new-cluster cannot continue with a rem
 /// Runs the server until a signal comes or the node stops.
 fn run(config: Config) -> Result<ExitCode> {
     descriptors::raise()?;
-    ignore_strangers();
+    ignore_unused_signals();
     let may_be_last_copy = config.node.force_new_cluster;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (server, ended) = runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate()).context("cannot watch signals")?;
         let mut interrupt = signal(SignalKind::interrupt()).context("cannot watch signals")?;
-        config.warnings.iter().for_each(tell);
+        config.warnings.iter().for_each(log_warning);
         // A joining member may wait for its cluster; a signal ends the wait.
         let server = tokio::select! {
             started = Server::start(config) => started?,
@@ -231,7 +230,7 @@ fn run(config: Config) -> Result<ExitCode> {
 }
 
 /// Ignores signals that Go programs ignore; scripts that rotate logs send some of them.
-fn ignore_strangers() {
+fn ignore_unused_signals() {
     for number in [libc::SIGUSR1, libc::SIGUSR2, libc::SIGALRM] {
         // SAFETY: the call takes plain numbers, and nothing else here handles these signals.
         unsafe { libc::signal(number, libc::SIG_IGN) };
@@ -286,7 +285,7 @@ fn print(text: &str) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn complain(text: &str) {
+fn print_error(text: &str) {
     // If standard error fails, nothing else is left to report it to.
     _ = writeln!(std::io::stderr(), "{text}");
 }
@@ -294,7 +293,7 @@ fn complain(text: &str) {
 /// Reports an invalid configuration where etcd would: on standard error or in the log.
 fn refuse(error: &ConfigError) -> ExitCode {
     match error {
-        ConfigError::Usage(text) => complain(&format!("{text}\n{}", config::usage())),
+        ConfigError::Usage(text) => print_error(&format!("{text}\n{}", config::usage())),
         ConfigError::Verify(text) => {
             logging::start_default();
             tracing::warn!(error = text, "failed to verify flags");
@@ -307,7 +306,7 @@ fn refuse(error: &ConfigError) -> ExitCode {
     ExitCode::from(error.exit_status())
 }
 
-fn tell(warning: &Warning) {
+fn log_warning(warning: &Warning) {
     match warning {
         Warning::Text(text) => tracing::warn!("{text}"),
         Warning::UnknownVariable(variable) => {

@@ -4,7 +4,7 @@
 use coracle_ctl::{FlagOutline, Outline, completion_script};
 use serde_json::{Value, json};
 
-use crate::{config, utl};
+use crate::config;
 
 /// All programs: `coracle` itself, and etcd's names for it.
 pub fn programs() -> String {
@@ -37,14 +37,14 @@ pub fn programs() -> String {
             demo,
             config::outline(),
             Outline { name: "ctl", ..coracle_ctl::outline() },
-            Outline { name: "utl", ..utl::outline() },
+            Outline { name: "utl", ..coracle_utl::outline() },
             gateway.clone(),
             links,
         ],
         ..command("coracle", "A key-value store that speaks etcd's API")
     };
     let server = Outline { name: "etcd", commands: vec![gateway], ..server };
-    let all = [program, server, coracle_ctl::outline(), utl::outline()];
+    let all = [program, server, coracle_ctl::outline(), coracle_utl::outline()];
     let programs = all.iter().map(|program| {
         let scripts = SHELLS.map(|shell| (shell, completion_script(program, shell)));
         let mut described = described(program);

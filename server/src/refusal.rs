@@ -5,22 +5,22 @@ use std::path::Path;
 
 use coracle_core::error::Fatal;
 use coracle_core::node::StartError;
+use coracle_logging::FATAL;
+use coracle_utl::recovery_advice;
 
-use crate::logging::FATAL;
 use crate::server::ServeError;
-use crate::utl::way_out;
 
 /// Logs why a member with the data directory `data_dir` did not start.
 pub fn report(error: &anyhow::Error, data_dir: &Path) {
     let refusal = error.downcast_ref::<ServeError>();
     let remedy = match refusal {
         Some(ServeError::Node(StartError::Storage(Fatal::Corrupt { .. } | Fatal::Backend(_)))) => {
-            Some(way_out(data_dir))
+            Some(recovery_advice(data_dir))
         }
         refusal => refusal.and_then(remedy).map(str::to_owned),
     };
     let data_dir = data_dir.display();
-    let error = told(error);
+    let error = with_causes(error);
     match refusal {
         Some(ServeError::Discovery(_)) => {
             tracing::error!(target: FATAL, error, remedy, %data_dir, "discovery failed");
@@ -30,7 +30,7 @@ pub fn report(error: &anyhow::Error, data_dir: &Path) {
 }
 
 /// The error with its causes. Causes that are already part of the text are not repeated.
-fn told(error: &anyhow::Error) -> String {
+fn with_causes(error: &anyhow::Error) -> String {
     let mut text = error.to_string();
     for cause in error.chain().skip(1).map(ToString::to_string) {
         if !text.contains(&cause) {
@@ -92,10 +92,10 @@ mod tests {
         let source = io::Error::from(ErrorKind::StorageFull);
         let fatal = Fatal::Io { action: "write", file: "wal-1".to_owned(), source };
         let refusal = anyhow::Error::from(ServeError::from(StartError::from(fatal)));
-        assert_eq!(told(&refusal), "write wal-1: no storage space");
+        assert_eq!(with_causes(&refusal), "write wal-1: no storage space");
         let remedy = refusal.downcast_ref().and_then(remedy);
         assert_eq!(remedy, Some("free space on the disk of the data directory"));
         let signals = anyhow::Error::from(io::Error::other("none")).context("cannot watch signals");
-        assert_eq!(told(&signals), "cannot watch signals: none");
+        assert_eq!(with_causes(&signals), "cannot watch signals: none");
     }
 }

@@ -22,6 +22,11 @@ use std::time::Duration;
 
 use coracle_core::limits::GRPC_OVERHEAD_BYTES;
 use coracle_core::node::{Node, StartError, StopReason};
+use coracle_disk::NativeDisk;
+use coracle_net::socket::{AsyncListener, Listener, SocketOptions};
+use coracle_net::tls::{Acceptor, Connector, SetupError, go_system_error_text};
+use coracle_net::urls::Url;
+use coracle_utl::{AdoptError, DataDir, adopt};
 use futures_util::future::{BoxFuture, join_all};
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{oneshot, watch};
@@ -30,7 +35,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::announcements::{self, Served};
 use crate::config::Config;
-use crate::config::urls::Url;
 use crate::console::{self, Console, Reporter};
 pub use crate::discovery::DiscoveryError;
 use crate::discovery::discover;
@@ -39,14 +43,12 @@ use crate::front::call::{Call, Status};
 use crate::front::slow::SlowLog;
 use crate::front::{Front, Handler, Plain, Settings};
 use crate::http::Pages;
-use crate::net::{AsyncListener, Listener, SocketOptions};
-use crate::platform::{Handshakes, Identity, Native, NativeDisk, PeerListener, TcpTransport};
+use crate::platform::{Handshakes, Identity, Native, PeerListener, TcpTransport};
 use crate::rpc::{self, Member, Outlook, Router};
 use crate::secrets::Secrets;
-use crate::tls::{Acceptor, Connector, Security, system_words};
+use crate::security::Security;
 use crate::traces::Traces;
 use crate::turns;
-use crate::utl::{DataDir, adopt};
 
 /// Time limit for transferring leadership and for the last flush.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(7);
@@ -57,13 +59,13 @@ pub enum ServeError {
     #[error("{}", unusable(path, cause))]
     DataDir { path: PathBuf, cause: io::Error },
     #[error("{0}")]
-    Adoption(String),
-    #[error("cannot listen on {url}: bind: {}", system_words(cause))]
+    Adoption(AdoptError),
+    #[error("cannot listen on {url}: bind: {}", go_system_error_text(cause))]
     Listen { url: String, cause: io::Error },
     #[error("{0}")]
     Secrets(String),
     #[error("cannot use the TLS configuration: {0}")]
-    Tls(String),
+    Tls(SetupError),
     #[error("cannot lock the memory (--memory-mlock): {0}; raise the limit (ulimit -l)")]
     Memory(io::Error),
     /// etcd's text.
@@ -256,7 +258,9 @@ fn acceptor(url: &Url, tls: Option<&Arc<Acceptor>>) -> Result<Option<Arc<Accepto
     match tls {
         _ if !url.secure => Ok(None),
         Some(tls) => Ok(Some(tls.clone())),
-        None => Err(ServeError::Tls(format!("there is no certificate for {url}"))),
+        None => {
+            Err(ServeError::Tls(SetupError::Flags(format!("there is no certificate for {url}"))))
+        }
     }
 }
 

@@ -1,18 +1,18 @@
-//! gRPC clients, generated into the same files as the server's code but used with another codec
+//! gRPC clients, generated like those of `coracle ctl` but used with another codec
 //! ([`crate::codec`]). They work with any etcd server and need no code of Coracle's server.
 
 #[allow(unreachable_pub, unused_qualifications, dead_code, clippy::all)]
 pub mod etcdserverpb {
-    include!("../../server/src/generated/etcdserverpb.rs");
+    include!("../../crates/client/src/generated/etcdserverpb.rs");
 }
 
 #[allow(unreachable_pub, unused_qualifications, dead_code, clippy::all)]
 pub mod v3lockpb {
-    include!("../../server/src/generated/v3lockpb.rs");
+    include!("generated/v3lockpb.rs");
 }
 #[allow(unreachable_pub, unused_qualifications, dead_code, clippy::all)]
 pub mod v3electionpb {
-    include!("../../server/src/generated/v3electionpb.rs");
+    include!("generated/v3electionpb.rs");
 }
 
 /// The messages of server reflection, which are equal in both versions of that API.

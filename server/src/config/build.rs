@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use coracle_core::node::{AutoCompaction, InitialClusterState, NodeConfig};
 use coracle_ctl::go;
+use coracle_logging::LogOutput;
+use coracle_net::tls::TlsFlags;
+use coracle_net::urls::Url;
 
 use super::auth;
 use super::cluster::{
     advertised_client_urls, advertised_peer_urls, discovery_config, initial_cluster,
 };
 use super::log::log_config;
-use super::settings::{
-    Config, HttpConfig, KeepaliveConfig, LogOutput, TlsConfig, TlsSide, TracingConfig, Warning,
-};
+use super::settings::{Config, HttpConfig, KeepaliveConfig, TlsConfig, TracingConfig, Warning};
 use super::sources::Values;
-use super::urls::Url;
 
 /// Longest election timeout, in milliseconds (etcd: `maxElectionMs`).
 const MAX_ELECTION_MS: u64 = 50_000;
@@ -318,7 +318,7 @@ fn tracing_config(values: &Values) -> Result<Option<TracingConfig>, String> {
 }
 
 fn tls_config(values: &Values) -> Result<TlsConfig, String> {
-    let client = TlsSide {
+    let client = TlsFlags {
         cert_file: values.text("cert-file"),
         key_file: values.text("key-file"),
         client_cert_file: values.text("client-cert-file"),
@@ -331,7 +331,7 @@ fn tls_config(values: &Values) -> Result<TlsConfig, String> {
         auto: values.boolean("auto-tls"),
         skip_client_san_verification: false,
     };
-    let peer = TlsSide {
+    let peer = TlsFlags {
         cert_file: values.text("peer-cert-file"),
         key_file: values.text("peer-key-file"),
         client_cert_file: values.text("peer-client-cert-file"),

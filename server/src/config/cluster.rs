@@ -1,8 +1,9 @@
 //! The initial cluster: from the flags, or from a discovery service that the flags name.
 
+use coracle_net::urls::parse_initial_cluster;
+
 use super::settings::DiscoveryConfig;
 use super::sources::Values;
-use super::urls::Url;
 
 pub(super) fn discovery_config(values: &Values) -> Result<DiscoveryConfig, String> {
     let endpoints = values.list("discovery-endpoints");
@@ -65,20 +66,6 @@ pub(super) fn initial_cluster(
 ) -> Result<Vec<(String, String)>, String> {
     match values.get("initial-cluster") {
         "" => Ok(advertised.iter().map(|url| (name.to_owned(), url.clone())).collect()),
-        text => parse_initial_cluster(text),
+        text => parse_initial_cluster(text).map_err(|error| error.to_string()),
     }
-}
-
-/// Parses `name=URL,name=URL,…`; one name may have several URLs.
-pub(crate) fn parse_initial_cluster(text: &str) -> Result<Vec<(String, String)>, String> {
-    coracle_ctl::text::addresses(text)
-        .map(|entry| {
-            let (name, url) = entry.split_once('=').ok_or_else(|| {
-                format!("--initial-cluster has {entry:?}, which is not of the form name=URL")
-            })?;
-            let url = Url::parse(url)?;
-            url.check_advertisable()?;
-            Ok((name.trim().to_owned(), url.to_string()))
-        })
-        .collect()
 }

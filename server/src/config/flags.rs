@@ -7,11 +7,11 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use coracle_ctl::{go, text};
+use coracle_net::urls::Url;
 
 use super::gates;
 use super::row::{Effect, Flag, Kind, SECTIONS};
 use super::table::FLAGS;
-use super::urls::Url;
 
 /// The flag called `name`.
 pub(super) fn find(name: &str) -> Option<&'static Flag> {
@@ -51,7 +51,7 @@ impl Flag {
             }
             Kind::Duration => parse_duration(value).map(drop).map_err(parse_error),
             Kind::Urls if value.is_empty() => Ok(()),
-            Kind::Urls => Url::parse_list(value).map(drop),
+            Kind::Urls => Url::parse_list(value).map(drop).map_err(|error| error.to_string()),
             Kind::Gates => gates::parse(value).map(drop),
             Kind::OneOf(choices) if choices.contains(&value) => Ok(()),
             Kind::OneOf(_) => Err("invalid value".to_owned()),

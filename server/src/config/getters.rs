@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use coracle_ctl::go;
+use coracle_net::urls::Url;
 
 use super::flags;
 use super::sources::Values;
-use super::urls::Url;
 
 impl Values {
     /// The URLs of the flag `name`. Fails if sockets cannot listen on them.
     pub(super) fn bindable(&self, name: &str) -> Result<Vec<Url>, String> {
         let urls = url_list(self.get(name))?;
-        urls.iter().try_for_each(Url::check_bindable)?;
+        urls.iter().try_for_each(Url::check_bindable).map_err(|error| error.to_string())?;
         Ok(urls)
     }
 
@@ -23,7 +23,7 @@ impl Values {
         let urls = url_list(&given).map_err(|error| (given.clone(), error))?;
         match urls.iter().try_for_each(Url::check_advertisable) {
             Ok(()) => Ok(urls.iter().map(Url::to_string).collect()),
-            Err(error) => Err((given, error)),
+            Err(error) => Err((given, error.to_string())),
         }
     }
 
@@ -75,5 +75,9 @@ impl Values {
 }
 
 fn url_list(text: &str) -> Result<Vec<Url>, String> {
-    if text.is_empty() { Ok(Vec::new()) } else { Url::parse_list(text) }
+    if text.is_empty() {
+        Ok(Vec::new())
+    } else {
+        Url::parse_list(text).map_err(|error| error.to_string())
+    }
 }

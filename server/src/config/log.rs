@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use coracle_ctl::go;
+use coracle_logging::{LogConfig, LogOutput, LogRotation};
 use serde_json::Value;
 
-use super::settings::{LogConfig, LogOutput, LogRotation};
 use super::sources::Values;
 
 const ROTATION_NEEDS_A_FILE: &str =

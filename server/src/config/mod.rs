@@ -19,10 +19,8 @@ mod sources;
 mod table;
 #[cfg(test)]
 mod tests;
-pub(crate) mod urls;
 
 pub use self::auth::{AuthConfig, JwtConfig, TokenConfig};
-pub(crate) use self::cluster::parse_initial_cluster;
 pub use self::outline::outline;
 pub(crate) use self::settings::HttpConfig;
 pub use self::settings::{Config, TracingConfig, Warning};

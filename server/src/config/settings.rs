@@ -5,10 +5,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use coracle_core::node::NodeConfig;
+use coracle_logging::LogConfig;
+use coracle_net::tls::TlsFlags;
+use coracle_net::urls::Url;
 
 use super::auth::AuthConfig;
 use super::gates::FeatureGates;
-use super::urls::Url;
 
 /// The configuration of a server.
 #[derive(Clone, Debug)]
@@ -89,31 +91,14 @@ pub struct KeepaliveConfig {
 /// The TLS settings for clients and peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsConfig {
-    pub client: TlsSide,
-    pub peer: TlsSide,
+    pub client: TlsFlags,
+    pub peer: TlsFlags,
     /// Go's names of cipher suites; all are allowed if this is empty.
     pub cipher_suites: Vec<String>,
     /// `TLS1.2` or `TLS1.3`; the maximum may also be empty.
     pub min_version: String,
     pub max_version: String,
     pub self_signed_validity_years: u64,
-}
-
-/// The TLS flags for one side (clients or peers). Files that are not set are empty.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct TlsSide {
-    pub cert_file: String,
-    pub key_file: String,
-    pub client_cert_file: String,
-    pub client_key_file: String,
-    pub client_cert_auth: bool,
-    pub trusted_ca_file: String,
-    pub crl_file: String,
-    pub allowed_cns: Vec<String>,
-    pub allowed_hostnames: Vec<String>,
-    pub auto: bool,
-    /// Only for peers.
-    pub skip_client_san_verification: bool,
 }
 
 /// Settings for plain HTTP.
@@ -164,41 +149,6 @@ pub struct TracingConfig {
     pub instance_id: String,
     /// Of a million calls without a sampling decision of their client, how many are traced.
     pub samples_per_million: u32,
-}
-
-/// How and where to log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LogConfig {
-    pub level: tracing::Level,
-    pub json: bool,
-    pub outputs: Vec<LogOutput>,
-}
-
-/// One destination of the log.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LogOutput {
-    Stderr,
-    Stdout,
-    Journal,
-    File { path: PathBuf, rotation: Option<LogRotation> },
-}
-
-impl LogOutput {
-    /// Whether old log files should be compressed or named in local time.
-    pub(super) fn wants_more_than_rotation(&self) -> bool {
-        let LogOutput::File { rotation: Some(rotation), .. } = self else { return false };
-        rotation.compress || rotation.local_time
-    }
-}
-
-/// When to begin a new file (`--log-rotation-config-json`); zero means no limit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LogRotation {
-    pub max_size_megabytes: u64,
-    pub max_age_days: u64,
-    pub max_backups: u64,
-    pub local_time: bool,
-    pub compress: bool,
 }
 
 /// Something about the configuration that the operator should know.

@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use coracle_logging::{LogOutput, LogRotation};
+
 use super::row::{Effect, Kind};
-use super::settings::{LogOutput, LogRotation};
 use super::table::FLAGS;
 use super::*;
 

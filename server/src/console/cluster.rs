@@ -15,10 +15,10 @@ use coracle_core::trace::Change;
 use futures_util::future::join_all;
 
 use super::Console;
+use super::expiry::Expiries;
 use super::site::{Refusal, json};
 use crate::front::slow::{SHOWN_KEY_BYTES, SlowLog};
 use crate::rpc::Member;
-use crate::tls::Expiries;
 
 /// The number of entries at the end of the log in a report.
 const TAIL: u64 = 5;

@@ -5,6 +5,7 @@
 //! works only while it answers a request, so it costs nothing while no page is open.
 
 mod cluster;
+pub(crate) mod expiry;
 mod keys;
 pub(crate) mod page;
 pub(crate) mod site;
@@ -19,6 +20,8 @@ use coracle_console::{
 use coracle_core::api::etcdserverpb::AuthenticateRequest;
 use coracle_core::auth::{Caller, Credentials, Identity};
 use coracle_core::error::{Code, Error};
+use coracle_net::socket::Remote;
+use coracle_net::urls::Url;
 use http::header::LOCATION;
 use http::{HeaderValue, Request, Response, StatusCode};
 use tokio::sync::Mutex;
@@ -27,9 +30,7 @@ pub(crate) use self::cluster::Reporter;
 use self::page::Page;
 use self::site::{Call, Refusal, Site};
 use crate::config::Config;
-use crate::config::urls::Url;
 use crate::front::body::{Answer, RequestBody, whole};
-use crate::net::Remote;
 use crate::rpc::Member;
 
 /// The routes that need what a learner does not offer through the API (W-07).

@@ -13,6 +13,7 @@ use coracle_console::{Failure, PATH, Route};
 use coracle_core::error::{Code, Error};
 use coracle_gateway::http_status;
 use coracle_gateway::pages::{JSON, content, error};
+use coracle_net::socket::Remote;
 use futures_util::stream::{self, StreamExt};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HOST, ORIGIN};
 use http::uri::Authority;
@@ -24,7 +25,6 @@ use tokio::time::timeout;
 
 use super::page::Page;
 use crate::front::body::{Answer, RequestBody, ResponseBody, pieces, whole};
-use crate::net::Remote;
 
 /// Requests that are carried out at the same time.
 const REQUESTS: usize = 64;

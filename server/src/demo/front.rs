@@ -14,6 +14,7 @@ use coracle_console::{
 };
 use coracle_core::error::Code;
 use coracle_core::limits::MAX_REQUEST_BYTES;
+use coracle_net::socket::Listener;
 use futures_util::future::{BoxFuture, join_all, select_ok};
 use http::Request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -30,7 +31,6 @@ use crate::console::site::{Call, Refusal, Site, json};
 use crate::front::body::{Answer, RequestBody};
 use crate::front::call::{self, Status};
 use crate::front::{Front, Handler, Plain, Settings};
-use crate::net::Listener;
 
 /// How long a member may take for its report, and for other requests. The second is longer than
 /// the member's own limit for a write, whose error says more.

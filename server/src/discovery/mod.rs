@@ -1,17 +1,12 @@
 //! Finds the initial cluster without `--initial-cluster`: through a discovery service (another etcd
 //! cluster, `--discovery-token`) or DNS (`--discovery-srv`). Only a member without data does this;
 //! later its data contains the cluster.
-//!
-//! [`mod@clients`] finds members for clients by DNS.
 
-mod clients;
-mod dns;
 mod service;
 mod srv;
 
 use coracle_core::node::NodeConfig;
 
-pub(crate) use self::clients::{Endpoint, clients};
 use crate::config::settings::DiscoveryConfig;
 
 /// Why the initial cluster was not found.

@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use coracle_client::{GrpcClient, rpc_error};
 use coracle_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use coracle_core::api::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, compare, request_op,
@@ -20,11 +21,10 @@ use coracle_core::error::Code;
 use coracle_core::node::NodeConfig;
 use coracle_ctl::client::{Client, RpcError};
 use coracle_ctl::environment::{Connection, Credentials, Tls};
+use coracle_net::urls::parse_initial_cluster;
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
-use crate::client::{GrpcClient, rpc_error};
-use crate::config::parse_initial_cluster;
 use crate::config::settings::DiscoveryConfig;
 
 const REGISTRY: &str = "/_etcd/registry";

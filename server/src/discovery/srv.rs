@@ -7,8 +7,8 @@
 use std::net::SocketAddr;
 
 use coracle_core::node::NodeConfig;
+use coracle_net::dns;
 
-use super::dns;
 use crate::config::settings::DiscoveryConfig;
 
 pub(super) async fn initial_cluster(
@@ -66,7 +66,9 @@ async fn members(
         own.push((address, url_scheme, url));
     }
     let name = format!("_{service}._tcp.{}", config.srv);
-    let records = dns::lookup_srv(&name, config.nameserver.as_deref()).await.map_err(failed)?;
+    let records = dns::lookup_srv(&name, config.nameserver.as_deref())
+        .await
+        .map_err(|error| failed(error.to_string()))?;
     let mut members = Vec::new();
     let mut failure = None;
     for record in records {

@@ -27,6 +27,7 @@ use coracle_core::node::{LongResponse, Response};
 use coracle_core::platform::yield_now;
 use coracle_gateway::metrics::Counters;
 use coracle_http2::Head;
+use coracle_net::socket::Remote;
 use futures_util::TryFutureExt;
 use http::HeaderMap;
 use prost::Message;
@@ -39,7 +40,6 @@ use super::slow::{SlowLog, Watched};
 use super::stream::ResponseStream;
 pub(crate) use super::wire::framed;
 use super::wire::{Inbound, Outbound, Responder};
-use crate::net::Remote;
 use crate::platform::Native;
 use crate::traces::{CallTrace, Traced};
 

@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
+use coracle_net::socket::Remote;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -16,7 +17,6 @@ use tokio_util::sync::CancellationToken;
 use super::body::{self, Session};
 use super::io::{Socket, flushing};
 use super::{Handler, Settings, limits, report_disconnected};
-use crate::net::Remote;
 
 /// Serves a connection until the client closes it, or the server stops.
 pub(super) async fn serve<H: Handler>(

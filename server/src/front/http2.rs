@@ -20,6 +20,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use coracle_core::error::Code;
 use coracle_http2::{Block, Config, Connection, Head, Reason, Request};
+use coracle_net::socket::{Remote, Stream};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -39,7 +40,6 @@ use super::messages::Messages;
 use super::stream::{RequestStream, ResponseStream, Shared};
 use super::wire::Inbound;
 use super::{Handler, Plain, Settings, body, deadline, headers, limits, report_disconnected};
-use crate::net::{Remote, Stream};
 
 type Calls = FuturesUnordered<BoxFuture<'static, ()>>;
 

@@ -15,9 +15,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
+use coracle_net::socket::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-
-use crate::net::Stream;
 
 /// Unwritten bytes above which a write waits for the socket.
 const HIGH_WATER: usize = 256 * 1024;
@@ -191,17 +190,17 @@ impl AsyncWrite for CoalescingIo {
 
 #[cfg(test)]
 mod tests {
+    use coracle_net::socket::PlainStream;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
-    use crate::net::Bare;
 
     async fn pair() -> (Socket, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (server, _) = listener.accept().await.unwrap();
-        (Socket::new(Stream::Bare(Bare::Tcp(server))), client)
+        (Socket::new(Stream::Plain(PlainStream::Tcp(server))), client)
     }
 
     #[tokio::test]

@@ -39,6 +39,8 @@ use std::{io as std_io, thread};
 
 use bytes::{Bytes, BytesMut};
 use coracle_http2::PREFACE;
+use coracle_net::socket::{Accepted, Listener, PlainStream, Remote, Stream};
+use coracle_net::tls::{self, Acceptor};
 use futures_util::future::BoxFuture;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncReadExt;
@@ -52,8 +54,6 @@ pub(crate) use self::http2::unknown_method;
 use self::io::Socket;
 use crate::config::settings::KeepaliveConfig;
 use crate::descriptors;
-use crate::net::{Accepted, Bare, Listener, Remote, Stream};
-use crate::tls::{self, Acceptor};
 use crate::turns;
 
 /// Answers the calls.
@@ -291,13 +291,13 @@ const TLS_HANDSHAKE: u8 = 22;
 
 /// Performs the TLS handshake, if required, and determines whether the client speaks HTTP/2. With
 /// `plain`, a client may also connect without TLS.
-async fn open(stream: Bare, mut tls: Option<&Acceptor>, plain: bool) -> Option<Opened> {
+async fn open(stream: PlainStream, mut tls: Option<&Acceptor>, plain: bool) -> Option<Opened> {
     if plain && tls.is_some() && stream.first_byte().await.ok()? != TLS_HANDSHAKE {
         tls = None;
     }
     let address = stream.remote_address();
     let (mut stream, mut remote) = match tls {
-        None => (Stream::Bare(stream), Remote::default()),
+        None => (Stream::Plain(stream), Remote::default()),
         Some(acceptor) => match acceptor.accept(stream).await {
             Ok(accepted) => accepted,
             Err(error) => {
@@ -315,7 +315,7 @@ async fn open(stream: Bare, mut tls: Option<&Acceptor>, plain: bool) -> Option<O
 /// as load balancers, are logged at debug level.
 pub(crate) fn report_rejected(text: &str, remote: Option<SocketAddr>, error: &std_io::Error) {
     let remote = remote.map(|address| address.to_string()).unwrap_or_default();
-    let (kind, error) = (error.kind(), tls::told(error));
+    let (kind, error) = (error.kind(), tls::go_error_text(error));
     if kind == std_io::ErrorKind::UnexpectedEof {
         tracing::debug!(remote_addr = remote, error, "{text}");
     } else {
@@ -331,7 +331,7 @@ fn report_disconnected(remote: Option<SocketAddr>, reason: &str) {
 
 /// Disables Nagle's delay (up to 40 ms otherwise), limits the data that waits in the kernel, and
 /// lets TCP notice dead clients.
-fn prepare(stream: &Bare) -> std_io::Result<()> {
+fn prepare(stream: &PlainStream) -> std_io::Result<()> {
     let Some(stream) = stream.tcp() else { return Ok(()) };
     stream.set_nodelay(true)?;
     // Fails in sandboxes that imitate Linux without this option; the connection works without it.

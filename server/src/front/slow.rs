@@ -15,9 +15,9 @@ use coracle_core::api::etcdserverpb::{
 };
 use coracle_core::api::loggable;
 use coracle_core::node::Response;
+use coracle_net::socket::Remote;
 use prost::Message;
 
-use crate::net::Remote;
 use crate::platform::Native;
 
 /// The number of slow calls that are kept.

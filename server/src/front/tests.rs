@@ -6,19 +6,19 @@ mod sizes;
 use std::io::{Read, Write};
 use std::net;
 
+use coracle_client::etcdserverpb::kv_client::KvClient;
+use coracle_client::etcdserverpb::watch_client::WatchClient;
 use coracle_core::api::etcdserverpb as pb;
 use coracle_core::error::Error;
+use coracle_net::socket::SocketOptions;
+use coracle_net::tls;
+use coracle_net::urls::Address;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_stream::StreamExt;
 use tonic::Code;
 use tonic::transport::Channel;
 
 use super::*;
-use crate::config::urls::Address;
-use crate::grpc::etcdserverpb::kv_client::KvClient;
-use crate::grpc::etcdserverpb::watch_client::WatchClient;
-use crate::net::SocketOptions;
-use crate::tls;
 
 /// Answers a put with its own value as the previous one, echoes watch ids, and knows `/health`.
 struct Echo;
@@ -206,16 +206,16 @@ fn invalid_and_silent_connections_do_not_affect_others() {
 }
 
 /// Both ends of a connection.
-async fn pair() -> (tokio::net::TcpStream, Bare) {
+async fn pair() -> (tokio::net::TcpStream, PlainStream) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-    (client, Bare::Tcp(listener.accept().await.unwrap().0))
+    (client, PlainStream::Tcp(listener.accept().await.unwrap().0))
 }
 
 #[tokio::test]
 async fn tls_01_a_handshake_that_fails_or_is_late_ends_with_its_connection() {
     let folder = tempfile::tempdir().unwrap();
-    let (acceptor, _) = tls::self_signed_pair(folder.path());
+    let (acceptor, _) = self_signed_pair(folder.path());
     let stopping = CancellationToken::new();
     let (soon, late) = (Duration::from_millis(20), Duration::from_secs(3600));
     for (said, closes, tls, limit) in [
@@ -326,7 +326,7 @@ async fn h_01_a_request_is_read_to_its_end_before_it_is_answered() {
 #[tokio::test]
 async fn tls_01_a_client_that_stalls_in_its_handshake_does_not_block_others() {
     let folder = tempfile::tempdir().unwrap();
-    let (acceptor, connector) = tls::self_signed_pair(folder.path());
+    let (acceptor, connector) = self_signed_pair(folder.path());
     let (front, address) = start_with(Some(acceptor));
     // More clients than there are threads; some send nothing, others only part of a handshake.
     let mut stalled = Vec::new();
@@ -337,7 +337,7 @@ async fn tls_01_a_client_that_stalls_in_its_handshake_does_not_block_others() {
     }
     let at = Address::Tcp { host: "127.0.0.1".to_owned(), port: address.port() };
     let mut client =
-        connector.connect(Bare::connect(&at).await.unwrap(), "127.0.0.1").await.unwrap();
+        connector.connect(PlainStream::connect(&at).await.unwrap(), "127.0.0.1").await.unwrap();
     client
         .write_all(b"GET /health HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
         .await
@@ -354,4 +354,14 @@ async fn tls_01_a_client_that_stalls_in_its_handshake_does_not_block_others() {
     assert!(!answer.starts_with(b"HTTP"), "{answer:?}");
     drop(stalled);
     front.stop();
+}
+
+/// The two sides of a handshake with a certificate for 127.0.0.1, which is kept in `folder`.
+fn self_signed_pair(folder: &std::path::Path) -> (Acceptor, tls::Connector) {
+    let (cert_file, key_file) = tls::self_signed(folder, &["127.0.0.1".to_owned()], 1).unwrap();
+    let files = tls::TlsFlags { cert_file, key_file, ..tls::TlsFlags::default() };
+    let identity =
+        tls::Identity { trusted_ca_file: files.cert_file.clone(), ..tls::Identity::default() };
+    let acceptor = Acceptor::new(&files, tls::Side::Clients, &tls::Policy::default()).unwrap();
+    (acceptor, tls::Connector::new(identity, &tls::Policy::default()).unwrap())
 }

@@ -16,6 +16,7 @@ use coracle_core::error::Code;
 use coracle_gateway::{
     ErrorForm, Method, Reader, error_line, error_reply, http_status, parse_timeout,
 };
+use coracle_net::socket::Remote;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
@@ -29,7 +30,6 @@ use crate::front::body::{BrokenOff, RequestBody, ResponseBody, pieces, try_piece
 use crate::front::call::{Status, framed};
 use crate::front::deadline::exceeded;
 use crate::front::local::{LocalCall, LocalRequests, Piece};
-use crate::net::Remote;
 use crate::rpc::Router;
 
 /// Marks a call as the gateway's (W-06).

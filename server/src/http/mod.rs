@@ -22,6 +22,7 @@ use coracle_gateway::health::{self, HealthCounters};
 pub(crate) use coracle_gateway::pages::version_of;
 use coracle_gateway::pages::{JSON, Query, TEXT, content, error, not_found, only_get};
 use coracle_gateway::{ErrorForm, openapi};
+use coracle_net::socket::Remote;
 use futures_util::FutureExt;
 use http::header::LOCATION;
 use http::{HeaderValue, Method, Request, Response, StatusCode, request};
@@ -33,7 +34,6 @@ use crate::config::gates::FeatureGates;
 use crate::console::Console;
 use crate::front::body::{Answer, RequestBody, ResponseBody, whole};
 use crate::front::{Plain, Settings};
-use crate::net::Remote;
 use crate::rpc::{Member, Router};
 
 /// Answers plain HTTP requests.

@@ -1,6 +1,5 @@
 //! The native platform: files, threads, TCP between members, tokio, the system's clocks.
 
-mod disk;
 mod runtime;
 mod transport;
 mod worker;
@@ -9,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_core::platform::{Disk, Passwords, Platform, TokenSigner, Transport, Worker};
+use coracle_disk::NativeDisk;
 
-pub(crate) use self::disk::NativeDisk;
 use self::runtime::TurnRuntime;
 pub(crate) use self::transport::{
     Handshakes, Identity, PeerListener, Reverse, TcpTransport, Traffic, read_hello,

@@ -145,7 +145,9 @@ fn the_log_texts_of_the_operations_page_exist() -> Result<()> {
         .collect();
     ensure!(texts.len() > 10, "the table has another form: {texts:?}");
     let mut sources = String::new();
-    let mut folders = vec![Path::new("../core/src").to_owned(), Path::new("../server/src").into()];
+    let mut folders = ["core", "server", "utl", "crates/disk", "crates/net"]
+        .map(|it| Path::new("..").join(it).join("src"))
+        .to_vec();
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {
             let path = entry?.path();

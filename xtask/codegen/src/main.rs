@@ -1,7 +1,7 @@
 //! Generates Rust code from `core/proto/*.proto` without `protoc`: protox parses the files, and
 //! prost and tonic write the code.
 //!
-//! Messages are written to `core/src/api/generated`, gRPC clients to `server/src/generated`, and
+//! Messages are written to `core/src/api/generated`, gRPC clients to `crates/client`, and
 //! the descriptors of etcd's API to `crates/gateway/src/generated`. Messages and descriptors of
 //! gRPC's own services (`server/proto`) are written to `server/src/generated`. The output is part
 //! of the repository; `--check` fails if it differs from the `.proto` files.
@@ -24,7 +24,9 @@ const GRPC_PROTOS: [&str; 3] = [
 const GRPC_DESCRIPTORS: &str = "grpc.bin";
 /// The two versions of reflection have the same messages, so one of them suffices.
 const GRPC_MESSAGES: [&str; 2] = ["grpc.health.v1.rs", "grpc.reflection.v1.rs"];
-const SERVICE_PACKAGES: [&str; 3] = ["etcdserverpb", "v3lockpb", "v3electionpb"];
+const CLIENTS: &str = "etcdserverpb.rs";
+/// The clients that only tests use.
+const TEST_CLIENTS: [&str; 2] = ["v3lockpb.rs", "v3electionpb.rs"];
 
 fn main() -> Result<()> {
     let check = env::args().any(|argument| argument == "--check");
@@ -60,9 +62,8 @@ fn main() -> Result<()> {
     builder.compile_fds(descriptors)?;
 
     sync(&messages, &root.join("core/src/api/generated"), check, |_| true)?;
-    sync(&services, &root.join("server/src/generated"), check, |name| {
-        SERVICE_PACKAGES.iter().any(|package| name == format!("{package}.rs"))
-    })?;
+    sync(&services, &root.join("crates/client/src/generated"), check, |name| name == CLIENTS)?;
+    sync(&services, &root.join("tests/src/generated"), check, |name| TEST_CLIENTS.contains(&name))?;
     let own = |name: &&str| *name != "peer.proto";
     let etcd = file_descriptors(&proto, PROTOS.iter().copied().filter(own))?;
     fs::write(descriptions.join(DESCRIPTORS), etcd)?;

@@ -175,9 +175,9 @@ async fn w_14_a_client_is_told_to_continue_and_can_send_a_large_body_to_its_end(
 #[tokio::test]
 async fn w_05_an_idle_client_may_ping_under_tls() {
     let folder = tempfile::tempdir().unwrap();
-    let (acceptor, connector) = tls::self_signed_pair(folder.path());
+    let (acceptor, connector) = self_signed_pair(folder.path());
     let (front, address) = start_with(Some(acceptor));
-    let stream = Bare::Tcp(tokio::net::TcpStream::connect(address).await.unwrap());
+    let stream = PlainStream::Tcp(tokio::net::TcpStream::connect(address).await.unwrap());
     let stream = connector.connect(stream, "127.0.0.1").await.unwrap();
     let (_client, mut connection) = h2::client::handshake(stream).await.unwrap();
     let mut pings = connection.ping_pong().unwrap();

@@ -8,6 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_core::api::coraclepb::{Hello, Members, PeerRequest, PeerResponse};
 use coracle_core::api::coraclepb::{peer_request::Request, peer_response::Response};
+use coracle_net::socket::{Accepted, AsyncListener, Stream};
+use coracle_net::tls::Acceptor;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
@@ -26,8 +28,6 @@ use super::{
 };
 use crate::front::io::{Socket, flushing};
 use crate::front::report_rejected;
-use crate::net::{Accepted, AsyncListener, Stream};
-use crate::tls::Acceptor;
 
 /// Pause after a failed `accept`, because file descriptors are not available again at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -94,7 +94,7 @@ where
             return;
         }
         let stream = match &self.tls {
-            None => Stream::Bare(stream),
+            None => Stream::Plain(stream),
             Some(acceptor) => {
                 let acceptor = acceptor.clone();
                 let handshake = async move { acceptor.accept(stream).await };

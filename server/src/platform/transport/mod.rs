@@ -45,6 +45,8 @@ use coracle_core::api::coraclepb::{Hello, PeerRequest, PeerResponse, peer_reques
 use coracle_core::node::OTHER_CLUSTER_TEXT;
 use coracle_core::platform::{PeerTarget, Transport, TransportError};
 use coracle_core::protocol;
+use coracle_net::socket::PlainStream;
+use coracle_net::tls::Connector;
 use futures_util::future::BoxFuture;
 use prost::Message;
 use socket2::SockRef;
@@ -60,8 +62,6 @@ pub(crate) use self::listener::PeerListener;
 use self::peer::{Dialler, Peer};
 pub(crate) use self::reverse::Reverse;
 pub(crate) use self::traffic::Traffic;
-use crate::net::Bare;
-use crate::tls::Connector;
 
 /// How long a process without a cluster may be silent.
 const STRANGER_IDLE: Duration = Duration::from_secs(10);
@@ -269,7 +269,7 @@ fn check_hello(theirs: &Hello, ours: &Hello) -> Result<(), String> {
 }
 
 /// Socket options of both sides.
-fn prepare(stream: &Bare) -> io::Result<()> {
+fn prepare(stream: &PlainStream) -> io::Result<()> {
     let Some(stream) = stream.tcp() else { return Ok(()) };
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);

@@ -11,6 +11,9 @@ use bytes::Bytes;
 use coracle_core::api::coraclepb::{Hello, PeerRequest};
 use coracle_core::node::OTHER_CLUSTER_REMEDY;
 use coracle_core::platform::TransportError;
+use coracle_net::socket::{PlainStream, Stream};
+use coracle_net::tls::{self, Connector};
+use coracle_net::urls::Url;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::runtime::Handle;
@@ -25,10 +28,7 @@ use super::{
     DIAL_TIMEOUT, HELLO_TIMEOUT, Handshakes, MAX_IN_FLIGHT, Reverse, check_hello, is_foreign, page,
     prepare, release_of,
 };
-use crate::config::urls::Url;
 use crate::front::io::{Socket, flushing};
-use crate::net::{Bare, Stream};
-use crate::tls::{self, Connector};
 
 /// After a failed attempt, requests fail at once for this long, which doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
@@ -182,11 +182,12 @@ impl Dialler {
     }
 
     async fn connect(&self, url: &str) -> io::Result<Stream> {
-        let url = Url::parse(url).map_err(frame::invalid)?;
-        let stream = timeout(DIAL_TIMEOUT, Bare::connect_from(&url.address, self.local)).await??;
+        let url = Url::parse(url).map_err(|error| frame::invalid(error.to_string()))?;
+        let stream =
+            timeout(DIAL_TIMEOUT, PlainStream::connect_from(&url.address, self.local)).await??;
         prepare(&stream)?;
         if !url.secure {
-            return Ok(Stream::Bare(stream));
+            return Ok(Stream::Plain(stream));
         }
         let tls = self.tls.clone();
         let handshake = async move { tls.connect(stream, url.host()).await };
@@ -249,7 +250,7 @@ fn unreachable(url: &str, cause: &io::Error) -> TransportError {
         io::ErrorKind::HostUnreachable => "connect: no route to host",
         io::ErrorKind::NetworkUnreachable => "connect: network is unreachable",
         io::ErrorKind::TimedOut => "i/o timeout",
-        _ => return TransportError::Unreachable(format!("{url}: {}", tls::told(cause))),
+        _ => return TransportError::Unreachable(format!("{url}: {}", tls::go_error_text(cause))),
     };
     let address = url.split_once("://").map_or(url, |(_, address)| address);
     TransportError::Unreachable(format!("dial tcp {address}: {text}"))
@@ -273,7 +274,7 @@ async fn greet(
     // A peer that closes without a Hello may be stopping, so this may be tried again.
     let theirs = answer.await.map_err(|error| {
         TransportError::Unreachable(match reader.rest() {
-            [] => tls::told(&error),
+            [] => tls::go_error_text(&error),
             seen if page::is_http(seen) => {
                 format!("{url} answers with HTTP, so it is a proxy or etcd; {NEEDS_TCP}")
             }

@@ -1,6 +1,8 @@
 //! Two transports on the loopback interface: which requests are answered, and which are refused.
 
 use coracle_core::api::coraclepb as pb;
+use coracle_net::socket::AsyncListener;
+use coracle_net::tls::{self, Policy};
 use pb::{peer_request::Request, peer_response::Response};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -8,8 +10,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::frame::{Frame, MAX_HELLO};
 use super::*;
-use crate::net::AsyncListener;
-use crate::tls::{self, Policy};
 
 const CLUSTER: u64 = 0xc1;
 const LIMIT: Duration = Duration::from_secs(5);

@@ -13,9 +13,8 @@ use aws_lc_rs::signature::{EcdsaSigningAlgorithm, RsaEncoding, VerificationAlgor
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use coracle_ctl::text;
+use coracle_net::tls::public_key;
 use tokio_rustls::rustls::pki_types::CertificateDer;
-
-use crate::tls::public_key;
 
 /// A `sign-method`.
 pub(super) struct Method {

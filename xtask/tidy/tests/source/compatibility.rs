@@ -17,7 +17,8 @@ use regex::Regex;
 use crate::root;
 
 /// The folders with tests in Rust, and with the scripts for browsers and clients.
-const FOLDERS: [&str; 8] = ["core", "ctl", "server", "lab", "web", "crates", "tests", "bench"];
+const FOLDERS: [&str; 10] =
+    ["core", "ctl", "server", "utl", "tcp-gateway", "lab", "web", "crates", "tests", "bench"];
 
 struct Requirement {
     label: String,

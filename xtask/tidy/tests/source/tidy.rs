@@ -16,9 +16,22 @@ const LINE_COLUMNS_MAX: usize = 100;
 /// 70.
 const FUNCTION_LINES_MAX: usize = 78;
 /// All folders with Rust code.
-const PACKAGES: [&str; 13] = [
-    "crates", "core", "ctl", "edge", "server", "lessons", "sim", "tests", "bench", "xtask", "lab",
-    "worker", "web",
+const PACKAGES: [&str; 15] = [
+    "utl",
+    "tcp-gateway",
+    "crates",
+    "core",
+    "ctl",
+    "edge",
+    "server",
+    "lessons",
+    "sim",
+    "tests",
+    "bench",
+    "xtask",
+    "lab",
+    "worker",
+    "web",
 ];
 
 /// A source file with its path relative to the repository's root.
@@ -277,7 +290,9 @@ fn only_the_raft_module_uses_openraft() {
 #[test]
 fn only_servers_and_tests_use_grpc() {
     let may_not = |source: &Source| {
-        !["server", "tests", "bench", "xtask/tidy"].iter().any(|package| source.is_in(package))
+        !["server", "crates/client", "tests", "bench", "xtask/tidy"]
+            .iter()
+            .any(|package| source.is_in(package))
     };
     let places = uses(may_not, &["tonic::", "tonic_prost::"]);
     expect_none("gRPC ends at the server's door", &places);

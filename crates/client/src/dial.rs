@@ -1,0 +1,330 @@
+//! Connections of a command: over TCP or a unix socket, plain or with TLS.
+//!
+//! Schemes mean the same as in etcd's client: `http` is plain and `https` is TLS, whatever the
+//! flags say. Without a scheme, and with `unix`, it is TLS if one of the TLS flags is set.
+
+use std::future::Future;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use coracle_core::error::Code;
+use coracle_ctl::client::RpcError;
+use coracle_ctl::environment::Tls;
+use coracle_ctl::text;
+use coracle_net::socket::{PlainStream, Stream};
+use coracle_net::tls::{Connector, Identity, Policy};
+use coracle_net::urls::{Address, Url};
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tonic::transport::{Endpoint, Uri};
+use tower_service::Service;
+
+use super::grpc::rpc_error;
+
+/// Dials one endpoint.
+#[derive(Clone, Debug)]
+pub(super) struct Dialer {
+    url: Url,
+    tls: Option<Arc<Connector>>,
+    server_name: Option<String>,
+    /// Whether the server's first bytes were HTTP/2; `None` until they arrive.
+    greeting: Arc<watch::Sender<Option<bool>>>,
+}
+
+/// Settings that a command's endpoints share.
+pub struct Dialers {
+    tls: Option<Arc<Connector>>,
+    /// For `https` if no TLS flag is set.
+    fallback: Option<Arc<Connector>>,
+    skip_verify: bool,
+    server_name: Option<String>,
+    /// The protocol to negotiate, if any.
+    protocol: Option<&'static str>,
+}
+
+impl Dialers {
+    /// Dialers for gRPC. Reads the files that the flags name.
+    pub fn new(tls: &Tls) -> Result<Dialers, RpcError> {
+        Dialers::with_protocol(tls, Some("h2"))
+    }
+
+    /// Dialers for plain HTTP.
+    pub(super) fn for_pages(tls: &Tls) -> Result<Dialers, RpcError> {
+        Dialers::with_protocol(tls, None)
+    }
+
+    fn with_protocol(tls: &Tls, protocol: Option<&'static str>) -> Result<Dialers, RpcError> {
+        let is_wanted = tls.certificate.is_some()
+            || tls.trusted_ca.is_some()
+            || tls.server_name.is_some()
+            || !tls.insecure_transport;
+        let mut dialers = Dialers {
+            tls: None,
+            fallback: None,
+            skip_verify: tls.skip_verify,
+            server_name: tls.server_name.clone(),
+            protocol,
+        };
+        if is_wanted {
+            dialers.tls = Some(connector(tls, protocol)?);
+        }
+        Ok(dialers)
+    }
+
+    /// The dialer for the endpoint `text`, and tonic's endpoint for it.
+    pub(super) fn endpoint(&mut self, text: &str) -> Result<(Endpoint, Dialer), RpcError> {
+        let url = parse(text)?;
+        let is_open = url.scheme_left_open;
+        let url = url.url;
+        let tls = if url.secure || is_open { self.tls.clone() } else { None };
+        let tls = match tls {
+            None if url.secure => Some(self.fallback()?),
+            tls => tls,
+        };
+        let authority = match &url.address {
+            Address::Tcp { host, port } if host.contains(':') => format!("[{host}]:{port}"),
+            Address::Tcp { host, port } => format!("{host}:{port}"),
+            Address::Unix(_) => "localhost".to_owned(),
+        };
+        let bad = |error| invalid(format!("bad endpoint {text}: {error}"));
+        // tonic always sees a plain connection; the dialer adds TLS. Requests carry the true
+        // scheme.
+        let mut endpoint =
+            Endpoint::from_shared(format!("http://{authority}")).map_err(|e| bad(e.to_string()))?;
+        if tls.is_some() {
+            let origin = format!("https://{authority}").parse::<Uri>();
+            endpoint = endpoint.origin(origin.map_err(|error| bad(error.to_string()))?);
+        }
+        let server_name = self.server_name.clone();
+        Ok((endpoint, Dialer { url, tls, server_name, greeting: Arc::default() }))
+    }
+
+    fn fallback(&mut self) -> Result<Arc<Connector>, RpcError> {
+        if let Some(connector) = &self.fallback {
+            return Ok(connector.clone());
+        }
+        let tls = Tls { skip_verify: self.skip_verify, ..Tls::default() };
+        let connector = connector(&tls, self.protocol)?;
+        self.fallback = Some(connector.clone());
+        Ok(connector)
+    }
+}
+
+fn connector(tls: &Tls, protocol: Option<&'static str>) -> Result<Arc<Connector>, RpcError> {
+    let path = |path: &Option<String>| path.clone().unwrap_or_default();
+    let identity = Identity {
+        cert_file: path(&tls.certificate),
+        key_file: path(&tls.key),
+        trusted_ca_file: path(&tls.trusted_ca),
+        skip_verify: tls.skip_verify,
+        protocol,
+    };
+    Connector::new(identity, &Policy::default())
+        .map(Arc::new)
+        .map_err(|error| invalid(error.to_string()))
+}
+
+/// Whether an endpoint is a web address (`https` without a port), such as a store at the edge. etcd
+/// does not listen there, and such servers may speak HTTP/2 without gRPC.
+pub fn is_hosted(text: &str) -> bool {
+    let Some((scheme, rest)) = text::unquoted(text).split_once("://") else { return false };
+    let address = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    let behind_host = address.rsplit(['@', ']']).next().unwrap_or_default();
+    scheme.eq_ignore_ascii_case("https") && !address.is_empty() && !behind_host.contains(':')
+}
+
+struct Parsed {
+    url: Url,
+    /// Whether the flags decide about TLS.
+    scheme_left_open: bool,
+}
+
+fn parse(text: &str) -> Result<Parsed, RpcError> {
+    let text = text::unquoted(text);
+    let bad = |error| invalid(format!("bad endpoint {text}: {error}"));
+    // `unix:path` is gRPC's form, and `unixs:path` is what etcd's client makes of it.
+    for (prefix, secure) in [("unix:", false), ("unixs:", true)] {
+        let path = text.strip_prefix(prefix).filter(|path| !path.starts_with("//"));
+        if let Some(path) = path {
+            let url = Url { secure, address: Address::Unix(path.to_owned()) };
+            return Ok(Parsed { url, scheme_left_open: !secure });
+        }
+    }
+    let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
+    let is_unix = scheme.to_ascii_lowercase().starts_with("unix");
+    // A URL that was copied from elsewhere may have a user, a path or more, which are ignored.
+    let address = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    let address = address.rsplit('@').next().unwrap_or_default();
+    let rest = if is_unix { rest } else { address };
+    let scheme_left_open = matches!(scheme, "" | "unix");
+    let scheme = if scheme.is_empty() { "http" } else { scheme };
+    let port = if is_hosted(text) { ":443" } else { "" };
+    let mut url =
+        Url::parse(&format!("{scheme}://{rest}{port}")).map_err(|error| bad(error.to_string()))?;
+    // As in Go, `:2379` means this machine.
+    if let Address::Tcp { host, .. } = &mut url.address
+        && host.is_empty()
+    {
+        *host = "localhost".to_owned();
+    }
+    Ok(Parsed { url, scheme_left_open })
+}
+
+fn invalid(text: String) -> RpcError {
+    rpc_error(Code::InvalidArgument, text)
+}
+
+impl Dialer {
+    /// The server's name, for requests.
+    pub(super) fn host(&self) -> &str {
+        self.url.host()
+    }
+
+    pub(super) fn is_secure(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// The server's name and port, as in a URL.
+    pub(super) fn authority(&self) -> String {
+        self.url.to_string().rsplit("://").next().unwrap_or_default().to_owned()
+    }
+
+    pub(super) async fn dial(self) -> io::Result<TokioIo<Stream>> {
+        let stream = PlainStream::connect(&self.url.address).await?;
+        if let Some(stream) = stream.tcp() {
+            stream.set_nodelay(true)?;
+        }
+        let stream = match &self.tls {
+            None => Stream::Plain(stream),
+            Some(tls) => {
+                let name = self.server_name.as_deref().unwrap_or(self.url.host());
+                tls.connect(stream, name).await?
+            }
+        };
+        Ok(TokioIo::new(stream))
+    }
+
+    /// Whether the connected server does not speak HTTP/2, and so no gRPC. HTTP/2 servers send
+    /// something at once; a server that is silent for `limit` counts as a slow one of these.
+    pub(super) async fn speaks_no_http2(&self, limit: Duration) -> bool {
+        let mut greeting = self.greeting.subscribe();
+        let greeting = timeout(limit, greeting.wait_for(Option::is_some)).await;
+        matches!(greeting, Ok(Ok(is_http2)) if *is_http2 == Some(false))
+    }
+}
+
+/// A connection that inspects the server's first byte.
+pub(super) struct FirstByteProbe {
+    stream: Stream,
+    greeting: Option<Arc<watch::Sender<Option<bool>>>>,
+}
+
+impl AsyncRead for FirstByteProbe {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
+        if polled.is_ready()
+            && let Some(greeting) = self.greeting.take()
+        {
+            // An HTTP/2 frame begins with its length, whose first byte is 0 here; `HTTP/1.1 …` does
+            // not. Some servers close a connection that they do not understand.
+            greeting.send_replace(Some(buffer.filled().get(before) == Some(&0)));
+        }
+        polled
+    }
+}
+
+impl AsyncWrite for FirstByteProbe {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, data)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, data)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+impl Service<Uri> for Dialer {
+    type Response = TokioIo<FirstByteProbe>;
+    type Error = io::Error;
+    type Future = Pin<Box<dyn Future<Output = io::Result<TokioIo<FirstByteProbe>>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Uri) -> Self::Future {
+        let dialer = self.clone();
+        Box::pin(async move {
+            let greeting = Some(dialer.greeting.clone());
+            let stream = dialer.dial().await?.into_inner();
+            Ok(TokioIo::new(FirstByteProbe { stream, greeting }))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ctl_01_endpoints_are_read_with_and_without_schemes_and_spaces() {
+        for (text, url, left_open) in [
+            (":2379", "http://localhost:2379", true),
+            ("http://:2379", "http://localhost:2379", false),
+            (" \"a:1\" ", "http://a:1", true),
+            ("HTTPS://a:1", "https://a:1", false),
+            ("http://a:1/v3/", "http://a:1", false),
+            ("http://user:word@a:1?b#c", "http://a:1", false),
+            ("https://a.example/", "https://a.example:443", false),
+            ("https://[127.0.0.1]:2379", "https://127.0.0.1:2379", false),
+            ("[::1]:2379/", "http://[::1]:2379", true),
+        ] {
+            let parsed = parse(text).unwrap();
+            assert_eq!((&*parsed.url.to_string(), parsed.scheme_left_open), (url, left_open));
+        }
+    }
+
+    #[test]
+    fn ctl_01_endpoints_may_be_unix_sockets() {
+        for (text, secure, path, left_open) in [
+            ("unix:a/b", false, "a/b", true),
+            ("unix:///a", false, "/a", true),
+            ("unixs:localhost:2379", true, "localhost:2379", false),
+            ("unixs://localhost:2379", true, "localhost:2379", false),
+        ] {
+            let parsed = parse(text).unwrap();
+            let url = Url { secure, address: Address::Unix(path.to_owned()) };
+            assert_eq!((parsed.url, parsed.scheme_left_open), (url, left_open), "{text}");
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! [`Client`] over etcd's JSON gateway, for servers without gRPC, such as a store at the edge.
+//!
+//! Every call is a WebSocket at its method's path, even a unary one, with one text message for each
+//! request and for each line of the answer. Only the first endpoint is used.
+
+use std::future::{pending, ready};
+use std::marker::PhantomData;
+use std::pin::pin;
+
+use coracle_core::api::etcdserverpb::*;
+use coracle_core::error::{Code, Error};
+use coracle_ctl::client::{AuthClient, Client, Duplex, Replies, Reply, RpcError};
+use coracle_ctl::environment::{Connection, Credentials};
+use coracle_gateway::Method;
+use coracle_net::socket as net;
+use futures_util::{Sink, SinkExt, Stream, StreamExt, TryStreamExt, stream};
+use http::HeaderValue;
+use http::header::AUTHORIZATION;
+use prost::Message;
+use serde_json::Value;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite;
+use tokio_tungstenite::tungstenite::client::IntoClientRequest;
+
+use super::dial::{Dialer, Dialers};
+use super::grpc::{requests, rpc_error};
+
+type Socket = WebSocketStream<net::Stream>;
+
+/// A client of one server's gateway. Clones share their settings.
+#[derive(Clone)]
+pub struct JsonClient {
+    dialer: Dialer,
+    token: Option<HeaderValue>,
+    /// Precedes each path.
+    prefix: String,
+}
+
+/// The part of an endpoint's path that selects a store or a member at the edge: `/store/NAME`,
+/// `/member/NUMBER`, or both, with all that precedes them. Other paths are ignored.
+fn prefix_of(endpoint: &str) -> &str {
+    let address = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
+    let address = address.split(['?', '#']).next().unwrap_or_default();
+    let path = address.find('/').map_or("", |start| address[start..].trim_end_matches('/'));
+    match path.rsplit('/').nth(1) {
+        Some("store" | "member") => path,
+        _ => "",
+    }
+}
+
+/// A path of the gateway, with the message types of its method.
+struct Path<Q, A>(&'static str, PhantomData<fn(Q) -> A>);
+
+impl<Q, A> Clone for Path<Q, A> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<Q, A> Copy for Path<Q, A> {}
+
+const fn path<Q, A>(path: &'static str) -> Path<Q, A> {
+    Path(path, PhantomData)
+}
+
+fn unknown(error: impl ToString) -> RpcError {
+    rpc_error(Code::Unknown, error.to_string())
+}
+
+impl<Q: Message, A: Message + Default> Path<Q, A> {
+    fn method(&self) -> Result<&'static Method, RpcError> {
+        coracle_gateway::find(self.0).ok_or_else(|| unknown(format!("no method at {}", self.0)))
+    }
+
+    fn write(&self, request: &Q) -> Result<tungstenite::Message, RpcError> {
+        let json = self.method()?.request_json(&request.encode_to_vec()).map_err(unknown)?;
+        Ok(tungstenite::Message::text(json))
+    }
+
+    /// Parses one text as a reply or an error.
+    fn read(&self, text: &str) -> Result<A, RpcError> {
+        let method = self.method()?;
+        let value: Value = serde_json::from_str(text).map_err(unknown)?;
+        let error = value.get("error").filter(|error| error.is_object()).unwrap_or(&value);
+        if let Some(code) = error["code"].as_u64() {
+            let message = error["message"].as_str().unwrap_or_default().to_owned();
+            return Err(RpcError { code: code as u32, message });
+        }
+        let reply = if method.server_streams() { &value["result"] } else { &value };
+        let reply = method.read_reply(reply.to_string().as_bytes()).map_err(unknown)?;
+        A::decode(&reply[..]).map_err(unknown)
+    }
+
+    /// The replies on a socket, up to the first error.
+    fn read_all(
+        self,
+        texts: impl Stream<Item = tungstenite::Result<tungstenite::Message>>,
+    ) -> impl Stream<Item = Result<A, RpcError>> {
+        texts.filter_map(move |text| {
+            ready(match text {
+                Ok(text) if text.is_text() => text.to_text().ok().map(|text| self.read(text)),
+                Ok(_) => None,
+                Err(error) => Some(Err(rpc_error(Code::Unavailable, error.to_string()))),
+            })
+        })
+    }
+}
+
+impl JsonClient {
+    /// A client of the first endpoint. Logs in if there are credentials.
+    pub async fn connect(connection: &Connection) -> Result<JsonClient, RpcError> {
+        let endpoint = connection.endpoints.first().map_or("", String::as_str);
+        let (_, dialer) = Dialers::for_pages(&connection.tls)?.endpoint(endpoint)?;
+        let mut client = JsonClient { dialer, token: None, prefix: prefix_of(endpoint).to_owned() };
+        let token = match connection.credentials.clone() {
+            Some(Credentials::Token(token)) => token,
+            Some(Credentials::User(name, password)) if !name.is_empty() && !password.is_empty() => {
+                let log_in: Path<_, AuthenticateResponse> = path("/v3/auth/authenticate");
+                match client.call(log_in, AuthenticateRequest { name, password }).await {
+                    Ok(reply) => reply.token,
+                    // Without authentication there is no token, and none is needed.
+                    Err(error) if error.message == Error::AuthNotEnabled.message() => {
+                        return Ok(client);
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            _ => return Ok(client),
+        };
+        client.token = Some(token.parse().map_err(unknown)?);
+        Ok(client)
+    }
+
+    async fn open(&self, path: &str) -> Result<Socket, RpcError> {
+        let unavailable = |error: String| rpc_error(Code::Unavailable, error);
+        let address = format!("ws://{}{}{path}", self.dialer.authority(), self.prefix);
+        let mut request = address.into_client_request().map_err(unknown)?;
+        if let Some(token) = &self.token {
+            request.headers_mut().insert(AUTHORIZATION, token.clone());
+        }
+        let stream = self.dialer.clone().dial().await;
+        let stream = stream.map_err(|error| unavailable(error.to_string()))?.into_inner();
+        let opened = tokio_tungstenite::client_async(request, stream).await;
+        Ok(opened.map_err(|error| unavailable(error.to_string()))?.0)
+    }
+
+    async fn call<Q: Message, A: Message + Default>(
+        &self,
+        path: Path<Q, A>,
+        request: Q,
+    ) -> Result<A, RpcError> {
+        let mut socket = self.open(path.0).await?;
+        socket.send(path.write(&request)?).await.map_err(unknown)?;
+        let reply = pin!(path.read_all(socket)).next().await;
+        reply.unwrap_or_else(|| Err(rpc_error(Code::Unavailable, "there was no answer".into())))
+    }
+
+    /// A call with one request and any number of replies.
+    fn replies<Q: Message + 'static, A: Message + Default + 'static>(
+        &self,
+        path: Path<Q, A>,
+        request: Q,
+    ) -> Replies<A> {
+        let client = self.clone();
+        let opened = async move {
+            let mut socket = client.open(path.0).await?;
+            socket.send(path.write(&request)?).await.map_err(unknown)?;
+            Ok(path.read_all(socket))
+        };
+        stream::once(opened).try_flatten().boxed_local()
+    }
+
+    /// A call with requests and replies at the same time. It ends when the replies are dropped,
+    /// because one direction of a socket cannot be closed alone.
+    fn duplex<Q: Message + 'static, A: Message + Default + 'static>(
+        &self,
+        path: Path<Q, A>,
+    ) -> Duplex<Q, A> {
+        let (requests, mut queue) = requests();
+        let client = self.clone();
+        let opened = async move {
+            let (mut sink, texts) = client.open(path.0).await?.split();
+            let written = async move {
+                while let Some(request) = queue.next().await {
+                    if let Err(error) = send(&mut sink, &path, &request).await {
+                        return Some(Err(error));
+                    }
+                }
+                pending().await
+            };
+            // The stream ends with the replies, even if requests are still being written.
+            let read = path.read_all(texts).map(Some).chain(stream::once(ready(None)));
+            let both = stream::select(read, stream::once(written));
+            Ok(both.take_while(|reply| ready(reply.is_some())).filter_map(ready))
+        };
+        Duplex { requests, replies: stream::once(opened).try_flatten().boxed_local() }
+    }
+}
+
+async fn send<Q: Message, A: Message + Default>(
+    sink: &mut (impl Sink<tungstenite::Message, Error = tungstenite::Error> + Unpin),
+    path: &Path<Q, A>,
+    request: &Q,
+) -> Result<(), RpcError> {
+    sink.send(path.write(request)?).await.map_err(unknown)
+}
+
+macro_rules! unary {
+    ($($method:ident $path:literal $request:ident $reply:ident;)*) => {$(
+        fn $method(&self, request: $request) -> Reply<'_, $reply> {
+            Box::pin(self.call(path($path), request))
+        }
+    )*};
+}
+
+#[rustfmt::skip] // A table.
+impl Client for JsonClient {
+    unary! {
+        range "/v3/kv/range" RangeRequest RangeResponse;
+        put "/v3/kv/put" PutRequest PutResponse;
+        delete_range "/v3/kv/deleterange" DeleteRangeRequest DeleteRangeResponse;
+        txn "/v3/kv/txn" TxnRequest TxnResponse;
+        compact "/v3/kv/compaction" CompactionRequest CompactionResponse;
+        lease_grant "/v3/lease/grant" LeaseGrantRequest LeaseGrantResponse;
+        lease_revoke "/v3/lease/revoke" LeaseRevokeRequest LeaseRevokeResponse;
+        lease_time_to_live "/v3/lease/timetolive" LeaseTimeToLiveRequest LeaseTimeToLiveResponse;
+        lease_leases "/v3/lease/leases" LeaseLeasesRequest LeaseLeasesResponse;
+        member_add "/v3/cluster/member/add" MemberAddRequest MemberAddResponse;
+        member_remove "/v3/cluster/member/remove" MemberRemoveRequest MemberRemoveResponse;
+        member_update "/v3/cluster/member/update" MemberUpdateRequest MemberUpdateResponse;
+        member_list "/v3/cluster/member/list" MemberListRequest MemberListResponse;
+        member_promote "/v3/cluster/member/promote" MemberPromoteRequest MemberPromoteResponse;
+        alarm "/v3/maintenance/alarm" AlarmRequest AlarmResponse;
+        status "/v3/maintenance/status" StatusRequest StatusResponse;
+        defragment "/v3/maintenance/defragment" DefragmentRequest DefragmentResponse;
+        hash_kv "/v3/maintenance/hashkv" HashKvRequest HashKvResponse;
+        move_leader "/v3/maintenance/transfer-leadership" MoveLeaderRequest MoveLeaderResponse;
+        downgrade "/v3/maintenance/downgrade" DowngradeRequest DowngradeResponse;
+    }
+
+    fn auth(&self) -> Option<&dyn AuthClient> {
+        Some(self)
+    }
+
+    fn watch(&self) -> Duplex<WatchRequest, WatchResponse> {
+        self.duplex(path("/v3/watch"))
+    }
+
+    fn lease_keep_alive(&self) -> Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse> {
+        self.duplex(path("/v3/lease/keepalive"))
+    }
+
+    fn snapshot(&self, request: SnapshotRequest) -> Replies<SnapshotResponse> {
+        self.replies(path("/v3/maintenance/snapshot"), request)
+    }
+}
+
+#[rustfmt::skip] // A table.
+impl AuthClient for JsonClient {
+    unary! {
+        auth_enable "/v3/auth/enable" AuthEnableRequest AuthEnableResponse;
+        auth_disable "/v3/auth/disable" AuthDisableRequest AuthDisableResponse;
+        auth_status "/v3/auth/status" AuthStatusRequest AuthStatusResponse;
+        user_add "/v3/auth/user/add" AuthUserAddRequest AuthUserAddResponse;
+        user_get "/v3/auth/user/get" AuthUserGetRequest AuthUserGetResponse;
+        user_list "/v3/auth/user/list" AuthUserListRequest AuthUserListResponse;
+        user_delete "/v3/auth/user/delete" AuthUserDeleteRequest AuthUserDeleteResponse;
+        user_change_password "/v3/auth/user/changepw"
+            AuthUserChangePasswordRequest AuthUserChangePasswordResponse;
+        user_grant_role "/v3/auth/user/grant" AuthUserGrantRoleRequest AuthUserGrantRoleResponse;
+        user_revoke_role "/v3/auth/user/revoke"
+            AuthUserRevokeRoleRequest AuthUserRevokeRoleResponse;
+        role_add "/v3/auth/role/add" AuthRoleAddRequest AuthRoleAddResponse;
+        role_get "/v3/auth/role/get" AuthRoleGetRequest AuthRoleGetResponse;
+        role_list "/v3/auth/role/list" AuthRoleListRequest AuthRoleListResponse;
+        role_delete "/v3/auth/role/delete" AuthRoleDeleteRequest AuthRoleDeleteResponse;
+        role_grant_permission "/v3/auth/role/grant"
+            AuthRoleGrantPermissionRequest AuthRoleGrantPermissionResponse;
+        role_revoke_permission "/v3/auth/role/revoke"
+            AuthRoleRevokePermissionRequest AuthRoleRevokePermissionResponse;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::prefix_of;
+
+    #[test]
+    fn only_a_store_or_a_member_in_an_endpoint_precedes_the_paths() {
+        for (endpoint, prefix) in [
+            ("example.com:80", ""),
+            ("https://example.com/v3", ""),
+            ("https://example.com/member/2/", "/member/2"),
+            ("https://example.com/app/store/a%2Fb?x=/", "/app/store/a%2Fb"),
+            ("example.com/store/a/member/3", "/store/a/member/3"),
+        ] {
+            assert_eq!(prefix_of(endpoint), prefix);
+        }
+    }
+}

@@ -1,0 +1,333 @@
+//! A member's folders in the file system: `<data-dir>/member/snap` for its state, and
+//! `<data-dir>/member/wal` or `--wal-dir` for its log.
+//!
+//! Folders have mode 0700 and files 0600, as in etcd (CVE-2020-15113). What [`Disk`] promises to
+//! survive a crash is made durable here: creating or removing a file by syncing the folder, a
+//! file's content by [`File::sync`], which is `fdatasync`. On macOS, the standard library makes
+//! both with `F_FULLFSYNC`, which also empties the drive's cache. Each folder is locked while open,
+//! whatever path leads to it, so that two processes never write the same log or state.
+
+use std::fs::{self, DirBuilder, OpenOptions, TryLockError};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use coracle_core::platform::{Disk, File};
+
+/// Files of the log have this prefix, and a folder of their own.
+const WAL_PREFIX: &str = "wal-";
+
+/// The open, locked folders of one member.
+pub struct NativeDisk {
+    /// Also locked, because the first release checks only this lock.
+    _member: Folder,
+    snap: Folder,
+    wal: Folder,
+    fsync: bool,
+}
+
+struct Folder {
+    path: PathBuf,
+    /// Used to sync the folder, and holds its lock.
+    open: fs::File,
+}
+
+impl Folder {
+    fn open(path: PathBuf) -> io::Result<Folder> {
+        create_folders(&path)?;
+        let open = fs::File::open(&path)?;
+        Ok(Folder { path, open })
+    }
+
+    /// Locks the folder for this process, unless it is one of `locked` under another path. If
+    /// another process holds the lock, the error calls the folder `what`.
+    fn lock(&self, locked: &[&Folder], what: &str) -> io::Result<()> {
+        let inode = |folder: &Folder| {
+            folder.open.metadata().map(|metadata| (metadata.dev(), metadata.ino()))
+        };
+        let own = inode(self)?;
+        for other in locked {
+            if inode(other)? == own {
+                return Ok(());
+            }
+        }
+        match self.open.try_lock() {
+            Ok(()) => Ok(()),
+            Err(TryLockError::WouldBlock) => {
+                let text = format!("{what} is in use by another process");
+                Err(io::Error::new(io::ErrorKind::WouldBlock, text))
+            }
+            // Some file systems cannot lock folders, and the first release locked only one.
+            Err(TryLockError::Error(error)) if !locked.is_empty() => {
+                tracing::warn!(%error, "cannot lock {what}: no other member may use it");
+                Ok(())
+            }
+            Err(TryLockError::Error(error)) => Err(error),
+        }
+    }
+
+    fn files(&self) -> io::Result<Vec<String>> {
+        let mut names = Vec::new();
+        for entry in fs::read_dir(&self.path)? {
+            let entry = entry?;
+            if entry.file_type()?.is_file() {
+                // Names that are not UTF-8 are not ours.
+                names.extend(entry.file_name().into_string());
+            }
+        }
+        Ok(names)
+    }
+}
+
+impl NativeDisk {
+    /// Opens, or creates, the folders below `data_dir` and locks them.
+    ///
+    /// With `fsync` false nothing is ever synced (`--unsafe-no-fsync`). Fails with
+    /// [`io::ErrorKind::WouldBlock`] and an explanation if another process uses one of them.
+    pub fn open(data_dir: &Path, fsync: bool) -> io::Result<NativeDisk> {
+        NativeDisk::open_with_wal(data_dir, &data_dir.join("member/wal"), fsync)
+    }
+
+    /// The same with the log in the folder `wal_dir`.
+    pub fn open_with_wal(data_dir: &Path, wal_dir: &Path, fsync: bool) -> io::Result<NativeDisk> {
+        let member = Folder::open(data_dir.join("member"))?;
+        member.lock(&[], &format!("the data directory {}", data_dir.display()))?;
+        let snap = Folder::open(data_dir.join("member/snap"))?;
+        snap.lock(&[&member], &format!("the folder {}", snap.path.display()))?;
+        let wal = Folder::open(wal_dir.to_path_buf())?;
+        wal.lock(&[&member, &snap], &format!("the log folder {}", wal.path.display()))?;
+        Ok(NativeDisk { _member: member, snap, wal, fsync })
+    }
+
+    /// Whether the folders contain a member's files.
+    pub fn is_used(&self) -> io::Result<bool> {
+        Ok(!self.list()?.is_empty())
+    }
+
+    fn folder(&self, name: &str) -> &Folder {
+        if name.starts_with(WAL_PREFIX) { &self.wal } else { &self.snap }
+    }
+
+    fn sync_folder(&self, folder: &Folder) -> io::Result<()> {
+        if self.fsync { folder.open.sync_all() } else { Ok(()) }
+    }
+}
+
+/// Creates the missing folders of `path`, and makes each new name durable in its parent.
+fn create_folders(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+        create_folders(parent)?;
+    }
+    match DirBuilder::new().mode(0o700).create(path) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
+        _ => {}
+    }
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    fs::File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+}
+
+impl Disk for NativeDisk {
+    fn open(&self, name: &str, create: bool) -> io::Result<Arc<dyn File>> {
+        let folder = self.folder(name);
+        let path = folder.path.join(name);
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).mode(0o600);
+        let file = match options.open(&path) {
+            Err(error) if create && error.kind() == io::ErrorKind::NotFound => {
+                let file = options.create_new(true).open(&path)?;
+                self.sync_folder(folder)?;
+                file
+            }
+            opened => opened?,
+        };
+        Ok(Arc::new(NativeFile { file, fsync: self.fsync }))
+    }
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        let mut names = self.snap.files()?;
+        names.extend(self.wal.files()?.into_iter().filter(|name| name.starts_with(WAL_PREFIX)));
+        names.sort();
+        // The log and the state may be in the same folder.
+        names.dedup();
+        Ok(names)
+    }
+
+    fn remove(&self, name: &str) -> io::Result<()> {
+        let folder = self.folder(name);
+        fs::remove_file(folder.path.join(name))?;
+        self.sync_folder(folder)
+    }
+
+    fn free_bytes(&self, name: &str) -> Option<u64> {
+        let space = rustix::fs::fstatvfs(&self.folder(name).open).ok()?;
+        // File systems without a fixed size report no blocks at all.
+        (space.f_blocks > 0).then(|| space.f_bavail.saturating_mul(space.f_frsize))
+    }
+
+    fn folder_of(&self, name: &str) -> String {
+        self.folder(name).path.display().to_string()
+    }
+}
+
+struct NativeFile {
+    file: fs::File,
+    fsync: bool,
+}
+
+impl File for NativeFile {
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut filled = 0;
+        while filled < buffer.len() {
+            match self.file.read_at(&mut buffer[filled..], offset + filled as u64) {
+                Ok(0) => break,
+                Ok(count) => filled += count,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(filled)
+    }
+
+    fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(data, offset)
+    }
+
+    fn set_len(&self, length: u64) -> io::Result<()> {
+        self.file.set_len(length)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.file.metadata()?.len())
+    }
+
+    fn allocated(&self) -> Option<u64> {
+        // Some file systems reserve blocks behind the end of a growing file, and return them later.
+        let metadata = self.file.metadata().ok()?;
+        Some(metadata.len().min(metadata.blocks() * 512))
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        if self.fsync { self.file.sync_data() } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    fn scratch(name: &str) -> PathBuf {
+        let path = std::env::temp_dir().join(format!("coracle-{name}-{}", std::process::id()));
+        _ = fs::remove_dir_all(&path);
+        path
+    }
+
+    #[test]
+    fn files_fulfil_the_contract_of_the_disk() {
+        let path = scratch("disk");
+        let disk = NativeDisk::open(&path.join("deep/er"), true).unwrap();
+        let missing = disk.open("a", false).err().unwrap();
+        assert_eq!(missing.kind(), io::ErrorKind::NotFound);
+        let file = disk.open("a", true).unwrap();
+        file.write_at(3, b"xyz").unwrap();
+        file.sync().unwrap();
+        let mut buffer = [9; 8];
+        assert_eq!(file.read_at(0, &mut buffer).unwrap(), 6);
+        assert_eq!(&buffer[..6], b"\0\0\0xyz");
+        file.set_len(2).unwrap();
+        assert_eq!(disk.open("a", false).unwrap().len().unwrap(), 2);
+        disk.open("0", true).unwrap();
+        assert_eq!(disk.list().unwrap(), ["0", "a"]);
+        disk.remove("a").unwrap();
+        assert_eq!(disk.list().unwrap(), ["0"]);
+        fs::remove_dir_all(&path).unwrap();
+    }
+
+    #[test]
+    fn fs_01_folders_and_files_are_private() {
+        let path = scratch("modes");
+        let disk = NativeDisk::open(&path, true).unwrap();
+        disk.open("wal-1", true).unwrap();
+        disk.open("db", true).unwrap();
+        assert_eq!(disk.list().unwrap(), ["db", "wal-1"]);
+        let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+        assert_eq!(mode(&path), 0o700);
+        for folder in ["member", "member/snap", "member/wal"] {
+            assert_eq!(mode(&path.join(folder)), 0o700);
+        }
+        assert_eq!(mode(&path.join("member/wal/wal-1")), 0o600);
+        assert_eq!(mode(&path.join("member/snap/db")), 0o600);
+        fs::remove_dir_all(&path).unwrap();
+    }
+
+    #[test]
+    fn fs_01_the_log_may_have_another_folder() {
+        let path = scratch("wal-dir");
+        let wal_dir = path.join("elsewhere");
+        let disk = NativeDisk::open_with_wal(&path.join("data"), &wal_dir, true).unwrap();
+        assert!(!disk.is_used().unwrap());
+        disk.open("wal-1", true).unwrap();
+        assert!(disk.is_used().unwrap() && wal_dir.join("wal-1").is_file());
+        disk.remove("wal-1").unwrap();
+        assert!(!wal_dir.join("wal-1").exists());
+        fs::remove_dir_all(&path).unwrap();
+    }
+
+    #[test]
+    fn fs_01_a_folder_in_use_is_rejected() {
+        let path = scratch("lock");
+        let held = NativeDisk::open(&path, true).unwrap();
+        let refused = NativeDisk::open(&path, true).err().unwrap();
+        assert!(refused.to_string().ends_with("is in use by another process"), "{refused}");
+        drop(held);
+        NativeDisk::open(&path, true).unwrap();
+        fs::remove_dir_all(&path).unwrap();
+    }
+
+    #[test]
+    fn fs_01_a_log_in_use_is_rejected_through_any_path() {
+        let path = scratch("lock-wal");
+        let (first, second) = (path.join("first"), path.join("second"));
+        let refused = |data_dir: &Path, wal_dir: &Path| {
+            let refused = NativeDisk::open_with_wal(data_dir, wal_dir, true).err().unwrap();
+            assert_eq!(refused.kind(), io::ErrorKind::WouldBlock);
+            refused.to_string()
+        };
+        let wal = path.join("wal");
+        let held = NativeDisk::open_with_wal(&first, &wal, true).unwrap();
+        let text = format!("the log folder {} is in use by another process", wal.display());
+        assert_eq!(refused(&second, &wal), text);
+        let link = path.join("link");
+        std::os::unix::fs::symlink(&wal, &link).unwrap();
+        assert!(refused(&second, &link).contains("link is in use"));
+        // The other member's log may be in its data directory, and its state behind a link.
+        drop(held);
+        let _held = NativeDisk::open(&first, true).unwrap();
+        assert!(refused(&second, &first.join("member/wal")).contains("first/member/wal is in use"));
+        fs::remove_dir_all(&second).unwrap();
+        create_folders(&second.join("member")).unwrap();
+        std::os::unix::fs::symlink(first.join("member/snap"), second.join("member/snap")).unwrap();
+        assert!(refused(&second, &wal).contains("second/member/snap is in use"));
+        fs::remove_dir_all(&path).unwrap();
+    }
+
+    #[test]
+    fn fs_01_the_log_may_be_in_another_folder_of_the_member() {
+        let path = scratch("same-folder");
+        for wal_dir in ["member", "member/snap", "."] {
+            for names in [&["db", "wal-1"][..], &["db", "wal-1", "wal-2"]] {
+                let disk = NativeDisk::open_with_wal(&path, &path.join(wal_dir), true).unwrap();
+                for name in names {
+                    disk.open(name, true).unwrap();
+                }
+                assert_eq!(disk.list().unwrap(), names);
+            }
+            fs::remove_dir_all(&path).unwrap();
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! The client's side of TLS handshakes.
+
+use std::io;
+use std::sync::Arc;
+
+use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::{self, AlertDescription, ClientConfig};
+use tokio_rustls::{TlsConnector, TlsStream};
+
+use super::accept::{allowed, check_allowed, native_certificates};
+use super::files;
+use super::go_error_text;
+use super::policy::Policy;
+use super::reload::{Contents, Reloaded};
+use super::verify::{Allowed, Chains, ServerVerifier};
+use super::x509::Authorities;
+use crate::socket::{PlainStream, Stream};
+use crate::tls::SetupError;
+use crate::tls::TlsFlags;
+
+/// The client's certificate, and the authorities that it trusts. Paths that are not set are empty.
+#[derive(Clone, Debug, Default)]
+pub struct Identity {
+    pub cert_file: String,
+    pub key_file: String,
+    /// If empty, the machine's own authorities are trusted.
+    pub trusted_ca_file: String,
+    /// Accepts any certificate of the server.
+    pub skip_verify: bool,
+    /// The protocol to negotiate, if any.
+    pub protocol: Option<&'static str>,
+}
+
+/// Performs the client's side of handshakes.
+#[derive(Debug)]
+pub struct Connector {
+    config: Reloaded<Arc<ClientConfig>>,
+}
+
+impl Connector {
+    /// A connector without restrictions on the server's names.
+    pub fn new(identity: Identity, policy: &Policy) -> Result<Connector, SetupError> {
+        Connector::with(identity, Allowed::default(), policy)
+    }
+
+    /// A member's connector to its peers.
+    pub fn to_peers(files: &TlsFlags, policy: &Policy) -> Result<Connector, SetupError> {
+        if files.client_cert_file.is_empty() != files.client_key_file.is_empty() {
+            return Err(SetupError::Flags(format!(
+                "ClientKeyFile and ClientCertFile must both be present or both absent: key: {}, \
+                 cert: {}]",
+                files.client_key_file, files.client_cert_file
+            )));
+        }
+        check_allowed(files).map_err(SetupError::Flags)?;
+        let (cert_file, key_file) = match files.client_cert_file.as_str() {
+            "" => (files.cert_file.clone(), files.key_file.clone()),
+            _ => (files.client_cert_file.clone(), files.client_key_file.clone()),
+        };
+        let identity = Identity {
+            cert_file,
+            key_file,
+            trusted_ca_file: files.trusted_ca_file.clone(),
+            skip_verify: files.auto,
+            protocol: None,
+        };
+        Connector::with(identity, allowed(files), policy)
+    }
+
+    fn with(
+        identity: Identity,
+        allowed: Allowed,
+        policy: &Policy,
+    ) -> Result<Connector, SetupError> {
+        let mut paths = Vec::new();
+        if !identity.cert_file.is_empty() {
+            paths.extend([identity.cert_file.clone(), identity.key_file.clone()]);
+        }
+        if !identity.trusted_ca_file.is_empty() {
+            paths.push(identity.trusted_ca_file.clone());
+        }
+        let policy = policy.clone();
+        let make = move |contents: &Contents| {
+            client_config(contents, &identity, &allowed, &policy).map(Arc::new)
+        };
+        Ok(Connector { config: Reloaded::load(paths, make).map_err(SetupError::File)? })
+    }
+
+    /// Performs a handshake with the server at `host`. The caller needs a time limit.
+    pub async fn connect(&self, stream: PlainStream, host: &str) -> io::Result<Stream> {
+        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        let connector = TlsConnector::from(self.config.current().await?);
+        let connected = connector.connect(name, stream).await;
+        let stream =
+            connected.map_err(|error| io::Error::new(kind_of(&error), go_error_text(&error)))?;
+        Ok(Stream::Secure(Box::new(TlsStream::Client(stream))))
+    }
+}
+
+/// The kind of a handshake's error: `Unsupported` if the server rejects the protocol (ALPN).
+fn kind_of(error: &io::Error) -> io::ErrorKind {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::AlertReceived(AlertDescription::NoApplicationProtocol)) => {
+            io::ErrorKind::Unsupported
+        }
+        _ => error.kind(),
+    }
+}
+
+/// A client configuration from the contents of the certificate and key, if there are any, and then
+/// of the authorities, if there are any.
+fn client_config(
+    contents: &Contents,
+    identity: &Identity,
+    allowed: &Allowed,
+    policy: &Policy,
+) -> Result<ClientConfig, String> {
+    let own = if identity.cert_file.is_empty() { 0 } else { 2 };
+    let trusted = match contents.get(own) {
+        _ if identity.skip_verify => Ok(Vec::new()),
+        Some(content) => Ok(files::certificates(content)?),
+        // This may fail, because a member that never dials with TLS must start even on a machine
+        // without authorities.
+        None => native_certificates(),
+    };
+    let algorithms = policy.provider.signature_verification_algorithms;
+    let chains = match trusted {
+        _ if identity.skip_verify => Chains::Any,
+        Ok(trusted) => Chains::Verified(Authorities::new(trusted)),
+        Err(reason) => Chains::None(reason),
+    };
+    let verifier = ServerVerifier { chains, allowed: allowed.clone(), algorithms };
+    let builder = ClientConfig::builder_with_provider(policy.provider.clone())
+        .with_protocol_versions(&policy.versions)
+        .map_err(|error| error.to_string())?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier));
+    let mut config = match &contents[..own] {
+        [chain, key] => {
+            builder.with_client_cert_resolver(Arc::new(files::identity(chain, key, policy)?))
+        }
+        _ => builder.with_no_client_auth(),
+    };
+    config.alpn_protocols.extend(identity.protocol.map(|name| name.as_bytes().to_vec()));
+    Ok(config)
+}

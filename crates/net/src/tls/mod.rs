@@ -1,0 +1,103 @@
+//! TLS for clients and peers, as server and as client (TLS-01, TLS-02).
+//!
+//! [`Acceptor`] is the server's side. [`Connector`] is the client's side: for `coracle ctl`, and
+//! for a member that dials another one. They share these modules:
+//!
+//! - `policy`: versions and cipher suites, in Go's spelling.
+//! - `reload`: certificates, keys and authorities are read again for every handshake, so that
+//!   replacing a file is all that a rotation takes. Only content that has changed is parsed.
+//! - `files`: certificates and keys, in the usual file formats.
+//! - `x509`: whether a certificate and its chain are valid, by Go's rules.
+//! - `aws_lc`: calls of the C library, mainly for signatures.
+//! - `verify`: etcd's further checks: allowed names, lists of revoked certificates, addresses.
+//! - `self_signed`: `--auto-tls`.
+//!
+//! The library is rustls with aws-lc-rs, because of its two providers only that one supports P-521,
+//! the curve of the keys that etcd's `--auto-tls` leaves in a data directory.
+//!
+//! Invariants: nothing here blocks other connections. A handshake is part of its own connection's
+//! task (handshakes with peers have a thread of their own), and files are read on threads that may
+//! block. If a changed file cannot be used, one warning is logged and the former content stays in
+//! use, except for a list of revoked certificates, without which no connection is accepted.
+
+mod accept;
+mod aws_lc;
+mod connect;
+mod files;
+mod policy;
+mod reload;
+mod self_signed;
+#[cfg(test)]
+mod tests;
+mod verify;
+mod x509;
+
+use std::io;
+
+use tokio_rustls::rustls::{self, AlertDescription};
+
+pub use self::accept::{Acceptor, Side};
+pub use self::connect::{Connector, Identity};
+pub use self::policy::Policy;
+pub use self::self_signed::self_signed;
+pub use self::x509::public_key;
+
+/// Why TLS cannot be set up. The texts are etcd's.
+#[derive(Debug, thiserror::Error)]
+pub enum SetupError {
+    /// Flags that are invalid, or contradict each other.
+    #[error("{0}")]
+    Flags(String),
+    /// A file that cannot be read, parsed or created.
+    #[error("{0}")]
+    File(String),
+}
+
+/// When the first certificate in a file expires, in Unix seconds; `None` if it cannot be read.
+pub fn earliest_expiry(path: &str) -> Option<i64> {
+    let certificates = files::certificates(&reload::read_file(path).ok()?).ok()?;
+    certificates.iter().filter_map(|der| x509::expiry(der)).min()
+}
+
+/// The text for an error on a connection; about certificates it is etcd's.
+pub fn go_error_text(error: &io::Error) -> String {
+    match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
+        Some(rustls::Error::AlertReceived(
+            AlertDescription::AccessDenied
+            | AlertDescription::BadCertificate
+            | AlertDescription::CertificateExpired
+            | AlertDescription::CertificateRevoked
+            | AlertDescription::CertificateUnknown
+            | AlertDescription::UnknownCA,
+        )) => "remote error: tls: bad certificate".to_owned(),
+        Some(rustls::Error::InvalidCertificate(error)) => verify::go_error_text(error),
+        _ => go_system_error_text(error),
+    }
+}
+
+/// A system error in Go's form, which tools search logs for: lower case, without the error's
+/// number.
+pub fn go_system_error_text(error: &io::Error) -> String {
+    let text = error.to_string();
+    match error.raw_os_error() {
+        Some(_) => text.split(" (os error").next().unwrap_or_default().to_lowercase(),
+        None => text,
+    }
+}
+
+/// The TLS flags for one side (clients or peers). Files that are not set are empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TlsFlags {
+    pub cert_file: String,
+    pub key_file: String,
+    pub client_cert_file: String,
+    pub client_key_file: String,
+    pub client_cert_auth: bool,
+    pub trusted_ca_file: String,
+    pub crl_file: String,
+    pub allowed_cns: Vec<String>,
+    pub allowed_hostnames: Vec<String>,
+    pub auto: bool,
+    /// Only for peers.
+    pub skip_client_san_verification: bool,
+}

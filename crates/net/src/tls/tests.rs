@@ -1,0 +1,196 @@
+//! Handshakes over the loopback interface, and which certificates allow which addresses.
+
+use std::path::Path;
+
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, SanType};
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_rustls::rustls::pki_types::CertificateDer;
+
+use super::*;
+use crate::socket::PlainStream;
+
+/// The two sides of a handshake with a certificate for 127.0.0.1, which is kept in `folder`.
+fn self_signed_pair(folder: &Path) -> (Acceptor, Connector) {
+    let (cert_file, key_file) = self_signed(folder, &["127.0.0.1".to_owned()], 1).unwrap();
+    let files = TlsFlags { cert_file, key_file, ..TlsFlags::default() };
+    let identity = Identity { trusted_ca_file: files.cert_file.clone(), ..Identity::default() };
+    let acceptor = Acceptor::new(&files, Side::Clients, &Policy::default()).unwrap();
+    (acceptor, Connector::new(identity, &Policy::default()).unwrap())
+}
+
+async fn pair() -> (PlainStream, PlainStream) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    let (server, _) = listener.accept().await.unwrap();
+    (PlainStream::Tcp(client), PlainStream::Tcp(server))
+}
+
+#[tokio::test]
+async fn client_and_server_connect_and_exchange_data() {
+    let folder = TempDir::new().unwrap();
+    let (acceptor, connector) = self_signed_pair(folder.path());
+    let (client, server) = pair().await;
+    let (client, server) =
+        tokio::join!(connector.connect(client, "127.0.0.1"), acceptor.accept(server));
+    let (mut client, (mut server, remote)) = (client.unwrap(), server.unwrap());
+    assert!(remote.secure && remote.common_name.is_none());
+    client.write_all(b"hello").await.unwrap();
+    client.flush().await.unwrap();
+    let mut heard = [0; 5];
+    server.read_exact(&mut heard).await.unwrap();
+    assert_eq!(&heard, b"hello");
+    // The certificate does not cover this address.
+    let (client, server) = pair().await;
+    let (client, server) =
+        tokio::join!(connector.connect(client, "127.0.0.2"), acceptor.accept(server));
+    assert!(client.is_err() && server.is_err());
+}
+
+#[test]
+fn tls_01_an_existing_certificate_and_key_are_used() {
+    let folder = TempDir::new().unwrap();
+    let pair = || self_signed(folder.path(), &["127.0.0.1".to_owned()], 1).unwrap();
+    let (certificate, key) = pair();
+    let before = std::fs::read(&certificate).unwrap();
+    assert_eq!(
+        (pair(), std::fs::read(&certificate).unwrap()),
+        ((certificate, key.clone()), before)
+    );
+    let mode = std::os::unix::fs::MetadataExt::mode(&std::fs::metadata(&key).unwrap());
+    assert_eq!(mode & 0o777, 0o600);
+    let refused = self_signed(&folder.path().join("other"), &[], 0).unwrap_err().to_string();
+    assert_eq!(refused, "selfSignedCertValidity is invalid,it should be greater than 0");
+}
+
+fn certificate(common_name: &str, hosts: &[&str]) -> CertificateDer<'static> {
+    let hosts: Vec<_> = hosts.iter().map(|host| (*host).to_owned()).collect();
+    let mut params = CertificateParams::new(hosts).unwrap();
+    params.distinguished_name.push(DnType::CommonName, common_name);
+    params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
+}
+
+#[tokio::test]
+async fn tls_01_peers_must_connect_from_an_address_in_their_certificate() {
+    let [loopback, mapped] = ["127.0.0.1", "::ffff:127.0.0.1"].map(|text| text.parse().unwrap());
+    for (hosts, is_right) in [
+        (&[][..], true),
+        (&["127.0.0.1"], true),
+        (&["localhost"], true),
+        (&["198.51.100.1", "localhost"], true),
+        (&["198.51.100.1"], false),
+        (&["nowhere.invalid"], false),
+        (&["*.invalid"], false),
+        (&["*"], false),
+    ] {
+        for address in [loopback, mapped] {
+            let checked = verify::check_address(&certificate("peer", hosts), address).await;
+            assert_eq!(checked.is_ok(), is_right, "{hosts:?}: {checked:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn tls_01_a_peers_address_may_be_among_the_dns_names() {
+    let mut params = CertificateParams::default();
+    let name = SanType::DnsName("127.0.0.1".try_into().unwrap());
+    params.subject_alt_names.push(name);
+    let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+    let checked = verify::check_address(certificate.der(), "127.0.0.1".parse().unwrap()).await;
+    assert_eq!(checked, Ok(()));
+}
+
+#[tokio::test]
+async fn tls_01_the_error_for_a_peer_at_another_address_lists_the_valid_ones() {
+    let certificate = certificate("peer", &["198.51.100.1", "198.51.100.2"]);
+    let refused = verify::check_address(&certificate, "127.0.0.1".parse().unwrap()).await;
+    let text = "x509: certificate is valid for 198.51.100.1, 198.51.100.2, not 127.0.0.1";
+    assert_eq!(refused, Err(text.to_owned()));
+}
+
+#[test]
+fn the_common_name_is_the_subjects() {
+    let read = |name| x509::Certificate::parse(&certificate(name, &[])).unwrap().common_name;
+    assert_eq!(read("alice").as_deref(), Some("alice"));
+    assert_eq!(read(""), None);
+}
+
+#[tokio::test]
+async fn tls_01_server_certificates_are_checked_as_in_go() {
+    let folder = TempDir::new().unwrap();
+    // `openssl req -x509` marks every certificate as an authority.
+    let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let key = KeyPair::generate().unwrap();
+    let own = folder.path().join("own.pem").display().to_string();
+    let pem = params.self_signed(&key).unwrap().pem() + &key.serialize_pem();
+    std::fs::write(&own, pem).unwrap();
+    let version_1 = test_certificate("version-1");
+    for (shown, trusted, refusal) in [
+        (&own, &own, ""),
+        (&version_1, &test_certificate("ca"), "subjectAltName=DNS:HOST,IP:ADDRESS"),
+        (&own, &version_1, "unknown authority"),
+    ] {
+        let (cert_file, key_file) = (shown.clone(), shown.clone());
+        let files = TlsFlags { cert_file, key_file, ..TlsFlags::default() };
+        let identity = Identity { trusted_ca_file: trusted.clone(), ..Identity::default() };
+        let acceptor = Acceptor::new(&files, Side::Clients, &Policy::default()).unwrap();
+        let connector = Connector::new(identity, &Policy::default()).unwrap();
+        let (client, server) = pair().await;
+        let (connected, _) =
+            tokio::join!(connector.connect(client, "127.0.0.1"), acceptor.accept(server));
+        let said = connected.err().map_or_else(String::new, |error| error.to_string());
+        assert_eq!(said.is_empty(), refusal.is_empty(), "{said}");
+        assert!(said.contains(refusal), "{said}");
+    }
+}
+
+/// A file of `tests/certificates`.
+fn test_certificate(name: &str) -> String {
+    format!("../tests/certificates/{name}.pem")
+}
+
+#[tokio::test]
+async fn tls_01_certificates_of_simple_authorities_are_accepted_as_in_go() {
+    let folder = TempDir::new().unwrap();
+    let (cert_file, key_file) = self_signed(folder.path(), &["127.0.0.1".to_owned()], 1).unwrap();
+    let trusted_ca_file = test_certificate("ca");
+    let files = TlsFlags {
+        cert_file,
+        key_file,
+        client_cert_auth: true,
+        trusted_ca_file,
+        ..TlsFlags::default()
+    };
+    for version in ["TLS1.2", "TLS1.3"] {
+        let policy = Policy::new(&[], version, version).unwrap();
+        let acceptor = Acceptor::new(&files, Side::Clients, &policy).unwrap();
+        for (kind, refusal) in [
+            ("version-1", ""),
+            ("may-sign", ""),
+            ("any-usage", ""),
+            ("rsa-1024", ""),
+            ("sha-1", "insecure algorithm"),
+            ("server-only", "incompatible key usage"),
+            ("of-powerless", "not authorized to sign"),
+            ("of-no-authority", "not authorized to sign"),
+        ] {
+            let identity = Identity {
+                cert_file: test_certificate(kind),
+                key_file: test_certificate(kind),
+                trusted_ca_file: files.cert_file.clone(),
+                ..Identity::default()
+            };
+            let connector = Connector::new(identity, &policy).unwrap();
+            let (client, server) = pair().await;
+            let (_client, accepted) =
+                tokio::join!(connector.connect(client, "127.0.0.1"), acceptor.accept(server));
+            let said = accepted.as_ref().map_or_else(go_error_text, |_| String::new());
+            assert_eq!(said.is_empty(), refusal.is_empty(), "{kind}, {version}: {said}");
+            assert!(said.contains(refusal), "{kind}, {version}: {said}");
+            let name = accepted.ok().and_then(|(_, remote)| remote.common_name);
+            assert!(name.is_none_or(|name| *name == *kind));
+        }
+    }
+}

@@ -1,0 +1,329 @@
+//! Verifies certificates.
+//!
+//! First an [authority](Authorities) must have signed the certificate. Then come etcd's further
+//! checks: allowed common names and host names, a list of revoked certificates, and whether a
+//! peer's address matches its certificate.
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
+};
+use tokio::task::spawn_blocking;
+use tokio_rustls::rustls;
+
+use super::aws_lc;
+use super::files::plain;
+use super::reload::read_file;
+use super::x509::{Authorities, Certificate, Purpose, Rejection, RevocationList, public_key};
+
+/// Which of the certificates that an authority has signed are accepted.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Allowed {
+    /// All are allowed if this is empty.
+    pub(super) common_names: Vec<String>,
+    /// All are allowed if this is empty.
+    pub(super) host_names: Vec<String>,
+}
+
+impl Allowed {
+    fn check(&self, certificate: &Certificate<'_>) -> Result<(), Error> {
+        let is_allowed = if !self.common_names.is_empty() {
+            certificate.common_name.as_ref().is_some_and(|name| self.common_names.contains(name))
+        } else if !self.host_names.is_empty() {
+            self.host_names.iter().any(|name| certificate.names().check_host(name).is_ok())
+        } else {
+            true
+        };
+        if is_allowed { Ok(()) } else { refuse("client certificate authentication failed") }
+    }
+}
+
+impl From<Rejection> for Error {
+    /// The variant determines the alert that the other side receives.
+    fn from(rejection: Rejection) -> Error {
+        Error::InvalidCertificate(match rejection {
+            Rejection::UnknownAuthority => CertificateError::UnknownIssuer,
+            Rejection::Expired => CertificateError::Expired,
+            other => CertificateError::Other(OtherError(Arc::new(other))),
+        })
+    }
+}
+
+/// As in Go, every certificate that was sent must be well-formed, even if no chain needs it.
+fn parse_all<'a>(sent: &'a [CertificateDer<'_>]) -> Result<Vec<Certificate<'a>>, Rejection> {
+    sent.iter().map(|der| Certificate::parse(der)).collect()
+}
+
+fn refuse<T>(text: impl AsRef<str>) -> Result<T, Error> {
+    let other = OtherError(Arc::new(io::Error::other(text.as_ref())));
+    Err(CertificateError::Other(other).into())
+}
+
+/// The list of revoked certificates, which is read again before every handshake.
+#[derive(Debug)]
+pub(super) struct Revoked {
+    path: String,
+    /// Held while the file is read.
+    reading: Arc<tokio::sync::Mutex<()>>,
+    parsed: Mutex<Result<Parsed, String>>,
+}
+
+/// The file's last content, and the list in it.
+type Parsed = (Vec<u8>, RevocationList);
+
+impl Revoked {
+    pub(super) fn new(path: &str) -> Revoked {
+        let parsed = Mutex::new(Err(format!("{path} was not read yet")));
+        Revoked { path: path.to_owned(), reading: Arc::default(), parsed }
+    }
+
+    /// Reads the file on a thread that may block. Fails only when the runtime ends: other errors
+    /// are reported by [`Revoked::check`].
+    pub(super) async fn refresh(self: &Arc<Self>) -> io::Result<()> {
+        let reading = self.reading.clone().lock_owned().await;
+        let revoked = self.clone();
+        let read = move || {
+            let _reading = reading;
+            revoked.read();
+        };
+        Ok(spawn_blocking(read).await?)
+    }
+
+    fn read(&self) {
+        let parsed = match read_file(&self.path) {
+            Ok(content) if self.parsed().as_ref().is_ok_and(|(had, _)| *had == content) => return,
+            Ok(content) => revocation_list(&content)
+                .map(|list| (content, list))
+                .map_err(|error| format!("{}: {error}", self.path)),
+            Err(error) => Err(error),
+        };
+        *self.parsed() = parsed;
+    }
+
+    fn parsed(&self) -> MutexGuard<'_, Result<Parsed, String>> {
+        self.parsed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Fails if one of `certificates` is revoked or the list could not be read: without the list, a
+    /// revoked certificate could be accepted.
+    fn check<'a>(
+        &self,
+        certificates: impl Iterator<Item = &'a Certificate<'a>>,
+    ) -> Result<(), Error> {
+        let parsed = self.parsed();
+        let (_, list) = parsed.as_ref().or_else(refuse)?;
+        for certificate in certificates {
+            if let Some(serial) = list.find(certificate) {
+                let digits: String = serial.iter().map(|byte| format!("{byte:02x}")).collect();
+                return refuse(format!("transport: certificate serial {digits} revoked"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Parses a list in PEM or DER.
+fn revocation_list(content: &[u8]) -> Result<RevocationList, String> {
+    let der = CertificateRevocationListDer::from_pem_slice(&plain(content)).map(|der| der.to_vec());
+    let der = der.as_deref().unwrap_or(content);
+    RevocationList::parse(der)
+        .map_err(|error| format!("not a certificate revocation list: {error}"))
+}
+
+/// Verifies the signature of a handshake, which must use one of the `offered` schemes.
+fn verify_handshake(
+    offered: &[SignatureScheme],
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signed: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let key = public_key(certificate).ok_or(CertificateError::BadEncoding)?;
+    let is_valid = offered.contains(&signed.scheme)
+        && aws_lc::verify_signature(&key, signed.scheme, message, signed.signature());
+    is_valid.then(HandshakeSignatureValid::assertion).ok_or(CertificateError::BadSignature.into())
+}
+
+/// The schemes for TLS 1.3, which supports RSA only with PSS.
+fn without_pkcs1(schemes: Vec<SignatureScheme>) -> Vec<SignatureScheme> {
+    let is_pkcs1 = |scheme: &SignatureScheme| {
+        use SignatureScheme::{RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512};
+        [RSA_PKCS1_SHA256, RSA_PKCS1_SHA384, RSA_PKCS1_SHA512].contains(scheme)
+    };
+    schemes.into_iter().filter(|scheme| !is_pkcs1(scheme)).collect()
+}
+
+/// Verifies the certificates of clients, which are required.
+#[derive(Debug)]
+pub(super) struct ClientVerifier {
+    pub(super) authorities: Authorities,
+    /// The names of the authorities.
+    pub(super) names: Vec<DistinguishedName>,
+    pub(super) allowed: Allowed,
+    pub(super) revoked: Option<Arc<Revoked>>,
+    pub(super) algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.names
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let (leaf, intermediates) = (Certificate::parse(end_entity)?, parse_all(intermediates)?);
+        self.authorities.verify(&leaf, &intermediates, Purpose::Client, now)?;
+        self.allowed.check(&leaf)?;
+        if let Some(revoked) = &self.revoked {
+            revoked.check(std::iter::once(&leaf).chain(&intermediates))?;
+        }
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_handshake(&self.supported_verify_schemes(), message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let offered = without_pkcs1(self.supported_verify_schemes());
+        verify_handshake(&offered, message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+/// The authorities from which a server's certificate may come.
+#[derive(Debug)]
+pub(super) enum Chains {
+    /// Every certificate is accepted.
+    Any,
+    Verified(Authorities),
+    /// No certificate is accepted, for this reason.
+    None(String),
+}
+
+/// Verifies the certificates of servers.
+#[derive(Debug)]
+pub(super) struct ServerVerifier {
+    pub(super) chains: Chains,
+    pub(super) allowed: Allowed,
+    pub(super) algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl ServerCertVerifier for ServerVerifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let (leaf, intermediates) = (Certificate::parse(end_entity)?, parse_all(intermediates)?);
+        match &self.chains {
+            Chains::Any => {}
+            Chains::Verified(authorities) => {
+                authorities.verify(&leaf, &intermediates, Purpose::Server, now)?;
+                leaf.names().check_host(&server_name.to_str())?;
+            }
+            Chains::None(reason) => return refuse(reason),
+        }
+        self.allowed.check(&leaf)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_handshake(&self.supported_verify_schemes(), message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let offered = without_pkcs1(self.supported_verify_schemes());
+        verify_handshake(&offered, message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+/// Why a certificate was rejected, with Go's text.
+pub(super) fn go_error_text(error: &CertificateError) -> String {
+    let said = match error {
+        CertificateError::UnknownIssuer => Rejection::UnknownAuthority.to_string(),
+        CertificateError::Expired => Rejection::Expired.to_string(),
+        CertificateError::Other(OtherError(cause)) => cause.to_string(),
+        other => other.to_string(),
+    };
+    format!("tls: failed to verify certificate: {said}")
+}
+
+/// Fails unless `certificate` covers `address`: it names the address itself, a host name to which
+/// the address resolves, or one that resolves to the address. A certificate without names passes.
+pub(super) async fn check_address(
+    certificate: &CertificateDer<'_>,
+    address: IpAddr,
+) -> Result<(), String> {
+    // A listener for both families sees IPv4 as ::ffff:a.b.c.d, which no certificate names.
+    let address = address.to_canonical();
+    let certificate = Certificate::parse(certificate).map_err(|error| error.to_string())?;
+    let names = certificate.names().dns_names();
+    match certificate.names().check_host(&address.to_string()) {
+        Ok(()) | Err(Rejection::NoHost) => return Ok(()),
+        Err(error) if names.is_empty() => return Err(error.to_string()),
+        Err(_) => {}
+    }
+    // This may ask a DNS server, and block for seconds.
+    let reverse = spawn_blocking(move || dns_lookup::lookup_addr(&address)).await;
+    let own_name = reverse.ok().and_then(Result::ok).unwrap_or_default();
+    let own_name = own_name.trim_end_matches('.');
+    for name in &names {
+        let is_own = match name.strip_prefix('*') {
+            Some(suffix) => suffix.starts_with('.') && own_name.ends_with(suffix),
+            None => !name.is_empty() && own_name == *name,
+        };
+        if is_own {
+            return Ok(());
+        }
+    }
+    for name in names.iter().filter(|name| !name.starts_with('*')) {
+        if let Ok(mut found) = tokio::net::lookup_host((*name, 0)).await
+            && found.any(|found| found.ip() == address)
+        {
+            return Ok(());
+        }
+    }
+    Err(format!("tls: \"{address}\" does not match any of DNSNames {names:?}"))
+}

@@ -1,0 +1,116 @@
+//! A member's TLS, from its flags: which certificate serves which URLs.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use coracle_net::tls::{Acceptor, Connector, Policy, SetupError, Side, TlsFlags, self_signed};
+use coracle_net::urls::Url;
+
+use crate::config::Config;
+use crate::console::expiry::Expiries;
+
+/// The TLS configuration of a server, for the URLs that it listens on and dials.
+pub(crate) struct Security {
+    /// For clients, if one of the URLs uses TLS.
+    pub(crate) clients: Option<Arc<Acceptor>>,
+    /// For peers, if one of the URLs uses TLS.
+    pub(crate) peers: Option<Arc<Acceptor>>,
+    pub(crate) to_peers: Connector,
+    pub(crate) expiries: Expiries,
+}
+
+impl Security {
+    /// Reads all files that `config` names. With `--auto-tls`, creates the missing certificates.
+    pub(crate) fn new(config: &Config) -> Result<Security, SetupError> {
+        let tls = &config.tls;
+        let policy = Policy::new(&tls.cipher_suites, &tls.min_version, &tls.max_version)?;
+        if !policy.left_out.is_empty() {
+            let suites = policy.left_out.join(",");
+            tracing::warn!(
+                suites,
+                "ignoring TLS cipher suites that are not implemented: weak ones"
+            );
+        }
+        let client_urls = [
+            config.listen_client_urls.as_slice(),
+            config.listen_client_http_urls.as_slice(),
+            config.listen_metrics_urls.as_slice(),
+            config.listen_console_urls.as_slice(),
+        ];
+        let client_urls = client_urls.concat();
+        let years = tls.self_signed_validity_years;
+        let with_own = |files: &TlsFlags, side: &str, urls: &[Url]| {
+            let folder = config.data_dir.join("fixtures").join(side);
+            with_own_certificate(files, side, &folder, urls, years)
+        };
+        let clients = with_own(&tls.client, "client", &client_urls)?;
+        let peers = with_own(&tls.peer, "peer", &config.listen_peer_urls)?;
+        let serving = [&config.listen_client_urls[..], &config.listen_client_http_urls].concat();
+        check_urls(&serving, &clients, "--cert-file, --key-file", "client")?;
+        check_urls(&config.listen_console_urls, &clients, "--cert-file, --key-file", "console")?;
+        let has_files = !(clients.cert_file.is_empty() && clients.key_file.is_empty());
+        if !has_files && config.listen_metrics_urls.iter().any(|url| url.secure) {
+            let text = "client TLS key/cert (--cert-file, --key-file) must be provided for \
+                        metrics secure url";
+            return Err(SetupError::Flags(text.to_owned()));
+        }
+        check_urls(&config.listen_peer_urls, &peers, "--peer-cert-file, --peer-key-file", "peer")?;
+        let acceptor = |urls: &[Url], files: &TlsFlags, side: Side| {
+            let is_secure = urls.iter().any(|url| url.secure);
+            is_secure.then(|| Acceptor::new(files, side, &policy).map(Arc::new)).transpose()
+        };
+        Ok(Security {
+            clients: acceptor(&client_urls, &clients, Side::Clients)?,
+            peers: acceptor(&config.listen_peer_urls, &peers, Side::Peers)?,
+            to_peers: Connector::to_peers(&peers, &policy)?,
+            expiries: Expiries::new(&clients, &peers),
+        })
+    }
+}
+
+/// `files`, completed by a self-signed certificate if that is wanted and no other is given.
+fn with_own_certificate(
+    files: &TlsFlags,
+    side: &str,
+    folder: &Path,
+    urls: &[Url],
+    years: u64,
+) -> Result<TlsFlags, SetupError> {
+    let mut files = files.clone();
+    if files.auto && !(files.cert_file.is_empty() && files.key_file.is_empty()) {
+        tracing::warn!("ignoring {side} auto TLS since certs given");
+        files.auto = false;
+    }
+    if files.auto {
+        let hosts: Vec<_> = urls.iter().map(|url| url.host().to_owned()).collect();
+        (files.cert_file, files.key_file) = self_signed(folder, &hosts, years)?;
+    }
+    Ok(files)
+}
+
+/// Fails or warns if URLs and files contradict each other, with etcd's texts.
+fn check_urls(urls: &[Url], files: &TlsFlags, flags: &str, side: &str) -> Result<(), SetupError> {
+    let has_files = !(files.cert_file.is_empty() && files.key_file.is_empty());
+    for url in urls {
+        if url.secure && !has_files {
+            return Err(SetupError::Flags(format!(
+                "TLS key/cert ({flags}) must be provided for {side} url {url} with HTTPS scheme"
+            )));
+        }
+        if !url.secure && has_files {
+            tracing::warn!(
+                %url,
+                "scheme is http or unix while key and cert files are present; ignoring key and \
+                 cert files"
+            );
+        }
+        if !url.secure && files.client_cert_auth {
+            tracing::warn!(
+                %url,
+                "scheme is http or unix while --client-cert-auth is enabled; ignoring client cert \
+                 auth for this URL"
+            );
+        }
+    }
+    Ok(())
+}

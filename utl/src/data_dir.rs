@@ -1,0 +1,195 @@
+//! The files of etcd and of Coracle in one data directory, of which only one set is current.
+//!
+//! While the data is Coracle's, two text files stand where etcd has its database and its log.
+//! Without them, etcd would delete the log folder and serve an empty store, and start scripts would
+//! take the member for empty. With them, etcd fails before it writes anything.
+
+use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, chown};
+use std::path::{Path, PathBuf};
+
+/// Every release recognises a placeholder by this first line.
+const PLACEHOLDER: &str = "This file is a placeholder of Coracle and contains no data.\n";
+const EXPLANATION: &str = "It keeps etcd from starting on this directory. Do not remove it.\n\
+    To make a backup: etcdctl snapshot save FILE\n\
+    To go back to etcd: coracle utl to-etcd --data-dir DIRECTORY\n";
+
+/// Whether the file at `path` is a placeholder or a copy of one.
+pub(super) fn is_placeholder(path: &Path) -> bool {
+    let mut beginning = [0; PLACEHOLDER.len()];
+    let read = File::open(path).and_then(|file| file.read_exact_at(&mut beginning, 0));
+    read.is_ok() && beginning == PLACEHOLDER.as_bytes()
+}
+
+/// The folders of one member. The caller must hold their locks while it changes them.
+pub struct DataDir {
+    pub(super) root: PathBuf,
+    pub(super) snap: PathBuf,
+    pub(super) wal: PathBuf,
+}
+
+impl DataDir {
+    pub fn new(root: &Path, wal_dir: Option<&Path>) -> DataDir {
+        DataDir {
+            root: root.to_owned(),
+            snap: root.join("member/snap"),
+            wal: wal_dir.map_or_else(|| root.join("member/wal"), Path::to_owned),
+        }
+    }
+
+    /// Where etcd expects its database.
+    pub(super) fn database(&self) -> PathBuf {
+        self.snap.join("db")
+    }
+
+    /// etcd's database while `to-etcd` moves Coracle's files aside.
+    pub(super) fn converted_database(&self) -> PathBuf {
+        self.snap.join("to-etcd.db")
+    }
+
+    /// etcd sees a log because of the ending, and cannot open it because of the name.
+    pub(super) fn log_placeholder(&self) -> PathBuf {
+        self.wal.join("coracle.wal")
+    }
+
+    pub(super) fn has_etcds_database(&self) -> bool {
+        self.database().is_file() && !is_placeholder(&self.database())
+    }
+
+    /// A complete database of Coracle has an empty file `*.complete` beside it.
+    pub(super) fn has_own_database(&self) -> io::Result<bool> {
+        Ok(!files(&self.snap, |name| name.ends_with(".complete"))?.is_empty())
+    }
+
+    /// Coracle's database, with its marks, and its log.
+    pub(super) fn own_files(&self) -> io::Result<Vec<PathBuf>> {
+        let is_state = |name: &str| {
+            ["db-", "values-", "closed-"].iter().any(|prefix| name.starts_with(prefix))
+        };
+        let log = files(&self.wal, |name| name.starts_with("wal-"))?;
+        Ok([files(&self.snap, is_state)?, log].concat())
+    }
+
+    /// etcd's Raft snapshots and its log.
+    pub(super) fn etcds_raft_files(&self) -> io::Result<Vec<PathBuf>> {
+        let is_snapshot = |name: &str| name.ends_with(".snap") || name.ends_with(".snap.db");
+        let mut log = files(&self.wal, |name| name.ends_with(".wal"))?;
+        log.retain(|path| *path != self.log_placeholder());
+        Ok([files(&self.snap, is_snapshot)?, log].concat())
+    }
+
+    /// Makes etcd refuse this directory, and moves etcd's files aside if there are any.
+    pub fn claim(&self) -> io::Result<()> {
+        // From here on, etcd no longer deletes the log folder.
+        write_placeholder(&self.log_placeholder())?;
+        // The log goes first, because etcd would rebuild a missing database from it.
+        let mut former = self.etcds_raft_files()?;
+        former.extend(self.has_etcds_database().then(|| self.database()));
+        self.set_aside(&former, "former-etcd")?;
+        write_placeholder(&self.database())
+    }
+
+    /// Moves `paths` into a new folder `member/<label>-<number>`, under names that no program and
+    /// no pattern for current files matches.
+    pub(super) fn set_aside(&self, paths: &[PathBuf], label: &str) -> io::Result<()> {
+        if paths.is_empty() {
+            return Ok(());
+        }
+        let member = self.root.join("member");
+        let is_free = |name: &String| {
+            [&member, &self.snap, &self.wal].iter().all(|it| !it.join(name).exists())
+        };
+        let name = (1..u32::MAX).map(|number| format!("{label}-{number}")).find(is_free);
+        let name = name.ok_or(io::ErrorKind::AlreadyExists)?;
+        for path in paths {
+            match move_into(path, &member.join(&name)) {
+                Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
+                    move_into(path, &path.with_file_name(&name))?;
+                }
+                moved => moved?,
+            }
+        }
+        tracing::info!(path = %member.join(name).display(), "moved outdated files aside");
+        Ok(())
+    }
+}
+
+/// The sorted files in `folder` with a matching name; none if the folder is missing.
+fn files(folder: &Path, matches: impl Fn(&str) -> bool) -> io::Result<Vec<PathBuf>> {
+    let entries = match fs::read_dir(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut paths = Vec::new();
+    for entry in entries {
+        let entry = entry?;
+        if entry.file_name().to_str().is_some_and(&matches) && entry.path().is_file() {
+            paths.push(entry.path());
+        }
+    }
+    paths.sort();
+    Ok(paths)
+}
+
+fn move_into(path: &Path, folder: &Path) -> io::Result<()> {
+    if !folder.is_dir() {
+        DirBuilder::new().mode(0o700).create(folder)?;
+        inherit_owner(folder)?;
+        sync_parent(folder)?;
+    }
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    rename(path, &folder.join(format!("former.{name}.old")))?;
+    sync_parent(path)
+}
+
+fn write_placeholder(path: &Path) -> io::Result<()> {
+    match is_placeholder(path) {
+        true => Ok(()),
+        false => write_file(path, |file| write!(file, "{PLACEHOLDER}{EXPLANATION}")),
+    }
+}
+
+/// Creates the file at `path` durably, and either completely or not at all.
+pub(super) fn write_file(
+    path: &Path,
+    fill: impl FnOnce(&mut File) -> io::Result<()>,
+) -> io::Result<()> {
+    write_and_rename(path, fill)
+        .map_err(|error| io::Error::new(error.kind(), format!("write {}: {error}", path.display())))
+}
+
+fn write_and_rename(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
+    let partial = path.with_file_name("partial.tmp");
+    let mut options = OpenOptions::new();
+    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
+    if let Err(error) = fill(&mut file).and_then(|()| file.sync_all()) {
+        // The member may need the space. If this fails, the next attempt overwrites the file.
+        _ = fs::remove_file(&partial);
+        return Err(error);
+    }
+    inherit_owner(&partial)?;
+    rename(&partial, path)
+}
+
+/// Renames a file durably.
+pub(super) fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    fs::rename(from, to)?;
+    sync_parent(to)
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().unwrap_or(Path::new("."))
+}
+
+fn sync_parent(path: &Path) -> io::Result<()> {
+    File::open(parent(path))?.sync_all()
+}
+
+/// Gives `path` to the owner of its folder: operators run tools as root, and servers as a user.
+fn inherit_owner(path: &Path) -> io::Result<()> {
+    let folder = fs::metadata(parent(path))?;
+    // Only root may do this, and other users do not need it.
+    _ = chown(path, Some(folder.uid()), Some(folder.gid()));
+    Ok(())
+}

@@ -1,0 +1,84 @@
+//! Commands for files that `etcdctl` had until 3.6 moved them to `etcdutl`: `snapshot status`,
+//! `snapshot restore` and `defrag --data-dir`. Scripts still use them.
+
+use coracle_ctl::{FlagOutline, outline};
+
+/// If etcdctl's `arguments` are for one of these commands, returns the arguments for etcdutl: the
+/// same ones without etcdctl's global flags, which are about servers.
+pub fn from_etcdctl_arguments(arguments: &[String]) -> Option<Vec<String>> {
+    let global: Vec<_> = outline().flags.into_iter().filter(|flag| flag.is_global).collect();
+    let mut words = Vec::new();
+    // Flags before the last word of the command, each with its value.
+    let mut early = Vec::new();
+    let mut path = Vec::new();
+    let mut rest = arguments.iter();
+    while let Some(word) = rest.next() {
+        let Some(flag) = global.iter().find(|flag| is_given(flag, word)) else {
+            if path.len() < 2 && word.starts_with("--") && !word.contains('=') {
+                early.push(word.clone());
+                early.extend(rest.next().cloned());
+                continue;
+            }
+            words.push(word.clone());
+            path.extend((!word.starts_with('-')).then_some(word.as_str()));
+            continue;
+        };
+        let is_alone = [format!("--{}", flag.name), short(flag)].contains(word);
+        let value = if flag.takes_value && is_alone { rest.next() } else { None };
+        if flag.name == "write-out" {
+            words.push(word.clone());
+            words.extend(value.cloned());
+        }
+    }
+    words.extend(early);
+    let is_of_a_directory = || words.iter().any(|word| word.starts_with("--data-dir"));
+    match path[..] {
+        ["snapshot", "status" | "restore", ..] => Some(words),
+        ["defrag", ..] if is_of_a_directory() => Some(words),
+        _ => None,
+    }
+}
+
+fn is_given(flag: &FlagOutline, word: &str) -> bool {
+    match word.strip_prefix("--") {
+        Some(long) => long.split('=').next() == Some(flag.name),
+        None => flag.short.is_some() && word.starts_with(&short(flag)),
+    }
+}
+
+fn short(flag: &FlagOutline) -> String {
+    flag.short.map(|letter| format!("-{letter}")).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn asked(line: &str) -> Option<String> {
+        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        from_etcdctl_arguments(&words).map(|words| words.join(" "))
+    }
+
+    #[test]
+    fn ctl_01_commands_for_files_belong_to_etcdutl() {
+        for (line, instead) in [
+            ("snapshot status x.db", Some("snapshot status x.db")),
+            (
+                "--endpoints=a:1 --dial-timeout 7s snapshot status x.db -w json",
+                Some("snapshot status x.db -w json"),
+            ),
+            (
+                "--write-out=table snapshot restore --data-dir=d x.db --name n",
+                Some("--write-out=table snapshot restore --data-dir=d x.db --name n"),
+            ),
+            ("--data-dir d snapshot restore x.db", Some("snapshot restore x.db --data-dir d")),
+            ("-wjson --debug defrag --data-dir d", Some("-wjson defrag --data-dir d")),
+            ("defrag --cluster", None),
+            ("snapshot save x.db", None),
+            ("put snapshot status", None),
+            ("--user snapshot get status", None),
+        ] {
+            assert_eq!(asked(line).as_deref(), instead, "{line}");
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! `snapshot status`: shows the content of an etcd database file, and checks it.
+
+use std::collections::HashSet;
+
+use coracle_core::api::mvccpb::KeyValue;
+use coracle_core::humanize::humanize_bytes;
+use coracle_core::mvcc::Revision;
+use coracle_ctl::args::Parsed;
+use prost::Message;
+use serde::Serialize;
+
+use super::{Failure, Report, check_format, only_argument, show, snapshot_file};
+
+/// The result with etcd's names.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Status {
+    /// CRC-32C over the buckets' names, keys and values.
+    hash: u32,
+    revision: i64,
+    /// The number of keys that exist at the last revision.
+    total_key: usize,
+    total_size: u64,
+    /// The storage version, which files contain since etcd 3.6. For other files it is empty, and
+    /// the formats `simple` and `table` have no such column.
+    version: String,
+}
+
+pub(super) fn status(parsed: &Parsed) -> Result<String, Failure> {
+    let path = only_argument(parsed, "snapshot status requires exactly one argument")?;
+    // As in etcdutl, the file is checked first.
+    snapshot_file::open_file(&path)?;
+    check_format(parsed)?;
+    let database = snapshot_file::open(&path)?;
+    let mut status = Status { total_size: database.size(), ..Status::default() };
+    let mut hash = 0;
+    let mut keys = HashSet::new();
+    snapshot_file::for_each(&database, |bucket, entry| {
+        let Some((key, value)) = entry else {
+            hash = crc32c::crc32c_append(hash, bucket.as_bytes());
+            return Ok(());
+        };
+        hash = crc32c::crc32c_append(crc32c::crc32c_append(hash, &key), &value);
+        match bucket {
+            "key" => status.revision = apply_change(&mut keys, &key, &value)?,
+            "meta" if &key[..] == b"storageVersion" => {
+                status.version = String::from_utf8_lossy(&value).into_owned();
+            }
+            _ => {}
+        }
+        Ok(())
+    })?;
+    status.hash = hash;
+    status.total_key = keys.len();
+    show(parsed, report(&status))
+}
+
+/// Adds the key of a stored change to `keys`, or removes it; returns the revision of the change.
+fn apply_change(keys: &mut HashSet<Vec<u8>>, key: &[u8], value: &[u8]) -> Result<i64, Failure> {
+    let change = Revision::from_stored_key(key);
+    let change = change.ok_or_else(|| Failure::error(format!("{key:02x?} is no revision")))?;
+    let kv = KeyValue::decode(value).map_err(|error| {
+        Failure::error(format!("cannot unmarshal value of revision {}: {error}", change.main))
+    })?;
+    if change.is_tombstone() {
+        keys.remove(&kv.key[..]);
+    } else {
+        keys.insert(kv.key.to_vec());
+    }
+    Ok(change.main)
+}
+
+fn report(status: &Status) -> Report<'_, Status> {
+    let mut columns = vec![
+        ("HASH", format!("{:x}", status.hash)),
+        ("REVISION", status.revision.to_string()),
+        ("TOTAL KEYS", status.total_key.to_string()),
+        ("TOTAL SIZE", humanize_bytes(status.total_size)),
+    ];
+    let fields = vec![
+        ("Hash", status.hash.to_string()),
+        ("Revision", status.revision.to_string()),
+        ("Keys", status.total_key.to_string()),
+        ("Size", status.total_size.to_string()),
+        ("Version", status.version.clone()),
+    ];
+    if !status.version.is_empty() {
+        columns.push(("VERSION", status.version.clone()));
+    }
+    Report { columns, fields, json: status }
+}
