@@ -95,7 +95,7 @@ impl<P: Platform> Node<P> {
         let peer = self.meters.peer(from);
         if first && !chunk.again {
             tracing::info!(
-                local_member_id = format!("{:x}", self.member_id),
+                local_member_id = format!("{:x}", self.identity.member_id),
                 remote_snapshot_sender_id = format!("{from:x}"),
                 incoming_snapshot_index = index_of(&chunk),
                 "receiving database snapshot"
@@ -144,7 +144,7 @@ impl<P: Platform> Node<P> {
         if chunk.done {
             let restorer = restorer.ok_or("a snapshot of nothing")?;
             tracing::info!(
-                local_member_id = format!("{:x}", self.member_id),
+                local_member_id = format!("{:x}", self.identity.member_id),
                 remote_snapshot_sender_id = format!("{from:x}"),
                 incoming_snapshot_index = index_of(&chunk),
                 incoming_snapshot_size_bytes = chunk.offset,
@@ -158,7 +158,7 @@ impl<P: Platform> Node<P> {
             return Ok(vote);
         }
         let next = chunk.offset + chunk.data.len() as u64;
-        let backend = self.backend.clone();
+        let backend = self.state.backend.clone();
         let written = on_worker(&self.shared.worker, move || {
             let new = || backend.restorer().map(Box::new);
             let mut restorer = restorer.map_or_else(new, Ok)?;
@@ -175,7 +175,7 @@ impl<P: Platform> Node<P> {
 
     /// Decides what to do with `chunk`. A first chunk begins a transfer and ends any other.
     fn next_step(&self, key: Key, chunk: &pb::SnapshotChunk) -> Result<Step, String> {
-        let (now, operations) = (self.meters.now(), self.backend.operations());
+        let (now, operations) = (self.meters.now(), self.state.backend.operations());
         let mut place = self.incoming.lock();
         let known = place.as_mut().filter(|transfer| transfer.key == key);
         let Some(transfer) = known.filter(|_| chunk.offset > 0 || chunk.again) else {

@@ -20,7 +20,7 @@ use crate::trace::Change;
 impl<P: Platform> Node<P> {
     /// The caller's rights on keys; `None` if it may do everything.
     pub async fn rights(&self, by: &Caller) -> Result<Option<Arc<Rights>>, Error> {
-        let rights = self.auth.current_rights(&self.identify(by).await?)?;
+        let rights = self.state.auth.current_rights(&self.identify(by).await?)?;
         Ok(rights.filter(|rights| !rights.is_admin()))
     }
 
@@ -30,7 +30,7 @@ impl<P: Platform> Node<P> {
     }
 
     fn readable_by(&self, who: &Identity, within: Interval) -> Result<Vec<Interval>, Error> {
-        Ok(match self.auth.current_rights(who)? {
+        Ok(match self.state.auth.current_rights(who)? {
             Some(rights) if !rights.is_admin() => rights.readable(&within),
             _ => vec![within],
         })
@@ -44,8 +44,8 @@ impl<P: Platform> Node<P> {
         before: i64,
         limit: usize,
     ) -> Result<Vec<Revision>, Error> {
-        self.auth.check_read(&self.identify(by).await?, &KeyRange::Key(key))?;
-        Ok(self.store.changes_of_key(key, before, limit))
+        self.state.auth.check_read(&self.identify(by).await?, &KeyRange::Key(key))?;
+        Ok(self.state.store.changes_of_key(key, before, limit))
     }
 
     /// The latest `limit` events after the revision `after` of the keys in `within` that the caller
@@ -59,19 +59,19 @@ impl<P: Platform> Node<P> {
     ) -> Result<LatestEvents, Error> {
         let who = self.identify(by).await?;
         let ranges = self.readable_by(&who, within)?;
-        let events = self.store.latest_events(&ranges, after, limit).map_err(unreadable)?;
-        self.auth.check_unchanged(&who).map(|()| events)
+        let events = self.state.store.latest_events(&ranges, after, limit).map_err(unreadable)?;
+        self.state.auth.check_unchanged(&who).map(|()| events)
     }
 
     /// The largest and the busiest prefixes among the keys that the caller may read.
     pub async fn usage(&self, by: &Caller, is_exact: bool) -> Result<Usage, Error> {
         let who = self.identify(by).await?;
         let ranges = self.readable_by(&who, (Bytes::new(), None))?;
-        let mut scan = UsageScan::new(&self.store, ranges, is_exact);
-        while !scan.step(&self.store).map_err(unreadable)? {
+        let mut scan = UsageScan::new(&self.state.store, ranges, is_exact);
+        while !scan.step(&self.state.store).map_err(unreadable)? {
             yield_now().await;
         }
-        self.auth.check_unchanged(&who).map(|()| scan.finish())
+        self.state.auth.check_unchanged(&who).map(|()| scan.finish())
     }
 
     /// The index, term and content of the last `count` entries of the log, the oldest first.

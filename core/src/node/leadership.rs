@@ -17,6 +17,9 @@ pub(crate) struct Leadership {
     term: AtomicU64,
     changes_seen: AtomicU64,
     waiters: Mutex<Waiters>,
+    /// When a quorum last answered the leader, according to the leader's messages, in milliseconds
+    /// of the host's monotonic time.
+    pub(super) heard_millis: AtomicU64,
 }
 
 impl Leadership {

@@ -11,7 +11,7 @@ impl<P: Platform> Node<P> {
     /// Reads keys of this member's store. Also returns the revision of the last compaction, or 0 if
     /// there was none.
     pub fn look_at_keys(&self, request: &RangeRequest) -> Result<(RangeResponse, i64), Error> {
-        let view = self.store.view();
+        let view = self.state.store.view();
         let found = view.range(request);
         // A damaged store stops the member when a client reads it, not here.
         let found = found.map_err(|fatal| Error::Other(Code::Internal, fatal.to_string()))??;
@@ -20,6 +20,6 @@ impl<P: Platform> Node<P> {
 
     /// Returns all leases. Only the leader knows how much time they have left.
     pub fn look_at_leases(&self) -> Vec<LeaseView> {
-        self.lessor.look(self.platform.monotonic())
+        self.state.lessor.look(self.platform.monotonic())
     }
 }

@@ -157,7 +157,7 @@ impl<P: Platform> Node<P> {
         }
         let mut voters = status.voters.clone();
         let changes_voters = match change {
-            _ if self.forgetting.load(Ordering::Acquire) => false,
+            _ if self.lost_cluster.has_members.load(Ordering::Acquire) => false,
             MemberChange::Voter(id) => voters.insert(id),
             MemberChange::Remove(id) => voters.remove(&id),
             MemberChange::Learner => false,
@@ -165,7 +165,7 @@ impl<P: Platform> Node<P> {
         if !changes_voters || voters.is_empty() {
             return Some(false);
         }
-        if !voters.contains(&self.member_id) {
+        if !voters.contains(&self.identity.member_id) {
             // The next leader removes this member.
             self.hand_over().await;
             return None;
@@ -187,7 +187,7 @@ impl<P: Platform> Node<P> {
                 return;
             }
         }
-        if self.members.is_removed(self.member_id) {
+        if self.state.members.is_removed(self.identity.member_id) {
             return self.refuse_writes();
         }
         let status = self.consensus.status();
@@ -217,13 +217,13 @@ impl<P: Platform> Node<P> {
     /// The voters and all members that Raft should have.
     fn listed_membership(&self, status: &RaftStatus) -> (BTreeSet<u64>, BTreeSet<u64>) {
         let in_raft = &status.voters | &status.learners;
-        let mut listed = self.members.list();
+        let mut listed = self.state.members.list();
         // A member that has joined knows first members that the log has not recorded yet.
-        listed.extend(in_raft.iter().filter_map(|id| self.members.get(*id)));
+        listed.extend(in_raft.iter().filter_map(|id| self.state.members.get(*id)));
         let voters = listed.iter().filter(|member| !member.is_learner);
         let voters: BTreeSet<u64> = voters.map(|member| member.id).collect();
         // After `--force-new-cluster`, the table still has the lost members.
-        if self.forgetting.load(Ordering::Acquire) || voters.is_empty() {
+        if self.lost_cluster.has_members.load(Ordering::Acquire) || voters.is_empty() {
             return (status.voters.clone(), in_raft);
         }
         let members = listed.iter().map(|member| member.id).chain(voters.clone()).collect();

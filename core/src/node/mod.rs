@@ -55,15 +55,13 @@ use self::stop::StopSignal;
 use self::task::leader_link::LeaderLink;
 use crate::api::etcdserverpb::{AlarmType, Member, ResponseHeader};
 use crate::apply::Applier;
-use crate::auth::AuthStore;
 use crate::backend::{Backend, DefragmentError};
-use crate::cluster::{Alarms, ClusterVersion, MemberIdentity, Members};
+use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
-use crate::lease::Lessor;
 use crate::limits::CATCHUP_LOG_BYTES;
 use crate::meters::{Histogram, Meters};
 use crate::mvcc::{Loaded, Store};
-use crate::platform::{Platform, Transport};
+use crate::platform::Platform;
 use crate::quota::Quota;
 use crate::raft::log::{LogHost, LogMetrics, LogOptions, LogOwner, check_database};
 use crate::raft::snapshot::load_applied;
@@ -73,48 +71,44 @@ use crate::raft::{
     StateMachineShared, force_single_voter,
 };
 use crate::trace::{Event, Trace};
-use crate::watch::{Hub, WatchOptions};
+use crate::watch::WatchOptions;
 
 /// A running member.
 pub struct Node<P: Platform> {
     platform: Arc<P>,
     config: NodeConfig,
-    member_id: u64,
-    cluster_id: u64,
-    store: Arc<Store>,
-    lessor: Arc<Lessor>,
-    members: Arc<Members>,
-    alarms: Arc<Alarms>,
-    quota: Arc<Quota>,
-    auth: Arc<AuthStore>,
-    version: Arc<ClusterVersion>,
-    backend: Arc<Backend>,
-    hub: Arc<Hub>,
-    transport: Arc<dyn Transport>,
+    identity: MemberIdentity,
+    state: Arc<Applier>,
+
+    // Raft.
     consensus: Consensus<P::Runtime>,
     log: LogStore<P::Runtime>,
     shared: Arc<StateMachineShared>,
     leadership: Leadership,
-    /// When a quorum last answered the leader, according to the leader's messages, in milliseconds
-    /// of the host's monotonic time.
-    leader_heard_millis: AtomicU64,
+    lost_cluster: LostCluster,
+
+    // Work in progress.
     read_index: ReadIndexQueue,
     incoming: IncomingSnapshot,
     member_changes: MemberChanges,
     leader_link: LeaderLink,
+    response_budget: Arc<ResponseBudget>,
     stop: Arc<StopSignal>,
+
+    // Measurements.
     trace: Trace,
     counters: Counters,
     meters: Arc<Meters>,
     /// When the node was started, by [`Platform::monotonic`].
     started: Duration,
-    command_ids: AtomicU64,
-    /// Whether this member still has to remove the other members of a lost cluster
-    /// (`--force-new-cluster`).
-    forgetting: AtomicBool,
-    /// Initial members of a lost cluster that its log had not recorded yet.
-    lost_seeds: Vec<Member>,
-    response_budget: Arc<ResponseBudget>,
+}
+
+/// What remains of the former cluster after `--force-new-cluster`.
+struct LostCluster {
+    /// Whether this member still has to remove the other members.
+    has_members: AtomicBool,
+    /// The initial members that its log had not recorded yet.
+    seeds: Vec<Member>,
 }
 
 #[derive(Default)]
@@ -123,6 +117,7 @@ struct Counters {
     finished_compaction: AtomicI64,
     proposals_pending: AtomicU64,
     proposals_failed: AtomicU64,
+    command_ids: AtomicU64,
 }
 
 impl<P: Platform> Node<P> {
@@ -169,31 +164,18 @@ impl<P: Platform> Node<P> {
             consensus.initialize(start.form.clone()).await.map_err(StartError::Config)?;
         }
         let node = Arc::new(Node {
-            member_id: start.identity.member_id,
-            cluster_id: start.identity.cluster_id,
-            store: applier.store.clone(),
-            lessor: applier.lessor.clone(),
-            alarms: applier.alarms.clone(),
-            quota: applier.quota.clone(),
-            auth: applier.auth.clone(),
-            version: applier.version.clone(),
-            hub: applier.hub.clone(),
-            transport: platform.transport(),
-            command_ids: AtomicU64::new(platform.random()),
+            identity: start.identity,
+            state: applier,
             started: platform.monotonic(),
-            forgetting: AtomicBool::new(forced),
-            lost_seeds,
+            lost_cluster: LostCluster { has_members: AtomicBool::new(forced), seeds: lost_seeds },
             response_budget: Arc::new(ResponseBudget::new(config.limits.response_budget_bytes)),
-            counters: Counters::default(),
+            counters: Counters { command_ids: platform.random().into(), ..Counters::default() },
             meters,
             leadership: Leadership::default(),
-            leader_heard_millis: AtomicU64::new(0),
             incoming: IncomingSnapshot::default(),
             trace: platform.trace(),
             platform,
             config,
-            members,
-            backend,
             consensus,
             log,
             shared,
@@ -209,11 +191,11 @@ impl<P: Platform> Node<P> {
     /// Starts the node's own tasks. A single voter elects itself at once.
     async fn begin(self: &Arc<Self>) {
         self.trace.emit(|| Event::Started {
-            member: self.member_id,
+            member: self.identity.member_id,
             applied: self.shared.applied.get(),
-            revision: self.store.current_revision(),
+            revision: self.state.store.current_revision(),
         });
-        if self.consensus.status().voters.iter().eq([&self.member_id]) {
+        if self.consensus.status().voters.iter().eq([&self.identity.member_id]) {
             self.consensus.elect().await;
         }
         self.spawn_tasks();
@@ -222,19 +204,19 @@ impl<P: Platform> Node<P> {
     /// A reply's header, with the term of this moment.
     fn header(&self, revision: i64) -> ResponseHeader {
         ResponseHeader {
-            cluster_id: self.cluster_id,
-            member_id: self.member_id,
+            cluster_id: self.identity.cluster_id,
+            member_id: self.identity.member_id,
             revision,
             raft_term: self.leadership.term(),
         }
     }
 
     pub fn member_id(&self) -> u64 {
-        self.member_id
+        self.identity.member_id
     }
 
     pub fn cluster_id(&self) -> u64 {
-        self.cluster_id
+        self.identity.cluster_id
     }
 
     pub fn platform(&self) -> &P {
@@ -247,28 +229,28 @@ impl<P: Platform> Node<P> {
         let status = self.consensus.status();
         let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let log = self.log.metrics();
-        let watches = self.hub.stats();
-        let operations = self.store.operations();
+        let watches = self.state.hub.stats();
+        let operations = self.state.store.operations();
         NodeInfo {
-            member_id: self.member_id,
-            cluster_id: self.cluster_id,
+            member_id: self.identity.member_id,
+            cluster_id: self.identity.cluster_id,
             leader: self.live_leader().unwrap_or(0),
             term: role.term,
             committed: status.committed,
             applied: self.shared.applied.get(),
             is_leader: role.is_leader,
             is_learner: self.is_learner(),
-            alarms: self.alarms.list(AlarmType::None),
-            db_size: self.backend.size(),
-            db_size_in_use: self.backend.size_in_use(),
-            db_disk_bytes: self.backend.disk_bytes(),
-            disk_free_bytes: self.backend.disk_free_bytes(),
-            db_quota: self.quota.bytes(),
-            revision: self.store.current_revision(),
-            auth_revision: self.auth.revision(),
-            compact_revision: self.store.compact_revision(),
-            keys: self.store.key_count(),
-            leases: self.lessor.count() as u64,
+            alarms: self.state.alarms.list(AlarmType::None),
+            db_size: self.state.backend.size(),
+            db_size_in_use: self.state.backend.size_in_use(),
+            db_disk_bytes: self.state.backend.disk_bytes(),
+            disk_free_bytes: self.state.backend.disk_free_bytes(),
+            db_quota: self.state.quota.bytes(),
+            revision: self.state.store.current_revision(),
+            auth_revision: self.state.auth.revision(),
+            compact_revision: self.state.store.compact_revision(),
+            keys: self.state.store.key_count(),
+            leases: self.state.lessor.count() as u64,
             watchers: watches.watchers as u64,
             watch_streams: watches.streams as u64,
             leader_changes_seen: self.leadership.changes_seen(),
@@ -277,13 +259,13 @@ impl<P: Platform> Node<P> {
             puts: operations.puts,
             ranges: operations.ranges,
             deletes: operations.deletes,
-            txns: self.store.txns(),
+            txns: self.state.store.txns(),
             slow_applies: self.shared.slow.count(),
             slow_watchers: watches.slow_watchers as u64,
             watch_events: watches.events,
             put_bytes: operations.put_bytes,
-            compacted_keys: self.store.compacted_keys(),
-            open_reads: self.backend.open_reads(),
+            compacted_keys: self.state.store.compacted_keys(),
+            open_reads: self.state.backend.open_reads(),
             wal_fsync: doubling(log.fsync_buckets, log.fsyncs, log.fsync_time),
             wal_write: doubling(log.write_buckets, log.writes, log.write_time),
             wal_bytes_written: log.written_bytes,
@@ -297,13 +279,13 @@ impl<P: Platform> Node<P> {
 
     /// Every member of the cluster but this one.
     pub fn others(&self) -> Vec<u64> {
-        let members = self.members.list().into_iter().map(|member| member.id);
-        members.filter(|id| *id != self.member_id).collect()
+        let members = self.state.members.list().into_iter().map(|member| member.id);
+        members.filter(|id| *id != self.identity.member_id).collect()
     }
 
     /// The members that were removed from the cluster.
     pub fn removed(&self) -> Vec<u64> {
-        self.members.removed()
+        self.state.members.removed()
     }
 
     /// This node's position in Raft and in the store; cheap enough to ask for after every step.
@@ -317,7 +299,7 @@ impl<P: Platform> Node<P> {
             last_log_index: progress.last_log_index,
             committed: progress.committed,
             applied: self.shared.applied.get(),
-            revision: self.store.current_revision(),
+            revision: self.state.store.current_revision(),
         }
     }
 
@@ -333,7 +315,7 @@ impl<P: Platform> Node<P> {
     }
 
     pub fn is_learner(&self) -> bool {
-        self.members.get(self.member_id).is_some_and(|member| member.is_learner)
+        self.state.members.get(self.identity.member_id).is_some_and(|member| member.is_learner)
     }
 
     /// Returns once the leader is lost; see [`LeaderLoss`].
@@ -356,7 +338,7 @@ impl<P: Platform> Node<P> {
         let silence = if role.is_leader {
             self.consensus.quorum_silence()
         } else {
-            let heard = Duration::from_millis(self.leader_heard_millis.load(Ordering::Relaxed));
+            let heard = Duration::from_millis(self.leadership.heard_millis.load(Ordering::Relaxed));
             self.platform.monotonic().saturating_sub(heard)
         };
         role.leader.filter(|_| silence < self.config.election_timeout * 2)
@@ -374,12 +356,12 @@ impl<P: Platform> Node<P> {
     pub async fn shutdown(&self) {
         self.hand_over().await;
         self.stop.stop(StopReason::Shutdown);
-        self.hub.close();
+        self.state.hub.close();
         self.consensus.shutdown().await;
         if let Err(error) = self.log.flush().await {
             tracing::error!(%error, "the log could not be flushed");
         }
-        let backend = self.backend.clone();
+        let backend = self.state.backend.clone();
         let closed = crate::platform::on_worker(&self.shared.worker, move || backend.close()).await;
         if let Err(fatal) = closed {
             tracing::error!(%fatal, "the state could not be made durable; the WAL holds it");
@@ -387,7 +369,7 @@ impl<P: Platform> Node<P> {
     }
 
     fn next_command_id(&self) -> u64 {
-        self.command_ids.fetch_add(1, Ordering::Relaxed)
+        self.counters.command_ids.fetch_add(1, Ordering::Relaxed)
     }
 
     fn committed_index(&self) -> u64 {

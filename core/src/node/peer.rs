@@ -22,7 +22,9 @@ impl<P: Platform> Node<P> {
     /// Answers a request of member `from` (0 for a process that has not joined yet).
     pub async fn handle_peer(&self, from: u64, request: pb::PeerRequest) -> pb::PeerResponse {
         let response = match request.request {
-            _ if self.members.is_removed(from) && !self.may_still_lead(from, &request.request) => {
+            _ if self.state.members.is_removed(from)
+                && !self.may_still_lead(from, &request.request) =>
+            {
                 error(Code::FailedPrecondition, REMOVED_TEXT)
             }
             Some(message) => {
@@ -52,7 +54,9 @@ impl<P: Platform> Node<P> {
                 let answer = self.append_entries(from, message).await;
                 if answer.as_ref().is_ok_and(|answer| answer.kind() != Kind::HigherVote) {
                     let now = self.platform.monotonic().as_millis() as u64;
-                    self.leader_heard_millis.store(now.saturating_sub(silence), Ordering::Relaxed);
+                    self.leadership
+                        .heard_millis
+                        .store(now.saturating_sub(silence), Ordering::Relaxed);
                 }
                 answer.map_or_else(raft, |mut answer| {
                     answer.cannot_call_leader = self.leader_link.cannot_call(from);
@@ -94,13 +98,13 @@ impl<P: Platform> Node<P> {
                 Response::LeaseTimeToLive,
             ),
             Request::Members(_) => Response::Members(pb::MembersResponse {
-                cluster_id: self.cluster_id,
-                members: self.members.list(),
-                removed: self.members.removed(),
+                cluster_id: self.identity.cluster_id,
+                members: self.state.members.list(),
+                removed: self.state.members.removed(),
                 server_version: ETCD_VERSION.to_owned(),
-                cluster_version: self.version.get().map(Version::full).unwrap_or_default(),
+                cluster_version: self.state.version.get().map(Version::full).unwrap_or_default(),
                 up_millis: self.time_up_here().as_millis() as u64,
-                newest_protocol: self.members.protocol.newest(),
+                newest_protocol: self.state.members.protocol.newest(),
             }),
             // Answers even while the alarm CORRUPT is raised: the hash is needed to find the
             // corrupt member.
@@ -146,23 +150,23 @@ impl<P: Platform> Node<P> {
         request: Request,
         timeout: Duration,
     ) -> Result<Response, TransportError> {
-        let Some(member) = self.members.get(id) else {
+        let Some(member) = self.state.members.get(id) else {
             return Err(TransportError::Unreachable(format!("member {id:x} is not known")));
         };
-        let target = self.members.target(member);
+        let target = self.state.members.target(member);
         let request = pb::PeerRequest { request: Some(request), asker: who.to_asker() };
         let is_leader = self.leadership.role().leader == Some(id);
         if is_leader {
             self.leader_link.expect_answer();
         }
-        let answer = self.transport.call(target, request, timeout).await?;
+        let answer = self.platform.transport().call(target, request, timeout).await?;
         if is_leader {
             self.leader_link.note_answer();
         }
         match answer.response {
             Some(Response::Error(status)) if status.message == REMOVED_TEXT => {
                 // A member that knows of its removal stops by itself.
-                if !self.members.is_removed(self.member_id) {
+                if !self.state.members.is_removed(self.identity.member_id) {
                     self.stop.stop(StopReason::Removed);
                 }
                 Err(TransportError::Refused(status.message))

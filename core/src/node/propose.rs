@@ -118,7 +118,7 @@ impl<P: Platform> Node<P> {
                 self.trace.emit(|| Event::Note(Note::Proposed { command: id, leader }));
             }
             let attempt = match leader {
-                Some(leader) if leader == self.member_id => {
+                Some(leader) if leader == self.identity.member_id => {
                     self.propose_here(command.clone(), change).await
                 }
                 Some(leader) => self.forward(leader, id, command.clone()).await,

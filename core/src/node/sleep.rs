@@ -17,20 +17,20 @@ use crate::platform::{Platform, on_worker};
 
 impl<P: Platform> Node<P> {
     pub fn lessor(&self) -> &Lessor {
-        &self.lessor
+        &self.state.lessor
     }
 
     /// The number of keys that live.
     pub fn key_count(&self) -> usize {
-        self.store.key_count() as usize
+        self.state.store.key_count() as usize
     }
 
     pub fn has_alarms(&self) -> bool {
-        !self.alarms.list(AlarmType::None).is_empty()
+        !self.state.alarms.list(AlarmType::None).is_empty()
     }
 
     pub fn tokens(&self) -> &SimpleTokens {
-        &self.auth.tokens
+        &self.state.auth.tokens
     }
 
     /// For the only member: applies its log, sets the stored `deadlines` of its leases, and revokes
@@ -40,9 +40,9 @@ impl<P: Platform> Node<P> {
         deadlines: BTreeMap<i64, Duration>,
     ) -> Result<(), Error> {
         self.linearize().await?;
-        self.lessor.resume(self.platform.monotonic(), deadlines);
+        self.state.lessor.resume(self.platform.monotonic(), deadlines);
         loop {
-            let expired = self.lessor.expired(self.platform.monotonic(), LEASE_REVOKE_RATE);
+            let expired = self.state.lessor.expired(self.platform.monotonic(), LEASE_REVOKE_RATE);
             if expired.is_empty() {
                 return Ok(());
             }
@@ -53,7 +53,8 @@ impl<P: Platform> Node<P> {
 
     /// Whether the state is on the disk, and no compaction is running.
     pub fn is_settled(&self) -> bool {
-        self.backend.pending_bytes() == 0 && !self.store.is_removing(self.store.compact_revision())
+        self.state.backend.pending_bytes() == 0
+            && !self.state.store.is_removing(self.state.store.compact_revision())
     }
 
     /// For the only member: shortens the log, and prepares the backend so that the next start reads
@@ -62,7 +63,7 @@ impl<P: Platform> Node<P> {
         if self.log.size().is_ok_and(|(segments, _)| segments > 1) {
             self.consensus.purge_applied().await;
         }
-        let backend = self.backend.clone();
+        let backend = self.state.backend.clone();
         self.or_stop(on_worker(&self.shared.worker, move || backend.record_free_pages()).await)
     }
 
@@ -71,12 +72,12 @@ impl<P: Platform> Node<P> {
     /// [settled](Node::is_settled).
     pub fn index_checkpoint(&self, write: &mut dyn FnMut(Vec<u8>)) -> Result<(), Error> {
         let first = self.platform.index_checkpoint(0);
-        self.or_stop(self.store.write_checkpoint(first.as_deref(), write))
+        self.or_stop(self.state.store.write_checkpoint(first.as_deref(), write))
     }
 
     /// Measures a range of this member's store, without a check of rights. Its values are read only
     /// until they have more than `value_bytes`.
     pub fn weigh(&self, key: &[u8], range_end: &[u8], value_bytes: usize) -> Result<Weight, Error> {
-        self.or_stop(self.store.view().weigh(&KeyRange::new(key, range_end), value_bytes))?
+        self.or_stop(self.state.store.view().weigh(&KeyRange::new(key, range_end), value_bytes))?
     }
 }

@@ -32,7 +32,7 @@ impl<P: Platform> Node<P> {
                 return self.fail(Fatal::Incomplete(format!(
                     "cluster ID mismatch: this member's data is of cluster {:x}, and most of its \
                      peers now belong to another one; {OTHER_CLUSTER_REMEDY}",
-                    self.cluster_id
+                    self.identity.cluster_id
                 )));
             }
             P::Runtime::sleep(self.config.election_timeout).await;
@@ -42,13 +42,14 @@ impl<P: Platform> Node<P> {
 
     /// False for a member that was just restored: it waits until its peers are restored too.
     fn has_had_leader(&self) -> bool {
-        matches!(load_applied(&self.backend), Ok((Some(entry), _)) if entry.leader_id.term > 0)
+        let applied = load_applied(&self.state.backend);
+        matches!(applied, Ok((Some(entry), _)) if entry.leader_id.term > 0)
     }
 
     async fn is_superseded(&self) -> bool {
-        let mut voters = self.members.list();
+        let mut voters = self.state.members.list();
         voters.retain(|member| !member.is_learner);
-        let others = voters.iter().filter(|voter| voter.id != self.member_id);
+        let others = voters.iter().filter(|voter| voter.id != self.identity.member_id);
         let answers = join_all(others.map(|voter| self.is_in_other_cluster(voter.id))).await;
         answers.into_iter().filter(|is_other| *is_other).count() > voters.len() / 2
     }

@@ -27,7 +27,7 @@ const TOKEN_TICK: Duration = Duration::from_secs(1);
 
 impl<P: Platform> Node<P> {
     pub fn auth_enabled(&self) -> bool {
-        self.auth.is_enabled()
+        self.state.auth.is_enabled()
     }
 
     /// Identifies the caller. Fails with `InvalidAuthToken` for a token that is unknown or has
@@ -35,7 +35,7 @@ impl<P: Platform> Node<P> {
     pub(in crate::node) async fn identify(&self, by: &Caller) -> Result<Identity, Error> {
         let credentials = match by {
             Caller::Internal => return Ok(Identity::Internal),
-            Caller::Client(_) if !self.auth.is_enabled() => return Ok(Identity::Anonymous),
+            Caller::Client(_) if !self.state.auth.is_enabled() => return Ok(Identity::Anonymous),
             Caller::Client(credentials) => credentials,
         };
         match self.identify_here(credentials) {
@@ -57,7 +57,7 @@ impl<P: Platform> Node<P> {
     ) -> Result<Option<Identity>, Error> {
         // The revision is read before the token, so that a user who is deleted and added again in
         // between counts as another user.
-        let revision = self.auth.revision();
+        let revision = self.state.auth.revision();
         let user = |name: String| Ok(Some(Identity::User { name, revision }));
         match (&credentials.token, &credentials.common_name) {
             (Some(token), _) => match self.platform.token_signer() {
@@ -82,33 +82,33 @@ impl<P: Platform> Node<P> {
     fn look_up_token(&self, token: &str) -> Lookup {
         let applied = self.shared.applied.get();
         let now = self.platform.monotonic();
-        self.auth.tokens.look_up(token, applied, now, self.config.auth_token_ttl)
+        self.state.auth.tokens.look_up(token, applied, now, self.config.auth_token_ttl)
     }
 
     /// Removes tokens that were not used for `--auth-token-ttl`.
     pub(in crate::node) async fn expire_tokens(&self) {
         loop {
             P::Runtime::sleep(TOKEN_TICK).await;
-            self.auth.tokens.tick(self.platform.monotonic(), self.config.auth_token_ttl);
+            self.state.auth.tokens.tick(self.platform.monotonic(), self.config.auth_token_ttl);
         }
     }
 
     /// The rights of `who`.
     pub(in crate::node) fn permit<'a>(&'a self, who: &'a Identity) -> Permit<'a> {
-        Permit { auth: &self.auth, leases: &*self.lessor, who }
+        Permit { auth: &self.state.auth, leases: &*self.state.lessor, who }
     }
 
     /// Rejects callers without the role root. AUTH-06.
     pub(in crate::node) async fn require_admin(&self, by: &Caller) -> Result<Identity, Error> {
         let who = self.identify(by).await?;
-        self.auth.check_admin(&who)?;
+        self.state.auth.check_admin(&who)?;
         Ok(who)
     }
 
     /// Rejects unauthenticated callers. AUTH-06.
     pub async fn require_user(&self, by: &Caller) -> Result<Identity, Error> {
         let who = self.identify(by).await?;
-        self.auth.check_user(&who)?;
+        self.state.auth.check_user(&who)?;
         Ok(who)
     }
 
@@ -127,7 +127,7 @@ impl<P: Platform> Node<P> {
     }
 
     fn auth_header(&self) -> Option<pb::ResponseHeader> {
-        Some(self.header(self.store.current_revision()))
+        Some(self.header(self.state.store.current_revision()))
     }
 
     /// Hashes a password for storage. Hashing is slow on purpose, so the caller's rights are
@@ -150,7 +150,7 @@ impl<P: Platform> Node<P> {
         match STANDARD.decode(hashed).ok().and_then(|hash| String::from_utf8(hash).ok()) {
             Some(hash) => Ok(hash),
             // An unknown user is reported before a malformed hash.
-            None => self.auth.user_roles(user).and_then(|_| Err(password_not_possible())),
+            None => self.state.auth.user_roles(user).and_then(|_| Err(password_not_possible())),
         }
     }
 
@@ -213,8 +213,8 @@ impl<P: Platform> Node<P> {
         self.linearize().await?;
         Ok(pb::AuthStatusResponse {
             header: self.auth_header(),
-            enabled: self.auth.is_enabled(),
-            auth_revision: self.auth.revision(),
+            enabled: self.state.auth.is_enabled(),
+            auth_revision: self.state.auth.revision(),
         })
     }
 
@@ -230,7 +230,7 @@ impl<P: Platform> Node<P> {
         self.linearize().await?;
         let passwords = self.passwords()?;
         loop {
-            let known = self.auth.password_hash(&request.name);
+            let known = self.state.auth.password_hash(&request.name);
             // An unknown name must not be answered faster than a wrong password.
             let hash = match &known {
                 Ok((hash, _)) => Some(hash.clone()),
@@ -247,7 +247,7 @@ impl<P: Platform> Node<P> {
                 Some(signer) => signer.sign(&request.name, revision)?,
                 None => self.give_out_token(&request.name).await?,
             };
-            if self.auth.revision() == revision {
+            if self.state.auth.revision() == revision {
                 return Ok(pb::AuthenticateResponse { header: self.auth_header(), token });
             }
         }
@@ -305,9 +305,9 @@ impl<P: Platform> Node<P> {
         let roles = self.ask_auth(by, |who| {
             let own = matches!(who, Identity::User { name, .. } if *name == request.name);
             if !own {
-                self.auth.check_admin(who)?;
+                self.state.auth.check_admin(who)?;
             }
-            self.auth.user_roles(&request.name)
+            self.state.auth.user_roles(&request.name)
         });
         let roles = roles.await?;
         Ok(pb::AuthUserGetResponse { header: self.auth_header(), roles })
@@ -319,7 +319,8 @@ impl<P: Platform> Node<P> {
         by: &Caller,
         _request: pb::AuthUserListRequest,
     ) -> Result<pb::AuthUserListResponse, Error> {
-        let users = self.ask_auth(by, |who| self.auth.check_admin(who).map(|()| self.auth.users()));
+        let users = self
+            .ask_auth(by, |who| self.state.auth.check_admin(who).map(|()| self.state.auth.users()));
         let users = users.await?;
         Ok(pb::AuthUserListResponse { header: self.auth_header(), users })
     }
@@ -333,12 +334,12 @@ impl<P: Platform> Node<P> {
     ) -> Result<pb::AuthRoleGetResponse, Error> {
         let permissions = self.ask_auth(by, |who| {
             let own = matches!(
-                who, Identity::User { name, .. } if self.auth.has_role(name, &request.role)
+                who, Identity::User { name, .. } if self.state.auth.has_role(name, &request.role)
             );
             if !own {
-                self.auth.check_admin(who)?;
+                self.state.auth.check_admin(who)?;
             }
-            self.auth.role_permissions(&request.role)
+            self.state.auth.role_permissions(&request.role)
         });
         let perm = permissions.await?;
         Ok(pb::AuthRoleGetResponse { header: self.auth_header(), perm })
@@ -350,7 +351,8 @@ impl<P: Platform> Node<P> {
         by: &Caller,
         _request: pb::AuthRoleListRequest,
     ) -> Result<pb::AuthRoleListResponse, Error> {
-        let roles = self.ask_auth(by, |who| self.auth.check_admin(who).map(|()| self.auth.roles()));
+        let roles = self
+            .ask_auth(by, |who| self.state.auth.check_admin(who).map(|()| self.state.auth.roles()));
         let roles = roles.await?;
         Ok(pb::AuthRoleListResponse { header: self.auth_header(), roles })
     }

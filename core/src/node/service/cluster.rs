@@ -61,7 +61,7 @@ impl<P: Platform> Node<P> {
     /// Makes etcd's checks of a new member in etcd's order: its identifier is new, its URLs are
     /// free, and there are not too many learners.
     fn check_new(&self, member: &pb::Member) -> Result<(), Error> {
-        let members = self.members.list();
+        let members = self.state.members.list();
         if members.iter().any(|other| other.id == member.id) {
             return Err(Error::MemberExist);
         }
@@ -79,7 +79,7 @@ impl<P: Platform> Node<P> {
 
     /// With `--strict-reconfig-check`, a quorum of the enlarged cluster must have started.
     fn check_started(&self, request: &pb::MemberAddRequest) -> Result<(), Error> {
-        let members = self.members.list();
+        let members = self.state.members.list();
         if !self.config.strict_reconfig_check || request.is_learner {
             return Ok(());
         }
@@ -109,7 +109,7 @@ impl<P: Platform> Node<P> {
     }
 
     fn check_remove(&self, id: u64) -> Result<(), Error> {
-        let members = self.members.list();
+        let members = self.state.members.list();
         let Some(leaving) = members.iter().find(|member| member.id == id) else {
             return Err(Error::MemberNotFound);
         };
@@ -156,7 +156,7 @@ impl<P: Platform> Node<P> {
     }
 
     fn voters(&self) -> BTreeSet<u64> {
-        let members = self.members.list();
+        let members = self.state.members.list();
         members.into_iter().filter(|member| !member.is_learner).map(|member| member.id).collect()
     }
 
@@ -173,7 +173,10 @@ impl<P: Platform> Node<P> {
     /// connections (`HealthInterval`).
     fn steady(&self, reachable: &BTreeMap<u64, Duration>) -> usize {
         let is_steady = |up: Duration| up.min(self.time_up_here()) >= self.config.health_interval;
-        reachable.iter().filter(|(id, up)| **id == self.member_id || is_steady(**up)).count()
+        reachable
+            .iter()
+            .filter(|(id, up)| **id == self.identity.member_id || is_steady(**up))
+            .count()
     }
 
     /// How long member `id` has been up; `None` if it does not answer. It has two election
@@ -185,7 +188,7 @@ impl<P: Platform> Node<P> {
             Box::pin(self.call_peer(id, PeerMessage::Members(Members {}), timeout))
         };
         Box::pin(async move {
-            if id == self.member_id {
+            if id == self.identity.member_id {
                 return Some(self.time_up_here());
             }
             match ask_until_answered::<P::Runtime, _>(pause, Duration::MAX, ask).await {
@@ -207,7 +210,7 @@ impl<P: Platform> Node<P> {
         request: pb::MemberUpdateRequest,
     ) -> Result<pb::MemberUpdateResponse, Error> {
         let who = self.require_admin(by).await?;
-        if self.members.get(request.id).is_none() {
+        if self.state.members.get(request.id).is_none() {
             return Err(Error::MemberNotFound);
         }
         check_peer_urls(&request.peer_ur_ls)?;
@@ -223,7 +226,7 @@ impl<P: Platform> Node<P> {
         request: pb::MemberPromoteRequest,
     ) -> Result<pb::MemberPromoteResponse, Error> {
         let who = self.require_admin(by).await?;
-        match self.members.get(request.id) {
+        match self.state.members.get(request.id) {
             None => return Err(Error::MemberNotFound),
             Some(member) if !member.is_learner => return Err(Error::MemberNotLearner),
             Some(_) => {}
@@ -262,7 +265,10 @@ impl<P: Platform> Node<P> {
             self.linearize().await?;
         }
         self.require_user(by).await?;
-        Ok(pb::MemberListResponse { header: Some(self.header(0)), members: self.members.list() })
+        Ok(pb::MemberListResponse {
+            header: Some(self.header(0)),
+            members: self.state.members.list(),
+        })
     }
 
     async fn propose_member_change(
@@ -280,7 +286,7 @@ impl<P: Platform> Node<P> {
     pub(in crate::node) async fn publish(&self) {
         while !self.is_published() {
             let publish = MemberPublish {
-                id: self.member_id,
+                id: self.identity.member_id,
                 name: self.config.name.clone(),
                 client_urls: self.config.advertise_client_urls.clone(),
             };
@@ -302,14 +308,18 @@ impl<P: Platform> Node<P> {
     /// The only voter also waits until it has elected itself. Otherwise a watcher that reconnects
     /// after a restart could be told that there is no leader, and would end.
     pub async fn published(&self) {
-        let is_electing = || !self.has_leader() && self.voters().iter().eq([&self.member_id]);
-        while !self.is_published() || is_electing() || self.forgetting.load(Ordering::Acquire) {
+        let is_electing =
+            || !self.has_leader() && self.voters().iter().eq([&self.identity.member_id]);
+        while !self.is_published()
+            || is_electing()
+            || self.lost_cluster.has_members.load(Ordering::Acquire)
+        {
             P::Runtime::sleep(PUBLISHED_LOOKS).await;
         }
     }
 
     fn is_published(&self) -> bool {
-        self.members.get(self.member_id).is_some_and(|member| {
+        self.state.members.get(self.identity.member_id).is_some_and(|member| {
             member.name == self.config.name
                 && member.client_ur_ls == self.config.advertise_client_urls
         })

@@ -45,7 +45,7 @@ impl<P: Platform> Node<P> {
         let who = self.identify(by).await?;
         match self.propose(&who, CommandRequest::LeaseGrant(request)).await? {
             Reply::LeaseGrant(mut response) => {
-                response.header = Some(self.header(self.store.current_revision()));
+                response.header = Some(self.header(self.state.store.current_revision()));
                 Ok(response)
             }
             other => Err(mismatch(other)),
@@ -76,7 +76,7 @@ impl<P: Platform> Node<P> {
         request: pb::LeaseKeepAliveRequest,
     ) -> Result<pb::LeaseKeepAliveResponse, Error> {
         // etcd takes the header's revision before it renews.
-        let header = Some(self.header(self.store.current_revision()));
+        let header = Some(self.header(self.state.store.current_revision()));
         let who = self.identify(by).await?;
         let renew = self.renew_on_leader(&who, request.id);
         let ttl = P::Runtime::timeout(self.request_timeout(), renew)
@@ -143,15 +143,16 @@ impl<P: Platform> Node<P> {
             }
             let committed = self.confirm_leader().await?;
             let has_caught_up = self.consensus.has_applied_this_term();
-            if !self.config.fast_lease_keep_alive || !self.lessor.exists(id) || !has_caught_up {
+            if !self.config.fast_lease_keep_alive || !self.state.lessor.exists(id) || !has_caught_up
+            {
                 let applied = self.shared.applied.wait(committed);
                 let applied = P::Runtime::timeout(APPLY_LIMIT, applied).await;
                 applied.map_err(|_| Error::TimeoutWaitAppliedIndex)?;
             }
             self.permit(who).lease_change(id)?;
-            match self.lessor.renew(id, self.platform.monotonic()) {
+            match self.state.lessor.renew(id, self.platform.monotonic()) {
                 Renewal::Renewed { ttl, clear_checkpoint } => {
-                    if clear_checkpoint && self.lessor.records_renewals() {
+                    if clear_checkpoint && self.state.lessor.records_renewals() {
                         self.spread_renewal(id).await?;
                     } else if clear_checkpoint {
                         self.clear_checkpoint(id).await?;
@@ -162,7 +163,7 @@ impl<P: Platform> Node<P> {
                 }
                 Renewal::NotFound => return Ok(LeaseKeepAliveReply { ttl: 0 }),
                 // Its revocation is proposed already, and must not be overtaken by a renewal.
-                Renewal::Expired => self.lessor.settled(id).await,
+                Renewal::Expired => self.state.lessor.settled(id).await,
                 Renewal::NotPrimary => return Err(Error::NotLeader),
             }
         }
@@ -177,8 +178,9 @@ impl<P: Platform> Node<P> {
     /// relies on what it finds when it begins.
     async fn spread_renewal(&self, id: i64) -> Result<(), Error> {
         let term = self.leadership.term();
-        if self.lessor.is_marked(id) {
-            let others = self.members.list().into_iter().filter(|it| it.id != self.member_id);
+        if self.state.lessor.is_marked(id) {
+            let others =
+                self.state.members.list().into_iter().filter(|it| it.id != self.identity.member_id);
             let message = || PeerMessage::LeaseKeepAlive(pb::LeaseKeepAliveRequest { id });
             let limit = self.config.heartbeat_interval;
             let answers = join_all(others.map(|it| self.call_peer(it.id, message(), limit))).await;
@@ -199,7 +201,7 @@ impl<P: Platform> Node<P> {
     /// `LeaseTimeToLive`, which no member takes for a renewal. Earlier releases, and members
     /// that record no renewals, answer that they do not lead.
     pub(in crate::node) fn hear_renewal(&self, from: u64, id: i64) -> bool {
-        self.leadership.role().leader == Some(from) && self.lessor.hear_renewal(id)
+        self.leadership.role().leader == Some(from) && self.state.lessor.hear_renewal(id)
     }
 
     /// Lease.LeaseTimeToLive: an unknown lease is no error but TTL -1. LEASE-06.
@@ -216,7 +218,7 @@ impl<P: Platform> Node<P> {
             .unwrap_or(Err(Error::Timeout))
             .map_err(|error| self.no_leader_after_timeout(error))?;
         Ok(pb::LeaseTimeToLiveResponse {
-            header: Some(self.header(self.store.current_revision())),
+            header: Some(self.header(self.state.store.current_revision())),
             id,
             ttl: reply.ttl,
             granted_ttl: reply.granted_ttl,
@@ -272,13 +274,13 @@ impl<P: Platform> Node<P> {
         // As in etcd, a lease never shows its full TTL: the time of a new lease begins now, and it
         // is read a nanosecond later.
         let now = self.platform.monotonic();
-        self.lessor.tick(now);
-        let lease = self.lessor.time_to_live(request.id, now + Duration::from_nanos(1));
+        self.state.lessor.tick(now);
+        let lease = self.state.lessor.time_to_live(request.id, now + Duration::from_nanos(1));
         // The check covers exactly the keys that are returned: others may be attached to the lease
         // at any moment. AUTH-07.
         match request.keys {
             true => self.permit(who).tell_keys(lease.iter().flat_map(|lease| &lease.keys))?,
-            false => self.auth.check_user(who)?,
+            false => self.state.auth.check_user(who)?,
         }
         Ok(match lease {
             None => LeaseTimeToLiveReply { ttl: -1, granted_ttl: 0, keys: Vec::new() },
@@ -297,11 +299,11 @@ impl<P: Platform> Node<P> {
         _request: pb::LeaseLeasesRequest,
     ) -> Result<pb::LeaseLeasesResponse, Error> {
         let who = self.identify(by).await?;
-        let leases = self.lessor.leases();
+        let leases = self.state.lessor.leases();
         self.permit(&who).all_lease_keys(&leases)?;
         let leases = leases.into_iter().map(|id| pb::LeaseStatus { id }).collect();
         Ok(pb::LeaseLeasesResponse {
-            header: Some(self.header(self.store.current_revision())),
+            header: Some(self.header(self.state.store.current_revision())),
             leases,
         })
     }

@@ -43,28 +43,34 @@ impl<P: Platform> Node<P> {
             Reply::Alarm(response) => response.alarms,
             other => return Err(mismatch(other)),
         };
-        Ok(pb::AlarmResponse { header: Some(self.header(self.store.current_revision())), alarms })
+        Ok(pb::AlarmResponse {
+            header: Some(self.header(self.state.store.current_revision())),
+            alarms,
+        })
     }
 
     /// The error with which this member would reject even the smallest put, because of an alarm or
     /// its quota. Raises no alarm.
     pub fn put_refusal(&self) -> Option<Error> {
-        if self.alarms.is_raised(AlarmType::Corrupt) {
+        if self.state.alarms.is_raised(AlarmType::Corrupt) {
             return Some(Error::Corrupt);
         }
-        let fits = self.quota.admits(self.backend.size(), put_cost(&pb::PutRequest::default()));
-        (!fits || self.alarms.is_raised(AlarmType::Nospace)).then_some(Error::NoSpace)
+        let fits = self
+            .state
+            .quota
+            .admits(self.state.backend.size(), put_cost(&pb::PutRequest::default()));
+        (!fits || self.state.alarms.is_raised(AlarmType::Nospace)).then_some(Error::NoSpace)
     }
 
     /// Rejects a write that would exceed the backend's quota, and raises the alarm. MNT-02.
     pub(in crate::node) async fn check_quota(&self, cost: u64) -> Result<(), Error> {
-        if self.alarms.is_raised(AlarmType::Corrupt) {
+        if self.state.alarms.is_raised(AlarmType::Corrupt) {
             return Err(Error::Corrupt);
         }
-        if self.alarms.is_raised(AlarmType::Nospace) {
+        if self.state.alarms.is_raised(AlarmType::Nospace) {
             return Err(Error::NoSpace);
         }
-        if self.quota.admits(self.backend.size(), cost) {
+        if self.state.quota.admits(self.state.backend.size(), cost) {
             return Ok(());
         }
         // If there is no leader to raise the alarm, the request is rejected all the same.
@@ -73,11 +79,11 @@ impl<P: Platform> Node<P> {
     }
 
     async fn raise_no_space(&self) -> Result<(), Error> {
-        let (quota, size) = (self.quota.bytes(), self.backend.size());
+        let (quota, size) = (self.state.quota.bytes(), self.state.backend.size());
         tracing::warn!(quota, size, "message exceeded backend quota; raising alarm");
         let raise = pb::AlarmRequest {
             action: AlarmAction::Activate as i32,
-            member_id: self.member_id,
+            member_id: self.identity.member_id,
             alarm: AlarmType::Nospace as i32,
         };
         self.propose(&Identity::Internal, CommandRequest::Alarm(raise)).await.map(|_| ())
@@ -87,8 +93,9 @@ impl<P: Platform> Node<P> {
     /// that received the write may have a larger one. MNT-02.
     pub(in crate::node) async fn watch_quota(&self) {
         loop {
-            self.quota.exceeded.notified().await;
-            while !self.alarms.is_raised(AlarmType::Nospace) && self.raise_no_space().await.is_err()
+            self.state.quota.exceeded.notified().await;
+            while !self.state.alarms.is_raised(AlarmType::Nospace)
+                && self.raise_no_space().await.is_err()
             {
                 if self.pause_for_leader().await.is_err() {
                     return;
@@ -142,7 +149,7 @@ impl<P: Platform> Node<P> {
         _request: pb::DefragmentRequest,
     ) -> Result<pb::DefragmentResponse, Error> {
         self.require_admin(by).await?;
-        let (backend, store) = (self.backend.clone(), self.store.clone());
+        let (backend, store) = (self.state.backend.clone(), self.state.store.clone());
         let measured = backend.clone();
         let (shared, stop, meters) = (self.shared.clone(), self.stop.clone(), self.meters.clone());
         let compact_revision = store.compact_revision();
@@ -213,7 +220,7 @@ impl<P: Platform> Node<P> {
         _request: pb::HashRequest,
     ) -> Result<pb::HashResponse, Error> {
         self.require_admin(by).await?;
-        let backend = self.backend.clone();
+        let backend = self.state.backend.clone();
         let start = self.meters.now();
         let hash = async {
             let view = on_worker(&self.shared.worker, move || backend.view()).await?;
@@ -223,7 +230,10 @@ impl<P: Platform> Node<P> {
         let hash = hash.await;
         self.meters.hash.took(self.meters.since(start));
         let hash = self.or_stop(hash)?;
-        Ok(pb::HashResponse { header: Some(self.header(self.store.current_revision())), hash })
+        Ok(pb::HashResponse {
+            header: Some(self.header(self.state.store.current_revision())),
+            hash,
+        })
     }
 
     /// Maintenance.HashKV: equal on all members at the same revision. MNT-06.
@@ -234,7 +244,7 @@ impl<P: Platform> Node<P> {
     ) -> Result<pb::HashKvResponse, Error> {
         self.require_admin(by).await?;
         let start = self.meters.now();
-        let hash = match self.store.hash_before_compaction(request.revision) {
+        let hash = match self.state.store.hash_before_compaction(request.revision) {
             Some(hash) => Ok(hash),
             None => self.own_hash(request.revision).await,
         };
@@ -244,7 +254,7 @@ impl<P: Platform> Node<P> {
 
     pub(in crate::node) fn hash_kv_response(&self, hash: HashKv) -> pb::HashKvResponse {
         pb::HashKvResponse {
-            header: Some(self.header(self.store.current_revision())),
+            header: Some(self.header(self.state.store.current_revision())),
             hash: hash.hash,
             compact_revision: hash.compact_revision,
             hash_revision: hash.hash_revision,
@@ -258,13 +268,13 @@ impl<P: Platform> Node<P> {
         request: pb::MoveLeaderRequest,
     ) -> Result<pb::MoveLeaderResponse, Error> {
         self.require_admin(by).await?;
-        if self.live_leader() != Some(self.member_id) {
+        if self.live_leader() != Some(self.identity.member_id) {
             return Err(Error::NotLeader);
         }
         if !self.consensus.status().voters.contains(&request.target_id) {
             return Err(Error::BadLeaderTransferee);
         }
-        if request.target_id != self.member_id {
+        if request.target_id != self.identity.member_id {
             self.transfer_leadership(request.target_id, self.request_timeout()).await?;
         }
         Ok(pb::MoveLeaderResponse { header: None })
@@ -277,7 +287,7 @@ impl<P: Platform> Node<P> {
         limit: Duration,
     ) -> Result<(), Error> {
         let begun = self.meters.now();
-        let local_member_id = format!("{:x}", self.member_id);
+        let local_member_id = format!("{:x}", self.identity.member_id);
         let transferee = format!("{target:x}");
         tracing::info!(
             local_member_id,
@@ -312,7 +322,7 @@ impl<P: Platform> Node<P> {
     /// SHA-256. MNT-07.
     pub async fn snapshot(&self, by: &Caller) -> Result<MaintenanceSnapshot, Error> {
         self.require_admin(by).await?;
-        let backend = self.backend.clone();
+        let backend = self.state.backend.clone();
         let begin = move || backend.flush().and_then(|()| Export::new(backend.client_view()));
         let export = self.or_stop(on_worker(&self.shared.worker, begin).await)?;
         let (sender, blobs) = mpsc::channel(1);

@@ -157,12 +157,12 @@ impl<P: Platform> Node<P> {
             self.linearize().await?;
         }
         let who = self.identify(by).await?;
-        self.auth.check_read(&who, &KeyRange::new(&request.key, &request.range_end))?;
+        self.state.auth.check_read(&who, &KeyRange::new(&request.key, &request.range_end))?;
         let start = self.meters.now();
-        self.store.count_ranges(1);
+        self.state.store.count_ranges(1);
         let mut attempts = 1;
         let ranged = loop {
-            match self.read_at(self.store.view(), request, reading).await {
+            match self.read_at(self.state.store.view(), request, reading).await {
                 // A compaction has overtaken a read of the newest state.
                 Err(Error::Compacted) if request.revision <= 0 && attempts < READ_ATTEMPTS => {}
                 ranged => break ranged,
@@ -171,7 +171,7 @@ impl<P: Platform> Node<P> {
         };
         self.meters.ranged(ranged.is_ok(), start);
         let (mut response, rest) = ranged?;
-        self.auth.check_unchanged(&who)?;
+        self.state.auth.check_unchanged(&who)?;
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
         self.trace.emit(|| Event::Read { serializable: request.serializable, revision });
         response.header = Some(self.header(revision));
@@ -214,13 +214,13 @@ impl<P: Platform> Node<P> {
         let is_newest = ranges(request).all(|range| range.is_some_and(|range| range.revision == 0));
         let mut attempts = 1;
         let answer = loop {
-            match self.read_txn_at(self.store.view(), request, reading).await {
+            match self.read_txn_at(self.state.store.view(), request, reading).await {
                 Err(Error::Compacted) if is_newest && attempts < READ_ATTEMPTS => reading.bytes = 0,
                 answer => break answer?,
             }
             attempts += 1;
         };
-        self.auth.check_unchanged(&who)?;
+        self.state.auth.check_unchanged(&who)?;
         Ok(answer)
     }
 
@@ -231,7 +231,7 @@ impl<P: Platform> Node<P> {
         reading: &mut Reading,
     ) -> Result<(pb::TxnResponse, Vec<Ranged>), Error> {
         let (succeeded, requests) =
-            self.or_stop(apply::choose_reads(&self.store, view, request))??;
+            self.or_stop(apply::choose_reads(&self.state.store, view, request))??;
         let mut ranges = Vec::with_capacity(requests.len());
         for request in requests {
             if reading.bytes > RANGE_STEP_BYTES {
@@ -251,9 +251,9 @@ impl<P: Platform> Node<P> {
         reading: &mut Reading,
     ) -> Result<Ranged, Error> {
         let mut reader = RangeReader::new(view, request)?;
-        while !self.or_stop(reader.step(&self.store, request))?? {
+        while !self.or_stop(reader.step(&self.state.store, request))?? {
             if reading.in_pieces {
-                reader.encode_rest(request, || self.backend.client_view());
+                reader.encode_rest(request, || self.state.backend.client_view());
             }
             // Boxed, so that the future of a short read stays small.
             Box::pin(self.pause(reading, Some(&mut reader))).await?;

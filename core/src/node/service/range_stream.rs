@@ -43,11 +43,11 @@ impl<P: Platform> Node<P> {
             self.linearize().await?;
         }
         let who = self.identify(by).await?;
-        self.auth.check_read(&who, &KeyRange::new(&request.key, &request.range_end))?;
+        self.state.auth.check_read(&who, &KeyRange::new(&request.key, &request.range_end))?;
         let serializable = request.serializable;
-        let cursor = RangeCursor::open(&self.store, request, piece_bytes)?;
+        let cursor = RangeCursor::open(&self.state.store, request, piece_bytes)?;
         // Rights may have changed between the check and the opening of the cursor.
-        self.auth.check_unchanged(&who)?;
+        self.state.auth.check_unchanged(&who)?;
         let revision = cursor.current_revision();
         self.trace.emit(|| Event::Read { serializable, revision });
         Ok(NodeRangeStream { node: self.clone(), cursor, who: Some(who) })
@@ -64,9 +64,9 @@ impl<P: Platform> NodeRangeStream<P> {
     #[allow(clippy::should_implement_trait)] // The other streams have an asynchronous `next`.
     pub fn next(&mut self) -> Option<Result<pb::RangeStreamResponse, Error>> {
         let who = self.who.as_ref()?;
-        let answer = self.cursor.next(&self.node.store)?;
+        let answer = self.cursor.next(&self.node.state.store)?;
         // As for every read, the rights must still hold after it. AUTH-07.
-        let permitted = self.node.auth.check_unchanged(who);
+        let permitted = self.node.state.auth.check_unchanged(who);
         let piece = self.node.or_stop(answer).and_then(|piece| piece);
         let piece = permitted.and(piece).map(|mut piece| {
             piece.header = piece.header.map(|header| self.node.header(header.revision));

@@ -53,7 +53,7 @@ impl<P: Platform> Node<P> {
         // watcher.
         let _ = self.identify(&by).await;
         let (progress, progress_at) = self.progress_sleep();
-        NodeWatch { node: self.clone(), stream: self.hub.stream(), by, progress, progress_at }
+        NodeWatch { node: self.clone(), stream: self.state.hub.stream(), by, progress, progress_at }
     }
 
     fn progress_sleep(&self) -> (Pin<Box<Sleep<P>>>, u64) {
@@ -86,13 +86,13 @@ impl<P: Platform> NodeWatch<P> {
         }
         let who = match &self.by {
             Caller::Internal => return Ok(()),
-            Caller::Client(_) if !node.auth.is_enabled() => return Ok(()),
+            Caller::Client(_) if !node.state.auth.is_enabled() => return Ok(()),
             Caller::Client(credentials) => {
                 node.identify_here(credentials)?.ok_or(Error::InvalidAuthToken)?
             }
         };
         let key = if request.key.is_empty() { &[0] } else { &request.key[..] };
-        node.auth.check_read(&who, &KeyRange::new(key, &request.range_end))
+        node.state.auth.check_read(&who, &KeyRange::new(key, &request.range_end))
     }
 
     /// Whether the caller should take responses before it passes more requests.

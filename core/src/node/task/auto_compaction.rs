@@ -101,12 +101,12 @@ impl<P: Platform> Node<P> {
         let Some(mode) = self.config.auto_compaction else { return };
         let mut schedule = Schedule::new(mode, self.platform.monotonic());
         loop {
-            schedule.note(self.store.current_revision());
+            schedule.note(self.state.store.current_revision());
             P::Runtime::sleep(schedule.interval()).await;
             if !self.leadership.role().is_leader {
                 continue;
             }
-            let current = self.store.current_revision();
+            let current = self.state.store.current_revision();
             let Some(revision) = schedule.due(self.platform.monotonic(), current) else {
                 continue;
             };

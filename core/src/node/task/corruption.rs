@@ -51,7 +51,7 @@ impl<P: Platform> Node<P> {
         if !self.config.initial_corrupt_check || self.shared.applied.get() == 0 {
             return Ok(());
         }
-        let (id, timeout) = (self.member_id, self.request_timeout());
+        let (id, timeout) = (self.identity.member_id, self.request_timeout());
         tracing::info!(local_member_id = format!("{id:x}"), "starting initial corruption check");
         let own = self.own_hash(0).await.map_err(|error| StartError::Config(error.to_string()))?;
         let peers = self.peer_hashes(own.hash_revision, timeout).await;
@@ -103,7 +103,7 @@ impl<P: Platform> Node<P> {
         let peers = self.peer_hashes(first.hash_revision, PEER_HASH_TIMEOUT).await;
         self.linearize().await?;
         let second = self.own_hash(0).await?;
-        match blame_of_one_moment(self.member_id, first, second, &peers) {
+        match blame_of_one_moment(self.identity.member_id, first, second, &peers) {
             Some(member) => self.raise_corrupt(member).await,
             None => tracing::info!(
                 number_of_peers_checked = peers.len(),
@@ -119,7 +119,7 @@ impl<P: Platform> Node<P> {
         let mut checked = 0;
         loop {
             P::Runtime::sleep(interval).await;
-            let revision = self.store.compact_revision();
+            let revision = self.state.store.compact_revision();
             if !self.leadership.role().is_leader || revision <= 0 || revision == checked {
                 continue;
             }
@@ -140,13 +140,13 @@ impl<P: Platform> Node<P> {
     /// Compares the hashes at `revision`; returns whether every member had one to compare.
     async fn check_compact_hash(&self, revision: i64) -> Result<bool, Error> {
         let own = self.own_hash(revision).await?;
-        let mut hashes = BTreeMap::from([(self.member_id, own.hash)]);
+        let mut hashes = BTreeMap::from([(self.identity.member_id, own.hash)]);
         for peer in self.peer_hashes(revision, PEER_HASH_TIMEOUT).await {
             if peer.compact_revision == own.compact_revision {
                 hashes.insert(peer.member, peer.hash);
             }
         }
-        let members = self.members.list().len();
+        let members = self.state.members.list().len();
         for member in blame_minority(&hashes, members) {
             self.raise_corrupt(member).await;
         }
@@ -155,7 +155,7 @@ impl<P: Platform> Node<P> {
 
     /// The hash of this member's data up to `revision` (0: the current one).
     pub(in crate::node) async fn own_hash(&self, revision: i64) -> Result<HashKv, Error> {
-        let store = self.store.clone();
+        let store = self.state.store.clone();
         let mut steps = HashKvSteps::new(revision);
         let hash = in_steps(&self.shared.worker, move || steps.step(&store)).await;
         self.or_stop(hash)?
@@ -163,7 +163,12 @@ impl<P: Platform> Node<P> {
 
     /// The hashes at `revision` of all peers that have one.
     async fn peer_hashes(&self, revision: i64, timeout: Duration) -> Vec<PeerHash> {
-        let peers = self.members.list().into_iter().filter(|member| member.id != self.member_id);
+        let peers = self
+            .state
+            .members
+            .list()
+            .into_iter()
+            .filter(|member| member.id != self.identity.member_id);
         let asked = peers.map(|peer| self.peer_hash(peer.id, revision, timeout));
         join_all(asked).await.into_iter().flatten().collect()
     }

@@ -23,15 +23,15 @@ impl<P: Platform> Node<P> {
         loop {
             P::Runtime::sleep(LEASE_TICK).await;
             let Role { term, is_leader, .. } = self.leadership.role();
-            if !is_leader || !self.lessor.is_primary() {
+            if !is_leader || !self.state.lessor.is_primary() {
                 continue;
             }
             if continued_term != Some(term) && self.continue_leases(term).await {
                 continued_term = Some(term);
             }
             let now = self.platform.monotonic();
-            self.lessor.tick(now);
-            let expired = self.lessor.expired(now, limits::LEASE_REVOKE_RATE);
+            self.state.lessor.tick(now);
+            let expired = self.state.lessor.expired(now, limits::LEASE_REVOKE_RATE);
             self.meters.leases_expired.add(expired.len() as u64);
             for id in &expired {
                 self.trace.emit(|| Event::LeaseExpired { id: *id });
@@ -41,9 +41,10 @@ impl<P: Platform> Node<P> {
                 self.revoke_all(term, expired).await;
             }
             let now = self.platform.monotonic();
-            let mut due = self.lessor.due_checkpoints(now, limits::MAX_LEASE_CHECKPOINT_BATCH);
+            let mut due =
+                self.state.lessor.due_checkpoints(now, limits::MAX_LEASE_CHECKPOINT_BATCH);
             if due.is_empty() {
-                due = self.lessor.due_marks(limits::MAX_LEASE_CHECKPOINT_BATCH);
+                due = self.state.lessor.due_marks(limits::MAX_LEASE_CHECKPOINT_BATCH);
             }
             if !due.is_empty() {
                 let request = LeaseCheckpointRequest { checkpoints: due };
@@ -58,12 +59,12 @@ impl<P: Platform> Node<P> {
     /// Shortens the leases whose last renewals this member has recorded. Returns whether it has.
     async fn continue_leases(&self, term: u64) -> bool {
         // An entry of an earlier term may remove a mark.
-        let is_current = self.lessor.records_renewals()
+        let is_current = self.state.lessor.records_renewals()
             && self.linearize().await.is_ok()
             && self.leadership.term() == term;
         if is_current {
             let (now, now_millis) = (self.platform.monotonic(), self.platform.unix_millis());
-            self.lessor.continue_marked(now, now_millis, self.config.election_timeout);
+            self.state.lessor.continue_marked(now, now_millis, self.config.election_timeout);
         }
         is_current
     }

@@ -24,7 +24,9 @@ impl<P: Platform> Node<P> {
     /// After `--force-new-cluster`: removes all other members through the log. Otherwise Raft's
     /// membership, which follows the member table, would get them back.
     pub(super) async fn forget_lost_members(self: &Arc<Self>) {
-        while self.forgetting.load(Ordering::Acquire) && self.leadership.role().is_leader {
+        while self.lost_cluster.has_members.load(Ordering::Acquire)
+            && self.leadership.role().is_leader
+        {
             // The member table is complete only when all earlier entries are applied.
             if self.linearize().await.is_err() {
                 match self.pause_for_leader().await {
@@ -33,7 +35,7 @@ impl<P: Platform> Node<P> {
                 }
             }
             let Some(change) = self.next_change_to_be_alone() else {
-                self.forgetting.store(false, Ordering::Release);
+                self.lost_cluster.has_members.store(false, Ordering::Release);
                 return;
             };
             if let Err(error) = self.propose(&Identity::Internal, change).await {
@@ -53,26 +55,30 @@ impl<P: Platform> Node<P> {
             CommandRequest::MemberAdd(pb::MemberAdd { member: Some(member), max_learners: None })
         };
         // After `--force-new-cluster` this member is the only seed.
-        if let Some(own) = self.members.unrecorded_seeds().into_iter().next() {
+        if let Some(own) = self.state.members.unrecorded_seeds().into_iter().next() {
             return Some(add(own));
         }
-        let members = self.members.list();
-        if let Some(Member { id, .. }) = members.iter().find(|member| member.id != self.member_id) {
+        let members = self.state.members.list();
+        if let Some(Member { id, .. }) =
+            members.iter().find(|member| member.id != self.identity.member_id)
+        {
             return Some(CommandRequest::MemberRemove(MemberRemoveRequest { id: *id }));
         }
-        if let Some(lost) = self.lost_seeds.iter().find(|seed| !self.members.is_removed(seed.id)) {
+        if let Some(lost) =
+            self.lost_cluster.seeds.iter().find(|seed| !self.state.members.is_removed(seed.id))
+        {
             return Some(add(Member { is_learner: true, ..lost.clone() }));
         }
         if let Some(update) = members.first().and_then(|own| new_address(&self.config, own)) {
             return Some(CommandRequest::MemberUpdate(update));
         }
-        let promote = MemberPromoteRequest { id: self.member_id };
+        let promote = MemberPromoteRequest { id: self.identity.member_id };
         self.is_learner().then_some(CommandRequest::MemberPromote(promote))
     }
 
     /// Runs until this member is removed, and then stops it.
     pub(super) async fn reconcile_membership(self: &Arc<Self>) {
-        while !self.members.is_removed(self.member_id) {
+        while !self.state.members.is_removed(self.identity.member_id) {
             let is_urgent = self.leadership.role().is_leader && !self.is_writable();
             let pause = if is_urgent { RECONCILE_TICK / 10 } else { RECONCILE_TICK };
             let tick = Box::pin(P::Runtime::sleep(pause));
@@ -84,10 +90,10 @@ impl<P: Platform> Node<P> {
             }
             self.member_changes.refuse_all();
             let status = self.consensus.status();
-            let own_id = &self.member_id;
+            let own_id = &self.identity.member_id;
             let in_raft = status.voters.contains(own_id) || status.learners.contains(own_id);
             let may_be_removed = self.live_leader().is_none() || !in_raft;
-            if may_be_removed && !self.forgetting.load(Ordering::Acquire) {
+            if may_be_removed && !self.lost_cluster.has_members.load(Ordering::Acquire) {
                 // A member that becomes leader has other duties than to wait for the answers.
                 let ask = Box::pin(self.ask_whether_removed());
                 select(self.leadership.changed(), ask).await;
@@ -103,7 +109,12 @@ impl<P: Platform> Node<P> {
     /// which may therefore never get the entry about it; a member that has applied the removal says
     /// so in answer to any request.
     async fn ask_whether_removed(&self) {
-        let others = self.members.list().into_iter().filter(|member| member.id != self.member_id);
+        let others = self
+            .state
+            .members
+            .list()
+            .into_iter()
+            .filter(|member| member.id != self.identity.member_id);
         let ask = |other: Member| async move {
             let question = PeerMessage::Members(pb::Members {});
             // A member that does not answer is asked again in the next round.

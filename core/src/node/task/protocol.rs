@@ -20,13 +20,13 @@ const PROTOCOL_TICK: Duration = Duration::from_secs(1);
 impl<P: Platform> Node<P> {
     /// The protocol that the cluster uses, according to the entries that this member has applied.
     pub fn protocol(&self) -> u32 {
-        self.members.protocol.get()
+        self.state.members.protocol.get()
     }
 
     /// On the leader: asks the members which protocols they know, until the cluster uses this
     /// member's newest one.
     pub(in crate::node) async fn raise_protocol(self: &Arc<Self>) {
-        while !self.members.protocol.is_at_least(self.members.protocol.newest()) {
+        while !self.state.members.protocol.is_at_least(self.state.members.protocol.newest()) {
             P::Runtime::sleep(PROTOCOL_TICK).await;
             let role = self.leadership.role();
             if !role.is_leader {
@@ -52,6 +52,6 @@ impl<P: Platform> Node<P> {
             }
         });
         let others: Option<Vec<u32>> = join_all(asked).await.into_iter().collect();
-        others?.into_iter().chain([self.members.protocol.newest()]).min()
+        others?.into_iter().chain([self.state.members.protocol.newest()]).min()
     }
 }

@@ -39,7 +39,7 @@ impl<P: Platform> Node<P> {
                 // Every lease gets its full time again, because the former leader's clock is not
                 // known. LEASE-08.
                 let extend = self.config.election_timeout;
-                self.lessor.promote(self.platform.monotonic(), extend);
+                self.state.lessor.promote(self.platform.monotonic(), extend);
                 self.trace_leases();
                 self.member_changes.wake.notify();
                 self.spawn(|node| async move {
@@ -49,7 +49,7 @@ impl<P: Platform> Node<P> {
             }
             (true, false) => {
                 self.refuse_writes();
-                self.lessor.demote();
+                self.state.lessor.demote();
             }
             (false, false) => {}
         }
@@ -58,7 +58,7 @@ impl<P: Platform> Node<P> {
     /// Traces how much time each lease has under this new leader.
     fn trace_leases(&self) {
         let leases = match self.trace.listens() {
-            true => self.lessor.look(self.platform.monotonic()),
+            true => self.state.lessor.look(self.platform.monotonic()),
             false => return,
         };
         let left = |lease: LeaseView| (lease.id, lease.left.unwrap_or_default().as_millis() as u64);
@@ -70,7 +70,7 @@ impl<P: Platform> Node<P> {
 
     /// Logs a change of role in the words of etcd's raft, which operators search for.
     fn tell_role(&self, former: Role, role: Role) {
-        let (own, term) = (self.member_id, role.term);
+        let (own, term) = (self.identity.member_id, role.term);
         // etcd reports learners as followers.
         let state = |role: Role| match role.state {
             trace::Role::Learner => trace::Role::Follower,
@@ -97,7 +97,7 @@ impl<P: Platform> Node<P> {
     /// member that replays it knows them. Then it records the cluster's version, if all members
     /// tell theirs at once.
     async fn propose_first_members(self: &Arc<Self>) {
-        for member in self.members.unrecorded_seeds() {
+        for member in self.state.members.unrecorded_seeds() {
             let add = pb::MemberAdd { member: Some(member), max_learners: None };
             let add = CommandRequest::MemberAdd(add);
             while let Err(error) = self.propose(&Identity::Internal, add.clone()).await {

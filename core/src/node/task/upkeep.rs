@@ -23,7 +23,7 @@ impl<P: Platform> Node<P> {
         loop {
             self.discard_abandoned_snapshot();
             let next = self.shared.applied.get() + 1;
-            if self.backend.pending_bytes() == 0 {
+            if self.state.backend.pending_bytes() == 0 {
                 // An idle member does not wake up for every interval.
                 let applied = Box::pin(self.shared.applied.wait(next));
                 select(applied, Box::pin(P::Runtime::sleep(IDLE_TICK))).await;
@@ -31,7 +31,7 @@ impl<P: Platform> Node<P> {
             }
             P::Runtime::sleep(self.config.backend_batch_interval).await;
             let applied = self.shared.applied.get();
-            let (backend, meters) = (self.backend.clone(), self.meters.clone());
+            let (backend, meters) = (self.state.backend.clone(), self.meters.clone());
             let flush = move || {
                 let start = meters.now();
                 let flushed = backend.flush();
@@ -49,20 +49,20 @@ impl<P: Platform> Node<P> {
     /// Frees the space of compacted revisions, batch by batch.
     pub(super) async fn compact_physically(self: &Arc<Self>) {
         while self.finish_compaction().await.is_ok() {
-            self.store.compaction_due().await;
+            self.state.store.compaction_due().await;
         }
     }
 
     /// Waits until this member's backend holds nothing that is compacted at this moment. CMP-02.
     pub(in crate::node) async fn finish_compaction(&self) -> Result<(), Error> {
-        let compact_revision = self.store.compact_revision();
-        if !self.store.is_removing(compact_revision) {
+        let compact_revision = self.state.store.compact_revision();
+        if !self.state.store.is_removing(compact_revision) {
             return Ok(());
         }
         let begun = self.meters.now();
-        while self.store.is_removing(compact_revision) {
-            let (store, meters) = (self.store.clone(), self.meters.clone());
-            let (backend, batch) = (self.backend.clone(), self.config.compaction_batch_limit);
+        while self.state.store.is_removing(compact_revision) {
+            let (store, meters) = (self.state.store.clone(), self.meters.clone());
+            let (backend, batch) = (self.state.backend.clone(), self.config.compaction_batch_limit);
             let step = on_worker(&self.shared.worker, move || {
                 let start = meters.now();
                 let left = store.compact_step(batch)?;
@@ -82,7 +82,7 @@ impl<P: Platform> Node<P> {
         if reported >= compact_revision {
             return Ok(());
         }
-        let (size, in_use) = (self.backend.size(), self.backend.size_in_use());
+        let (size, in_use) = (self.state.backend.size(), self.state.backend.size_in_use());
         tracing::info!(
             compact_revision,
             took = format!("{:?}", self.meters.since(begun)),

@@ -44,12 +44,12 @@ impl<P: Platform> Node<P> {
 
     /// The version that all members can speak; `None` until the first leader has recorded it.
     pub fn cluster_version(&self) -> Option<Version> {
-        self.version.get()
+        self.state.version.get()
     }
 
     /// The current downgrade, if `enabled`.
     pub fn downgrade_info(&self) -> pb::DowngradeInfo {
-        self.version.downgrade()
+        self.state.version.downgrade()
     }
 
     /// Maintenance.Downgrade: one minor version down, or back again. The change is replicated and
@@ -73,7 +73,7 @@ impl<P: Platform> Node<P> {
         }
         let version = self.cluster_version().ok_or(Error::ClusterVersionUnavailable)?;
         Ok(pb::DowngradeResponse {
-            header: Some(self.header(self.store.current_revision())),
+            header: Some(self.header(self.state.store.current_revision())),
             version: version.to_string(),
         })
     }
@@ -179,13 +179,13 @@ impl<P: Platform> Node<P> {
 
     /// The versions of all members; `None` if one of them does not answer.
     async fn member_versions(&self) -> Option<Vec<Version>> {
-        let members = self.members.list();
+        let members = self.state.members.list();
         let asked = members.iter().map(|member| self.version_of(member.id));
         join_all(asked).await.into_iter().collect()
     }
 
     async fn version_of(&self, id: u64) -> Option<Version> {
-        if id == self.member_id {
+        if id == self.identity.member_id {
             return Some(OWN_VERSION);
         }
         let question = PeerMessage::Members(Members {});

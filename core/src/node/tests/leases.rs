@@ -22,7 +22,7 @@ fn grant(cluster: &Cluster, tag: Tag) {
 
 /// Seconds left, according to the leader `node`.
 fn left(cluster: &Cluster, node: &TestNode) -> i64 {
-    let lease = node.lessor.time_to_live(LEASE, cluster.executor.now());
+    let lease = node.state.lessor.time_to_live(LEASE, cluster.executor.now());
     lease.expect("the lease exists").remaining
 }
 
@@ -48,7 +48,10 @@ fn lease_10_a_former_leader_does_not_revoke_leases_that_the_next_one_renews() {
         nodes[&deposed].leadership.role().leader == nodes[&next].leadership.role().leader
     });
     cluster.run(Duration::from_secs(5));
-    assert!(cluster.nodes[&next].lessor.exists(LEASE), "its time began anew with the next leader");
+    assert!(
+        cluster.nodes[&next].state.lessor.exists(LEASE),
+        "its time began anew with the next leader"
+    );
     assert!(left(&cluster, &cluster.nodes[&next]) > 0);
 }
 
@@ -82,7 +85,7 @@ fn lease_09_a_new_leader_renews_no_lease_that_its_log_revokes() {
         cluster.run_on(leader, async move { node.lease_revoke(&Caller::Internal, revoke).await });
     revoked.expect("a quorum has the entry");
     let others = cluster.others(leader);
-    assert!(others.iter().all(|other| cluster.nodes[other].lessor.exists(LEASE)));
+    assert!(others.iter().all(|other| cluster.nodes[other].state.lessor.exists(LEASE)));
     cluster.kill(leader);
     // These clients wait for the next leader, which answers them as early as it can.
     let renewals: Vec<_> = others
@@ -171,5 +174,5 @@ fn lease_10_a_follower_does_not_forward_commands_of_leaders() {
             cluster.run_on(tag, async move { node.propose_as_leader(term, revoke).await });
         assert_eq!(refused, Err(Error::NotLeader));
     }
-    assert!(cluster.nodes[&leader].lessor.exists(LEASE));
+    assert!(cluster.nodes[&leader].state.lessor.exists(LEASE));
 }

@@ -168,7 +168,7 @@ fn cmp_03_a_response_that_has_begun_outlives_a_compaction() {
         fill(&cluster, 1, "k", 300, |_| 9_000);
         let node = cluster.nodes[&1].clone();
         let compact =
-            pb::CompactionRequest { revision: node.store.current_revision(), physical: true };
+            pb::CompactionRequest { revision: node.state.store.current_revision(), physical: true };
         cluster.run_on(1, async move { node.compact(BY, compact).await }).unwrap();
         flush(&cluster);
     }
@@ -324,7 +324,7 @@ fn watch_08_watchers_get_a_very_large_revision_whole_and_others_skip_it() {
     fill(&cluster, 1, "unwatched", KEYS, |_| 0);
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {
-        let first = node.store.current_revision() + 1;
+        let first = node.state.store.current_revision() + 1;
         let mut watch = node.watch(Caller::Internal).await;
         watch.request(watch_from("w", "x", 0));
         let put = pb::PutRequest { key: "w".into(), ..Default::default() };
@@ -401,7 +401,7 @@ fn watchers_share_a_large_revision_that_has_left_the_ring() {
     cluster.run_on(1, async move {
         let deleted = node.delete_range(BY, delete("k")).await.unwrap().header.unwrap().revision;
         node.put(BY, pb::PutRequest { key: "k".into(), ..Default::default() }).await.unwrap();
-        node.backend.flush().unwrap();
+        node.state.backend.flush().unwrap();
         let mut firsts = Vec::new();
         for _ in 0..2 {
             let mut watch = node.watch(Caller::Internal).await;

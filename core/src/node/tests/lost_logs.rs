@@ -244,7 +244,8 @@ fn voters_do_not_wait_for_a_learner_with_more_entries() {
     promoted.expect("it has caught up");
     cluster.until("only the learner has the new membership", |nodes| {
         let last = |tag: &Tag| nodes[tag].progress().last_log_index;
-        let knows = |tag: &Tag| nodes[tag].members.get(id).is_some_and(|known| !known.is_learner);
+        let knows =
+            |tag: &Tag| nodes[tag].state.members.get(id).is_some_and(|known| !known.is_learner);
         voters.iter().all(|voter| knows(voter) && last(voter) < last(&LEARNER))
     });
     // Now the voters' databases also contain the promotion.
@@ -285,6 +286,6 @@ fn a_snapshot_with_the_lost_entries_arrives_before_the_member_stops() {
     cluster.start(follower);
     cluster.run(Duration::from_secs(5));
     assert_eq!(stop_reason(&cluster, follower), None);
-    let revision = |tag: Tag| cluster.nodes[&tag].store.current_revision();
+    let revision = |tag: Tag| cluster.nodes[&tag].state.store.current_revision();
     assert_eq!(revision(follower), revision(leader));
 }

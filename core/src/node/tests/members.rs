@@ -41,7 +41,7 @@ fn a_first_leader_whose_proposals_time_out_still_records_all_first_members() {
     let cluster = Cluster::new(3);
     let leader = cluster.leader();
     let unrecorded =
-        || cluster.nodes.values().map(|node| node.members.unrecorded_seeds().len()).max();
+        || cluster.nodes.values().map(|node| node.state.members.unrecorded_seeds().len()).max();
     assert_ne!(unrecorded(), Some(0));
     // Heartbeats are answered, so that the leader stays.
     cluster.lose(move |sent| {
@@ -117,7 +117,7 @@ fn no_lease_is_revoked_between_the_two_entries_of_a_change() {
     let (revoked, listed) = cluster.run_on(leader, async move {
         let revoke = CommandRequest::LeaseRevoke(pb::LeaseRevokeRequest { id: 7 });
         let revoked = node.propose_as_leader(node.leadership.term(), revoke).await;
-        (revoked.map(drop), node.members.list().len())
+        (revoked.map(drop), node.state.members.list().len())
     });
     assert_eq!((revoked, listed), (Err(Error::LeaseNotFound), 3));
 }
@@ -161,7 +161,7 @@ fn a_majority_of_the_listed_voters_serves_whenever_the_leader_fails_during_a_cha
             cluster.run(Duration::from_millis(millis));
             cluster.kill(leader);
             cluster.run(Duration::from_secs(1));
-            let listed = cluster.nodes[&stays].members.list().len();
+            let listed = cluster.nodes[&stays].state.members.list().len();
             if listed > size as usize {
                 cluster.join(changed);
             }

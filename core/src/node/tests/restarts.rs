@@ -22,7 +22,7 @@ fn catch_up_by_snapshot(cluster: &Cluster, tag: Tag) {
     cluster.run(Duration::from_secs(1));
     cluster.heal();
     cluster.until("it has caught up", |nodes| {
-        nodes[&tag].store.current_revision() == nodes[&leader].store.current_revision()
+        nodes[&tag].state.store.current_revision() == nodes[&leader].state.store.current_revision()
     });
     let meters = cluster.nodes[&tag].meters();
     let from = |leader: &Tag| meters.peer(cluster.nodes[leader].member_id());
@@ -52,7 +52,8 @@ fn cl_02_a_member_that_installed_a_snapshot_keeps_its_identity() {
     let follower = cluster.others(cluster.leader())[0];
     catch_up_by_snapshot(&cluster, follower);
     // Checked before a restart, which would correct a wrong identity.
-    let stored = MemberIdentity::load(&cluster.nodes[&follower].backend).expect("a whole record");
+    let stored =
+        MemberIdentity::load(&cluster.nodes[&follower].state.backend).expect("a whole record");
     assert_eq!(stored.expect("an identity").member_id, cluster.nodes[&follower].member_id());
     cluster.kill(follower);
     cluster.start(follower);
@@ -67,7 +68,7 @@ fn cl_02_data_with_the_wrong_identity_is_repaired() {
     let mut cluster = with_snapshots();
     let leader = cluster.leader();
     let follower = cluster.others(leader)[0];
-    cluster.until("it knows the members", |nodes| !nodes[&follower].members.is_empty());
+    cluster.until("it knows the members", |nodes| !nodes[&follower].state.members.is_empty());
     cluster.run(Duration::from_secs(1));
     let id = cluster.nodes[&follower].member_id();
     // What the first release stored after a snapshot.
@@ -76,8 +77,8 @@ fn cl_02_data_with_the_wrong_identity_is_repaired() {
         member_id: cluster.nodes[&leader].member_id(),
         cluster_id: node.cluster_id(),
     };
-    leaders.store(&node.backend);
-    node.backend.flush().expect("memory takes what it is given");
+    leaders.store(&node.state.backend);
+    node.state.backend.flush().expect("memory takes what it is given");
     cluster.kill(follower);
     cluster.start(follower);
     assert_eq!(cluster.nodes[&follower].member_id(), id);
@@ -118,7 +119,7 @@ fn a_replacement_does_not_take_the_removed_id_from_a_member_that_lags() {
         if !has_run {
             cluster.replace(replaced, former, leader);
             cluster.run(Duration::from_secs(1));
-            let listed = cluster.nodes[&lagging].members.list();
+            let listed = cluster.nodes[&lagging].state.members.list();
             former = listed.iter().find(|member| member.name.is_empty()).unwrap().id;
         }
         // The new member reaches only the member that misses the replacement, for a time.
