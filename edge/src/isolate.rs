@@ -5,7 +5,7 @@
 //! what the claims of the other stores leave. A start, a write that adds data, and a large request
 //! happen only if the member's claim stays within its allowance.
 //!
-//! A member cannot refuse entries that its store has accepted. So one that has reached its allowance
+//! A member cannot refuse entries that its store has accepted. So one that reaches its allowance
 //! tells the other members, which may be in other isolates, and they refuse to add data too.
 
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -248,8 +248,8 @@ impl Memory {
         Ok(Some(hold))
     }
 
-    /// Refuses a deletion while the tombstones of earlier ones take the memory for it. A store keeps
-    /// room for all its tombstones, so this happens only if an earlier release has filled it.
+    /// Refuses a deletion while the tombstones of earlier ones take the memory for it. A store
+    /// keeps room for all its tombstones, so this happens only if an earlier release has filled it.
     fn check_tombstones(&self, node: &EdgeNode, deleted_keys: usize) -> Result<(), Error> {
         // The last quarter is for the deletion itself, and for gaps.
         let fits = self.lasting() <= self.plan.share / 4 * 3;

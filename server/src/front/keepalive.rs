@@ -56,7 +56,7 @@ impl Strikes {
 
 /// The server's own pings: a client that is silent for an interval must answer one.
 ///
-/// EchoGuard is checked once per interval, so that reads need no clock. The ping is sent between one
+/// Silence is checked once per interval, so that reads need no clock. The ping is sent between one
 /// and two intervals after the last byte.
 pub(super) struct Pinger {
     interval: Duration,

@@ -1,4 +1,4 @@
-//! Adds JavaScript's heap and buffers to the memory of the modules, and enforces the isolate's limit
+//! Adds JavaScript's heap and buffers to the modules' memory, and enforces the isolate's limit
 //! for the sum. Only workerd's inspector tells their size, and only between two steps.
 
 use std::fs::File;
