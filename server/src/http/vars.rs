@@ -18,7 +18,7 @@ pub(super) fn vars(info: &NodeInfo) -> Response<Bytes> {
         _ => "StateFollower",
     };
     let vars = json!({
-        "cmdline": std::env::args().collect::<Vec<_>>(),
+        "cmdline": without_password(std::env::args_os().map(|it| it.to_string_lossy().into_owned())),
         "file_descriptor_limit": process.max_fds,
         "memstats": { "Sys": process.virtual_bytes, "HeapAlloc": process.resident_bytes },
         "raft.status": {
@@ -36,4 +36,35 @@ pub(super) fn vars(info: &NodeInfo) -> Response<Bytes> {
         |failure| error(http::StatusCode::INTERNAL_SERVER_ERROR, &failure.to_string()),
         page,
     )
+}
+
+/// Hides the value of `--discovery-password`, because this page needs no user.
+fn without_password(arguments: impl Iterator<Item = String>) -> Vec<String> {
+    const HIDDEN: &str = "***";
+    let is_flag = |text: &str| text.trim_start_matches('-') == "discovery-password";
+    let mut follows_flag = false;
+    let hide = |argument: String| {
+        if std::mem::replace(&mut follows_flag, is_flag(&argument)) {
+            return HIDDEN.to_owned();
+        }
+        match argument.split_once('=') {
+            Some((flag, _)) if is_flag(flag) => format!("{flag}={HIDDEN}"),
+            _ => argument,
+        }
+    };
+    arguments.map(hide).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_line_has_no_password() {
+        let given = "etcd --discovery-password=a=b --name=x -discovery-password c --name y";
+        assert_eq!(
+            without_password(given.split(' ').map(str::to_owned)).join(" "),
+            "etcd --discovery-password=*** --name=x -discovery-password *** --name y"
+        );
+    }
 }
