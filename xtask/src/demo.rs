@@ -33,7 +33,7 @@ pub(crate) struct Options {
 /// Returns only if the demo cannot start.
 pub(crate) fn demo(options: &Options) -> Result<()> {
     println!("Coracle: a cluster in a browser tab, and then three members on this machine.");
-    println!("\n==> Building the page (the first time, about 4 minutes on 2 cores)");
+    println!("\n==> Building the page (some minutes the first time)");
     // Without the page, the members still run.
     let page = page().inspect_err(|error| println!("\nThe page cannot be shown: {error:#}")).ok();
 

@@ -167,7 +167,7 @@ pub(super) const FLAGS: &[Flag] = &[
     acts(Auth, "auth-token-ttl", Number, "300",
         "Time after its last use when a simple token expires, in seconds."),
     acts(Monitoring, "listen-metrics-urls", Urls, "",
-        "Additional URLs to listen on for '/metrics' and '/health'."),
+        "Additional URLs to listen on for '/metrics', '/health', '/livez' and '/readyz'."),
     acts(Monitoring, "listen-console-urls", Urls, "",
         "URLs to listen on for the console, a web page with the members and keys (not in etcd)."),
     acts(Monitoring, "console-write", Bool, "false",
