@@ -17,8 +17,9 @@ pub(super) fn vars(info: &NodeInfo) -> Response<Bytes> {
         info if info.leader == 0 => "StateCandidate",
         _ => "StateFollower",
     };
+    let arguments = std::env::args_os().map(|it| it.to_string_lossy().into_owned());
     let vars = json!({
-        "cmdline": without_password(std::env::args_os().map(|it| it.to_string_lossy().into_owned())),
+        "cmdline": without_passwords(arguments),
         "file_descriptor_limit": process.max_fds,
         "memstats": { "Sys": process.virtual_bytes, "HeapAlloc": process.resident_bytes },
         "raft.status": {
@@ -38,10 +39,12 @@ pub(super) fn vars(info: &NodeInfo) -> Response<Bytes> {
     )
 }
 
-/// Hides the value of `--discovery-password`, because this page needs no user.
-fn without_password(arguments: impl Iterator<Item = String>) -> Vec<String> {
+/// Hides the values of flags that can contain a password, because this page needs no user.
+fn without_passwords(arguments: impl Iterator<Item = String>) -> Vec<String> {
     const HIDDEN: &str = "***";
-    let is_flag = |text: &str| text.trim_start_matches('-') == "discovery-password";
+    let is_flag = |text: &str| {
+        matches!(text.trim_start_matches('-'), "discovery-password" | "discovery-user")
+    };
     let mut follows_flag = false;
     let hide = |argument: String| {
         if std::mem::replace(&mut follows_flag, is_flag(&argument)) {
@@ -61,10 +64,10 @@ mod tests {
 
     #[test]
     fn the_command_line_has_no_password() {
-        let given = "etcd --discovery-password=a=b --name=x -discovery-password c --name y";
+        let given = "etcd --discovery-password=a=b --name=x -discovery-user c:d --name y";
         assert_eq!(
-            without_password(given.split(' ').map(str::to_owned)).join(" "),
-            "etcd --discovery-password=*** --name=x -discovery-password *** --name y"
+            without_passwords(given.split(' ').map(str::to_owned)).join(" "),
+            "etcd --discovery-password=*** --name=x -discovery-user *** --name y"
         );
     }
 }
