@@ -215,6 +215,9 @@ impl Memory {
                 self.plan.response / MIB
             )));
         }
+        if need.deleted_keys > 0 {
+            self.check_tombstones(node)?;
+        }
         let deletion = self.deletion_bytes(need.deleted_keys, need.deleted_bytes);
         let response = match need.response {
             ..=MEASURED_BYTES => need.response * COPIES,
@@ -222,11 +225,9 @@ impl Memory {
             _ => self.plan.budget / 2,
         };
         if deletion + response <= SMALL_BYTES {
-            self.check_tombstones(node, need.deleted_keys)?;
             return Ok(None);
         }
         let hold = self.responses.acquire(deletion + response).await?;
-        self.check_tombstones(node, need.deleted_keys)?;
         // A part of the memory is always in gaps that are too small.
         let size = self.isolate.allowance().max((self.gauge.size)()).min(self.plan.share);
         let free = (size / 8 * 7).saturating_sub((self.gauge.live)());
@@ -250,10 +251,9 @@ impl Memory {
 
     /// Refuses a deletion while the tombstones of earlier ones take the memory for it. A store
     /// keeps room for all its tombstones, so this happens only if an earlier release has filled it.
-    fn check_tombstones(&self, node: &EdgeNode, deleted_keys: usize) -> Result<(), Error> {
-        // The last quarter is for the deletion itself, and for gaps.
-        let fits = self.lasting() <= self.plan.share / 4 * 3;
-        if deleted_keys == 0 || fits {
+    fn check_tombstones(&self, node: &EdgeNode) -> Result<(), Error> {
+        // The rest is for the deletion, the compaction, and gaps.
+        if self.lasting() <= self.plan.share - self.plan.reserve / 3 * 2 {
             return Ok(());
         }
         let info = node.info();
