@@ -148,7 +148,7 @@ async fn tls_01_server_certificates_are_checked_as_in_go() {
 
 /// A file of `tests/certificates`.
 fn test_certificate(name: &str) -> String {
-    format!("../tests/certificates/{name}.pem")
+    format!("../../tests/certificates/{name}.pem")
 }
 
 #[tokio::test]
