@@ -94,7 +94,15 @@ pub(crate) fn tail(lab: &Lab, node: NodeNumber, rows: u64) -> Vec<Slot> {
         let entry = entries.iter().find(|entry| entry.index == index).copied();
         Slot { index, entry, label: label(view, index) }
     };
-    (first..end).map(slot).collect()
+    snapshot_slot(view, &nodes).into_iter().chain((first..end).map(slot)).collect()
+}
+
+/// The snapshot of a node whose log has no entries after it. It stands for its last entry.
+fn snapshot_slot(node: &NodeView, nodes: &[&NodeView]) -> Option<Slot> {
+    let index = node.log.first.checked_sub(1).filter(|_| node.log.terms.is_empty())?;
+    let term = committed_term(nodes, index).unwrap_or(node.term);
+    let entry = Some(Entry { index, term, fate: Fate::Applied });
+    Some(Slot { index, entry, label: "snapshot".to_owned() })
 }
 
 fn label(node: &NodeView, index: u64) -> String {
@@ -183,6 +191,15 @@ mod tests {
         assert_eq!(slots(1), [(18, committed, "b".into()), (19, waiting, "c".into())]);
         assert_eq!(slots(2), [(18, committed, String::new()), (19, None, String::new())]);
         assert_eq!(slots(3)[0].0, 4);
+    }
+
+    #[test]
+    fn the_tail_of_an_empty_log_shows_its_snapshot() {
+        let nodes = vec![node(1, 20, &[], 19), node(2, 10, &[(1, 25)], 24), node(3, 0, &[], 0)];
+        let lab = Lab { nodes, ..Lab::default() };
+        let slots = |node| tail(&lab, node, 2).into_iter().map(|it| (it.index, it.label));
+        assert!(slots(1).eq([(19, "snapshot".to_owned()), (20, String::new())]));
+        assert!(slots(3).eq([(0, String::new())]));
     }
 
     #[test]
