@@ -168,8 +168,14 @@ impl Cluster {
         let leads = |node: &&NodeView| node.role == Role::Leader && node.condition == Condition::Up;
         let leader = state.nodes.iter().filter(leads).max_by_key(|node| node.term);
         let chosen = match victim {
-            Victim::Leader | Victim::RevokingLeader => leader.or(state.nodes.first()),
+            Victim::Leader | Victim::RevokingLeader | Victim::ChangingLeader => {
+                leader.or(state.nodes.first())
+            }
             Victim::Node(place) => state.nodes.get(usize::from(place) % state.nodes.len().max(1)),
+            Victim::Follower(place) => {
+                let follows = |node: &&NodeView| leader.is_none_or(|leader| leader.id != node.id);
+                state.nodes.iter().filter(follows).cycle().nth(place.into())
+            }
         };
         chosen.map(|node| node.id)
     }
@@ -208,6 +214,10 @@ impl Cluster {
         if fault.victim == Victim::RevokingLeader {
             self.revocation_fault = Some(Fault { victim: Victim::Leader, ..fault });
             return;
+        }
+        if fault.victim == Victim::ChangingLeader {
+            // The skipped step is the creation of that entry.
+            return self.await_step(Fault { victim: Victim::Leader, ..fault }, 1);
         }
         let state = self.state();
         let Some(node) = self.victim(fault.victim, &state) else { return };
@@ -278,6 +288,11 @@ impl Cluster {
                 let pairs = with.iter().flat_map(|one| without.iter().map(move |two| (*one, *two)));
                 pairs.map(|(one, two)| Action::Cut(one, two)).collect()
             }
+            Kind::HalfIsolate => {
+                let rotated = others.iter().cycle().skip(amount as usize % others.len().max(1));
+                rotated.take(others.len() / 2).map(|other| Action::Cut(node, *other)).collect()
+            }
+            Kind::Split => vec![Action::Partition(Vec::new())],
             Kind::Mute => each(&|other| Action::CutOneWay(node, other)),
             Kind::Deaf => each(&|other| Action::CutOneWay(other, node)),
             Kind::NotDialled => each(&|other| Action::BlockCalls(other, node)),
@@ -392,6 +407,7 @@ impl Cluster {
                 self.member(node).released = self.lab.conductor.now();
             }
             Kind::Isolate
+            | Kind::HalfIsolate
             | Kind::Mute
             | Kind::Deaf
             | Kind::SlowLink
@@ -402,7 +418,7 @@ impl Cluster {
                 let others = self.state().nodes.into_iter().map(|view| view.id);
                 self.act(others.filter(|id| *id != node).map(|other| Action::Mend(node, other)));
             }
-            Kind::Partition => {
+            Kind::Partition | Kind::Split => {
                 let all: Vec<NodeNumber> = self.state().nodes.iter().map(|view| view.id).collect();
                 let pairs = all.iter().flat_map(|one| all.iter().map(move |other| (*one, *other)));
                 self.act(pairs.filter(|(one, other)| one < other).map(|(a, b)| Action::Mend(a, b)));

@@ -26,8 +26,13 @@ pub enum Victim {
     /// The leader, as soon as a follower has appended its revocation of a lease. The fault begins
     /// only then, and clients try to renew that lease.
     RevokingLeader,
+    /// The leader, as soon as it has applied the first entry of the next change of the
+    /// membership. The fault begins only then.
+    ChangingLeader,
     /// One of the nodes that exist when the fault begins, by its position.
     Node(u8),
+    /// The same, among the nodes other than the leader.
+    Follower(u8),
 }
 
 impl Fault {
@@ -114,9 +119,17 @@ kinds! {
     FailedChange "fails right after a step of a membership change"
     /// The amount determines the change, and when its requests are cancelled.
     CancelledChange "sees a membership change whose client gives up"
+    /// The amount determines which of the others.
+    HalfIsolate "loses its links to half of the others"
+    Split "and all others lose all their links"
 }
 
 impl Kind {
+    /// The kinds that any run may have. The others occur only in directed runs.
+    pub fn independent() -> impl Iterator<Item = Kind> {
+        Kind::ALL.iter().copied().filter(|kind| !matches!(kind, Kind::HalfIsolate | Kind::Split))
+    }
+
     /// Whether the fault can destroy data that the member had acknowledged, so that the other
     /// members must have all entries.
     pub fn destroys(self) -> bool {
@@ -129,10 +142,17 @@ impl Kind {
         matches!(self, Kind::PutBack | Kind::FlipBit | Kind::TearLog)
     }
 
+    /// Whether the fault may change the number of members.
+    pub fn changes_members(self) -> bool {
+        use Kind::*;
+        matches!(self, AddNode | AddVoter | RemoveNode | FailedChange | CancelledChange)
+    }
+
     /// Whether the fault affects links, and not the member itself.
     pub fn affects_links(self) -> bool {
         use Kind::*;
         matches!(self, Isolate | Partition | Mute | Deaf | NotDialled | NotDialling)
+            || matches!(self, HalfIsolate | Split)
             || matches!(self, SlowLink | SlowLinks | NarrowLinks | LossyNetwork | Reordering)
     }
 
@@ -186,7 +206,9 @@ impl fmt::Display for Fault {
         match self.victim {
             Victim::Leader => write!(f, "the leader")?,
             Victim::RevokingLeader => write!(f, "the next leader that revokes a lease")?,
+            Victim::ChangingLeader => write!(f, "the next leader that changes the membership")?,
             Victim::Node(place) => write!(f, "existing node {}", place + 1)?,
+            Victim::Follower(place) => write!(f, "follower {}", place + 1)?,
         }
         write!(f, " {} ({})", self.kind.words(), self.amount)
     }

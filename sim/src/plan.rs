@@ -1,10 +1,12 @@
 //! What a seed determines before a run starts: the settings, the faults and the load.
 
+mod directed;
 mod scenario;
 
 use coracle_core::platform::SplitMix64;
 use coracle_lab::protocol::{Network, NodeNumber, Settings, StorageKind, Tuning};
 
+use self::directed::Directed;
 use crate::fault::{Fault, Kind, LASTING, Victim, logarithmic, mostly_large};
 
 /// There are no faults before this time (virtual milliseconds), so that a first leader is elected.
@@ -34,7 +36,9 @@ impl Plan {
     pub fn draw(seed: u64, minutes: f64, nodes: Option<NodeNumber>) -> Plan {
         let mut random = SplitMix64(seed ^ 0x5eed);
         let millis = (minutes * 60_000.0) as u64;
-        let checks_liveness = random.chance(50);
+        let mut directed = Directed::draw(seed);
+        let nodes = nodes.or(directed.as_mut().map(Directed::nodes));
+        let checks_liveness = random.chance(50) || directed.is_some();
         // The check takes about the last quarter of the time.
         let millis = if checks_liveness { millis - millis / 4 } else { millis };
         let mut settings = draw_settings(seed, nodes, &mut random);
@@ -57,6 +61,9 @@ impl Plan {
         let mut plan =
             Plan { seed, settings, millis, checks_liveness, faults, clients, pause, has_users };
         scenario::add(&mut plan, &mut random);
+        if let Some(directed) = directed {
+            directed.apply(&mut plan);
+        }
         plan
     }
 
@@ -139,7 +146,7 @@ fn draw_settings(seed: u64, nodes: Option<NodeNumber>, random: &mut SplitMix64) 
 
 /// Draws the faults. Each run has only some of the kinds, so that it has more faults of each.
 fn draw_faults(settings: &Settings, millis: u64, random: &mut SplitMix64) -> Vec<Fault> {
-    let mut kinds: Vec<Kind> = Kind::ALL.to_vec();
+    let mut kinds: Vec<Kind> = Kind::independent().collect();
     kinds.retain(|_| random.chance(40));
     let unrest = if random.chance(30) { draw_unrest(settings, millis, random) } else { Vec::new() };
     if !unrest.is_empty() {
@@ -198,7 +205,7 @@ fn add_lasting_faults(
     millis: u64,
     random: &mut SplitMix64,
 ) {
-    let kinds: Vec<Kind> = Kind::ALL.iter().copied().filter(|kind| kind.can_last()).collect();
+    let kinds: Vec<Kind> = Kind::independent().filter(|kind| kind.can_last()).collect();
     let deceiving = faults.iter().filter(|fault| fault.kind.deceives());
     let earliest = deceiving.map(|fault| fault.end).max().unwrap_or(CALM_START);
     for number in 0..=random.below(3) {

@@ -42,10 +42,15 @@ impl Cluster {
             self.active.push((fault, CLIENT));
         } else {
             let kind = FAILURES[random.below(FAILURES.len() as u64) as usize];
-            let step = self.membership.borrow().steps.len() + random.below(steps) as usize;
-            self.trigger = Some(Trigger { fault: Fault { kind, ..fault }, step });
+            self.await_step(Fault { kind, ..fault }, random.below(steps) as usize);
         }
         self.begin(change);
+    }
+
+    /// Lets `skipped` steps pass, and begins `fault` after the next one.
+    pub(super) fn await_step(&mut self, fault: Fault, skipped: usize) {
+        let step = self.membership.borrow().steps.len() + skipped;
+        self.trigger = Some(Trigger { fault, step });
     }
 
     /// When [`Cluster::check_trigger`] must be called, so that a fault begins before the messages
