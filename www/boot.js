@@ -110,11 +110,12 @@ const engine = (script) => {
 // The service worker stores the page's files for visits without a network, and gives this tab only
 // files of its own release. Browsers permit this only with HTTPS or on localhost.
 const keepOffline = async () => {
-  await navigator.serviceWorker.register(new URL("offline.js", import.meta.url));
   const { content: release } = document.querySelector("meta[name=coracle-release]");
   const tell = () => navigator.serviceWorker.controller?.postMessage({ release });
   navigator.serviceWorker.oncontrollerchange = tell;
   tell();
+  // This comes last, because it waits while the browser has an update of the worker in its queue.
+  await navigator.serviceWorker.register(new URL("offline.js", import.meta.url));
 };
 
 // The console needs no workers, and no copy for visits without a network.
