@@ -159,6 +159,11 @@ async fn a_released_store_with_too_many_keys_opens_whole_and_can_be_emptied() ->
     }
     let put = async || store.client().post("/v3/kv/put", r#"{"key":"YQ=="}"#).await;
     ensure!(put().await?.text().contains("delete some, and compact"), "the store is not full");
+    // The store has no room for tombstones beside its history.
+    let one = json!({ "key": shape.key(0) }).to_string();
+    let refused = store.client().post("/v3/kv/deleterange", &one).await?.text();
+    let (_, advice) = refused.split_once("compact to revision ").context(refused.clone())?;
+    call(&store, 1, "kv/compaction", json!({ "revision": advice.split(',').next() })).await?;
     for first in (0..KEYS).step_by(PART) {
         let range = json!({ "key": shape.key(first), "range_end": shape.key(first + PART) });
         let deleted = call(&store, 1, "kv/deleterange", range).await?;
