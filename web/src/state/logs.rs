@@ -99,7 +99,8 @@ pub(crate) fn tail(lab: &Lab, node: NodeNumber, rows: u64) -> Vec<Slot> {
 
 /// The snapshot of a node whose log has no entries after it. It stands for its last entry.
 fn snapshot_slot(node: &NodeView, nodes: &[&NodeView]) -> Option<Slot> {
-    let index = node.log.first.checked_sub(1).filter(|_| node.log.terms.is_empty())?;
+    // In the console, the log of a member that does not answer is empty and begins at 1.
+    let index = node.log.first.checked_sub(1).filter(|it| *it > 0 && node.log.terms.is_empty())?;
     let term = committed_term(nodes, index).unwrap_or(node.term);
     let entry = Some(Entry { index, term, fate: Fate::Applied });
     Some(Slot { index, entry, label: "snapshot".to_owned() })
@@ -195,11 +196,11 @@ mod tests {
 
     #[test]
     fn the_tail_of_an_empty_log_shows_its_snapshot() {
-        let nodes = vec![node(1, 20, &[], 19), node(2, 10, &[(1, 25)], 24), node(3, 0, &[], 0)];
+        let nodes = vec![node(1, 20, &[], 19), node(2, 10, &[(1, 25)], 24), node(3, 1, &[], 0)];
         let lab = Lab { nodes, ..Lab::default() };
         let slots = |node| tail(&lab, node, 2).into_iter().map(|it| (it.index, it.label));
         assert!(slots(1).eq([(19, "snapshot".to_owned()), (20, String::new())]));
-        assert!(slots(3).eq([(0, String::new())]));
+        assert!(slots(3).eq([(1, String::new())]));
     }
 
     #[test]
