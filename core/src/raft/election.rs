@@ -237,7 +237,6 @@ impl<R: AsyncRuntime> Consensus<R> {
         let mut begun = heard;
         let mut limit = draw(after_silence(election_timeout), random());
         let mut round = None;
-        let pre_vote = pre_vote || !self.network.is_whole();
         // openraft asks for no pre-votes during its own lease. A transfer to no member ends that.
         let end_lease = TransferLeaderRequest::new(self.current_vote().into(), NO_MEMBER, None);
         self.raft.handle_transfer_leader(end_lease).await.ok()?.ok()?;
@@ -248,7 +247,7 @@ impl<R: AsyncRuntime> Consensus<R> {
                 return Some(Next::AfterSilence);
             }
         }
-        self.raft.trigger().elect(pre_vote).await.ok()?;
+        self.raft.trigger().elect(pre_vote || !self.network.is_whole()).await.ok()?;
         let look = self.look();
         while self.timer.meters.since(begun) < limit {
             R::sleep(look).await;

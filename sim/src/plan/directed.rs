@@ -82,10 +82,8 @@ impl Directed {
             Situation::Split => {
                 let begin = clear_end(plan, (2 + random.below(4)) * election)?;
                 plan.settings.tuning.pre_vote = false;
-                // A member that was restarted can still prevent the election; see docs/testing.md.
-                plan.faults.clear();
                 // Slow messages and syncs make elections overlap.
-                let slow = plan.settings.election_ms * 1_000 / 16;
+                let slow = plan.settings.election_ms * 1_000 / 8;
                 (plan.settings.network.delay_us, plan.settings.disk_latency_us) = (slow, slow);
                 add(plan, random, Kind::Split, follower, begin, LASTING);
             }
@@ -130,8 +128,7 @@ fn slow_removals(plan: &mut Plan, random: &mut SplitMix64) {
 }
 
 fn interrupt_snapshots(plan: &mut Plan, random: &mut SplitMix64, victim: Victim) {
-    // The leader must stay: the check of leader completeness does not allow a member to lose its
-    // power after it has dropped entries that conflict with a snapshot.
+    // Other faults would delay the snapshots until the power losses are over.
     plan.faults.clear();
     plan.settings.tuning.pre_vote = true;
     // The leader's pause after a failed transfer doubles. After 20 seconds of failures, it can be
