@@ -76,6 +76,8 @@ const SEPARATE_TESTS: [&str; 6] = ["source", "processes", "long", "rolling", "ed
 /// The modules of the test binary `long` that are parts of their own.
 const APPLICATIONS: &str = "applications";
 const LASTING: &str = "lasting_faults";
+/// With `--long`, these tests measure how soon a cluster recovers, which other tests would disturb.
+const CHAOS: &str = "chaos::";
 /// Tests with processes wait more than they compute, so this many run on each core.
 const TESTS_PER_CORE: usize = 3;
 
@@ -182,14 +184,16 @@ fn native(is_long: bool) -> Result<()> {
     }
     run(tests.args(["--", "--include-ignored"]))?;
     run(cargo_test(is_long).arg("--doc"))?;
-    run(&mut tests_with_processes("processes", is_long)?)?;
-    match is_long {
-        true => run(tests_with_processes("long", is_long)?
-            .args(["--skip", LASTING, "--skip", APPLICATIONS])
-            .env("CORACLE_PROTOC", setup::protoc()?)),
+    if !is_long {
+        run(&mut tests_with_processes("processes", is_long)?)?;
         // Lists them as ignored.
-        false => run(cargo_test(is_long).args(["--test", "long"])),
+        return run(cargo_test(is_long).args(["--test", "long"]));
     }
+    run(tests_with_processes("processes", is_long)?.args(["--skip", CHAOS]))?;
+    run(tests_with_processes("processes", is_long)?.arg(CHAOS))?;
+    run(tests_with_processes("long", is_long)?
+        .args(["--skip", LASTING, "--skip", APPLICATIONS])
+        .env("CORACLE_PROTOC", setup::protoc()?))
 }
 
 /// The names of the workspace's integration tests.
@@ -219,9 +223,8 @@ fn tests_with_processes(name: &str, is_long: bool) -> Result<Command> {
     let mut command = cargo_test(is_long);
     setup::test_tools()?.set_environment(&mut command);
     command.env("CORACLE_BIN", build::binary("coracle")?);
-    // Long runs measure how soon a cluster recovers, which other tests would disturb.
     let cores = std::thread::available_parallelism()?.get();
-    let threads = if is_long { 1 } else { cores * TESTS_PER_CORE };
+    let threads = if name == "long" { 1 } else { cores * TESTS_PER_CORE };
     command.args(["--test", name, "--", "--include-ignored", &format!("--test-threads={threads}")]);
     Ok(command)
 }
