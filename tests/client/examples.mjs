@@ -1,9 +1,11 @@
-// Runs the Worker of docs/edge.md, and the store for tests, from the packed package.
+// Uses the packed package: runs the store for tests, and builds the Worker of docs/edge.md.
+//
+//     node examples.mjs FOLDER
+//
 // It needs the same variables as run.mjs.
-import assert from "node:assert/strict";
-import { copyFile, mkdtemp, readFile, writeFile } from "node:fs/promises";
+import { copyFile, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { bundle, execute, withPackage, withWorkerd } from "./install.mjs";
+import { bundle, execute, withPackage } from "./install.mjs";
 
 /** The first block of code after `heading` in a page of the manual. */
 async function block(page, heading, language) {
@@ -11,22 +13,15 @@ async function block(page, heading, language) {
   return text.split(heading)[1].split(`\`\`\`${language}\n`)[1].split("```")[0];
 }
 
-/** Requests that arrive together get different numbers, so the lock excludes them. */
-async function runWorker(folder, members) {
-  const app = await mkdtemp(join(folder, "app-"));
+/** Writes what `wrangler deploy` would upload to the folder `app`. */
+async function buildWorker(folder, app) {
   const configuration = JSON.parse(await block("edge.md", "# A store at the edge", "json"));
-  await writeFile(join(folder, "index.js"), await block("edge.md", "# A store at the edge", "js"));
-  await bundle(join(folder, "index.js"), join(app, configuration.main));
+  const main = join(folder, configuration.main);
+  await writeFile(main, await block("edge.md", "# A store at the edge", "js"));
+  await bundle(main, join(app, "worker.js"));
   await copyFile(join(folder, "node_modules/coracle/coracle.wasm"), join(app, "coracle.wasm"));
-  const vars = { ...configuration.vars, CORACLE_SECRET: "open/sesame==", CORACLE_MEMBERS: members };
-  const bundled = { ...configuration, vars, no_bundle: true };
+  const bundled = { ...configuration, main: "worker.js", no_bundle: true };
   await writeFile(join(app, "wrangler.json"), JSON.stringify(bundled));
-  await withWorkerd(app, ["--data-dir", "data", "wrangler.json"], async (url) => {
-    const ask = async () => (await fetch(url, { signal: AbortSignal.timeout(60_000) })).text();
-    assert.equal(await ask(), "invoice 1\n");
-    const expected = Array.from({ length: 20 }, (_, index) => `invoice ${index + 2}\n`);
-    assert.deepEqual((await Promise.all(expected.map(ask))).sort(), expected.sort());
-  });
 }
 
 /** The process must end by itself, although the stores still have leases. */
@@ -41,6 +36,5 @@ async function runTests(folder) {
 
 await withPackage(async (folder) => {
   await runTests(folder);
-  await runWorker(folder, 1);
-  await runWorker(folder, 3);
+  await buildWorker(folder, process.argv[2]);
 });

@@ -77,10 +77,18 @@ impl EdgeStore {
 
     /// A store without data that does not run until [`EdgeStore::restart`] is called.
     pub fn new(members: u8, secret: &str) -> Result<EdgeStore> {
-        let app = from_environment("CORACLE_EDGE_APP", "the built store")?;
+        EdgeStore::of_app(
+            &from_environment("CORACLE_EDGE_APP", "the built store")?,
+            members,
+            secret,
+        )
+    }
+
+    /// Like [`EdgeStore::new`], with the Worker in the folder `app`.
+    pub fn of_app(app: &Path, members: u8, secret: &str) -> Result<EdgeStore> {
         let workerd = from_environment("CORACLE_WORKERD", "workerd")?;
         let folder = TempDir::new()?;
-        prepare(&app, folder.path())?;
+        prepare(app, folder.path())?;
         Ok(EdgeStore {
             workerd,
             folder,

@@ -2,11 +2,14 @@
 //!
 //! The tests are in `tests/client`; `run.mjs` lists the variables that they need.
 
+use std::collections::BTreeSet;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::edge::EdgeStore;
+use futures_util::future::try_join_all;
+use tempfile::TempDir;
 
 /// A WebSocket's protocol cannot contain `/` or `=`, so the client must encode them.
 const SECRET: &str = "open/sesame==";
@@ -35,8 +38,19 @@ async fn the_packed_client_passes_its_tests_in_each_runtime_with_each_store() ->
     Ok(())
 }
 
-#[test]
+#[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-fn the_documented_worker_and_the_store_for_tests_run_from_the_package() -> Result<()> {
-    super::run(Command::new("node").arg("client/examples.mjs"))
+async fn the_documented_worker_and_the_store_for_tests_run_from_the_package() -> Result<()> {
+    let app = TempDir::new()?;
+    super::run(Command::new("node").arg("client/examples.mjs").arg(app.path()))?;
+    for members in [1, 3] {
+        let mut store = EdgeStore::of_app(app.path(), members, SECRET)?;
+        store.launch()?;
+        let ask = async || anyhow::Ok(store.client().get("/").await?.text());
+        assert_eq!(ask().await?, "invoice 1\n", "{}", store.said());
+        // Requests that arrive together get different numbers, so the lock excludes them.
+        let answers = BTreeSet::from_iter(try_join_all((0..20).map(|_| ask())).await?);
+        assert_eq!(answers, (2..22).map(|number| format!("invoice {number}\n")).collect());
+    }
+    Ok(())
 }
