@@ -23,6 +23,7 @@ use coracle_core::api::etcdserverpb::{
 };
 use coracle_core::api::mvccpb::KeyValue;
 use coracle_core::error::{Code, Error};
+use coracle_core::lease::key_weight;
 use coracle_core::limits::MAX_TXN_OPS;
 use coracle_core::node::NodeConfig;
 use prost::Message;
@@ -104,6 +105,13 @@ impl Plan {
         (limits.response_budget_bytes, limits.snapshot_chunk_bytes) = (self.budget, 256 * KIB);
         limits.largest_response_bytes = self.response;
         limits.largest_revision_events = self.events;
+        limits.largest_lease_weight = Some(self.largest_lease());
+    }
+
+    /// The weight of a lease that can end in one revision. Puts leave a margin below it, but a
+    /// snapshot or an earlier release can bring a larger lease.
+    fn largest_lease(&self) -> usize {
+        self.reserve / 3 * 2
     }
 
     /// The memory for keys and leases.
@@ -282,6 +290,12 @@ impl Memory {
             "Txn" => Op::RequestTxn(decode(request)?),
             "LeaseRevoke" => {
                 let LeaseRevokeRequest { id } = decode(request)?;
+                if node.lessor().outweighs(id, self.plan.largest_lease()) {
+                    return Err(exhausted(
+                        "this lease has too many keys to delete them in one request: let it \
+                         expire, or delete its keys in parts first",
+                    ));
+                }
                 return Ok(Need { deleted_keys: node.lessor().key_count(id), ..need });
             }
             _ => return Ok(need),
@@ -339,13 +353,12 @@ impl Memory {
         Ok(())
     }
 
-    /// Limits the keys of a lease, because its expiry cannot be refused, and watchers must get it.
+    /// Limits the keys of a lease, so that it ends in one revision, which watchers can get.
     fn check_lease(&self, node: &EdgeNode, put: &PutRequest) -> Result<(), Error> {
         let keys = node.lessor().key_count(put.lease);
-        let bytes = DELETION_BYTES + EVENT_BYTES + 2 * put.key.len();
         // The other puts of this transaction do not count yet.
         let has_most_events = keys + MAX_TXN_OPS > self.plan.events;
-        match has_most_events || keys.saturating_mul(bytes) > self.plan.reserve / 2 {
+        match has_most_events || keys.saturating_mul(key_weight(&put.key)) > self.plan.reserve / 2 {
             true => Err(exhausted(format!(
                 "this lease has {keys} keys, and the store could not delete more at once when it \
                  ends: use another lease"

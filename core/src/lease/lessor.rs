@@ -15,6 +15,11 @@ use crate::api::etcdserverpb::LeaseCheckpoint;
 use crate::error::Error;
 use crate::limits::MAX_LEASE_TTL;
 
+/// About how many bytes of memory the deletion of `key` takes until it is stored, with its event.
+pub fn key_weight(key: &[u8]) -> usize {
+    520 + 2 * key.len()
+}
+
 /// All leases of the cluster. It has its own lock, and every call is short.
 ///
 /// Times are durations since an arbitrary start of the host's monotonic clock, TTLs are in seconds.
@@ -188,6 +193,15 @@ impl Lessor {
     pub fn every_key(&self, id: i64, holds: &mut dyn FnMut(&[u8]) -> bool) -> bool {
         let state = self.lock();
         state.leases.get(&id).is_none_or(|lease| lease.keys.iter().all(|key| holds(key)))
+    }
+
+    /// Whether the keys of lease `id` [weigh](key_weight) more than `most` together.
+    pub fn outweighs(&self, id: i64, most: usize) -> bool {
+        let mut weight = 0;
+        !self.every_key(id, &mut |key| {
+            weight += key_weight(key);
+            weight <= most
+        })
     }
 
     /// The number of keys of lease `id`.

@@ -37,7 +37,7 @@ mod clock;
 mod lessor;
 mod renewals;
 
-pub use lessor::{LeaseView, Lessor, Renewal, TimeToLive};
+pub use lessor::{LeaseView, Lessor, Renewal, TimeToLive, key_weight};
 pub use renewals::Renewed;
 
 #[cfg(test)]

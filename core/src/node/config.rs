@@ -123,6 +123,9 @@ pub struct Limits {
     pub largest_response_bytes: usize,
     /// A revision with more events ends the watchers that need it.
     pub largest_revision_events: usize,
+    /// An expired lease whose keys [weigh](crate::lease::key_weight) more loses them in several
+    /// revisions, because one deletion would take too much memory.
+    pub largest_lease_weight: Option<usize>,
     /// Events that the watch hub keeps in memory, and that a stream reads at once, in bytes.
     pub watch_ring_bytes: usize,
     pub watch_batch_bytes: usize,
@@ -143,6 +146,7 @@ impl Limits {
         response_budget_bytes: limits::RESPONSE_BUDGET_BYTES,
         largest_response_bytes: limits::LARGEST_RESPONSE_BYTES,
         largest_revision_events: usize::MAX,
+        largest_lease_weight: None,
         watch_ring_bytes: limits::WATCH_RING_BYTES,
         watch_batch_bytes: usize::MAX,
         log_cache_bytes: limits::LOG_CACHE_BYTES,

@@ -221,6 +221,50 @@ async fn a_snapshot_of_more_than_60_mb_goes_in_and_out() -> Result<()> {
     Ok(())
 }
 
+/// No put makes such a lease, but a snapshot or an earlier release can bring one.
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn a_lease_with_too_many_keys_for_one_deletion_expires_in_parts() -> Result<()> {
+    const KEYS: usize = 40_000;
+    let _turn = TURN.lock().await;
+    let (native, shape) = (Cluster::start(Kind::Coracle, 1)?, Shape(30, 0));
+    let mut source = HttpClient::new(&native.client_address(0));
+    ok(&mut source, "/v3/lease/grant", json!({ "ID": 7, "TTL": 15 })).await?;
+    for first in (0..KEYS).step_by(PER_TXN) {
+        let put = |number| json!({ "request_put": { "key": shape.key(number), "lease": 7 } });
+        let puts: Vec<_> = (first..first + PER_TXN).map(put).collect();
+        ok(&mut source, "/v3/kv/txn", json!({ "success": puts })).await?;
+        ok(&mut source, "/v3/lease/keepalive", json!({ "ID": 7 })).await?;
+    }
+    let store = EdgeStore::start(3, "").await?;
+    let (file, mut client) = (store.folder().join("snapshot.db"), store.client());
+    let (mut save, endpoint) = (Command::new(programs::coracle()?), native.endpoint(0));
+    run(save.args(["ctl", "--endpoints", &endpoint, "snapshot", "save"]).arg(&file))?;
+    let restored = client.ask(Method::POST, "/restore", &[], fs::read(&file)?).await?;
+    ensure!(restored.status.is_success(), "{}\n{}", restored.text(), store.said());
+    let all = r#"{"key":"AA==","range_end":"AA==","count_only":true}"#;
+    let count = async || anyhow::Ok(store.client().post("/v3/kv/range", all).await?.json());
+    until("the restored keys", async || Ok(count().await?["count"] == KEYS.to_string())).await?;
+
+    let refused = client.post("/v3/lease/revoke", r#"{"ID":7}"#).await?.text();
+    ensure!(refused.contains("let it expire"), "{refused}");
+    ok(&mut client, "/v3/kv/put", json!({ "key": shape.key(0) })).await?;
+    // One revision with all deletions would cancel this watch.
+    let request = format!(r#"{{"create_request":{ALL}}}"#);
+    let ((mut watch, _), mut deleted) = (watch(&store, &request).await?, 0);
+    while deleted < KEYS - 1 {
+        let message = watch.next().await.context("the watch has ended")??;
+        let response: Value = serde_json::from_str(message.to_text()?)?;
+        deleted += response["result"]["events"].as_array().context(response.to_string())?.len();
+    }
+    until("the end of the lease", async || {
+        Ok(ok(&mut client, "/v3/lease/leases", json!({})).await?["leases"].is_null())
+    })
+    .await?;
+    assert_eq!(count().await?["count"], "1", "the key that has left the lease stays");
+    Ok(())
+}
+
 /// Opens a watch on a socket, and returns it with the response to `request`.
 async fn watch(store: &EdgeStore, request: &str) -> Result<(WebSocketStream<TcpStream>, String)> {
     let mut watch = socket(store, "/v3/watch").await?;

@@ -3,10 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::api::etcdserverpb::{LeaseCheckpointRequest, LeaseRevokeRequest};
+use crate::api::etcdserverpb::compare::{CompareTarget, TargetUnion};
+use crate::api::etcdserverpb::request_op::Request;
+use crate::api::etcdserverpb::{
+    Compare, DeleteRangeRequest, LeaseCheckpointRequest, LeaseRevokeRequest, RequestOp, TxnRequest,
+};
+use crate::apply::Outcome;
+use crate::lease::{Lessor, key_weight};
 use crate::limits;
 use crate::node::Node;
 use crate::platform::Platform;
@@ -16,6 +23,8 @@ use crate::trace::Event;
 
 /// How often the leader looks for expired leases (etcd: `expiredLeaseC`). LEASE-03.
 const LEASE_TICK: Duration = Duration::from_millis(500);
+/// The weight of the keys that one entry deletes, if a lease has too many for a single deletion.
+const PART_WEIGHT: usize = 256 * 1024;
 
 impl<P: Platform> Node<P> {
     pub(super) async fn expire_leases(self: &Arc<Self>) {
@@ -78,12 +87,46 @@ impl<P: Platform> Node<P> {
         loop {
             while under_way.len() < limits::MAX_PENDING_REVOKES {
                 let Some(id) = waiting.next() else { break };
-                let request = CommandRequest::LeaseRevoke(LeaseRevokeRequest { id });
-                under_way.push(self.propose_as_leader(term, request));
+                under_way.push(self.revoke_expired(term, id));
             }
             if under_way.next().await.is_none() {
                 return;
             }
         }
     }
+
+    async fn revoke_expired(&self, term: u64, id: i64) -> Outcome {
+        let (lessor, most) = (&self.state.lessor, self.config.limits.largest_lease_weight);
+        if most.is_some_and(|most| lessor.outweighs(id, most)) {
+            while let Some(part) = delete_first_keys(lessor, id) {
+                self.propose_as_leader(term, CommandRequest::Txn(part)).await?;
+            }
+        }
+        self.propose_as_leader(term, CommandRequest::LeaseRevoke(LeaseRevokeRequest { id })).await
+    }
+}
+
+/// The transaction that deletes the first keys of lease `id`, unless a client moves one of them to
+/// another lease meanwhile. `None` if no key is left for it.
+fn delete_first_keys(lessor: &Lessor, id: i64) -> Option<TxnRequest> {
+    let (mut txn, mut weight) = (TxnRequest::default(), 0);
+    lessor.every_key(id, &mut |key| {
+        // The entry would be too large. The tombstone of such a key reuses the memory of its copy
+        // in the lease, so the revocation can delete it.
+        if key_weight(key) > PART_WEIGHT {
+            return true;
+        }
+        let key = Bytes::copy_from_slice(key);
+        weight += key_weight(&key);
+        txn.compare.push(Compare {
+            key: key.clone(),
+            target: CompareTarget::Lease.into(),
+            target_union: Some(TargetUnion::Lease(id)),
+            ..Compare::default()
+        });
+        let delete = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
+        txn.success.push(RequestOp { request: Some(Request::RequestDeleteRange(delete)) });
+        weight < PART_WEIGHT
+    });
+    (weight > 0).then_some(txn)
 }
