@@ -244,7 +244,7 @@ async fn a_lease_with_too_many_keys_for_one_deletion_expires_in_parts() -> Resul
     ensure!(restored.status.is_success(), "{}\n{}", restored.text(), store.said());
     let all = r#"{"key":"AA==","range_end":"AA==","count_only":true}"#;
     let count = async || anyhow::Ok(store.client().post("/v3/kv/range", all).await?.json());
-    until("the restored keys", async || Ok(count().await?["count"] == KEYS.to_string())).await?;
+    until("the restored keys", async || Ok(count().await?["count"] == "40000")).await?;
 
     let refused = client.post("/v3/lease/revoke", r#"{"ID":7}"#).await?.text();
     ensure!(refused.contains("let it expire"), "{refused}");
