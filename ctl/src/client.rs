@@ -47,13 +47,85 @@ pub struct Duplex<Q, A> {
     pub replies: Replies<A>,
 }
 
-/// etcd's RPCs as the commands use them, over one or more endpoints of a cluster.
+/// What a call does, which determines whether a client may repeat it after `Unavailable`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Effect {
+    Reads,
+    /// A write that etcd's client repeats.
+    Repeatable,
+    Writes,
+}
+
+/// Calls the macro `$host` with the unary methods of [`Client`]. A row has the method, the RPC, its
+/// [`Effect`], the gRPC client of its service, and its messages. `Authenticate` is missing, because
+/// a client logs in when it connects.
+#[macro_export]
+macro_rules! unary_calls {
+    ($host:ident) => {
+        $host! {
+            range Range Reads KvClient RangeRequest RangeResponse;
+            put Put Writes KvClient PutRequest PutResponse;
+            delete_range DeleteRange Writes KvClient DeleteRangeRequest DeleteRangeResponse;
+            txn Txn Writes KvClient TxnRequest TxnResponse;
+            compact Compact Writes KvClient CompactionRequest CompactionResponse;
+            lease_grant LeaseGrant Repeatable LeaseClient LeaseGrantRequest LeaseGrantResponse;
+            lease_revoke LeaseRevoke Repeatable LeaseClient LeaseRevokeRequest LeaseRevokeResponse;
+            lease_time_to_live LeaseTimeToLive Reads LeaseClient
+                LeaseTimeToLiveRequest LeaseTimeToLiveResponse;
+            lease_leases LeaseLeases Reads LeaseClient LeaseLeasesRequest LeaseLeasesResponse;
+            member_add MemberAdd Writes ClusterClient MemberAddRequest MemberAddResponse;
+            member_remove MemberRemove Writes ClusterClient
+                MemberRemoveRequest MemberRemoveResponse;
+            member_update MemberUpdate Writes ClusterClient
+                MemberUpdateRequest MemberUpdateResponse;
+            member_list MemberList Reads ClusterClient MemberListRequest MemberListResponse;
+            member_promote MemberPromote Writes ClusterClient
+                MemberPromoteRequest MemberPromoteResponse;
+            alarm Alarm Repeatable MaintenanceClient AlarmRequest AlarmResponse;
+            status Status Reads MaintenanceClient StatusRequest StatusResponse;
+            defragment Defragment Writes MaintenanceClient DefragmentRequest DefragmentResponse;
+            hash_kv HashKv Reads MaintenanceClient HashKvRequest HashKvResponse;
+            move_leader MoveLeader Repeatable MaintenanceClient
+                MoveLeaderRequest MoveLeaderResponse;
+            auth_enable AuthEnable Writes AuthClient AuthEnableRequest AuthEnableResponse;
+            auth_disable AuthDisable Writes AuthClient AuthDisableRequest AuthDisableResponse;
+            auth_status AuthStatus Reads AuthClient AuthStatusRequest AuthStatusResponse;
+            user_add UserAdd Writes AuthClient AuthUserAddRequest AuthUserAddResponse;
+            user_get UserGet Reads AuthClient AuthUserGetRequest AuthUserGetResponse;
+            user_list UserList Reads AuthClient AuthUserListRequest AuthUserListResponse;
+            user_delete UserDelete Writes AuthClient AuthUserDeleteRequest AuthUserDeleteResponse;
+            user_change_password UserChangePassword Writes AuthClient
+                AuthUserChangePasswordRequest AuthUserChangePasswordResponse;
+            user_grant_role UserGrantRole Writes AuthClient
+                AuthUserGrantRoleRequest AuthUserGrantRoleResponse;
+            user_revoke_role UserRevokeRole Writes AuthClient
+                AuthUserRevokeRoleRequest AuthUserRevokeRoleResponse;
+            role_add RoleAdd Writes AuthClient AuthRoleAddRequest AuthRoleAddResponse;
+            role_get RoleGet Reads AuthClient AuthRoleGetRequest AuthRoleGetResponse;
+            role_list RoleList Reads AuthClient AuthRoleListRequest AuthRoleListResponse;
+            role_delete RoleDelete Writes AuthClient AuthRoleDeleteRequest AuthRoleDeleteResponse;
+            role_grant_permission RoleGrantPermission Writes AuthClient
+                AuthRoleGrantPermissionRequest AuthRoleGrantPermissionResponse;
+            role_revoke_permission RoleRevokePermission Writes AuthClient
+                AuthRoleRevokePermissionRequest AuthRoleRevokePermissionResponse;
+        }
+    };
+}
+
+macro_rules! declare {
+    ($($method:ident $rpc:ident $effect:ident $client:ident $request:ident $reply:ident;)*) => {$(
+        fn $method(&self, _: $request) -> Reply<'_, $reply> {
+            Box::pin(std::future::ready(Err(unimplemented(stringify!($rpc)))))
+        }
+    )*};
+}
+
+/// etcd's RPCs as the commands use them, over one or more endpoints of a cluster. A host without a
+/// call answers as a member that lacks it.
 pub trait Client {
-    fn range(&self, request: RangeRequest) -> Reply<'_, RangeResponse>;
-    fn put(&self, request: PutRequest) -> Reply<'_, PutResponse>;
-    fn delete_range(&self, request: DeleteRangeRequest) -> Reply<'_, DeleteRangeResponse>;
-    fn txn(&self, request: TxnRequest) -> Reply<'_, TxnResponse>;
-    fn compact(&self, request: CompactionRequest) -> Reply<'_, CompactionResponse>;
+    unary_calls!(declare);
+    // The laboratory does not have this one.
+    declare! { downgrade Downgrade Writes MaintenanceClient DowngradeRequest DowngradeResponse; }
 
     /// Opens a watch stream that needs its member to have a leader (metadata `hasleader: true`). It
     /// returns at once, because a server may send its first header only with its first reply, which
@@ -66,44 +138,12 @@ pub trait Client {
         self.watch()
     }
 
-    fn lease_grant(&self, request: LeaseGrantRequest) -> Reply<'_, LeaseGrantResponse>;
-    fn lease_revoke(&self, request: LeaseRevokeRequest) -> Reply<'_, LeaseRevokeResponse>;
-    fn lease_time_to_live(
-        &self,
-        request: LeaseTimeToLiveRequest,
-    ) -> Reply<'_, LeaseTimeToLiveResponse>;
-    fn lease_leases(&self, request: LeaseLeasesRequest) -> Reply<'_, LeaseLeasesResponse>;
-
     /// Opens a keep-alive stream; returns at once, and asks for a leader, like [`Client::watch`].
     fn lease_keep_alive(&self) -> Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
 
-    fn member_add(&self, request: MemberAddRequest) -> Reply<'_, MemberAddResponse>;
-    fn member_remove(&self, request: MemberRemoveRequest) -> Reply<'_, MemberRemoveResponse>;
-    fn member_update(&self, request: MemberUpdateRequest) -> Reply<'_, MemberUpdateResponse>;
-    fn member_list(&self, request: MemberListRequest) -> Reply<'_, MemberListResponse>;
-    fn member_promote(&self, request: MemberPromoteRequest) -> Reply<'_, MemberPromoteResponse>;
-
-    fn alarm(&self, request: AlarmRequest) -> Reply<'_, AlarmResponse>;
-    fn status(&self, request: StatusRequest) -> Reply<'_, StatusResponse>;
-    fn defragment(&self, request: DefragmentRequest) -> Reply<'_, DefragmentResponse>;
-    fn hash_kv(&self, request: HashKvRequest) -> Reply<'_, HashKvResponse>;
-    fn move_leader(&self, request: MoveLeaderRequest) -> Reply<'_, MoveLeaderResponse>;
-
-    /// A host without this call answers as a member that lacks it.
-    fn downgrade(&self, request: DowngradeRequest) -> Reply<'_, DowngradeResponse> {
-        let _ = request;
-        Box::pin(std::future::ready(Err(unimplemented("Downgrade"))))
-    }
-
-    /// A range in pieces (RS-01). A host without this call answers as a member that lacks it.
-    fn range_stream(&self, request: RangeRequest) -> Replies<RangeStreamResponse> {
-        let _ = request;
+    /// A range in pieces (RS-01).
+    fn range_stream(&self, _: RangeRequest) -> Replies<RangeStreamResponse> {
         Box::pin(futures_util::stream::once(std::future::ready(Err(unimplemented("RangeStream")))))
-    }
-
-    /// The Auth service, if the host has it.
-    fn auth(&self) -> Option<&dyn AuthClient> {
-        None
     }
 
     /// The backend's snapshot, blob by blob (MNT-07).
@@ -112,34 +152,4 @@ pub trait Client {
 
 fn unimplemented(method: &str) -> RpcError {
     RpcError { code: UNIMPLEMENTED, message: format!("unknown method {method}") }
-}
-
-/// Declares the methods of a trait of unary RPCs.
-macro_rules! unary_methods {
-    ($($method:ident $request:ident $response:ident;)*) => {$(
-        fn $method(&self, request: $request) -> Reply<'_, $response>;
-    )*};
-}
-
-/// The Auth service without `Authenticate`: a client logs in when it connects.
-#[rustfmt::skip] // A table.
-pub trait AuthClient {
-    unary_methods! {
-        auth_enable AuthEnableRequest AuthEnableResponse;
-        auth_disable AuthDisableRequest AuthDisableResponse;
-        auth_status AuthStatusRequest AuthStatusResponse;
-        user_add AuthUserAddRequest AuthUserAddResponse;
-        user_get AuthUserGetRequest AuthUserGetResponse;
-        user_list AuthUserListRequest AuthUserListResponse;
-        user_delete AuthUserDeleteRequest AuthUserDeleteResponse;
-        user_change_password AuthUserChangePasswordRequest AuthUserChangePasswordResponse;
-        user_grant_role AuthUserGrantRoleRequest AuthUserGrantRoleResponse;
-        user_revoke_role AuthUserRevokeRoleRequest AuthUserRevokeRoleResponse;
-        role_add AuthRoleAddRequest AuthRoleAddResponse;
-        role_get AuthRoleGetRequest AuthRoleGetResponse;
-        role_list AuthRoleListRequest AuthRoleListResponse;
-        role_delete AuthRoleDeleteRequest AuthRoleDeleteResponse;
-        role_grant_permission AuthRoleGrantPermissionRequest AuthRoleGrantPermissionResponse;
-        role_revoke_permission AuthRoleRevokePermissionRequest AuthRoleRevokePermissionResponse;
-    }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::error::{Code, Error};
-use coracle_ctl::client::{self as ctl_client, Client, Duplex, Replies, Reply, Requests, RpcError};
+use coracle_ctl::client::{Client, Duplex, Effect, Replies, Reply, Requests, RpcError};
 use coracle_ctl::environment::{Connection, Credentials};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use prost::Message;
@@ -78,20 +78,6 @@ impl Limits {
     }
 }
 
-/// The effect of a call, which determines whether it may be repeated.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Effect {
-    /// None, or one that repeating does not change (`repeatable` in etcd's client).
-    Repeatable,
-    /// The call must not be repeated.
-    Once,
-    /// Gets a token. It tries every endpoint only once, because some callers have no time limit;
-    /// others call again.
-    LogsIn,
-}
-
-use Effect::{LogsIn, Once, Repeatable};
-
 impl GrpcClient {
     /// Connects to the first endpoint that answers, and logs in if there are credentials.
     pub async fn connect(connection: Connection) -> Result<GrpcClient, RpcError> {
@@ -126,7 +112,7 @@ impl GrpcClient {
     async fn log_in(&self) -> Result<(), RpcError> {
         let Some((name, password)) = self.user.clone() else { return Ok(()) };
         let request = AuthenticateRequest { name, password };
-        let answer = self.attempt(LogsIn, None, request, &|channel, request| async move {
+        let answer = self.attempt(None, None, request, &|channel, request| async move {
             AuthClient::new(channel).authenticate(request).await
         });
         let token = match answer.await {
@@ -162,7 +148,7 @@ impl GrpcClient {
         let mut attempts = 1;
         loop {
             let token = self.token().clone();
-            match self.attempt(effect, token, message.clone(), &call).await {
+            match self.attempt(Some(effect), token, message.clone(), &call).await {
                 Err(status) if attempts < MAX_ATTEMPTS && self.is_retryable(&status) => {
                     attempts += 1;
                     self.log_in().await?;
@@ -184,10 +170,11 @@ impl GrpcClient {
     }
 
     /// Makes a unary call, on other endpoints too if that is safe. A call that was never sent is
-    /// repeated without end: the caller limits the time.
+    /// repeated without end: the caller limits the time. A log-in has no `effect`. It tries every
+    /// endpoint only once, because some callers have no time limit; others call again.
     async fn attempt<Q: Clone, A, F>(
         &self,
-        effect: Effect,
+        effect: Option<Effect>,
         token: Option<Token>,
         message: Q,
         call: &impl Fn(Channel, Request<Q>) -> F,
@@ -209,10 +196,12 @@ impl GrpcClient {
             let is_unsent = causes(&status).any(is_unsent);
             let is_unavailable = is_unsent || code_of(&status) == tonic::Code::Unavailable;
             match effect {
-                LogsIn if is_unavailable && !is_round_over => {}
-                Repeatable | Once if is_unsent && !is_round_over => {}
-                Repeatable | Once if is_unsent => sleep(UNSENT_PAUSE).await,
-                Repeatable if is_unavailable && refusals + 1 < MAX_REFUSALS => {
+                None if is_unavailable && !is_round_over => {}
+                Some(_) if is_unsent && !is_round_over => {}
+                Some(_) if is_unsent => sleep(UNSENT_PAUSE).await,
+                Some(Effect::Reads | Effect::Repeatable)
+                    if is_unavailable && refusals + 1 < MAX_REFUSALS =>
+                {
                     refusals += 1;
                     sleep(REFUSAL_PAUSE).await;
                 }
@@ -263,10 +252,10 @@ macro_rules! service {
 }
 
 macro_rules! unary {
-    ($($method:ident $effect:ident $client:ident $request:ident $reply:ident;)*) => {$(
+    ($($method:ident $rpc:ident $effect:ident $client:ident $request:ident $reply:ident;)*) => {$(
         fn $method(&self, message: $request) -> Reply<'_, $reply> {
             let limits = self.limits;
-            Box::pin(self.call($effect, message, move |channel, request| async move {
+            Box::pin(self.call(Effect::$effect, message, move |channel, request| async move {
                 service!(limits, $client channel).$method(request).await
             }))
         }
@@ -274,32 +263,8 @@ macro_rules! unary {
 }
 
 impl Client for GrpcClient {
-    unary! {
-        range Repeatable KvClient RangeRequest RangeResponse;
-        put Once KvClient PutRequest PutResponse;
-        delete_range Once KvClient DeleteRangeRequest DeleteRangeResponse;
-        txn Once KvClient TxnRequest TxnResponse;
-        compact Once KvClient CompactionRequest CompactionResponse;
-        lease_grant Repeatable LeaseClient LeaseGrantRequest LeaseGrantResponse;
-        lease_revoke Repeatable LeaseClient LeaseRevokeRequest LeaseRevokeResponse;
-        lease_time_to_live Repeatable LeaseClient LeaseTimeToLiveRequest LeaseTimeToLiveResponse;
-        lease_leases Repeatable LeaseClient LeaseLeasesRequest LeaseLeasesResponse;
-        member_add Once ClusterClient MemberAddRequest MemberAddResponse;
-        member_remove Once ClusterClient MemberRemoveRequest MemberRemoveResponse;
-        member_update Once ClusterClient MemberUpdateRequest MemberUpdateResponse;
-        member_list Repeatable ClusterClient MemberListRequest MemberListResponse;
-        member_promote Once ClusterClient MemberPromoteRequest MemberPromoteResponse;
-        alarm Repeatable MaintenanceClient AlarmRequest AlarmResponse;
-        status Repeatable MaintenanceClient StatusRequest StatusResponse;
-        defragment Once MaintenanceClient DefragmentRequest DefragmentResponse;
-        hash_kv Repeatable MaintenanceClient HashKvRequest HashKvResponse;
-        move_leader Repeatable MaintenanceClient MoveLeaderRequest MoveLeaderResponse;
-        downgrade Once MaintenanceClient DowngradeRequest DowngradeResponse;
-    }
-
-    fn auth(&self) -> Option<&dyn ctl_client::AuthClient> {
-        Some(self)
-    }
+    coracle_ctl::unary_calls!(unary);
+    unary! { downgrade Downgrade Writes MaintenanceClient DowngradeRequest DowngradeResponse; }
 
     fn watch(&self) -> Duplex<WatchRequest, WatchResponse> {
         let ((requests, queue), limits) = (requests(), self.limits);
@@ -337,31 +302,6 @@ impl Client for GrpcClient {
         self.replies(request, async move |channel, request| {
             service!(limits, MaintenanceClient channel).snapshot(request).await
         })
-    }
-}
-
-#[rustfmt::skip] // A table.
-impl ctl_client::AuthClient for GrpcClient {
-    unary! {
-        auth_enable Once AuthClient AuthEnableRequest AuthEnableResponse;
-        auth_disable Once AuthClient AuthDisableRequest AuthDisableResponse;
-        auth_status Repeatable AuthClient AuthStatusRequest AuthStatusResponse;
-        user_add Once AuthClient AuthUserAddRequest AuthUserAddResponse;
-        user_get Repeatable AuthClient AuthUserGetRequest AuthUserGetResponse;
-        user_list Repeatable AuthClient AuthUserListRequest AuthUserListResponse;
-        user_delete Once AuthClient AuthUserDeleteRequest AuthUserDeleteResponse;
-        user_change_password Once AuthClient
-            AuthUserChangePasswordRequest AuthUserChangePasswordResponse;
-        user_grant_role Once AuthClient AuthUserGrantRoleRequest AuthUserGrantRoleResponse;
-        user_revoke_role Once AuthClient AuthUserRevokeRoleRequest AuthUserRevokeRoleResponse;
-        role_add Once AuthClient AuthRoleAddRequest AuthRoleAddResponse;
-        role_get Repeatable AuthClient AuthRoleGetRequest AuthRoleGetResponse;
-        role_list Repeatable AuthClient AuthRoleListRequest AuthRoleListResponse;
-        role_delete Once AuthClient AuthRoleDeleteRequest AuthRoleDeleteResponse;
-        role_grant_permission Once AuthClient
-            AuthRoleGrantPermissionRequest AuthRoleGrantPermissionResponse;
-        role_revoke_permission Once AuthClient
-            AuthRoleRevokePermissionRequest AuthRoleRevokePermissionResponse;
     }
 }
 

@@ -9,7 +9,7 @@ use std::pin::pin;
 
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::error::{Code, Error};
-use coracle_ctl::client::{AuthClient, Client, Duplex, Replies, Reply, RpcError};
+use coracle_ctl::client::{Client, Duplex, Replies, Reply, RpcError};
 use coracle_ctl::environment::{Connection, Credentials};
 use coracle_gateway::Method;
 use coracle_net::socket as net;
@@ -59,8 +59,9 @@ impl<Q, A> Clone for Path<Q, A> {
 
 impl<Q, A> Copy for Path<Q, A> {}
 
-const fn path<Q, A>(path: &'static str) -> Path<Q, A> {
-    Path(path, PhantomData)
+/// The path of the RPC with this name.
+fn path<Q, A>(rpc: &'static str) -> Path<Q, A> {
+    Path(coracle_gateway::path_of(rpc).unwrap_or(rpc), PhantomData)
 }
 
 fn unknown(error: impl ToString) -> RpcError {
@@ -115,7 +116,7 @@ impl JsonClient {
         let token = match connection.credentials.clone() {
             Some(Credentials::Token(token)) => token,
             Some(Credentials::User(name, password)) if !name.is_empty() && !password.is_empty() => {
-                let log_in: Path<_, AuthenticateResponse> = path("/v3/auth/authenticate");
+                let log_in: Path<_, AuthenticateResponse> = path("Authenticate");
                 match client.call(log_in, AuthenticateRequest { name, password }).await {
                     Ok(reply) => reply.token,
                     // Without authentication there is no token, and none is needed.
@@ -206,78 +207,27 @@ async fn send<Q: Message, A: Message + Default>(
 }
 
 macro_rules! unary {
-    ($($method:ident $path:literal $request:ident $reply:ident;)*) => {$(
+    ($($method:ident $rpc:ident $effect:ident $client:ident $request:ident $reply:ident;)*) => {$(
         fn $method(&self, request: $request) -> Reply<'_, $reply> {
-            Box::pin(self.call(path($path), request))
+            Box::pin(self.call(path(stringify!($rpc)), request))
         }
     )*};
 }
 
-#[rustfmt::skip] // A table.
 impl Client for JsonClient {
-    unary! {
-        range "/v3/kv/range" RangeRequest RangeResponse;
-        put "/v3/kv/put" PutRequest PutResponse;
-        delete_range "/v3/kv/deleterange" DeleteRangeRequest DeleteRangeResponse;
-        txn "/v3/kv/txn" TxnRequest TxnResponse;
-        compact "/v3/kv/compaction" CompactionRequest CompactionResponse;
-        lease_grant "/v3/lease/grant" LeaseGrantRequest LeaseGrantResponse;
-        lease_revoke "/v3/lease/revoke" LeaseRevokeRequest LeaseRevokeResponse;
-        lease_time_to_live "/v3/lease/timetolive" LeaseTimeToLiveRequest LeaseTimeToLiveResponse;
-        lease_leases "/v3/lease/leases" LeaseLeasesRequest LeaseLeasesResponse;
-        member_add "/v3/cluster/member/add" MemberAddRequest MemberAddResponse;
-        member_remove "/v3/cluster/member/remove" MemberRemoveRequest MemberRemoveResponse;
-        member_update "/v3/cluster/member/update" MemberUpdateRequest MemberUpdateResponse;
-        member_list "/v3/cluster/member/list" MemberListRequest MemberListResponse;
-        member_promote "/v3/cluster/member/promote" MemberPromoteRequest MemberPromoteResponse;
-        alarm "/v3/maintenance/alarm" AlarmRequest AlarmResponse;
-        status "/v3/maintenance/status" StatusRequest StatusResponse;
-        defragment "/v3/maintenance/defragment" DefragmentRequest DefragmentResponse;
-        hash_kv "/v3/maintenance/hashkv" HashKvRequest HashKvResponse;
-        move_leader "/v3/maintenance/transfer-leadership" MoveLeaderRequest MoveLeaderResponse;
-        downgrade "/v3/maintenance/downgrade" DowngradeRequest DowngradeResponse;
-    }
-
-    fn auth(&self) -> Option<&dyn AuthClient> {
-        Some(self)
-    }
+    coracle_ctl::unary_calls!(unary);
+    unary! { downgrade Downgrade Writes MaintenanceClient DowngradeRequest DowngradeResponse; }
 
     fn watch(&self) -> Duplex<WatchRequest, WatchResponse> {
-        self.duplex(path("/v3/watch"))
+        self.duplex(path("Watch"))
     }
 
     fn lease_keep_alive(&self) -> Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse> {
-        self.duplex(path("/v3/lease/keepalive"))
+        self.duplex(path("LeaseKeepAlive"))
     }
 
     fn snapshot(&self, request: SnapshotRequest) -> Replies<SnapshotResponse> {
-        self.replies(path("/v3/maintenance/snapshot"), request)
-    }
-}
-
-#[rustfmt::skip] // A table.
-impl AuthClient for JsonClient {
-    unary! {
-        auth_enable "/v3/auth/enable" AuthEnableRequest AuthEnableResponse;
-        auth_disable "/v3/auth/disable" AuthDisableRequest AuthDisableResponse;
-        auth_status "/v3/auth/status" AuthStatusRequest AuthStatusResponse;
-        user_add "/v3/auth/user/add" AuthUserAddRequest AuthUserAddResponse;
-        user_get "/v3/auth/user/get" AuthUserGetRequest AuthUserGetResponse;
-        user_list "/v3/auth/user/list" AuthUserListRequest AuthUserListResponse;
-        user_delete "/v3/auth/user/delete" AuthUserDeleteRequest AuthUserDeleteResponse;
-        user_change_password "/v3/auth/user/changepw"
-            AuthUserChangePasswordRequest AuthUserChangePasswordResponse;
-        user_grant_role "/v3/auth/user/grant" AuthUserGrantRoleRequest AuthUserGrantRoleResponse;
-        user_revoke_role "/v3/auth/user/revoke"
-            AuthUserRevokeRoleRequest AuthUserRevokeRoleResponse;
-        role_add "/v3/auth/role/add" AuthRoleAddRequest AuthRoleAddResponse;
-        role_get "/v3/auth/role/get" AuthRoleGetRequest AuthRoleGetResponse;
-        role_list "/v3/auth/role/list" AuthRoleListRequest AuthRoleListResponse;
-        role_delete "/v3/auth/role/delete" AuthRoleDeleteRequest AuthRoleDeleteResponse;
-        role_grant_permission "/v3/auth/role/grant"
-            AuthRoleGrantPermissionRequest AuthRoleGrantPermissionResponse;
-        role_revoke_permission "/v3/auth/role/revoke"
-            AuthRoleRevokePermissionRequest AuthRoleRevokePermissionResponse;
+        self.replies(path("Snapshot"), request)
     }
 }
 

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! The conversion uses the protobuf descriptors of `core/proto`, which `cargo xtask codegen` writes
-//! to `generated/`. So a new field or message needs no change here, and a new RPC needs a line in
-//! `routes`. Requests and replies are encoded messages: the native server passes them to its RPC
+//! to `generated/`. So a new field or message needs no change here, and the paths come from core's
+//! table of RPCs. Requests and replies are encoded messages: the native server passes them to its RPC
 //! layer, and hosts without gRPC decode them into the types of `coracle_core::api`.
 //!
 //! The JSON is that of proto3, with the options of etcd's gateway (GW-02, GW-03). Names in replies
@@ -94,6 +94,11 @@ pub fn methods() -> impl Iterator<Item = &'static Method> {
     ROUTES.iter().enumerate().filter(is_first).filter_map(|(_, route)| find(route.path))
 }
 
+/// The first path of the RPC called `name`, which may differ in case: `HashKv` for `HashKV`.
+pub fn path_of(name: &str) -> Option<&'static str> {
+    ROUTES.iter().find(|route| route.rpc.eq_ignore_ascii_case(name)).map(|route| route.path)
+}
+
 /// Every path of the gateway.
 pub fn paths() -> impl Iterator<Item = &'static str> {
     ROUTES.iter().map(|route| route.path)
@@ -130,7 +135,7 @@ impl Method {
         self.client_streams
     }
 
-    /// Whether the reply is a stream of messages, each wrapped as a `result` ([`result_line`]).
+    /// Whether the reply is a stream of messages, each wrapped as a `result`.
     pub fn server_streams(&self) -> bool {
         self.server_streams
     }
@@ -201,11 +206,6 @@ fn write(kind: &MessageDescriptor, message: impl Buf) -> Result<String, Malforme
         .serialize_with_options(&mut serde_json::Serializer::new(&mut json), &options)
         .map_err(|error| broken(&error))?;
     String::from_utf8(json).map_err(|error| broken(&error))
-}
-
-/// Returns the line of a stream that contains this reply.
-pub fn result_line(reply: &str) -> String {
-    format!("{{\"result\":{reply}}}\n")
 }
 
 #[cfg(test)]

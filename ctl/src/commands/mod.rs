@@ -59,7 +59,7 @@ use std::time::Duration;
 use futures_util::future::{Either, LocalBoxFuture, select};
 
 use crate::args::{Command, Parsed};
-use crate::client::{AuthClient, Client, Reply, RpcError};
+use crate::client::{Client, Reply, RpcError};
 use crate::environment::{Connection, Credentials, Environment, Tls};
 use crate::format::{Format, Output, Style, render};
 use crate::go::{parse_i64, parse_u64};
@@ -233,13 +233,6 @@ impl Context<'_> {
             }
             _ => Err(Failure::arguments(complaint)),
         }
-    }
-
-    /// The Auth service of a client; fails if the host has none.
-    pub(crate) fn auth<'c>(&self, client: &'c dyn Client) -> Result<&'c dyn AuthClient, Failure> {
-        client
-            .auth()
-            .ok_or_else(|| Failure::new(Exit::Error, "users and roles are not available here"))
     }
 
     pub(crate) fn no_arguments(&self, complaint: &str) -> Result<(), Failure> {

@@ -56,7 +56,7 @@ async fn add(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let text = format!("Role {name} created");
     let request = AuthRoleAddRequest { name };
-    let added = context.within_timeout(context.auth(&*client)?.role_add(request)).await?;
+    let added = context.within_timeout(client.role_add(request)).await?;
     context.show(&Output::AuthChanged { text, header: added.header })
 }
 
@@ -65,7 +65,7 @@ async fn delete(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let text = format!("Role {role} deleted");
     let request = AuthRoleDeleteRequest { role };
-    let deleted = context.within_timeout(context.auth(&*client)?.role_delete(request)).await?;
+    let deleted = context.within_timeout(client.role_delete(request)).await?;
     context.show(&Output::AuthChanged { text, header: deleted.header })
 }
 
@@ -73,7 +73,7 @@ async fn get(context: &Context<'_>) -> Result<(), Failure> {
     let role = context.only_argument("role get command requires role name as its argument")?;
     let client = context.client().await?;
     let request = AuthRoleGetRequest { role: role.clone() };
-    let response = context.within_timeout(context.auth(&*client)?.role_get(request)).await?;
+    let response = context.within_timeout(client.role_get(request)).await?;
     context.show(&Output::RoleGet(role, response))
 }
 
@@ -81,7 +81,7 @@ async fn list(context: &Context<'_>) -> Result<(), Failure> {
     context.no_arguments("role list command requires no arguments")?;
     let client = context.client().await?;
     let request = AuthRoleListRequest {};
-    let response = context.within_timeout(context.auth(&*client)?.role_list(request)).await?;
+    let response = context.within_timeout(client.role_list(request)).await?;
     context.show(&Output::RoleList(response))
 }
 
@@ -106,8 +106,7 @@ async fn grant_permission(context: &Context<'_>) -> Result<(), Failure> {
     let (key, range_end) = (key.into(), range_end.into());
     let perm = Some(Permission { perm_type: kind_named as i32, key, range_end });
     let request = AuthRoleGrantPermissionRequest { name, perm };
-    let auth = context.auth(&*client)?;
-    let granted = context.within_timeout(auth.role_grant_permission(request)).await?;
+    let granted = context.within_timeout(client.role_grant_permission(request)).await?;
     context.show(&Output::AuthChanged { text: done, header: granted.header })
 }
 
@@ -138,8 +137,7 @@ async fn revoke_permission(context: &Context<'_>) -> Result<(), Failure> {
     };
     let (key, range_end) = (key.into(), range_end.into());
     let request = AuthRoleRevokePermissionRequest { role, key, range_end };
-    let auth = context.auth(&*client)?;
-    let revoked = context.within_timeout(auth.role_revoke_permission(request)).await?;
+    let revoked = context.within_timeout(client.role_revoke_permission(request)).await?;
     context.show(&Output::AuthChanged { text: done, header: revoked.header })
 }
 

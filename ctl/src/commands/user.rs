@@ -71,7 +71,7 @@ async fn add(context: &Context<'_>) -> Result<(), Failure> {
     let options = Some(UserAddOptions { no_password });
     let text = format!("User {name} created");
     let request = AuthUserAddRequest { name, password, options, hashed_password: String::new() };
-    let added = context.within_timeout(context.auth(&*client)?.user_add(request)).await?;
+    let added = context.within_timeout(client.user_add(request)).await?;
     context.show(&Output::AuthChanged { text, header: added.header })
 }
 
@@ -104,16 +104,15 @@ async fn delete(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let text = format!("User {name} deleted");
     let request = AuthUserDeleteRequest { name };
-    let deleted = context.within_timeout(context.auth(&*client)?.user_delete(request)).await?;
+    let deleted = context.within_timeout(client.user_delete(request)).await?;
     context.show(&Output::AuthChanged { text, header: deleted.header })
 }
 
 async fn get(context: &Context<'_>) -> Result<(), Failure> {
     let name = context.only_argument("user get command requires user name as its argument")?;
     let client = context.client().await?;
-    let auth = context.auth(&*client)?;
     let request = AuthUserGetRequest { name: name.clone() };
-    let response = context.within_timeout(auth.user_get(request)).await?;
+    let response = context.within_timeout(client.user_get(request)).await?;
     if !context.parsed.is_on("detail") {
         return context.show(&Output::UserGet(name, response));
     }
@@ -121,7 +120,7 @@ async fn get(context: &Context<'_>) -> Result<(), Failure> {
     for role in response.roles {
         context.print("");
         let request = AuthRoleGetRequest { role: role.clone() };
-        let response = context.within_timeout(auth.role_get(request)).await?;
+        let response = context.within_timeout(client.role_get(request)).await?;
         context.show(&Output::RoleGet(role, response))?;
     }
     Ok(())
@@ -131,7 +130,7 @@ async fn list(context: &Context<'_>) -> Result<(), Failure> {
     context.no_arguments("user list command requires no arguments")?;
     let client = context.client().await?;
     let request = AuthUserListRequest {};
-    let response = context.within_timeout(context.auth(&*client)?.user_list(request)).await?;
+    let response = context.within_timeout(client.user_list(request)).await?;
     context.show(&Output::UserList(response))
 }
 
@@ -141,8 +140,7 @@ async fn passwd(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let hashed_password = String::new();
     let request = AuthUserChangePasswordRequest { name, password, hashed_password };
-    let auth = context.auth(&*client)?;
-    let changed = context.within_timeout(auth.user_change_password(request)).await?;
+    let changed = context.within_timeout(client.user_change_password(request)).await?;
     let text = "Password updated".to_owned();
     context.show(&Output::AuthChanged { text, header: changed.header })
 }
@@ -153,7 +151,7 @@ async fn grant_role(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let text = format!("Role {role} is granted to user {user}");
     let request = AuthUserGrantRoleRequest { user, role };
-    let granted = context.within_timeout(context.auth(&*client)?.user_grant_role(request)).await?;
+    let granted = context.within_timeout(client.user_grant_role(request)).await?;
     context.show(&Output::AuthChanged { text, header: granted.header })
 }
 
@@ -163,6 +161,6 @@ async fn revoke_role(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let text = format!("Role {role} is revoked from user {name}");
     let request = AuthUserRevokeRoleRequest { name, role };
-    let revoked = context.within_timeout(context.auth(&*client)?.user_revoke_role(request)).await?;
+    let revoked = context.within_timeout(client.user_revoke_role(request)).await?;
     context.show(&Output::AuthChanged { text, header: revoked.header })
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::error::Error;
 use coracle_core::platform::step::StepRuntime;
-use coracle_ctl::client::{AuthClient, Client, Duplex, Replies, Reply, Requests, RpcError};
+use coracle_ctl::client::{Client, Duplex, Effect, Replies, Reply, Requests, RpcError};
 use coracle_ctl::environment::Credentials;
 use futures_channel::mpsc;
 use futures_util::{FutureExt, Stream, StreamExt};
@@ -153,14 +153,6 @@ fn is_of_learner(error: &RpcError) -> bool {
     error.message == Error::NotSupportedForLearner.message()
 }
 
-/// Whether the client may repeat a request that a node may have carried out.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Effect {
-    Reads,
-    Writes,
-}
-use Effect::{Reads, Writes};
-
 impl LabClient {
     /// `nodes` has at least one element.
     pub(super) fn new(wire: SharedWire, nodes: Vec<NodeNumber>) -> LabClient {
@@ -181,7 +173,7 @@ impl LabClient {
         self.who = match who {
             Some(Credentials::User(name, password)) if !name.is_empty() && !password.is_empty() => {
                 let request = AuthenticateRequest { name, password }.encode_to_vec();
-                match self.call(Writes, Method::Authenticate, request).await {
+                match self.call(Effect::Writes, Method::Authenticate, request).await {
                     Ok(answer) => Some(Who::User(decode::<AuthenticateResponse>(answer)?.token)),
                     Err(error) if error.message == Error::AuthNotEnabled.message() => None,
                     Err(error) => return Err(error),
@@ -227,7 +219,7 @@ impl LabClient {
                 let refused = error.code == UNAVAILABLE && error.message.contains(REFUSED);
                 let unavailable = error.code == UNAVAILABLE && index + 1 < self.nodes.len();
                 let learns = is_of_learner(&error) && index + 1 < self.nodes.len();
-                let again = refused || learns || (effect == Reads && unavailable);
+                let again = refused || learns || (effect == Effect::Reads && unavailable);
                 if !again {
                     return Err(error);
                 }
@@ -332,36 +324,16 @@ impl Drop for Sender {
 }
 
 macro_rules! unary {
-    ($($function:ident $effect:ident $method:ident $request:ident $reply:ident;)*) => {$(
-        fn $function(&self, message: $request) -> Reply<'_, $reply> {
-            let call = self.call($effect, Method::$method, message.encode_to_vec());
+    ($($method:ident $rpc:ident $effect:ident $client:ident $request:ident $reply:ident;)*) => {$(
+        fn $method(&self, message: $request) -> Reply<'_, $reply> {
+            let call = self.call(Effect::$effect, Method::$rpc, message.encode_to_vec());
             call.boxed_local().map(|data| decode(data?)).boxed_local()
         }
     )*};
 }
 
 impl Client for LabClient {
-    unary! {
-        range Reads Range RangeRequest RangeResponse;
-        put Writes Put PutRequest PutResponse;
-        delete_range Writes DeleteRange DeleteRangeRequest DeleteRangeResponse;
-        txn Writes Txn TxnRequest TxnResponse;
-        compact Writes Compact CompactionRequest CompactionResponse;
-        lease_grant Writes LeaseGrant LeaseGrantRequest LeaseGrantResponse;
-        lease_revoke Writes LeaseRevoke LeaseRevokeRequest LeaseRevokeResponse;
-        lease_time_to_live Reads LeaseTimeToLive LeaseTimeToLiveRequest LeaseTimeToLiveResponse;
-        lease_leases Reads LeaseLeases LeaseLeasesRequest LeaseLeasesResponse;
-        member_add Writes MemberAdd MemberAddRequest MemberAddResponse;
-        member_remove Writes MemberRemove MemberRemoveRequest MemberRemoveResponse;
-        member_update Writes MemberUpdate MemberUpdateRequest MemberUpdateResponse;
-        member_list Reads MemberList MemberListRequest MemberListResponse;
-        member_promote Writes MemberPromote MemberPromoteRequest MemberPromoteResponse;
-        alarm Writes Alarm AlarmRequest AlarmResponse;
-        status Reads Status StatusRequest StatusResponse;
-        defragment Writes Defragment DefragmentRequest DefragmentResponse;
-        hash_kv Reads HashKv HashKvRequest HashKvResponse;
-        move_leader Writes MoveLeader MoveLeaderRequest MoveLeaderResponse;
-    }
+    coracle_ctl::unary_calls!(unary);
 
     fn watch(&self) -> Duplex<WatchRequest, WatchResponse> {
         self.duplex(Method::Watch)
@@ -371,38 +343,9 @@ impl Client for LabClient {
         self.duplex(Method::LeaseKeepAlive)
     }
 
-    fn auth(&self) -> Option<&dyn AuthClient> {
-        Some(self)
-    }
-
     fn snapshot(&self, request: SnapshotRequest) -> Replies<SnapshotResponse> {
         let call = Call::new(&self.wire, self.nodes[0], self.command);
         call.open(Method::Snapshot, request.encode_to_vec(), self.who.as_ref());
         replies(call)
-    }
-}
-
-impl AuthClient for LabClient {
-    unary! {
-        auth_enable Writes AuthEnable AuthEnableRequest AuthEnableResponse;
-        auth_disable Writes AuthDisable AuthDisableRequest AuthDisableResponse;
-        auth_status Reads AuthStatus AuthStatusRequest AuthStatusResponse;
-        user_add Writes UserAdd AuthUserAddRequest AuthUserAddResponse;
-        user_get Reads UserGet AuthUserGetRequest AuthUserGetResponse;
-        user_list Reads UserList AuthUserListRequest AuthUserListResponse;
-        user_delete Writes UserDelete AuthUserDeleteRequest AuthUserDeleteResponse;
-        user_change_password Writes UserChangePassword
-            AuthUserChangePasswordRequest AuthUserChangePasswordResponse;
-        user_grant_role Writes UserGrantRole AuthUserGrantRoleRequest AuthUserGrantRoleResponse;
-        user_revoke_role Writes UserRevokeRole
-            AuthUserRevokeRoleRequest AuthUserRevokeRoleResponse;
-        role_add Writes RoleAdd AuthRoleAddRequest AuthRoleAddResponse;
-        role_get Reads RoleGet AuthRoleGetRequest AuthRoleGetResponse;
-        role_list Reads RoleList AuthRoleListRequest AuthRoleListResponse;
-        role_delete Writes RoleDelete AuthRoleDeleteRequest AuthRoleDeleteResponse;
-        role_grant_permission Writes RoleGrantPermission
-            AuthRoleGrantPermissionRequest AuthRoleGrantPermissionResponse;
-        role_revoke_permission Writes RoleRevokePermission
-            AuthRoleRevokePermissionRequest AuthRoleRevokePermissionResponse;
     }
 }
