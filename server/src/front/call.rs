@@ -333,6 +333,19 @@ impl<Q: Message + Default> Requests<Q> {
     }
 }
 
+/// Why a stream ends early.
+pub(crate) enum Abort {
+    Failed(Status),
+    /// The client has left.
+    Gone,
+}
+
+impl<S: Into<Status>> From<S> for Abort {
+    fn from(status: S) -> Abort {
+        Abort::Failed(status.into())
+    }
+}
+
 /// The server's messages in a stream. If dropped without [`Responses::finish`], it resets the
 /// stream.
 pub(crate) struct Responses {
@@ -373,26 +386,27 @@ impl Responses {
         }
     }
 
-    /// Waits for room, then sends. Returns false if the client is gone.
-    pub(crate) async fn send_when_ready(&mut self, message: &impl Message) -> bool {
-        let ready = poll_fn(|cx| self.poll_ready(cx)).await;
-        if ready {
-            self.send(message);
-        }
-        ready
+    /// Waits for room, then sends.
+    pub(crate) async fn send_when_ready(&mut self, message: &impl Message) -> Result<(), Abort> {
+        poll_fn(|cx| self.poll_ready(cx)).await.then(|| self.send(message)).ok_or(Abort::Gone)
     }
 
-    /// Runs `work` to its end; returns `None` if the client leaves earlier.
-    pub(crate) async fn unless_gone<F: Future>(&mut self, work: F) -> Option<F::Output> {
+    /// Runs `work` to its end, unless the client leaves earlier.
+    pub(crate) async fn unless_gone<F: Future>(&mut self, work: F) -> Result<F::Output, Abort> {
         let gone = |cx: &mut Context<'_>| match &mut self.send {
             Some(send) => send.poll_gone(cx),
             None => Poll::Ready(()),
         };
-        unless(gone, work).await
+        unless(gone, work).await.ok_or(Abort::Gone)
     }
 
-    /// Ends the stream, with OK or an error.
-    pub(crate) fn finish(mut self, result: Result<(), Status>) {
+    /// Ends the stream, with OK or an error. If the client is gone, the call counts as cancelled.
+    pub(crate) fn finish(mut self, result: Result<(), Abort>) {
+        let result = match result {
+            Ok(()) => Ok(()),
+            Err(Abort::Failed(status)) => Err(status),
+            Err(Abort::Gone) => return,
+        };
         let Some(send) = self.send.take() else { return };
         self.counters.ended(result.as_ref().err());
         send.finish(result);

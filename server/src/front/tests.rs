@@ -43,11 +43,11 @@ impl Handler for Echo {
                 let mut count = 0;
                 while let Some(request) = requests.next().await {
                     if let Err(status) = request {
-                        return responses.finish(Err(status));
+                        return responses.finish(Err(status.into()));
                     }
                     count += 1;
                     let answer = pb::WatchResponse { watch_id: count, ..Default::default() };
-                    responses.send_when_ready(&answer).await;
+                    _ = responses.send_when_ready(&answer).await;
                 }
                 responses.finish(Err(Error::NoLeader.into()));
             })),

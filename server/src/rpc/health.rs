@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
 
 use super::messages::health::health_check_response::ServingStatus;
@@ -9,7 +10,7 @@ use super::messages::health::{
     HealthCheckRequest, HealthCheckResponse, HealthListRequest, HealthListResponse,
 };
 use super::{Context, Method, method};
-use crate::front::call::Call;
+use crate::front::call::{Abort, Call, Responses};
 
 pub(super) const METHODS: [Method; 3] = [
     method!("grpc.health.v1.Health" "Check" by_host check),
@@ -43,29 +44,21 @@ async fn list(context: Context, call: Call) {
 
 /// Sends the status now and after each change. For an unknown service it sends "unknown" and keeps
 /// the stream open, because the service could become known.
-async fn watch(context: Context, call: Call) {
-    let (mut requests, mut responses) = call.stream::<HealthCheckRequest>();
-    let request = match requests.first().await {
-        Ok(request) => request,
-        Err(status) => return responses.finish(Err(status)),
-    };
-    let mut serving = context.serving;
+async fn watch(
+    context: &Context,
+    _: Caller,
+    request: HealthCheckRequest,
+    responses: &mut Responses,
+) -> Result<(), Abort> {
+    if request.service != SERVER {
+        let status = ServingStatus::ServiceUnknown as i32;
+        responses.send_when_ready(&HealthCheckResponse { status }).await?;
+        return responses.unless_gone(std::future::pending()).await;
+    }
+    let mut serving = context.serving.clone();
     loop {
-        let told = match request.service.as_str() {
-            SERVER => response(*serving.borrow_and_update()),
-            _ => HealthCheckResponse { status: ServingStatus::ServiceUnknown as i32 },
-        };
-        if !responses.send_when_ready(&told).await {
-            return;
-        }
-        let changed = async {
-            match request.service.as_str() {
-                SERVER => serving.changed().await.is_ok(),
-                _ => std::future::pending().await,
-            }
-        };
-        if responses.unless_gone(changed).await != Some(true) {
-            return responses.finish(Err(Error::Stopped.into()));
-        }
+        let current = response(*serving.borrow_and_update());
+        responses.send_when_ready(&current).await?;
+        responses.unless_gone(serving.changed()).await?.map_err(|_| Error::Stopped)?;
     }
 }

@@ -1,9 +1,8 @@
-//! `etcdserverpb.KV`.
+//! The unary calls of `etcdserverpb.KV` that are traced or answered in pieces.
 
 use coracle_core::api::etcdserverpb::RangeRequest;
 use coracle_core::error::Error;
 use coracle_core::node::Response;
-use coracle_core::platform::yield_now;
 use futures_util::TryFutureExt;
 
 use super::Context;
@@ -34,29 +33,4 @@ pub(super) async fn delete_range(context: Context, call: Call) {
 pub(super) async fn txn(context: Context, call: Call) {
     let by = context.caller(&call);
     call.traced(|request| context.member.txn_in_pieces(&by, request)).await;
-}
-
-/// Sends the range in pieces, as fast as the client reads them.
-pub(super) async fn range_stream(context: Context, call: Call) {
-    let by = context.caller(&call);
-    let (mut requests, mut responses) = call.stream::<RangeRequest>();
-    let request = match requests.first().await {
-        Ok(request) => request,
-        Err(status) => return responses.finish(Err(status)),
-    };
-    let opened = context.member.range_stream(&by, request);
-    let mut stream = match responses.unless_gone(opened).await {
-        Some(Ok(stream)) => stream,
-        Some(Err(error)) => return responses.finish(Err(error.into())),
-        None => return,
-    };
-    while let Some(piece) = stream.next() {
-        match piece {
-            Ok(piece) if responses.send_when_ready(&piece).await => yield_now().await,
-            // The client is gone.
-            Ok(_) => return,
-            Err(error) => return responses.finish(Err(error.into())),
-        }
-    }
-    responses.finish(Ok(()));
 }

@@ -1,21 +1,18 @@
 //! etcd's gRPC services, from core's table of RPCs, and gRPC's own for health and reflection.
 //!
-//! The file of a service has its calls that are more than a request and a whole response. A
+//! The other files have the calls that are more than a request and a whole response. A
 //! [`Method`] only translates a call and forwards it to the [`Node`], which decides what the
 //! request does, the same for every host. Unknown methods are answered with `Unimplemented`, as
 //! clients expect of a server that lacks them.
 
-mod election;
 mod health;
 mod kv;
-mod lease;
-mod maintenance;
 mod messages;
 mod reflection;
+mod streams;
 mod watch;
 
 use std::collections::HashMap;
-use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,12 +24,10 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch as watch_channel;
 use tokio::time::{MissedTickBehavior, interval};
 
-use self::election::observe;
-use self::kv::{delete_range, put, range, range_stream, txn};
-use self::lease::lease_keep_alive;
-use self::maintenance::snapshot;
+use self::kv::{delete_range, put, range, txn};
+use self::streams::{lease_keep_alive, observe, range_stream, snapshot};
 use self::watch::watch;
-use crate::front::call::{Call, Status};
+use crate::front::call::{Abort, Call, Status};
 use crate::front::slow::SlowLog;
 use crate::front::unknown_method;
 use crate::platform::Native;
@@ -61,6 +56,8 @@ pub(crate) struct Context {
     /// Becomes false when the server is about to stop.
     serving: watch_channel::Receiver<bool>,
     watch_sends: Arc<WatchSends>,
+    /// Whether the client wants an error from a member without a leader (W-06).
+    requires_leader: bool,
 }
 
 /// A method of a kind in core's table. If a client resets a call, its future is dropped.
@@ -78,9 +75,28 @@ macro_rules! method {
             Box::pin($function(context, call))
         })
     };
-    ($service:literal $name:literal $kind:ident $function:ident) => {
-        $crate::rpc::method!(@ $service $name stringify!($kind), |context, call| {
-            Box::pin($function(context, call))
+    ($service:literal $name:literal server_stream $function:ident) => {
+        $crate::rpc::method!(@ $service $name "server_stream", |context, call| {
+            Box::pin(async move {
+                let by = context.caller(&call);
+                let (mut requests, mut responses) = call.stream();
+                let ended = match requests.first().await {
+                    Ok(request) => $function(&context, by, request, &mut responses).await,
+                    Err(status) => Err(status.into()),
+                };
+                responses.finish(ended);
+            })
+        })
+    };
+    ($service:literal $name:literal bidi_stream $function:ident) => {
+        $crate::rpc::method!(@ $service $name "bidi_stream", |context, call| {
+            Box::pin(async move {
+                // Authentication may be enabled while the stream is open.
+                let by = $crate::rpc::credentials(&call);
+                let (requests, mut responses) = call.stream();
+                let ended = $function(&context, by, requests, &mut responses).await;
+                responses.finish(ended);
+            })
         })
     };
     (@ $service:literal $name:literal $kind:expr, $run:expr) => {{
@@ -166,7 +182,8 @@ impl Router {
         // Streams that are open already end only after a longer time without a leader. `outlook` is
         // checked first; a leader that was found since its last update counts as well.
         let has_leader = || outlook.has_leader || self.member.has_leader();
-        if requires_leader(&call) && !has_leader() {
+        let requires_leader = call.metadata("hasleader") == Some("true");
+        if requires_leader && !has_leader() {
             return Err((call, Error::NoLeader.into()));
         }
         let context = Context {
@@ -174,6 +191,7 @@ impl Router {
             outlook: self.outlook.clone(),
             serving: self.serving.clone(),
             watch_sends: self.watch_sends.clone(),
+            requires_leader,
         };
         // Streams may last as long as their clients want.
         let call = match method.kind {
@@ -203,11 +221,6 @@ impl Router {
     }
 }
 
-/// Whether the client wants an error from a member without a leader (W-06).
-fn requires_leader(call: &Call) -> bool {
-    call.metadata("hasleader") == Some("true")
-}
-
 /// The client's credentials. A gateway's connection does not identify the client behind it.
 fn credentials(call: &Call) -> Caller {
     let gateway = call.metadata("grpcgateway-accept").is_some();
@@ -230,16 +243,17 @@ impl Context {
         }
     }
 
-    /// Resolves when a stream that requires a leader has lost it; never if the stream does not
-    /// require one.
-    async fn leader_lost(&self, required: bool) -> Status {
-        if required {
-            let mut outlook = self.outlook.clone();
-            if outlook.wait_for(|outlook| outlook.leader_lost).await.is_ok() {
-                return Error::NoLeader.into();
-            }
+    /// Runs the work of a stream, and ends it if it requires a leader and the member has lost it.
+    async fn unless_leader_lost(
+        &self,
+        work: impl Future<Output = Result<(), Abort>>,
+    ) -> Result<(), Abort> {
+        let mut outlook = self.outlook.clone();
+        let lost = async { outlook.wait_for(|outlook| outlook.leader_lost).await.is_ok() };
+        tokio::select! {
+            ended = work => ended,
+            true = lost, if self.requires_leader => Err(Error::NoLeader.into()),
         }
-        pending().await
     }
 
     fn is_learner(&self) -> bool {

@@ -9,6 +9,7 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::LazyLock;
 
 use bytes::Bytes;
+use coracle_core::auth::Caller;
 use coracle_core::error::Code;
 use prost_reflect::{DescriptorPool, FileDescriptor};
 
@@ -19,7 +20,7 @@ use super::messages::reflection::{
     ServerReflectionRequest, ServerReflectionResponse, ServiceResponse,
 };
 use super::{Context, Method, method};
-use crate::front::call::{Call, Status};
+use crate::front::call::{Abort, Requests, Responses, Status};
 
 pub(super) const V1: [Method; 1] = [method!(
     "grpc.reflection.v1.ServerReflection"
@@ -42,19 +43,17 @@ static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
 });
 
 /// Answers each request of the stream. Files that were sent before are not sent again as imports.
-async fn reflect(_: Context, call: Call) {
-    let (mut requests, mut responses) = call.stream();
-    let mut told = HashSet::new();
+async fn reflect(
+    _: &Context,
+    _: Caller,
+    mut requests: Requests<ServerReflectionRequest>,
+    responses: &mut Responses,
+) -> Result<(), Abort> {
+    let mut sent = HashSet::new();
     while let Some(request) = requests.next().await {
-        let response = match request.and_then(|request| answer(request, &mut told)) {
-            Ok(response) => response,
-            Err(status) => return responses.finish(Err(status)),
-        };
-        if !responses.send_when_ready(&response).await {
-            return;
-        }
+        responses.send_when_ready(&answer(request?, &mut sent)?).await?;
     }
-    responses.finish(Ok(()));
+    Ok(())
 }
 
 fn answer(

@@ -9,33 +9,30 @@ use std::task::{self, Poll};
 use std::time::{Duration, Instant};
 
 use coracle_core::api::etcdserverpb::{WatchRequest, WatchResponse};
+use coracle_core::auth::Caller;
 use coracle_core::error::Error;
 use coracle_core::meters::Distribution;
 use coracle_core::node::NodeWatch;
 use prost::Message;
 
-use super::{Context, credentials, requires_leader};
-use crate::front::call::{Call, Requests, Responses, Status};
+use super::Context;
+use crate::front::call::{Abort, Requests, Responses};
 use crate::platform::Native;
 
 /// Responses that are sent before other streams of the connection get their turn (WATCH-21).
 const BURST: usize = 64;
 
-pub(super) async fn watch(context: Context, call: Call) {
-    let required = requires_leader(&call);
-    let by = credentials(&call);
-    let (requests, mut responses) = call.stream();
+pub(super) async fn watch(
+    context: &Context,
+    by: Caller,
+    requests: Requests<WatchRequest>,
+    responses: &mut Responses,
+) -> Result<(), Abort> {
     let mut watch = context.member.watch(by).await;
     watch.respond_in_pieces();
     let mut stream =
         Stream { requests, half_closed: false, watch, sends: context.watch_sends.clone() };
-    let ended = tokio::select! {
-        ended = poll_fn(|cx| stream.poll(&mut responses, cx)) => ended,
-        status = context.leader_lost(required) => Some(status),
-    };
-    if let Some(status) = ended {
-        responses.finish(Err(status));
-    }
+    context.unless_leader_lost(poll_fn(|cx| stream.poll(responses, cx).map(Err))).await
 }
 
 struct Stream {
@@ -47,17 +44,12 @@ struct Stream {
 }
 
 impl Stream {
-    /// Passes requests to the node and responses to the client. Ready when the stream ends: with a
-    /// status, or with `None` if the client is gone.
-    fn poll(
-        &mut self,
-        responses: &mut Responses,
-        cx: &mut task::Context<'_>,
-    ) -> Poll<Option<Status>> {
+    /// Passes requests to the node and responses to the client. Ready when the stream ends.
+    fn poll(&mut self, responses: &mut Responses, cx: &mut task::Context<'_>) -> Poll<Abort> {
         while !self.half_closed && !self.watch.is_backlogged() {
             match self.requests.poll_next(cx) {
                 Poll::Ready(Some(Ok(request))) => self.watch.request(request),
-                Poll::Ready(Some(Err(status))) => return Poll::Ready(Some(status)),
+                Poll::Ready(Some(Err(status))) => return Poll::Ready(status.into()),
                 Poll::Ready(None) => self.half_closed = true,
                 Poll::Pending => break,
             }
@@ -67,19 +59,19 @@ impl Stream {
         for _ in 0..BURST {
             match responses.poll_ready(cx) {
                 Poll::Ready(true) => {}
-                Poll::Ready(false) => return Poll::Ready(None),
+                Poll::Ready(false) => return Poll::Ready(Abort::Gone),
                 Poll::Pending => return Poll::Pending,
             }
             if self.watch.unsent_bytes() > 0 {
                 match self.watch.next_piece() {
                     Ok(piece) => responses.send_piece(piece.into()),
-                    Err(error) => return Poll::Ready(Some(error.into())),
+                    Err(error) => return Poll::Ready(error.into()),
                 }
                 break;
             }
             match self.watch.poll_next(cx) {
                 Poll::Ready(Some(response)) => self.send(responses, &response),
-                Poll::Ready(None) => return Poll::Ready(Some(Error::Stopped.into())),
+                Poll::Ready(None) => return Poll::Ready(Error::Stopped.into()),
                 Poll::Pending if unread => break,
                 Poll::Pending => return Poll::Pending,
             }

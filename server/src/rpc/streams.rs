@@ -1,0 +1,71 @@
+//! The streams of etcd's services, except watches. Each sends as fast as its client reads.
+
+use coracle_core::api::etcdserverpb::{LeaseKeepAliveRequest, RangeRequest, SnapshotRequest};
+use coracle_core::api::v3electionpb::LeaderRequest;
+use coracle_core::auth::Caller;
+use coracle_core::platform::yield_now;
+
+use super::Context;
+use crate::front::call::{Abort, Requests, Responses};
+
+pub(super) async fn range_stream(
+    context: &Context,
+    by: Caller,
+    request: RangeRequest,
+    responses: &mut Responses,
+) -> Result<(), Abort> {
+    let mut stream = responses.unless_gone(context.member.range_stream(&by, request)).await??;
+    while let Some(piece) = stream.next() {
+        responses.send_when_ready(&piece?).await?;
+        yield_now().await;
+    }
+    Ok(())
+}
+
+pub(super) async fn snapshot(
+    context: &Context,
+    by: Caller,
+    _: SnapshotRequest,
+    responses: &mut Responses,
+) -> Result<(), Abort> {
+    let mut snapshot = responses.unless_gone(context.member.snapshot(&by)).await??;
+    while let Some(blob) = responses.unless_gone(snapshot.next()).await? {
+        responses.send_when_ready(&blob?).await?;
+    }
+    Ok(())
+}
+
+/// Sends every leader until the client leaves.
+pub(super) async fn observe(
+    context: &Context,
+    by: Caller,
+    request: LeaderRequest,
+    responses: &mut Responses,
+) -> Result<(), Abort> {
+    let mut observer = context.member.observe(by, request);
+    let leaders = async {
+        loop {
+            let leader = responses.unless_gone(observer.next()).await??;
+            responses.send_when_ready(&leader).await?;
+        }
+    };
+    context.unless_leader_lost(leaders).await
+}
+
+/// Answers each request in order, until the client finishes its side (LEASE-05).
+pub(super) async fn lease_keep_alive(
+    context: &Context,
+    by: Caller,
+    mut requests: Requests<LeaseKeepAliveRequest>,
+    responses: &mut Responses,
+) -> Result<(), Abort> {
+    let renewals = async {
+        while let Some(request) = requests.next().await {
+            let renewal = context.member.lease_keep_alive(&by, request?);
+            let response = responses.unless_gone(renewal).await??;
+            responses.send_when_ready(&response).await?;
+        }
+        Ok(())
+    };
+    context.unless_leader_lost(renewals).await
+}
