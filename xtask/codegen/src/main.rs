@@ -71,7 +71,15 @@ fn main() -> Result<()> {
 
     let grpc = scratch.join("grpc");
     fs::create_dir_all(&grpc)?;
-    let proto = root.join("server/proto");
+    let proto = scratch.join("proto");
+    for name in GRPC_PROTOS {
+        // The older version of reflection differs only in its package.
+        let source = root.join("server/proto").join(name.replace("v1alpha", "v1"));
+        let (text, copy) = (fs::read_to_string(source)?, proto.join(name));
+        fs::create_dir_all(copy.parent().context("the file is in a folder")?)?;
+        let is_older = name.contains("v1alpha");
+        fs::write(copy, if is_older { text.replace(".v1;", ".v1alpha;") } else { text })?;
+    }
     let descriptors = protox::compile(GRPC_PROTOS.map(|name| proto.join(name)), [&proto])
         .context("server/proto does not parse")?;
     let mut config = prost_build::Config::new();
