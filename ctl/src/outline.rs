@@ -4,7 +4,7 @@ use crate::args::{self, GLOBAL, Kind};
 use crate::commands::ROOT;
 
 /// A command, with its flags and the commands below it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default, serde::Serialize)]
 pub struct Outline {
     pub name: &'static str,
     /// What follows the name in the usage line.
@@ -18,7 +18,7 @@ pub struct Outline {
 }
 
 /// A flag.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default, serde::Serialize)]
 pub struct FlagOutline {
     pub name: &'static str,
     pub short: Option<char>,

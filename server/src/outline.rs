@@ -8,7 +8,7 @@ use crate::config;
 
 /// All programs: `coracle` itself, and etcd's names for it.
 pub fn programs() -> String {
-    let version = FlagOutline { name: "version", help: "Print the version and exit.", ..SWITCH };
+    let version = switch("version", "Print the version and exit.");
     let server = Outline {
         flags: [vec![version.clone()], config::outline().flags].concat(),
         ..config::outline()
@@ -21,13 +21,14 @@ pub fn programs() -> String {
                the program. By these names it behaves as etcd's programs do.",
         ..command("links", "Makes links by the names of etcd's programs")
     };
-    let (help, takes_value) = ("Keep data and logs in this folder.", true);
-    let fresh = "Delete the data of an earlier demo first.";
     let demo = Outline {
         usage: "[-- FLAGS FOR EACH MEMBER]",
         flags: vec![
-            FlagOutline { name: "data-dir", help, takes_value, ..SWITCH },
-            FlagOutline { name: "fresh", help: fresh, ..SWITCH },
+            FlagOutline {
+                takes_value: true,
+                ..switch("data-dir", "Keep data and logs in this folder.")
+            },
+            switch("fresh", "Delete the data of an earlier demo first."),
         ],
         ..command("demo", "Starts three members, and a page in which clicks break them")
     };
@@ -47,7 +48,7 @@ pub fn programs() -> String {
     let all = [program, server, coracle_ctl::outline(), coracle_utl::outline()];
     let programs = all.iter().map(|program| {
         let scripts = SHELLS.map(|shell| (shell, completion_script(program, shell)));
-        let mut described = described(program);
+        let mut described = json!(program);
         described["completions"] = scripts.into_iter().collect();
         described
     });
@@ -57,36 +58,10 @@ pub fn programs() -> String {
 /// The shells for which packages contain completions.
 const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 
-const SWITCH: FlagOutline = FlagOutline {
-    name: "",
-    short: None,
-    help: "",
-    default: "",
-    takes_value: false,
-    is_global: false,
-};
-
 fn command(name: &'static str, short: &'static str) -> Outline {
-    Outline { name, usage: "", short, long: "", flags: Vec::new(), commands: Vec::new() }
+    Outline { name, short, ..Outline::default() }
 }
 
-fn described(outline: &Outline) -> Value {
-    let flags = outline.flags.iter().map(|flag| {
-        json!({
-            "name": flag.name,
-            "short": flag.short,
-            "help": flag.help,
-            "default": flag.default,
-            "takes_value": flag.takes_value,
-            "is_global": flag.is_global,
-        })
-    });
-    json!({
-        "name": outline.name,
-        "usage": outline.usage,
-        "short": outline.short,
-        "long": outline.long,
-        "flags": flags.collect::<Vec<_>>(),
-        "commands": outline.commands.iter().map(described).collect::<Vec<_>>(),
-    })
+fn switch(name: &'static str, help: &'static str) -> FlagOutline {
+    FlagOutline { name, help, ..FlagOutline::default() }
 }
