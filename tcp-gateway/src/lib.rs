@@ -9,11 +9,12 @@
 //! left, all are tried.
 
 use std::io;
+use std::iter::repeat_n;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use coracle_ctl::go;
+use coracle_ctl::args::{Flag, FlagError, Kind, Parsed};
 use coracle_net::socket::PlainStream;
 use coracle_net::srv::{self, Endpoint};
 use coracle_net::tls::{Connector, Identity, Policy};
@@ -54,87 +55,50 @@ pub struct GatewayConfig {
     pub trusted_ca_file: String,
 }
 
-impl Default for GatewayConfig {
-    fn default() -> GatewayConfig {
-        GatewayConfig {
-            endpoints: vec!["127.0.0.1:2379".to_owned()],
-            listen_address: "127.0.0.1:23790".to_owned(),
-            retry_delay: Duration::from_secs(60),
-            discovery_srv: String::new(),
-            discovery_srv_name: String::new(),
-            insecure_discovery: false,
-            trusted_ca_file: String::new(),
-        }
-    }
-}
+/// [`USAGE`] describes them.
+static FLAGS: [Flag; 7] = [
+    Flag::new("discovery-srv", Kind::Text, "", ""),
+    Flag::new("discovery-srv-name", Kind::Text, "", ""),
+    Flag::new("endpoints", Kind::List, "127.0.0.1:2379", ""),
+    Flag::switch("insecure-discovery", ""),
+    Flag::new("listen-addr", Kind::Text, "127.0.0.1:23790", ""),
+    Flag::new("retry-delay", Kind::Duration, "1m", ""),
+    Flag::new("trusted-ca-file", Kind::Text, "", ""),
+];
 
 /// An invalid command line, with cobra's text.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UsageError {
     #[error("unknown command {0:?} for \"etcd gateway\"")]
     Command(String),
-    #[error("unknown flag: {0}")]
+    #[error("{0}")]
     Flag(String),
-    #[error("flag needs an argument: {0}")]
-    NoValue(String),
-    #[error("invalid argument {value:?} for \"{flag}\" flag: {cause}")]
-    Value { flag: String, value: String, cause: String },
     #[error("no endpoints found")]
     NoEndpoints,
 }
 
 /// Parses the arguments after `gateway`; `None` if they ask for help.
 pub fn parse(arguments: &[String]) -> Result<Option<GatewayConfig>, UsageError> {
-    let mut config = GatewayConfig::default();
-    // Flags may also stand before the command.
-    let mut starts = false;
-    let mut arguments = arguments.iter();
-    while let Some(argument) = arguments.next() {
-        if matches!(argument.as_str(), "-h" | "--help") {
-            return Ok(None);
-        }
-        if !argument.starts_with('-') {
-            if starts || argument != "start" {
-                return Err(UsageError::Command(argument.clone()));
-            }
-            starts = true;
-            continue;
-        }
-        let (name, inline) = match argument.split_once('=') {
-            Some((name, value)) => (name, Some(value.to_owned())),
-            None => (argument.as_str(), None),
-        };
-        let invalid = |value: &str, cause| UsageError::Value {
-            flag: name.to_owned(),
-            value: value.to_owned(),
-            cause,
-        };
-        if name == "--insecure-discovery" {
-            let value = inline.unwrap_or_else(|| "true".to_owned());
-            config.insecure_discovery =
-                go::parse_bool(&value).map_err(|error| invalid(&value, error))?;
-            continue;
-        }
-        let place = match name {
-            "--endpoints" | "--retry-delay" => None,
-            "--listen-addr" => Some(&mut config.listen_address),
-            "--discovery-srv" => Some(&mut config.discovery_srv),
-            "--discovery-srv-name" => Some(&mut config.discovery_srv_name),
-            "--trusted-ca-file" => Some(&mut config.trusted_ca_file),
-            _ => return Err(UsageError::Flag(name.to_owned())),
-        };
-        let value = inline.or_else(|| arguments.next().cloned());
-        let value = value.ok_or_else(|| UsageError::NoValue(name.to_owned()))?;
-        match place {
-            Some(place) => *place = value,
-            None if name == "--endpoints" => config.endpoints = endpoints(&value)?,
-            None => {
-                config.retry_delay =
-                    go::parse_duration(&value).map_err(|error| invalid(&value, error))?;
-            }
-        }
+    let words: Vec<_> = arguments.iter().map(|word| word.clone().into_bytes()).collect();
+    let parsed = match Parsed::parse(&[&FLAGS], &words) {
+        Ok(parsed) => parsed,
+        Err(FlagError::Help) => return Ok(None),
+        Err(FlagError::Bad(text)) => return Err(UsageError::Flag(text)),
+    };
+    let Some((command, rest)) = parsed.arguments.split_first() else { return Ok(None) };
+    if let Some(word) = if command == b"start" { rest.first() } else { Some(command) } {
+        return Err(UsageError::Command(String::from_utf8_lossy(word).into_owned()));
     }
-    Ok(starts.then_some(config))
+    let text = |name| parsed.text(name).to_owned();
+    Ok(Some(GatewayConfig {
+        endpoints: endpoints(parsed.text("endpoints"))?,
+        listen_address: text("listen-addr"),
+        retry_delay: parsed.duration("retry-delay"),
+        discovery_srv: text("discovery-srv"),
+        discovery_srv_name: text("discovery-srv-name"),
+        insecure_discovery: parsed.is_on("insecure-discovery"),
+        trusted_ca_file: text("trusted-ca-file"),
+    }))
 }
 
 /// Parses the endpoints. They may be URLs, of which only the address is used.
@@ -239,25 +203,11 @@ impl Remotes {
 /// Chooses among the candidates of the best priority. One of weight 3 gets three times as many
 /// turns as one of weight 1; without weights all get the same.
 fn pick(candidates: &[&Remote], turn: usize) -> usize {
-    let best = candidates.iter().map(|remote| remote.priority).min().unwrap_or_default();
-    let best: Vec<(usize, usize)> = candidates
-        .iter()
-        .enumerate()
-        .filter(|(_, remote)| remote.priority == best)
-        .map(|(index, remote)| (index, usize::from(remote.weight)))
-        .collect();
-    let total: usize = best.iter().map(|(_, weight)| weight).sum();
-    if total == 0 {
-        return best[turn % best.len()].0;
-    }
-    let mut place = turn % total;
-    for (index, weight) in &best {
-        match place.checked_sub(*weight) {
-            Some(rest) => place = rest,
-            None => return *index,
-        }
-    }
-    best[0].0
+    let best = candidates.iter().map(|remote| remote.priority).min();
+    let best = candidates.iter().enumerate().filter(|(_, remote)| Some(remote.priority) == best);
+    let least = u16::from(best.clone().all(|(_, remote)| remote.weight == 0));
+    let mut turns = best.flat_map(|(at, remote)| repeat_n(at, remote.weight.max(least).into()));
+    turns.nth(turn % turns.clone().count()).expect("there are candidates")
 }
 
 impl Remote {
@@ -344,6 +294,8 @@ mod tests {
         assert_eq!(parsed(&["start", "-h"]), Ok(None));
         let before = parsed(&["--endpoints", "c:3", "start"]).unwrap().unwrap();
         assert_eq!(before.endpoints, ["c:3"]);
+        let twice = parsed(&["start", "--endpoints=a:1", "--endpoints=b:2"]).unwrap().unwrap();
+        assert_eq!(twice.endpoints, ["a:1", "b:2"]);
         assert_eq!(parsed(&["--endpoints=c:3"]), Ok(None));
         assert!(parsed(&["start", "start"]).is_err());
         assert!(parsed(&["stop"]).is_err() && parsed(&["start", "--foo=1"]).is_err());
