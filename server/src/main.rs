@@ -256,11 +256,7 @@ fn die_of(signal: SignalKind) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let number = signal.as_raw_value();
-    // SAFETY: both calls take plain numbers, and no other thread handles signals at this point.
-    unsafe {
-        libc::signal(number, libc::SIG_DFL);
-        libc::raise(number);
-    }
+    coracle_ctl_native::die_of(number);
     ExitCode::from(128_u8.saturating_add(u8::try_from(number).unwrap_or(0)))
 }
 

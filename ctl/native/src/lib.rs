@@ -34,11 +34,8 @@ pub fn run(arguments: Vec<OsString>) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let native = Native {
-        started: Instant::now(),
-        is_interrupted: Cell::new(false),
-        speaks_json: Cell::new(false),
-    };
+    let (is_interrupted, speaks_json) = Default::default();
+    let native = Native { started: Instant::now(), is_interrupted, speaks_json };
     let arguments = arguments.into_iter().map(OsString::into_vec).collect();
     let code = runtime.block_on(coracle_ctl::run(arguments, &native));
     terminal::restore();
@@ -51,7 +48,7 @@ pub fn run(arguments: Vec<OsString>) -> ExitCode {
 
 /// Ends the process by a signal that it has caught or ignored, so that its parent sees the reason.
 /// Returns only if that is impossible, as in the first process of a container.
-fn die_of(signal: libc::c_int) {
+pub fn die_of(signal: libc::c_int) {
     // SAFETY: both calls take plain numbers, and what handled the signal is not needed any more.
     unsafe {
         libc::signal(signal, libc::SIG_DFL);

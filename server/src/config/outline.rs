@@ -12,20 +12,18 @@ pub fn outline() -> Outline {
     });
     Outline {
         name: "serve",
-        usage: "",
         short: "Runs a member",
         long: "Runs a member of a cluster. Each flag is also the environment variable ETCD_ and \
                its name in capitals, with _ for -, and a key of the file that --config-file names.",
         flags: shown
             .map(|flag| FlagOutline {
                 name: flag.name,
-                short: None,
                 help: flag.help,
                 default: flag.default,
                 takes_value: !flag.is_bool(),
-                is_global: false,
+                ..FlagOutline::default()
             })
             .collect(),
-        commands: Vec::new(),
+        ..Outline::default()
     }
 }
