@@ -179,6 +179,9 @@ impl Player {
         if let Some(member) = between("Member ", " added") {
             self.member = member.trim().to_owned();
         }
+        if let Some(Ok(id)) = between(r#""member":{"ID":"#, ",").map(|id| id.parse::<u64>()) {
+            self.member = format!("{id:x}");
+        }
         let key = printed.lines().next().and_then(|key| key.rsplit_once('/'));
         if let Some((_, lease)) = key.filter(|(_, id)| u64::from_str_radix(id, 16).is_ok()) {
             self.holder = lease.to_owned();

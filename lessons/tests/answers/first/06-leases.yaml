@@ -20,7 +20,7 @@ new-leader:
   right:
     - [{button: 1}, {button: 2}, {run: 42000}, {crash: leader}, {until: {leader: new}}, {button: 3}]
     - [etcdctl lease grant 60, "put --lease={lease} /me here", {run: 41000}, "lease timetolive {lease}", {crash: leader}, {until: {leader: new}}, {exec: "lease timetolive {lease} --keys", node: leader}]
-    - [lease grant 60, "put /session ada --lease {lease}", {run: 20000}, {button: 3}, {run: 22000}, {crash: leader}, {run: 5000}, {exec: "lease timetolive {lease} -w json", node: leader}]
+    - [lease grant 60, "put /session ada --lease {lease}", {run: 20000}, {button: 3}, {until: {holds: {leases: {leases: [{keys: [{has: ""}], left_ms: {max: 18000}}]}}}}, {crash: leader}, {run: 5000}, {exec: "lease timetolive {lease} -w json", node: leader}]
   wrong:
     - [{button: 1}, {button: 2}, {crash: leader}, {until: {leader: new}}, {button: 3}]
     - [{button: 1}, {button: 2}, {run: 42000}, {crash: follower}, {run: 3000}, {button: 3}]

@@ -20,7 +20,7 @@ new-leader:
   right:
     - [{button: 1}, {button: 2}, {run: 43000}, {button: 3}, {crash: leader}, {until: {leader: new}}, {exec: "lease timetolive {lease} --keys -w json", node: leader}]
     - [etcdctl lease grant 60, "put --lease {lease} /me here", {run: 44000}, {crash: leader}, {until: {leader: new}}, {restart: old-leader}, {run: 2000}, {exec: "lease timetolive {lease} -w fields", node: leader}]
-    - [lease grant 600, lease grant 60, "put /session bob --lease={lease}", {run: 20000}, {button: 3}, {run: 23000}, {crash: leader}, {until: {leader: new}}, lease list, {button: 3}]
+    - [lease grant 600, lease grant 60, "put /session bob --lease={lease}", {run: 20000}, {button: 3}, {until: {holds: {leases: {leases: [{keys: [{has: ""}], left_ms: {max: 18000}}]}}}}, {crash: leader}, {until: {leader: new}}, lease list, {button: 3}]
   wrong:
     - [{button: 1}, {button: 2}, {run: 5000}, {crash: leader}, {until: {leader: new}}, {button: 3}]
     - [{button: 1}, {button: 2}, {run: 43000}, {crash: follower}, {run: 2000}, {button: 3}]

@@ -9,12 +9,12 @@ size:
     - [stop node4 node5, {button: 1}, {run: 1000}, {exec: put /alive yes --command-timeout=2s, node: 5}, {run: 3000}]
 learner:
   right:
-    - [member add --help, "member add node4 --peer-urls=http://node4:2380 --learner", start node4, {run: 3000}, member list, member promote 897c235b8e4bde28]
-    - ["etcdctl member add --learner=true node4 --peer-urls http://node4:2380", member promote 897c235b8e4bde28, start node4, {run: 4000}, {exec: get / --prefix --consistency=s, node: 4}, "etcdctl --endpoints=node2:2379 member promote 897c235b8e4bde28", member list -w table]
-    - [{exec: "$ etcdctl member add node4 --learner --peer-urls=http://node4:2380 -w json", node: leader}, ps, start node4, {run: 5000}, endpoint status --cluster -w table, member promote node4, {exec: member promote 897c235b8e4bde28, node: leader}]
+    - [member add --help, "member add node4 --peer-urls=http://node4:2380 --learner", start node4, {run: 3000}, member list, "member promote {member}"]
+    - ["etcdctl member add --learner=true node4 --peer-urls http://node4:2380", "member promote {member}", start node4, {run: 4000}, {exec: get / --prefix --consistency=s, node: 4}, "etcdctl --endpoints=node2:2379 member promote {member}", member list -w table]
+    - [{exec: "$ etcdctl member add node4 --learner --peer-urls=http://node4:2380 -w json", node: leader}, ps, start node4, {run: 5000}, endpoint status --cluster -w table, member promote node4, {exec: "member promote {member}", node: leader}]
   wrong:
     - ["member add node4 --peer-urls=http://node4:2380", start node4, {run: 4000}, member list]
-    - ["member add node4 --peer-urls=http://node4:2380 --learner", member promote 897c235b8e4bde28, start node4, {run: 4000}, member list]
+    - ["member add node4 --peer-urls=http://node4:2380 --learner", "member promote {member}", start node4, {run: 4000}, member list]
     - ["member add node4 --peer-urls=http://node4:2380 --learner", start node4, {run: 4000}, member promote node4, member list]
 slow-disk:
   right:

@@ -2,7 +2,7 @@ fifth:
   right:
     - ["ps", "logs node1", "member remove a9aee06e6a14d468", "member add node1 --peer-urls=http://node1:2380", "start node1", {"run": 6000}]
     - ["restart shop --endpoints=node2,node3", "etcdctl member remove a9aee06e6a14d468", "member add node4 --peer-urls=http://node4:2380", "start node4", {"run": 6000}, "restart shop --endpoints=node2,node3,node4"]
-    - ["start node1", "member remove a9aee06e6a14d468", "wipe node1", "member add node1 --peer-urls=http://node1:2380 --learner", "start node1", {"run": 5000}, {"exec": "member promote d28781ce41ffcd82", "node": 3}, "restart shop --endpoints=node1,node2,node3"]
+    - ["start node1", "member remove a9aee06e6a14d468", "wipe node1", "member add node1 --peer-urls=http://node1:2380 --learner", "start node1", {"run": 5000}, {"exec": "member promote {member}", "node": 3}, "restart shop --endpoints=node1,node2,node3"]
   wrong:
     - ["restart shop --endpoints=node2,node3"]
     - ["member remove a9aee06e6a14d468", "restart shop --endpoints=node2,node3"]
