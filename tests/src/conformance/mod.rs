@@ -202,7 +202,7 @@ impl Comparison {
         normalise(&operation, &mut expected);
         normalise(&operation, &mut actual);
         if expected != actual {
-            let [expected, actual] = [&expected, &actual].map(|it| shortened(&format!("{it:?}")));
+            let [expected, actual] = around_difference(&expected, &actual);
             let request = shortened(&format!("{operation:?}"));
             let difference =
                 format!("  etcd answers    {expected}\n  subject answers {actual}\n  to {request}");
@@ -272,7 +272,9 @@ impl Comparison {
                     normalise(operation, &mut created);
                     Answer::Told(format!("{created:?} {events:?}"))
                 };
-                Ok((told(reference, one?), told(subject, other?)))
+                let mut one = one?;
+                self.tape.correct(request, &self.model, &mut one.1);
+                Ok((told(reference, one), told(subject, other?)))
             }
             Operation::Line { line, programs, says } => {
                 let answers = thread::scope(|scope| {
@@ -366,4 +368,14 @@ fn shortened(text: &str) -> String {
         Some((cut, _)) => format!("{}…", &text[..cut]),
         None => text.to_string(),
     }
+}
+
+/// Both answers as text. Long ones begin shortly before their first difference.
+fn around_difference(expected: &Answer, actual: &Answer) -> [String; 2] {
+    const BEFORE: usize = 2_000;
+    let texts = [expected, actual].map(|answer| format!("{answer:?}"));
+    let equal = texts[0].chars().zip(texts[1].chars()).take_while(|(a, b)| a == b).count();
+    let skipped = equal.saturating_sub(BEFORE);
+    let mark = if skipped > 0 { "…" } else { "" };
+    texts.map(|text| format!("{mark}{}", shortened(&String::from_iter(text.chars().skip(skipped)))))
 }

@@ -9,8 +9,8 @@
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::*;
-use coracle_core::api::mvccpb::Event;
 use coracle_core::api::mvccpb::event::EventType;
+use coracle_core::api::mvccpb::{Event, KeyValue};
 
 use super::Protocol;
 use super::generate::STREAMS;
@@ -39,6 +39,7 @@ struct Entry {
     key: Bytes,
     revision: i64,
     deletion: bool,
+    previous: Option<KeyValue>,
 }
 
 /// A watcher of the sequence, as its request describes it.
@@ -132,6 +133,11 @@ impl Tape {
         self.watcher(0, 0, request.clone(), model).due(&self.entries)
     }
 
+    /// Corrects what a watcher of the reference has received (DIFF-W4).
+    pub fn correct(&self, request: &WatchCreateRequest, model: &Model, received: &mut Received) {
+        add_previous(&self.entries, request, model, received);
+    }
+
     /// Waits until every watcher has received its past events, including watchers that have none.
     ///
     /// Every 100 ms, etcd sends the past events to all watchers that start in the past. A
@@ -184,7 +190,9 @@ impl Tape {
         for watcher in &mut self.watchers {
             let due = watcher.due(&self.entries);
             watcher.compared = self.entries.len().max(watcher.compared);
-            expected.push(take(reference, watcher.stream, watcher.watch_id, due).await?);
+            let mut received = take(reference, watcher.stream, watcher.watch_id, due).await?;
+            add_previous(&self.entries, &watcher.request, model, &mut received);
+            expected.push(received);
             actual.push(take(subject, watcher.stream, watcher.watch_id, due).await?);
             let got = expected.last().map_or(0, |received| received.events.len());
             if matches!(due, Due::Events(count) if count != got) {
@@ -209,7 +217,7 @@ impl Entry {
     fn new(event: &Event) -> Entry {
         let kv = event.kv.clone().unwrap_or_default();
         let deletion = event.r#type() == EventType::Delete;
-        Entry { key: kv.key, revision: kv.mod_revision, deletion }
+        Entry { key: kv.key, revision: kv.mod_revision, deletion, previous: event.prev_kv.clone() }
     }
 }
 
@@ -227,6 +235,19 @@ impl Watcher {
         let ignored = entry.deletion && self.ignored_deletions == Some(entry.revision);
         let watched = ranges::contains(&self.request.key, &self.request.range_end, &entry.key);
         watched && entry.revision >= self.from && !filtered && !ignored
+    }
+}
+
+/// etcd notes a watcher's `prev_kv` only after it has started the watcher, so the first events
+/// rarely lack their previous values (DIFF-W4). Takes them from the tape, unless they are
+/// compacted.
+fn add_previous(tape: &[Entry], request: &WatchCreateRequest, model: &Model, got: &mut Received) {
+    for event in got.events.iter_mut().filter(|event| request.prev_kv && event.prev_kv.is_none()) {
+        let Some(kv) = event.kv.as_ref().filter(|kv| kv.mod_revision > model.compacted) else {
+            continue;
+        };
+        let mut entries = tape[tape.partition_point(|it| it.revision < kv.mod_revision)..].iter();
+        event.prev_kv = entries.find(|it| it.key == kv.key).and_then(|it| it.previous.clone());
     }
 }
 
