@@ -13,10 +13,13 @@
 //! Members have their own threads, so the caller needs no runtime and may have any. They install no
 //! signal handlers and no logger, and ignore `ETCD_…` variables.
 
-use std::io;
+use std::path::Path;
 use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
+use std::{fs, io};
 
+use coracle_core::node::StopReason;
+use futures_util::FutureExt;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +29,11 @@ use crate::server::{ServeError, Server};
 
 /// The most members of a [`Cluster`].
 const MAX_MEMBERS: usize = 15;
+/// The file in a kept data directory with the port that was chosen for peers. The cluster has
+/// stored that address, so a later start must listen there again.
+const PEER_PORT_FILE: &str = "embed-peer-port";
+const CLIENT_FLAGS: [&str; 2] = ["listen-client-urls", "advertise-client-urls"];
+const PEER_FLAGS: [&str; 2] = ["listen-peer-urls", "initial-advertise-peer-urls"];
 /// The flags that differ between the members of a cluster.
 const OWN_FLAGS: [&str; 9] = [
     "name",
@@ -49,6 +57,12 @@ pub enum Error {
     Size(usize),
     #[error("--{0} differs between members; start each of them with `Member::start` to set it")]
     OwnFlag(&'static str),
+    #[error(
+        "a member cannot advertise port 0; leave the flags for its URLs out to get a free port"
+    )]
+    PortZero,
+    #[error("the member has been permanently removed from the cluster")]
+    Removed,
     #[error(transparent)]
     Serve(#[from] ServeError),
     /// There is no port, temporary folder or thread.
@@ -79,21 +93,33 @@ impl Member {
     /// Unless `flags` set them, it has free ports on 127.0.0.1, and a temporary data directory that
     /// is deleted when the member is dropped.
     pub fn start(flags: &[&str]) -> Result<Member, Error> {
-        let mut member = Member::prepare(flags, Ports::default())?;
-        member.restart().map(|()| member)
+        let mut ports = Ports::default();
+        if PEER_FLAGS.iter().any(|name| flag(flags, name).is_some()) {
+            let mut member = Member::prepare(flags, ports)?;
+            return member.restart().map(|()| member);
+        }
+        let file = flag(flags, "data-dir").map(|folder| Path::new(folder).join(PEER_PORT_FILE));
+        let stored = file.as_ref().and_then(|file| fs::read_to_string(file).ok()?.parse().ok());
+        let port = match stored {
+            Some(port) if ports.reserve_all(&[port]) => port,
+            _ => ports.reserve()?,
+        };
+        let own = PEER_FLAGS.map(|name| format!("--{name}={}", url(port)));
+        let mut member =
+            Member::prepare(&[&own.each_ref().map(String::as_str), flags].concat(), ports)?;
+        member.restart()?;
+        if let (Some(file), None) = (file, stored) {
+            fs::write(file, port.to_string())?;
+        }
+        Ok(member)
     }
 
     fn prepare(flags: &[&str], mut ports: Ports) -> Result<Member, Error> {
-        let lacks = |names: &[&str]| !names.iter().any(|name| has_flag(flags, name));
+        let lacks = |names: &[&str]| names.iter().all(|name| flag(flags, name).is_none());
         let mut all = Vec::new();
-        for names in [
-            ["listen-client-urls", "advertise-client-urls"],
-            ["listen-peer-urls", "initial-advertise-peer-urls"],
-        ] {
-            if lacks(&names) {
-                let url = url(ports.reserve()?);
-                all.extend(names.map(|name| format!("--{name}={url}")));
-            }
+        if lacks(&CLIENT_FLAGS) {
+            let url = url(ports.reserve()?);
+            all.extend(CLIENT_FLAGS.map(|name| format!("--{name}={url}")));
         }
         let data = lacks(&["data-dir"]).then(|| TempDir::with_prefix("coracle-")).transpose()?;
         all.extend(data.iter().map(|data| format!("--data-dir={}", data.path().display())));
@@ -101,6 +127,11 @@ impl Member {
         let Parsed::Serve(config) = config::parse(&all, &[])? else {
             return Err(ConfigError::Usage("--help and --version start nothing".to_owned()).into());
         };
+        let node = &config.node;
+        let mut advertised = node.advertise_client_urls.iter().chain(&node.advertise_peer_urls);
+        if advertised.any(|url| url.ends_with(":0")) {
+            return Err(Error::PortZero);
+        }
         Ok(Member { config: *config, running: None, _data: data, _ports: ports })
     }
 
@@ -157,6 +188,10 @@ async fn serve(config: Config, stop: CancellationToken, result: mpsc::Sender<Res
         Some(Err(error)) => return drop(result.send(Err(error.into()))),
         None => return,
     };
+    if let Some(StopReason::Removed) = server.stopped().now_or_never() {
+        server.stop().await;
+        return drop(result.send(Err(Error::Removed)));
+    }
     _ = result.send(Ok(()));
     stop.run_until_cancelled(server.stopped()).await;
     server.stop().await;
@@ -177,7 +212,7 @@ impl Cluster {
         if !(1..=MAX_MEMBERS).contains(&size) {
             return Err(Error::Size(size));
         }
-        if let Some(name) = OWN_FLAGS.into_iter().find(|name| has_flag(flags, name)) {
+        if let Some(name) = OWN_FLAGS.into_iter().find(|name| flag(flags, name).is_some()) {
             return Err(Error::OwnFlag(name));
         }
         let (mut peers, mut initial) = (Vec::new(), Vec::new());
@@ -220,7 +255,12 @@ fn url(port: u16) -> String {
     format!("http://127.0.0.1:{port}")
 }
 
-fn has_flag(flags: &[&str], name: &str) -> bool {
-    let names = flags.iter().filter_map(|flag| flag.strip_prefix('-')?.split('=').next());
-    names.map(|given| given.trim_start_matches('-')).any(|given| given == name)
+/// The last value of the flag `name`, if it is set.
+fn flag<'a>(flags: &[&'a str], name: &str) -> Option<&'a str> {
+    flags.iter().enumerate().rev().find_map(|(index, word)| {
+        match word.strip_prefix('-')?.trim_start_matches('-').strip_prefix(name)? {
+            "" => Some(flags.get(index + 1).copied().unwrap_or_default()),
+            rest => rest.strip_prefix('='),
+        }
+    })
 }

@@ -37,6 +37,11 @@ fn has_key(endpoint: &str) -> Result<bool> {
     Ok(eventually(|| post(endpoint, "/v3/kv/range", r#"{"key": "YQ=="}"#))?.contains("b25l"))
 }
 
+/// The first text in the field `name` of a response.
+fn field<'a>(response: &'a str, name: &str) -> &'a str {
+    response.split_once(name).and_then(|(_, rest)| rest.split('"').nth(2)).unwrap_or_default()
+}
+
 /// The threads and open files of this process; both are 0 without `/proc`.
 fn resources() -> [usize; 2] {
     ["task", "fd"].map(|kind| fs::read_dir(format!("/proc/self/{kind}")).map_or(0, Iterator::count))
@@ -57,6 +62,10 @@ async fn members_start_restart_and_leave_nothing_behind() -> Result<()> {
     put(&endpoints[1])?;
     cluster.members[0].restart()?;
     assert!(has_key(&endpoints[0])?);
+    let status = post(&endpoints[0], "/v3/maintenance/status", "{}")?;
+    let removal = format!(r#"{{"ID": "{}"}}"#, field(&status, "member_id"));
+    eventually(|| post(&endpoints[1], "/v3/cluster/member/remove", &removal))?;
+    assert!(matches!(cluster.members[0].restart(), Err(Error::Removed)));
     drop(cluster);
 
     let folder = tempfile::tempdir()?;
@@ -65,10 +74,17 @@ async fn members_start_restart_and_leave_nothing_behind() -> Result<()> {
     put(member.endpoint())?;
     assert!(matches!(Member::start(&flags), Err(Error::Serve(_))));
     drop(member);
-    assert!(has_key(Member::start(&flags)?.endpoint())?);
+    let member = Member::start(&flags)?;
+    assert!(has_key(member.endpoint())?);
+    // A new member reaches it at the address that the first start has stored.
+    let list = post(member.endpoint(), "/v3/cluster/member/list", "{}")?;
+    TcpStream::connect(field(&list, "peerURLs").trim_start_matches("http://"))?;
+    drop(member);
     assert!(!has_key(Member::start(&[])?.endpoint())?);
 
     assert!(matches!(Member::start(&["--unheard-of"]), Err(Error::Flags(_))));
+    let any_port = "--advertise-client-urls=http://127.0.0.1:0";
+    assert!(matches!(Member::start(&[any_port]), Err(Error::PortZero)));
     assert!(matches!(Cluster::start(0, &[]), Err(Error::Size(0))));
     assert!(matches!(Cluster::start(3, &flags), Err(Error::OwnFlag("data-dir"))));
     eventually(|| {
