@@ -303,6 +303,8 @@ fn w_06_metadata_names_the_api_version_and_can_require_a_leader() {
     }
 }
 
+/// The methods that etcd 3.5.1 does not have.
+const NEWER_METHODS: &[&str] = &["RangeStream"];
 /// Every method of the services, and whether a learner accepts it.
 const METHODS: [(&str, &[(&str, bool)]); 8] = [
     (
@@ -426,8 +428,7 @@ fn w_07_a_learner_answers_status_snapshots_and_serializable_ranges() {
             let refused = (code, "etcdserver: rpc not supported for learner".to_owned());
             for (service, methods) in METHODS {
                 for (method, answers) in methods {
-                    // etcd 3.5.1 does not have this method.
-                    if kind == Kind::Etcd && *method == "RangeStream" {
+                    if kind == Kind::Etcd && NEWER_METHODS.contains(method) {
                         continue;
                     }
                     let path = format!("/{service}/{method}");
