@@ -158,8 +158,12 @@ impl WatchStream {
 
     /// Requests progress until it is reported; returns the revision.
     pub async fn progress(&mut self) -> Result<i64> {
-        self.progress.clear();
         let deadline = Instant::now() + RESPONSE_DEADLINE;
+        // A request that was repeated last time may have got a second answer.
+        while !self.responses.is_empty() {
+            self.receive(deadline).await?;
+        }
+        self.progress.clear();
         loop {
             self.send(watch_request::RequestUnion::ProgressRequest(WatchProgressRequest {}))
                 .await?;
