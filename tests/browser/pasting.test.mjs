@@ -42,3 +42,18 @@ test("pasted commands run one after the other, or not at all", async (t) => {
     assert.doesNotMatch(await output.innerText(), /more commands|put t 5/);
   }
 });
+
+test("a line that is typed before the page is drawn again starts empty", async (t) => {
+  const page = await open(await browser(t), "#course");
+  await begin(page, "keys", "no-folders", { pause: false });
+  // The page cannot draw while this script runs.
+  await id(page, "terminal-input").evaluate((field) => {
+    for (const line of ["put a 1", "put b 2"]) {
+      field.value += line;
+      field.dispatchEvent(new InputEvent("input", { bubbles: true }));
+      field.dispatchEvent(new KeyboardEvent("keydown", { key: "Enter", bubbles: true }));
+    }
+  });
+  await id(page, "run").nth(1).waitFor(PATIENCE);
+  assert.deepEqual(await page.locator(".run-command").allInnerTexts(), ["put a 1", "put b 2"]);
+});

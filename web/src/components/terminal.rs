@@ -169,7 +169,8 @@ fn Prompt(props: &PromptProps) -> Html {
         let (line, typing) = (line.clone(), typing.clone());
         Callback::from(move |event: InputEvent| {
             let text = dom::value(&event);
-            line.set(if text.contains('\n') { typing.enter(text) } else { text });
+            let is_entered = text.contains('\n');
+            line.set(if is_entered { dom::replace_text(&event, typing.enter(text)) } else { text });
         })
     };
     let onkeydown = {
@@ -177,7 +178,7 @@ fn Prompt(props: &PromptProps) -> Html {
         Callback::from(move |event: KeyboardEvent| {
             if let Some(next) = typing.key(&event, dom::value(&event)) {
                 event.prevent_default();
-                line.set(next);
+                line.set(dom::replace_text(&event, next));
             }
         })
     };

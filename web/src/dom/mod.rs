@@ -166,6 +166,16 @@ pub(crate) fn value(event: &Event) -> String {
     }
 }
 
+/// Sets the text of the text area of an event at once, and returns it. A busy page may handle the
+/// next key before it draws again.
+pub(crate) fn replace_text(event: &Event, text: String) -> String {
+    let field = event.target().and_then(|target| target.dyn_into::<HtmlTextAreaElement>().ok());
+    if let Some(field) = field {
+        field.set_value(&text);
+    }
+    text
+}
+
 /// Whether the checkbox of an event is ticked.
 pub(crate) fn is_checked(event: &Event) -> bool {
     let target = event.target().and_then(|target| target.dyn_into::<HtmlInputElement>().ok());
