@@ -62,10 +62,17 @@ async fn members_start_restart_and_leave_nothing_behind() -> Result<()> {
     put(&endpoints[1])?;
     cluster.members[0].restart()?;
     assert!(has_key(&endpoints[0])?);
-    let status = post(&endpoints[0], "/v3/maintenance/status", "{}")?;
-    let removal = format!(r#"{{"ID": "{}"}}"#, field(&status, "member_id"));
-    eventually(|| post(&endpoints[1], "/v3/cluster/member/remove", &removal))?;
-    assert!(matches!(cluster.members[0].restart(), Err(Error::Removed)));
+    // Only the leader has certainly applied its own removal when the response arrives.
+    let mut turns = (0..3).cycle();
+    let removed = eventually(|| {
+        let index = turns.next().unwrap();
+        let status = post(&endpoints[index], "/v3/maintenance/status", "{}")?;
+        let id = field(&status, "member_id");
+        ensure!(id == field(&status, "leader"), "it does not lead");
+        post(&endpoints[index], "/v3/cluster/member/remove", &format!(r#"{{"ID": "{id}"}}"#))?;
+        Ok(index)
+    })?;
+    assert!(matches!(cluster.members[removed].restart(), Err(Error::Removed)));
     drop(cluster);
 
     let folder = tempfile::tempdir()?;
