@@ -10,6 +10,7 @@ use std::net::TcpStream;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -53,6 +54,7 @@ pub struct EdgeStore {
     /// Further variables, one in each line.
     variables: String,
     process: Option<Running>,
+    heap_watch: Option<Arc<()>>,
 }
 
 impl Drop for EdgeStore {
@@ -97,6 +99,7 @@ impl EdgeStore {
             secret: secret.to_owned(),
             variables: String::new(),
             process: None,
+            heap_watch: None,
         })
     }
 
@@ -126,7 +129,7 @@ impl EdgeStore {
 
     /// Ends the process as a power switch would, as far as a process can tell.
     pub fn kill(&mut self) {
-        self.process = None;
+        (self.heap_watch, self.process) = (None, None);
     }
 
     /// Like [`EdgeStore::restart`], but does not wait until the store is healthy.
@@ -159,7 +162,8 @@ impl EdgeStore {
         for address in [&self.address(), &inspector] {
             eventually("workerd's port", || TcpStream::connect(address).is_ok())?;
         }
-        heap::watch(inspector, self.client(), log)
+        self.heap_watch = Some(heap::watch(inspector, self.address(), log)?);
+        Ok(())
     }
 
     /// Kills the process, if there is one, and starts it with the same data.

@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::Write;
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use anyhow::{Context, Result};
 use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
@@ -20,17 +22,26 @@ const ISOLATE_BYTES: u64 = 128_000_000;
 /// What `tests/edge/hosted.js` keeps free of modules.
 const RESERVED_BYTES: u64 = 16_000_000;
 const INTERVAL: Duration = Duration::from_millis(25);
+/// After this time without an answer, a new connection to the inspector is made.
+const ANSWER_LIMIT: Duration = Duration::from_secs(15);
 
-/// Watches workerd until it ends. If the sum passes the limit, writes a line to `log`.
-pub(super) fn watch(inspector: String, store: HttpClient, mut log: File) -> Result<()> {
+/// Watches workerd until the result is dropped. If the sum passes the limit, writes a line to
+/// `log`.
+pub(super) fn watch(inspector: String, store: String, mut log: File) -> Result<Arc<()>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let guard = Arc::new(());
+    let is_wanted = Arc::downgrade(&guard);
     thread::spawn(move || {
-        // The end of the process is an error here.
-        if let Ok(excess) = runtime.block_on(find_excess(&inspector, store)) {
-            log.write_all(format!("{EXCEEDED}: {excess}\n").as_bytes()).expect("the log is open");
+        while is_wanted.strong_count() > 0 {
+            // Fails while the Worker starts, and after the process has ended.
+            if let Ok(excess) = runtime.block_on(find_excess(&inspector, HttpClient::new(&store))) {
+                let line = format!("{EXCEEDED}: {excess}\n");
+                return log.write_all(line.as_bytes()).expect("the log is open");
+            }
+            thread::sleep(INTERVAL);
         }
     });
-    Ok(())
+    Ok(guard)
 }
 
 async fn find_excess(address: &str, mut store: HttpClient) -> Result<String> {
@@ -67,7 +78,8 @@ impl Inspector {
     async fn call(&mut self, method: &str) -> Result<Value> {
         self.0.send(Message::text(json!({ "id": 1, "method": method }).to_string())).await?;
         loop {
-            let message = self.0.next().await.context("workerd has ended")??;
+            let message = timeout(ANSWER_LIMIT, self.0.next()).await?;
+            let message = message.context("workerd has ended")??;
             let mut message: Value = serde_json::from_slice(&message.into_data())?;
             if message["id"] == 1 {
                 return Ok(message["result"].take());
