@@ -153,6 +153,8 @@ test("in a lesson, time continues after the card of a message that has paused it
   // A message then stays under the pointer until the click.
   await lab(page).act({ network: { delay_ms: 200 } });
   await lab(page).speed(0.01);
+  // The page adopts the speed of a script after some frames. An earlier pause would end at 1×.
+  await id(page, "speed-1").and(page.locator("[aria-pressed=false]")).waitFor(PATIENCE);
   await id(page, "hint").focus();
   await page.keyboard.type("put a 1\n");
   const tag = page.locator(".tag", { hasText: "put a=1" });
