@@ -243,9 +243,11 @@ impl Watcher {
 /// compacted.
 fn add_previous(tape: &[Entry], request: &WatchCreateRequest, model: &Model, got: &mut Received) {
     for event in got.events.iter_mut().filter(|event| request.prev_kv && event.prev_kv.is_none()) {
-        let Some(kv) = event.kv.as_ref().filter(|kv| kv.mod_revision > model.compacted) else {
+        let Some(kv) = &event.kv else { continue };
+        // A created key has no previous value, even if the same revision has deleted one.
+        if kv.mod_revision <= model.compacted || kv.mod_revision == kv.create_revision {
             continue;
-        };
+        }
         let mut entries = tape[tape.partition_point(|it| it.revision < kv.mod_revision)..].iter();
         event.prev_kv = entries.find(|it| it.key == kv.key).and_then(|it| it.previous.clone());
     }
