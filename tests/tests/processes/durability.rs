@@ -59,7 +59,8 @@ fn the_log_is_synced_before_the_response() -> Result<()> {
 
 #[test]
 fn an_incomplete_last_entry_is_dropped_and_logged() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    // The backend must not record the last put: the member rejects a log that lacks a recorded one.
+    let mut cluster = Cluster::start_with(Kind::Coracle, 1, &["--backend-batch-interval=1h"])?;
     let runtime = runtime()?;
     runtime.block_on(put_all(&cluster.endpoint(0)))?;
     cluster.kill(0)?;
@@ -76,7 +77,6 @@ fn an_incomplete_last_entry_is_dropped_and_logged() -> Result<()> {
         logs.lines().any(|line| line.contains("torn tail") && line.contains(&name)),
         "no line says what was dropped:\n{logs}"
     );
-    // The backend may contain the last put already. All earlier ones must be there.
     for number in 0..PUTS - 1 {
         let found = runtime.block_on(get(&cluster.endpoint(0), &key(number)))?;
         ensure!(found == Some(value(number).into()), "{} is {found:?}", key(number));
