@@ -51,6 +51,21 @@ test("steps are done by keys, their likely mistakes do not pass, and axe-core is
     assert.equal(failures.length, 0, failures.join("\n"));
   });
 
+test("a read that breaks a guarantee counts, also if it ends between two frames", async (t) => {
+  const { steps } = (await course()).find(({ name }) => name === "broken-rules");
+  const step = steps.find((step) => step.id === "slow-clock");
+  const page = await open(await browser(t), "#course");
+  await begin(page, "broken-rules", step.id);
+  // Real time decides when the engine sends a frame, so one attempt may pass by chance.
+  for (let attempt = 1; attempt <= 4; attempt += 1) {
+    await solve(page, step);
+    assert.equal(await state(page, "done").count(), 1, `attempt ${attempt}`);
+    await id(page, "again").press("Enter");
+    await state(page, "preparing").waitFor();
+    await prepared(page, step.id);
+  }
+});
+
 test("a step is done after advice, and remembered", async (t) => {
   const page = await open(await browser(t));
   await begin(page, "keys", "prefixes");

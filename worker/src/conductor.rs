@@ -241,7 +241,8 @@ impl Host {
         let now = scope::now();
         let races = self.conductor.is_racing() || self.conductor.is_repeating();
         let frame_ms = if races { RACING_FRAME_MS } else { FRAME_MS };
-        let due = self.visible && !self.settled && now - self.framed >= frame_ms;
+        let is_time = !self.settled && now - self.framed >= frame_ms;
+        let due = self.visible && (is_time || self.conductor.needs_frame());
         let reports = self.conductor.reports(due);
         self.answered = reports.iter().any(|report| matches!(report, Report::Exit { .. }));
         if due {

@@ -4,7 +4,9 @@ use coracle_core::trace::Role;
 
 use super::Conductor;
 use super::nodes::NodeState;
-use crate::protocol::{Answer, Condition, Frame, Input, Lab, NodeNumber, NodeView, Report};
+use crate::protocol::{
+    Answer, Condition, Frame, Input, Lab, LessonMode, NodeNumber, NodeView, Report,
+};
 
 impl Conductor {
     /// Returns the reports since the last call; with `frame`, also the state of the whole
@@ -26,6 +28,13 @@ impl Conductor {
             reports.push(Report::Frame(Box::new(frame)));
         }
         reports
+    }
+
+    /// Whether the next reports must include a frame. A lesson judges a command by the state that
+    /// the page has when it learns of the command's end, so that state must not be older.
+    pub fn needs_frame(&self) -> bool {
+        self.pace.lesson != LessonMode::Off
+            && self.reports.iter().any(|report| matches!(report, Report::Exit { .. }))
     }
 
     /// The current state of the laboratory, without the hashes of the stores.

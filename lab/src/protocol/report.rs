@@ -7,7 +7,8 @@ use crate::looks::Seen;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Report {
-    /// The changes since the last frame. The conductor sends at most one per animation frame.
+    /// The changes since the last frame. The conductor sends at most one per animation frame, and
+    /// in a lesson also one with the end of each command.
     Frame(Box<Frame>),
     /// A repeated run has started a command.
     Began {
