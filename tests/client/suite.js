@@ -3,6 +3,9 @@
 /** Tests that run at the same time. Most of them wait for leases. */
 const PARALLEL = 5;
 const TEST_MS = 40_000;
+/** The seconds of a lease whose end a test waits for. Each renewal has a third of them, which must
+ * be enough on a busy machine. */
+const SHORT_TTL = 4;
 
 const show = (value) =>
   JSON.stringify(value, (_, each) => (each instanceof Uint8Array ? [...each] : each));
@@ -113,11 +116,12 @@ const change = (key, revision) => ({ kv: { key: btoa(`/${key}`), mod_revision: r
 // passes each request to a function.
 const TESTS = {
   async "a lease outlives its TTL, and its keys end with it"({ store, p }) {
-    const lease = await store.lease({ ttl: 2 });
+    const lease = await store.lease({ ttl: SHORT_TTL });
     await store.put(`${p}kept`, "", { lease });
     await store.put(`${p}expiring`, "", { lease: await store.grant(lease.ttl + 1) });
     await until(async () => !(await store.get(`${p}expiring`)));
-    same([(await store.get(`${p}kept`)).lease, lease.signal.aborted], [lease.id, false]);
+    lease.signal.throwIfAborted();
+    same((await store.get(`${p}kept`)).lease, lease.id);
     await lease.revoke();
     same([await store.get(`${p}kept`), lease.signal.aborted], [undefined, true]);
     await lease.revoke();
@@ -125,7 +129,7 @@ const TESTS = {
 
   async "a holder that is cut off knows it before the next one has the lock"(t) {
     const link = await t.link();
-    const first = await t.open(link.url).lock(`${t.p}l`, { ttl: 2 });
+    const first = await t.open(link.url).lock(`${t.p}l`, { ttl: SHORT_TTL });
     await link.set("silent");
     const second = await t.store.lock(`${t.p}l`);
     same([first.signal.reason?.name, second.token > first.token], ["LostError", true]);
@@ -136,7 +140,7 @@ const TESTS = {
   async "a waiter that is cut off never gets the lock"({ store, p, open, link: makeLink }) {
     const link = await makeLink();
     const holder = await store.lock(`${p}l`);
-    const waiter = fails(open(link.url).lock(`${p}l`, { ttl: 2 }), { name: "LostError" });
+    const waiter = fails(open(link.url).lock(`${p}l`, { ttl: SHORT_TTL }), { name: "LostError" });
     await queued(store, `${p}l`, 2);
     await link.set("refusing");
     await holder.release();
@@ -145,16 +149,16 @@ const TESTS = {
   },
 
   async "a lease that another client revokes aborts its signal"({ store, open }) {
-    const lease = await store.lease({ ttl: 3 });
+    const lease = await store.lease({ ttl: SHORT_TTL });
     await open().revoke(lease.id);
     holds(/was revoked/.test(await aborted(lease.signal)), "the reason is the revocation");
   },
 
   async "a lock survives dropped connections and the loss of an endpoint"(t) {
     const [one, two] = [await t.link(), await t.link()];
-    const lock = await t.open([one.url, two.url]).lock(`${t.p}l`, { ttl: 4 });
+    const lock = await t.open([one.url, two.url]).lock(`${t.p}l`, { ttl: SHORT_TTL });
     await one.set("refusing");
-    await t.store.put(`${t.p}expiring`, "", { lease: await t.store.grant(4) });
+    await t.store.put(`${t.p}expiring`, "", { lease: await t.store.grant(SHORT_TTL) });
     await two.set("open");
     await until(async () => !(await t.store.get(`${t.p}expiring`)));
     same(lock.signal.aborted, false);
@@ -171,18 +175,6 @@ const TESTS = {
     same(await store.get(key), { ...first, value: "", modRevision: second.revision, version: 2 });
     same([(await store.delete(key)).deleted, (await store.delete(key)).deleted], [1, 0]);
     same(await store.get(key), undefined);
-  },
-
-  async "bytes and 1 MB pass through puts, reads and watches"({ store, p }) {
-    const key = bytes(p, 0, 255, 128);
-    const value = new Uint8Array(1_000_000).map((_, index) => index * 7);
-    const watch = store.watch(key);
-    await watch.ready;
-    await store.put(key, value);
-    for (const entry of [await store.get(key), (await watch.next()).value]) {
-      same([entry.keyBytes, entry.valueBytes.length], [key, value.length]);
-      holds(entry.valueBytes.every((byte, index) => byte === value[index]), "the bytes are equal");
-    }
   },
 
   async "lists keep to their bounds"({ store, p }) {
@@ -335,19 +327,6 @@ const TESTS = {
     });
     await until(() => events ?? clock.advance(5000));
     same(events, ["a=1"]);
-  },
-
-  async "a slow reader gets every event"({ store, p }) {
-    const [slow, fast] = [store.watch(p), store.watch(p)];
-    await Promise.all([slow.ready, fast.ready]);
-    const value = "x".repeat(500_000);
-    for (let version = 1; version <= 10; version++) {
-      await store.put(p, value);
-      same((await fast.next()).value.version, version);
-    }
-    for (let version = 1; version <= 10; version++) {
-      same((await slow.next()).value.version, version);
-    }
   },
 
   async "a watch that the store cancels throws the reason"({ open }) {
@@ -539,8 +518,34 @@ const TESTS = {
   },
 };
 
-/** These change the whole store, so each runs alone. */
+/** Each of these runs alone. They change the whole store, or send values that keep a store on a
+ * busy machine from answering the renewals of other tests in time. */
 const EXCLUSIVE_TESTS = {
+  async "bytes and 1 MB pass through puts, reads and watches"({ store, p }) {
+    const key = bytes(p, 0, 255, 128);
+    const value = new Uint8Array(1_000_000).map((_, index) => index * 7);
+    const watch = store.watch(key);
+    await watch.ready;
+    await store.put(key, value);
+    for (const entry of [await store.get(key), (await watch.next()).value]) {
+      same([entry.keyBytes, entry.valueBytes.length], [key, value.length]);
+      holds(entry.valueBytes.every((byte, index) => byte === value[index]), "the bytes are equal");
+    }
+  },
+
+  async "a slow reader gets every event"({ store, p }) {
+    const [slow, fast] = [store.watch(p), store.watch(p)];
+    await Promise.all([slow.ready, fast.ready]);
+    const value = "x".repeat(500_000);
+    for (let version = 1; version <= 10; version++) {
+      await store.put(p, value);
+      same((await fast.next()).value.version, version);
+    }
+    for (let version = 1; version <= 10; version++) {
+      same((await slow.next()).value.version, version);
+    }
+  },
+
   async "a compaction fails a watch that missed it, but not a lock"({ store, p, open, link }) {
     const line = await link();
     const distant = open(line.url);
