@@ -37,7 +37,7 @@ pub(crate) fn demo(options: &Options) -> Result<()> {
     // Without the page, the members still run.
     let page = page().inspect_err(|error| println!("\nThe page cannot be shown: {error:#}")).ok();
 
-    println!("\n==> Building the server meanwhile (the first time, about 3 minutes on 2 cores)");
+    println!("\n==> Building the server meanwhile (some minutes the first time)");
     // Cargo's output goes to a file, so that the page's address stays in sight.
     let (command, binary) = build::command("coracle");
     let log = paths::target().join("demo-build.log");
