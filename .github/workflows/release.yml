@@ -20,6 +20,7 @@ jobs:
           node-version: 20
       - name: Check that the tag is the version
         run: grep -x "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+      - run: cargo package --locked
       - run: cargo xtask dist
       - uses: actions/upload-artifact@v4
         with:

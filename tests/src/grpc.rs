@@ -1,9 +1,12 @@
 //! gRPC clients, generated like those of `coracle ctl` but used with another codec
 //! ([`crate::codec`]). They work with any etcd server and need no code of Coracle's server.
+//!
+//! Two files in `generated` are links to those of other crates, because `cargo package` copies only
+//! what is in the crate's folder.
 
 #[allow(unreachable_pub, unused_qualifications, dead_code, clippy::all)]
 pub mod etcdserverpb {
-    include!("../../crates/client/src/generated/etcdserverpb.rs");
+    include!("generated/etcdserverpb.rs");
 }
 
 #[allow(unreachable_pub, unused_qualifications, dead_code, clippy::all)]
@@ -18,7 +21,7 @@ pub mod v3electionpb {
 /// The messages of server reflection, which are equal in both versions of that API.
 #[allow(unreachable_pub, unused_qualifications, dead_code, clippy::all)]
 pub mod reflection {
-    include!("../../server/src/generated/grpc.reflection.v1.rs");
+    include!("generated/grpc.reflection.v1.rs");
 }
 
 pub use etcdserverpb::auth_client::AuthClient;

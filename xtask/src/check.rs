@@ -43,7 +43,7 @@ pub(crate) struct Options {
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// Formatting, rules for the source text, generated pages and code
+    /// Formatting, rules for the source text, generated pages and code, `cargo package`
     Source,
     /// Clippy, and the types and lints of JavaScript and Python
     Lint,
@@ -128,7 +128,11 @@ impl Part {
             Part::Source => {
                 run(cargo().args(["fmt", "--all", "--check"]))?;
                 run(cargo().args(["test", "--workspace", "--test", "source"]))?;
-                run(build::codegen()?.arg("--check"))
+                run(build::codegen()?.arg("--check"))?;
+                // The workflow of a release also compiles the crates, which takes minutes.
+                let package = ["package", "--no-verify", "--allow-dirty", "--offline", "--quiet"];
+                run(cargo().args(package))?;
+                run(cargo().args(package).arg("--workspace"))
             }
             Part::Lint => {
                 scripts::check()?;

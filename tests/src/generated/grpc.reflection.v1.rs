@@ -1,0 +1,1 @@
+../../../server/src/generated/grpc.reflection.v1.rs
