@@ -99,12 +99,14 @@ fn target() -> Result<&'static str> {
 fn build(target: &str, page: &Path) -> Result<PathBuf> {
     let mut command = cargo();
     command.args(["build", "--profile=dist", "-p", "coracle-server", "--target", target]);
-    command.env("CORACLE_EMBED_PAGE", page);
+    // Otherwise cargo keeps this profile's build scripts in `target/dist`, which `lay_out` deletes.
+    let builds = paths::target().join("static");
+    command.arg("--target-dir").arg(&builds).env("CORACLE_EMBED_PAGE", page);
     if target == GLIBC {
         command.env("RUSTFLAGS", "-C target-feature=+crt-static");
     }
     run(&mut command)?;
-    let binary = paths::target().join(target).join("dist/coracle");
+    let binary = builds.join(target).join("dist/coracle");
     let kind = capture(Command::new("readelf").arg("--program-headers").arg(&binary))?;
     ensure!(!kind.contains("INTERP"), "{} wants a dynamic linker", paths::shown(&binary));
     Ok(binary)
