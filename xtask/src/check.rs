@@ -43,7 +43,7 @@ pub(crate) struct Options {
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// Formatting, rules for the source text, generated pages and code, `cargo package`
+    /// Formatting, rules for the source text, generated pages and code
     Source,
     /// Clippy, and the types and lints of JavaScript and Python
     Lint,
@@ -128,11 +128,7 @@ impl Part {
             Part::Source => {
                 run(cargo().args(["fmt", "--all", "--check"]))?;
                 run(cargo().args(["test", "--workspace", "--test", "source"]))?;
-                run(build::codegen()?.arg("--check"))?;
-                // The workflow of a release also compiles the crates, which takes minutes.
-                let package = ["package", "--no-verify", "--allow-dirty", "--offline", "--quiet"];
-                run(cargo().args(package))?;
-                run(cargo().args(package).arg("--workspace"))
+                run(build::codegen()?.arg("--check"))
             }
             Part::Lint => {
                 scripts::check()?;
@@ -171,6 +167,10 @@ impl Part {
                 .arg(APPLICATIONS)
                 .env("CORACLE_APPLICATIONS", setup::applications()?)),
             Part::Dist => {
+                // The release workflow also compiles the archives, which takes minutes.
+                let package = ["package", "--locked", "--no-verify", "--allow-dirty", "--quiet"];
+                run(cargo().args(package))?;
+                run(cargo().args(package).arg("--workspace"))?;
                 dist::dist(&dist::Options { try_out: true, ..dist::Options::default() })?;
                 install()
             }
