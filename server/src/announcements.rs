@@ -5,10 +5,11 @@ use std::path::Path;
 use coracle_core::node::{ETCD_VERSION, NodeInfo};
 use coracle_net::urls::Url;
 
-use crate::config::Config;
+use crate::config::{Config, Warning};
 
 /// Logs the configuration, with etcd's names.
 pub(crate) fn starting(config: &Config) {
+    config.warnings.iter().for_each(log_warning);
     let node = &config.node;
     let cluster = node.initial_cluster.iter().map(|(name, url)| format!("{name}={url}"));
     tracing::info!(
@@ -38,6 +39,18 @@ pub(crate) fn starting(config: &Config) {
         pre_vote = node.pre_vote,
         "starting an etcd server"
     );
+}
+
+fn log_warning(warning: &Warning) {
+    match warning {
+        Warning::Text(text) => tracing::warn!("{text}"),
+        Warning::UnknownVariable(variable) => {
+            tracing::warn!(environment_variable = variable, "unrecognized environment variable");
+        }
+        Warning::SpecialVariable(value) => {
+            tracing::warn!(key = "ETCD_VERSION", value, "cannot set special environment variable");
+        }
+    }
 }
 
 /// Logs the member's identity, and whether its data directory `is_new`.

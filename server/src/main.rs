@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use anyhow::{Context, Result};
 use coracle_core::node::{ETCD_VERSION, StopReason};
 use coracle_logging::{self as logging, FATAL};
-use coracle_server::config::{self, Config, ConfigError, Parsed, Warning};
+use coracle_server::config::{self, Config, ConfigError, Parsed};
 use coracle_server::server::Server;
 use coracle_server::{demo, descriptors, links, outline, refusal, sd_notify};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -183,7 +183,6 @@ fn run(config: Config) -> Result<ExitCode> {
     let (server, ended) = runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate()).context("cannot watch signals")?;
         let mut interrupt = signal(SignalKind::interrupt()).context("cannot watch signals")?;
-        config.warnings.iter().for_each(log_warning);
         // A joining member may wait for its cluster; a signal ends the wait.
         let server = tokio::select! {
             started = Server::start(config) => started?,
@@ -300,16 +299,4 @@ fn refuse(error: &ConfigError) -> ExitCode {
         }
     }
     ExitCode::from(error.exit_status())
-}
-
-fn log_warning(warning: &Warning) {
-    match warning {
-        Warning::Text(text) => tracing::warn!("{text}"),
-        Warning::UnknownVariable(variable) => {
-            tracing::warn!(environment_variable = variable, "unrecognized environment variable");
-        }
-        Warning::SpecialVariable(value) => {
-            tracing::warn!(key = "ETCD_VERSION", value, "cannot set special environment variable");
-        }
-    }
 }
