@@ -11,7 +11,8 @@
 //! ```
 //!
 //! Members have their own threads, so the caller needs no runtime and may have any. They install no
-//! signal handlers and no logger, and ignore `ETCD_…` variables.
+//! signal handlers and no logger, and ignore `ETCD_…` variables. A start raises the process's soft
+//! limit of open files to the hard limit, as Go's runtime does.
 
 use std::path::Path;
 use std::sync::mpsc;
@@ -24,6 +25,7 @@ use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::{self, Config, ConfigError, Parsed};
+use crate::descriptors;
 use crate::ports::Ports;
 use crate::server::{ServeError, Server};
 
@@ -63,9 +65,12 @@ pub enum Error {
     PortZero,
     #[error("the member has been permanently removed from the cluster")]
     Removed,
+    /// The member's storage has failed while it waited for its cluster.
+    #[error("the member has stopped: {0}")]
+    Failed(String),
     #[error(transparent)]
     Serve(#[from] ServeError),
-    /// There is no port, temporary folder or thread.
+    /// There is no port, temporary folder, file descriptor or thread.
     #[error(transparent)]
     System(#[from] io::Error),
 }
@@ -93,12 +98,14 @@ impl Member {
     /// Unless `flags` set them, it has free ports on 127.0.0.1, and a temporary data directory that
     /// is deleted when the member is dropped.
     pub fn start(flags: &[&str]) -> Result<Member, Error> {
+        descriptors::raise()?;
         let mut ports = Ports::default();
         if PEER_FLAGS.iter().any(|name| flag(flags, name).is_some()) {
             let mut member = Member::prepare(flags, ports)?;
             return member.restart().map(|()| member);
         }
-        let file = flag(flags, "data-dir").map(|folder| Path::new(folder).join(PEER_PORT_FILE));
+        let folder = flag(flags, "data-dir").filter(|folder| !folder.is_empty());
+        let file = folder.map(|folder| Path::new(folder).join(PEER_PORT_FILE));
         let stored = file.as_ref().and_then(|file| fs::read_to_string(file).ok()?.parse().ok());
         let port = match stored {
             Some(port) if ports.reserve_all(&[port]) => port,
@@ -157,7 +164,7 @@ impl Member {
 
     /// Stops the member if it runs, and starts it with the same data and ports.
     pub fn restart(&mut self) -> Result<(), Error> {
-        wait(self.spawn()?)
+        wait(self.spawn()?).inspect_err(|_| self.stop())
     }
 
     fn spawn(&mut self) -> Result<Started, Error> {
@@ -188,11 +195,11 @@ async fn serve(config: Config, stop: CancellationToken, result: mpsc::Sender<Res
         Some(Err(error)) => return drop(result.send(Err(error.into()))),
         None => return,
     };
-    if let Some(StopReason::Removed) = server.stopped().now_or_never() {
-        server.stop().await;
-        return drop(result.send(Err(Error::Removed)));
-    }
-    _ = result.send(Ok(()));
+    _ = result.send(match server.stopped().now_or_never() {
+        Some(StopReason::Removed) => Err(Error::Removed),
+        Some(StopReason::Fatal(reason)) => Err(Error::Failed(reason)),
+        Some(StopReason::Shutdown) | None => Ok(()),
+    });
     stop.run_until_cancelled(server.stopped()).await;
     server.stop().await;
 }
@@ -215,6 +222,7 @@ impl Cluster {
         if let Some(name) = OWN_FLAGS.into_iter().find(|name| flag(flags, name).is_some()) {
             return Err(Error::OwnFlag(name));
         }
+        descriptors::raise()?;
         let (mut peers, mut initial) = (Vec::new(), Vec::new());
         for number in 1..=size {
             let mut ports = Ports::default();

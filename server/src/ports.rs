@@ -1,6 +1,7 @@
 //! Chooses ports on loopback, for the demo and for embedded members.
 
 use std::io;
+use std::io::ErrorKind::{AddrInUse, PermissionDenied};
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::ops::Range;
 
@@ -29,8 +30,10 @@ impl Ports {
     }
 
     pub(crate) fn listen_anywhere(&mut self) -> io::Result<TcpListener> {
-        let found = (0..ATTEMPTS).find_map(|_| self.listen_on(rand::random_range(OTHERS)).ok());
-        found.ok_or_else(|| io::Error::other("127.0.0.1 has no free port"))
+        let mut attempts = (0..ATTEMPTS).map(|_| self.listen_on(rand::random_range(OTHERS)));
+        let is_taken = |error: &io::Error| matches!(error.kind(), AddrInUse | PermissionDenied);
+        let found = attempts.find(|attempt| !attempt.as_ref().is_err_and(is_taken));
+        found.unwrap_or_else(|| Err(io::Error::other("127.0.0.1 has no free port")))
     }
 
     /// A port for a member.

@@ -27,11 +27,12 @@ use coracle_net::socket::{AsyncListener, Listener, SocketOptions};
 use coracle_net::tls::{Acceptor, Connector, SetupError, go_system_error_text};
 use coracle_net::urls::Url;
 use coracle_utl::{AdoptError, DataDir, adopt};
+use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::announcements::{self, Served};
 use crate::config::Config;
@@ -156,7 +157,13 @@ impl Server {
         pages.console = console.map(|settings| Console::new(settings, member.clone(), reporter));
         let services = Arc::new(Services { router, pages });
         let monitoring = Front::start(monitoring, 1, &services)?;
-        if timeout(wait_cluster_ready, member.published()).await.is_err() {
+        let ready = async {
+            tokio::select! {
+                () = member.published() => {}
+                _ = member.stopped() => {}
+            }
+        };
+        if timeout(wait_cluster_ready, ready).await.is_err() {
             // etcd's text, which process supervisors wait for.
             tracing::warn!("startEtcd: timed out waiting for the ready notification");
         }
@@ -325,10 +332,11 @@ fn lock_memory() -> io::Result<()> {
     }
 }
 
-/// The thread with the node's runtime, on which the node and its peer connections run.
+/// The thread with the node's runtime, on which the node and its peer connections run. It ends
+/// after this is dropped, so a start that fails or is abandoned leaves no thread behind.
 struct NodeThread {
     handle: Handle,
-    stopping: CancellationToken,
+    running: DropGuard,
     thread: JoinHandle<()>,
 }
 
@@ -345,18 +353,23 @@ impl NodeThread {
         let handle = runtime.handle().clone();
         let stopping = CancellationToken::new();
         let (result, started) = oneshot::channel();
-        let run = {
-            let stopping = stopping.clone();
-            move || run_node(&runtime, config, (disk, secrets), peers, stopping, result)
-        };
+        let running = stopping.clone().drop_guard();
+        let run = move || run_node(&runtime, config, (disk, secrets), peers, stopping, result);
         let thread = thread::Builder::new().name("node".to_owned()).spawn(run)?;
         let ended = || ServeError::Thread(io::Error::other("the node's thread ended"));
-        let (member, outlook) = started.await.map_err(|_| ended())??;
-        Ok((NodeThread { handle, stopping, thread }, member, outlook))
+        let node = NodeThread { handle, running, thread };
+        match started.await.unwrap_or_else(|_| Err(ended())) {
+            Ok((member, outlook)) => Ok((node, member, outlook)),
+            Err(error) => {
+                // The caller may start again at once, with the same folder and ports.
+                node.stop();
+                Err(error)
+            }
+        }
     }
 
     fn stop(self) {
-        self.stopping.cancel();
+        drop(self.running);
         // If the thread panicked, that was logged already.
         _ = self.thread.join();
     }
@@ -372,6 +385,7 @@ fn run_node(
 ) {
     turns::block_on(runtime, async {
         let election_timeout = config.node.election_timeout;
+        let mut node = None;
         let started = async {
             let handshakes = Handshakes::start()?;
             let runtime = Handle::current();
@@ -386,6 +400,7 @@ fn run_node(
                 member = Node::start(config.node, native) => member?,
                 never = turn_away(&listeners), if peers.turn_away => match never {},
             };
+            node = Some(member.clone());
             claim(&config.data_dir, config.wal_dir.as_deref())?;
             announcements::member(&member.info(), peers.turn_away);
             serve_peers(&member, &peers.reporter, listeners, &handshakes, &stopping);
@@ -396,10 +411,15 @@ fn run_node(
             tokio::spawn(rpc::keep_looking(member.clone(), election_timeout, seen));
             Ok((member, outlook))
         };
-        let started = started.await;
-        // Fails only if the start was abandoned.
-        if result.send(started).is_ok() {
+        // Either fails only if the start was abandoned.
+        if let Some(started) = stopping.run_until_cancelled(started).await
+            && result.send(started).is_ok()
+        {
             stopping.cancelled().await;
+        }
+        // The node still runs only if a later step of the start has failed or was abandoned.
+        if let Some(member) = node.filter(|member| member.stopped().now_or_never().is_none()) {
+            _ = timeout(SHUTDOWN_LIMIT, member.shutdown()).await;
         }
     });
 }

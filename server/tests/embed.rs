@@ -1,6 +1,6 @@
 //! Tests members inside this process.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -47,15 +47,44 @@ fn resources() -> [usize; 2] {
     ["task", "fd"].map(|kind| fs::read_dir(format!("/proc/self/{kind}")).map_or(0, Iterator::count))
 }
 
-/// One test, because it counts the threads of the whole process. It runs inside a runtime, as the
-/// tests of most users do.
+fn wait_for_resources(before: [usize; 2]) -> Result<()> {
+    eventually(|| {
+        let after = resources();
+        ensure!(after[0] <= before[0] && after[1] <= before[1], "{before:?} have become {after:?}");
+        Ok(())
+    })
+}
+
+/// Starts a member with 0, 1, 2, … free descriptors, so that each step of a start fails once.
+fn start_with_too_few_descriptors(before: [usize; 2]) -> Result<()> {
+    let limit = libc::rlimit { rlim_cur: 200, rlim_max: 1024 };
+    // SAFETY: the structure lives during the call, which only reads it.
+    assert_eq!(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &limit) }, 0);
+    let flags = ["--front-threads=2"];
+    // These need more than the soft limit.
+    drop(Cluster::start(7, &flags)?);
+    for free in 0.. {
+        wait_for_resources(before)?;
+        let mut taken: Vec<_> = std::iter::from_fn(|| File::open("/dev/null").ok()).collect();
+        taken.truncate(taken.len() - free);
+        match Member::start(&flags) {
+            Ok(_) => break,
+            Err(error) => assert!(error.to_string().contains("open files"), "{free}: {error}"),
+        }
+    }
+    Ok(())
+}
+
+/// One test, because it counts the threads of the whole process and lowers its limit of open files.
+/// It runs inside a runtime, as the tests of most users do.
 #[tokio::test]
 async fn members_start_restart_and_leave_nothing_behind() -> Result<()> {
     // tokio opens two sockets for signals once in a process.
     drop(Member::start(&[])?);
     let before = resources();
 
-    let mut cluster = Cluster::start(3, &["--quota-backend-bytes=10000000"])?;
+    // The test would hang if a removed member waited to become ready.
+    let mut cluster = Cluster::start(3, &["--wait-cluster-ready-timeout=24h"])?;
     let endpoints = cluster.endpoints();
     cluster.members[0].stop();
     assert!(!cluster.members[0].is_running() && post(&endpoints[0], "/version", "").is_err());
@@ -73,6 +102,7 @@ async fn members_start_restart_and_leave_nothing_behind() -> Result<()> {
         Ok(index)
     })?;
     assert!(matches!(cluster.members[removed].restart(), Err(Error::Removed)));
+    assert!(!cluster.members[removed].is_running());
     drop(cluster);
 
     let folder = tempfile::tempdir()?;
@@ -94,9 +124,8 @@ async fn members_start_restart_and_leave_nothing_behind() -> Result<()> {
     assert!(matches!(Member::start(&[any_port]), Err(Error::PortZero)));
     assert!(matches!(Cluster::start(0, &[]), Err(Error::Size(0))));
     assert!(matches!(Cluster::start(3, &flags), Err(Error::OwnFlag("data-dir"))));
-    eventually(|| {
-        let after = resources();
-        ensure!(after[0] <= before[0] && after[1] <= before[1], "{before:?} have become {after:?}");
-        Ok(())
-    })
+    // This start fails on the node's thread, because there is no cluster to join.
+    assert!(matches!(Member::start(&["--initial-cluster-state=existing"]), Err(Error::Serve(_))));
+    start_with_too_few_descriptors(before)?;
+    wait_for_resources(before)
 }

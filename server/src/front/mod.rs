@@ -46,7 +46,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::body::{Answer, RequestBody};
 use self::call::{Call, Status};
@@ -104,10 +104,10 @@ pub(crate) enum Plain {
     Nothing,
 }
 
-/// The running threads.
+/// The running threads, which end after this is dropped.
 pub(crate) struct Front {
     threads: Vec<JoinHandle<()>>,
-    stopping: CancellationToken,
+    running: DropGuard,
 }
 
 impl Front {
@@ -119,7 +119,7 @@ impl Front {
     ) -> std_io::Result<Front> {
         let stopping = CancellationToken::new();
         let mut queues = Vec::new();
-        let mut front = Front { threads: Vec::new(), stopping: stopping.clone() };
+        let mut front = Front { threads: Vec::new(), running: stopping.clone().drop_guard() };
         let mut workers = Vec::new();
         for _ in 0..threads.max(1) {
             let (queue, accepted) = mpsc::channel(limits::ACCEPTED_QUEUE);
@@ -152,7 +152,7 @@ impl Front {
 
     /// Stops accepting, gives current calls a moment to end, and closes all connections.
     pub(crate) fn stop(self) {
-        self.stopping.cancel();
+        drop(self.running);
         for thread in self.threads {
             // If the thread panicked, that was logged already.
             _ = thread.join();
