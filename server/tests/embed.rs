@@ -83,7 +83,6 @@ async fn members_start_restart_and_leave_nothing_behind() -> Result<()> {
     drop(Member::start(&[])?);
     let before = resources();
 
-    // The test would hang if a removed member waited to become ready.
     let mut cluster = Cluster::start(3, &["--wait-cluster-ready-timeout=24h"])?;
     let endpoints = cluster.endpoints();
     cluster.members[0].stop();
@@ -101,8 +100,13 @@ async fn members_start_restart_and_leave_nothing_behind() -> Result<()> {
         post(&endpoints[index], "/v3/cluster/member/remove", &format!(r#"{{"ID": "{id}"}}"#))?;
         Ok(index)
     })?;
-    assert!(matches!(cluster.members[removed].restart(), Err(Error::Removed)));
-    assert!(!cluster.members[removed].is_running());
+    let mut member = cluster.members.remove(removed);
+    let restart = std::thread::spawn(move || (member.restart(), member.is_running()));
+    eventually(|| {
+        ensure!(restart.is_finished(), "a removed member waits to become ready");
+        Ok(())
+    })?;
+    assert!(matches!(restart.join().unwrap(), (Err(Error::Removed), false)));
     drop(cluster);
 
     let folder = tempfile::tempdir()?;
