@@ -1,9 +1,12 @@
-//! Checks that the licence of each dependency lets Coracle be distributed under Apache-2.0.
+//! Checks that Coracle can be distributed under Apache-2.0, and that its crates say so.
 
 use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
 use spdx::{Expression, ParseMode};
 
 use crate::root;
@@ -49,6 +52,23 @@ fn all_dependencies_have_permissive_licenses() -> Result<()> {
         refused.extend(listed.lines().filter(is_refused).map(str::to_owned));
     }
     ensure!(refused.is_empty(), "these licences are not in ALLOWED: {refused:#?}");
+    Ok(())
+}
+
+/// Cargo packs only the files below a crate's folder, and follows a link there.
+#[test]
+fn each_published_crate_contains_the_license() -> Result<()> {
+    let mut metadata = Command::new(env!("CARGO"));
+    metadata.current_dir(root()).args(["metadata", "--no-deps", "--format-version=1"]);
+    let metadata: Value = serde_json::from_slice(&metadata.output()?.stdout)?;
+    let license = fs::read(root().join("LICENSE"))?;
+    let packages = metadata["packages"].as_array().context("cargo lists no packages")?;
+    for package in packages.iter().filter(|package| package["publish"].is_null()) {
+        let manifest = package["manifest_path"].as_str().context("a package has no manifest")?;
+        let link = Path::new(manifest).with_file_name("LICENSE");
+        let is_equal = fs::read(&link).is_ok_and(|text| text == license);
+        ensure!(is_equal, "{} must be a link to the repository's LICENSE", link.display());
+    }
     Ok(())
 }
 
