@@ -39,6 +39,9 @@ pub(crate) struct Options {
     /// Also run what takes long: more seeds, longer chaos, Firefox, Rust clients, the packages.
     #[arg(long)]
     long: bool,
+    /// Run only the tests in tests/tests/processes whose names contain one of these texts.
+    #[arg(long, value_name = "NAME", num_args = 1.., conflicts_with = "parts")]
+    processes: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -83,6 +86,9 @@ const TESTS_PER_CORE: usize = 3;
 
 /// Runs the parts; prints their durations and what did not run, also after a failure.
 pub(crate) fn test(options: &Options) -> Result<()> {
+    if !options.processes.is_empty() {
+        return run(tests_with_processes("processes", options.long)?.args(&options.processes));
+    }
     let is_wanted = |part: &Part| match options.parts.is_empty() {
         true => options.long || !LONG_PARTS.contains(part),
         false => options.parts.contains(part),
