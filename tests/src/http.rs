@@ -25,6 +25,7 @@ type Body = UnsyncBoxBody<Bytes, std::convert::Infallible>;
 pub struct HttpClient {
     address: String,
     connection: Option<SendRequest<Body>>,
+    deadline: Duration,
 }
 
 /// A complete response.
@@ -54,7 +55,13 @@ impl Reply {
 impl HttpClient {
     /// A client for the server at `address` (`host:port`).
     pub fn new(address: &str) -> HttpClient {
-        HttpClient { address: address.to_owned(), connection: None }
+        HttpClient { address: address.to_owned(), connection: None, deadline: DEADLINE }
+    }
+
+    /// Sets how long a complete response may take.
+    #[must_use]
+    pub fn with_deadline(self, deadline: Duration) -> HttpClient {
+        HttpClient { deadline, ..self }
     }
 
     /// Sends a request and reads the complete response.
@@ -70,13 +77,14 @@ impl HttpClient {
     ) -> Result<Reply> {
         let body = Full::new(body.into()).boxed_unsync();
         let request = self.request(method, path, headers, body)?;
+        let deadline = self.deadline;
         let answer = async {
             let response = self.connection().await?.send_request(request).await?;
             let (head, body) = response.into_parts();
             let body = body.collect().await?.to_bytes();
             anyhow::Ok(Reply { status: head.status, headers: head.headers, body })
         };
-        let answer = timeout(DEADLINE, answer).await;
+        let answer = timeout(deadline, answer).await;
         answer.with_context(|| format!("no answer of {path} in time"))?
     }
 

@@ -4,6 +4,7 @@
 use std::fs;
 use std::ops::Range;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
@@ -206,9 +207,7 @@ async fn a_snapshot_of_more_than_60_mb_goes_in_and_out() -> Result<()> {
             Ok(snapshot)
         };
         let mut client = store.client();
-        let restored =
-            client.ask(Method::POST, "/restore", &[], save(&native.endpoint(0))?).await?;
-        ensure!(restored.status.is_success(), "{}\n{}", restored.text(), store.said());
+        restore(&store, save(&native.endpoint(0))?).await?;
         until("the restored keys", async || {
             let range = r#"{"key":"AA==","range_end":"AA==","count_only":true}"#;
             Ok(client.post("/v3/kv/range", range).await?.json()["count"] == "25000")
@@ -240,8 +239,7 @@ async fn a_lease_with_too_many_keys_for_one_deletion_expires_in_parts() -> Resul
     let (file, mut client) = (store.folder().join("snapshot.db"), store.client());
     let (mut save, endpoint) = (Command::new(programs::coracle()?), native.endpoint(0));
     run(save.args(["ctl", "--endpoints", &endpoint, "snapshot", "save"]).arg(&file))?;
-    let restored = client.ask(Method::POST, "/restore", &[], fs::read(&file)?).await?;
-    ensure!(restored.status.is_success(), "{}\n{}", restored.text(), store.said());
+    restore(&store, fs::read(&file)?).await?;
     let all = r#"{"key":"AA==","range_end":"AA==","count_only":true}"#;
     let count = async || anyhow::Ok(store.client().post("/v3/kv/range", all).await?.json());
     until("the restored keys", async || Ok(count().await?["count"] == "40000")).await?;
@@ -262,6 +260,15 @@ async fn a_lease_with_too_many_keys_for_one_deletion_expires_in_parts() -> Resul
     })
     .await?;
     assert_eq!(count().await?["count"], "1", "the key that has left the lease stays");
+    Ok(())
+}
+
+/// Restores a large snapshot. The store answers only after it has written all of it, and shares the
+/// cores with other tests meanwhile, so the client's usual deadline is too short.
+async fn restore(store: &EdgeStore, snapshot: Vec<u8>) -> Result<()> {
+    let mut client = store.client().with_deadline(Duration::from_secs(180));
+    let restored = client.ask(Method::POST, "/restore", &[], snapshot).await?;
+    ensure!(restored.status.is_success(), "{}\n{}", restored.text(), store.said());
     Ok(())
 }
 
