@@ -3,7 +3,8 @@
 import { test } from "node:test";
 import { assert, browser, eventually, lab, leader, open, ready, violations } from "./harness.mjs";
 import {
-  PATIENCE, agree, id, node, numbersBut, openPanel, place, shown, succeeds, swipe, type, visitor,
+  PATIENCE, agree, id, node, numbersBut, openPanel, pausedCluster, place, shown, succeeds, swipe,
+  type, untilTwoLeaders, visitor,
 } from "./visitor.mjs";
 
 /// Fails if axe-core reports a problem in this state of the page.
@@ -152,10 +153,12 @@ test("what is chosen shows in the system's colours, and axe-core finds nothing",
     await id(page, `tab-${tab}`).click();
     await isAccessible(page, tab);
   }
-  const first = leader(await lab(page).state()).id;
+  const first = leader(await pausedCluster(page)).id;
   await page.locator("h1").click();
   await page.keyboard.press(String(first));
   await page.keyboard.press("i");
+  await eventually(page, "it is cut off", (state) => state.links.length === 4);
+  await untilTwoLeaders(page);
   await id(page, "situation").getByText("still thinks it leads").waitFor(PATIENCE);
   await page.locator("[data-testid=group]").nth(1).waitFor({ state: "attached" });
   await isAccessible(page, "a divided cluster");

@@ -3,7 +3,8 @@
 import { test } from "node:test";
 import { assert, eventually, lab, leader, violations } from "./harness.mjs";
 import {
-  PATIENCE, agree, id, node, numbersBut, openPanel, shown, succeeds, type, visitor,
+  PATIENCE, agree, id, node, numbersBut, openPanel, pausedCluster, shown, succeeds, type,
+  untilTwoLeaders, visitor,
 } from "./visitor.mjs";
 
 const is = (page, number, condition) =>
@@ -175,23 +176,25 @@ test("a link by its buttons: cut, one way, slow, lossy, whole", async (t) => {
 });
 
 test("presets and sliders of the network", async (t) => {
-  const { page, first } = await visitor(t);
+  const { page } = await visitor(t);
   await id(page, "tab-faults").click();
   await id(page, "network-loss").fill("20");
   await id(page, "feed").getByText("The network now has 20 % lost messages.").waitFor(PATIENCE);
   await id(page, "network-loss").fill("0");
 
-  const { term } = of(await lab(page).state(), first);
+  const { id: first, term } = leader(await pausedCluster(page));
   await id(page, "preset-minority").click();
   const cut = await eventually(page, "the leader is alone", (state) => state.links.length === 4);
   assert.ok(cut.links.every((way) => way.cut && [way.from, way.to].includes(first)));
   const newer = (node) => Number(node.term) > Number(term) && node.role === "leader";
+  await untilTwoLeaders(page);
   await eventually(page, "two leaders, in two terms", (state) =>
     state.nodes.some(newer) && of(state, first).role === "leader");
   await shown(page, "leader").nth(1).waitFor(PATIENCE);
   assert.equal(await shown(page, "leader").count(), 2);
   const caption = `Node ${first} still thinks it leads`;
   await id(page, "situation").getByText(caption).waitFor(PATIENCE);
+  await lab(page).play();
   await id(page, "heal").click();
   await eventually(page, "one cluster again", (state) => healed(state) && leader(state));
 

@@ -21,6 +21,7 @@ test("the logs of all nodes show what stays, and what will be overwritten", asyn
 
   // A leader without a majority appends an entry that will not be committed.
   const coracle = lab(page);
+  await coracle.pause();
   await coracle.act({ isolate: first });
   await coracle.exec("put /goes 1 --command-timeout=200ms", { node: first });
   await entry(page, first, "put /goes", ".is-waiting").waitFor(PATIENCE);
@@ -118,7 +119,9 @@ test("a command tells who answered it, and its way through the cluster can be fo
     "The client has the answer.",
   ]) await panel.getByText(step).first().waitFor(PATIENCE);
 
-  // While a write waits, the panel shows the reason.
+  // While a write waits, the panel shows the reason. In real time, the leader could step down
+  // before the write arrives.
+  await lab(page).speed(0.05);
   await lab(page).act({ isolate: first });
   await id(page, "terminal-node").selectOption(String(first));
   await id(page, "terminal-input").fill("put /a 2");

@@ -1,5 +1,5 @@
 // Functions with which the tests click, type and read.
-import { assert, browser, eventually, leader, open } from "./harness.mjs";
+import { ELECTION_MS, assert, browser, eventually, lab, leader, open } from "./harness.mjs";
 
 /// The time limit for a cluster at the speed of real time on a busy machine.
 export const PATIENCE = { timeout: 60_000 };
@@ -18,6 +18,22 @@ export async function visitor(t) {
   const state = await eventually(page, "a leader", leader);
   return { page, first: leader(state).id, rest: numbersBut(state, leader(state).id) };
 }
+
+/// Starts a cluster that takes the same course in each run, pauses it with a leader, and returns
+/// the state. Tests use it to see states that pass in less time than a busy browser needs to look.
+export async function pausedCluster(page) {
+  await lab(page).pause();
+  await lab(page).start({ seed: "1", storage: "memory" });
+  await lab(page).run(ELECTION_MS);
+  const state = await lab(page).state();
+  assert.equal(state.time_ms, ELECTION_MS);
+  await node(page, leader(state).id).and(shown(page, "leader")).waitFor(PATIENCE);
+  return state;
+}
+
+/// Advances time until two nodes lead, and pauses there. The older one steps down soon after.
+export const untilTwoLeaders = (page) =>
+  lab(page).until({ state: { nodes: [{ role: "leader" }, { role: "leader" }] } });
 
 export const numbersBut = (state, ...out) =>
   state.nodes.map(({ id }) => id).filter((id) => !out.includes(id));
