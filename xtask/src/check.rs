@@ -81,6 +81,9 @@ const APPLICATIONS: &str = "applications";
 const LASTING: &str = "lasting_faults";
 /// With `--long`, these tests measure how soon a cluster recovers, which other tests would disturb.
 const CHAOS: &str = "chaos::";
+/// These tests at the edge fill a store, and keep a core busy. They run one at a time: beside other
+/// tests, their requests would pass the store's own limit of 30 seconds for a wait.
+const HEAVY_EDGE: [&str; 3] = ["memory::", "isolate::", "with_too_many_keys"];
 /// Tests with processes wait more than they compute, so this many run on each core.
 const TESTS_PER_CORE: usize = 3;
 
@@ -149,14 +152,7 @@ impl Part {
                 })
             }
             Part::Sim => sim::finish_test(simulator.take().map_or_else(sim::start_test, Ok)?),
-            Part::Edge => {
-                let mut tests = tests_with_processes("edge", is_long)?;
-                setup::browser(build)?.set_environment(&mut tests);
-                run(tests
-                    .env("CORACLE_EDGE_APP", edge::build(build)?)
-                    .env("CORACLE_PACKAGE", edge::package(build)?)
-                    .env("CORACLE_WORKERD", setup::workerd()?))
-            }
+            Part::Edge => edge_tests(build, is_long),
             Part::Traces => sim::compare_with_wasm(),
             Part::Browser => {
                 let visit = Visit::prepare(&www::build(build)?, build)?;
@@ -206,6 +202,23 @@ fn native(is_long: bool) -> Result<()> {
         .env("CORACLE_PROTOC", setup::protoc()?))
 }
 
+fn edge_tests(build: Build, is_long: bool) -> Result<()> {
+    let browser = setup::browser(build)?;
+    let paths = [
+        ("CORACLE_EDGE_APP", edge::build(build)?),
+        ("CORACLE_PACKAGE", edge::package(build)?),
+        ("CORACLE_WORKERD", setup::workerd()?),
+    ];
+    let mut light = tests_with_processes("edge", is_long)?;
+    light.args(HEAVY_EDGE.iter().flat_map(|name| ["--skip", name]));
+    let mut heavy = tests_on_threads("edge", is_long, 1)?;
+    heavy.args(HEAVY_EDGE);
+    [light, heavy].iter_mut().try_for_each(|tests| {
+        browser.set_environment(tests);
+        run(tests.envs(paths.clone()))
+    })
+}
+
 /// The names of the workspace's integration tests.
 fn test_binaries() -> Result<Vec<String>> {
     let metadata = capture(cargo().args(["metadata", "--no-deps", "--format-version=1"]))?;
@@ -230,11 +243,15 @@ fn cargo_test(is_long: bool) -> Command {
 /// Installs etcd and its clients and builds Coracle. Returns the command that runs all tests of the
 /// test binary `name` with them.
 fn tests_with_processes(name: &str, is_long: bool) -> Result<Command> {
+    let cores = std::thread::available_parallelism()?.get();
+    tests_on_threads(name, is_long, if name == "long" { 1 } else { cores * TESTS_PER_CORE })
+}
+
+/// Like [`tests_with_processes`], with this many tests at a time.
+fn tests_on_threads(name: &str, is_long: bool, threads: usize) -> Result<Command> {
     let mut command = cargo_test(is_long);
     setup::test_tools()?.set_environment(&mut command);
     command.env("CORACLE_BIN", build::binary("coracle")?);
-    let cores = std::thread::available_parallelism()?.get();
-    let threads = if name == "long" { 1 } else { cores * TESTS_PER_CORE };
     command.args(["--test", name, "--", "--include-ignored", &format!("--test-threads={threads}")]);
     Ok(command)
 }

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
-use super::memory::{Shape, TURN};
+use super::memory::Shape;
 use super::{ok, socket, until};
 
 /// Long keys fill the memory with few requests.
@@ -58,7 +58,6 @@ async fn fill(store: &EdgeStore, name: &str, most: usize) -> Result<usize> {
 }
 
 async fn grow_together(members: u8, names: &[&str]) -> Result<()> {
-    let _turn = TURN.lock().await;
     let mut store = EdgeStore::new(members, "")?;
     store.launch()?;
     let _busy = try_join_all(names.iter().map(|name| occupy(&store, name))).await?;
@@ -87,7 +86,6 @@ async fn busy_stores_grow_only_as_far_as_they_fit_together() -> Result<()> {
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn a_store_starts_only_when_the_others_leave_it_the_memory() -> Result<()> {
     const KEYS: usize = 9_500;
-    let _turn = TURN.lock().await;
     let store = EdgeStore::start(1, "").await?;
     let mut watch = socket(&store, "/v3/watch").await?;
     watch.send(Message::text(r#"{"create_request":{"key":"YQ=="}}"#)).await?;

@@ -16,7 +16,6 @@ use futures_util::{SinkExt, StreamExt};
 use http::Method;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
-use tokio::sync::Mutex;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
@@ -24,8 +23,6 @@ use super::{base64, ok, run, socket, until};
 
 const ALL: &str = r#"{"key":"AA==","range_end":"AA=="}"#;
 const PER_TXN: usize = 125;
-/// Each of these tests keeps a core busy, so together they would pass their time limits.
-pub(crate) static TURN: Mutex<()> = Mutex::const_new(());
 
 /// The sizes of keys and values, in bytes.
 #[derive(Clone, Copy)]
@@ -67,7 +64,6 @@ fn count(found: &Value) -> usize {
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn large_reads_and_deletions_block_no_write_and_cause_no_restart() -> Result<()> {
-    let _turn = TURN.lock().await;
     let (store, shape) = (EdgeStore::start(1, "").await?, Shape(10, 1_000));
     let mut client = store.client();
     assert_eq!(shape.fill(&mut client, 20_000).await?, 20_000);
@@ -91,7 +87,6 @@ async fn large_reads_and_deletions_block_no_write_and_cause_no_restart() -> Resu
 
 /// Fills a store until it refuses, restarts it, and empties it as its errors advise.
 async fn fill_and_empty(members: u8, shape: Shape) -> Result<()> {
-    let _turn = TURN.lock().await;
     let mut store = EdgeStore::start(members, "").await?;
     let mut client = store.client();
     let keys = shape.fill(&mut client, 2_000_000).await.with_context(|| store.said())?;
@@ -145,7 +140,6 @@ async fn three_full_members_fit_into_one_isolate_and_can_be_emptied() -> Result<
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn a_store_that_one_deletion_has_emptied_takes_keys_again() -> Result<()> {
-    let _turn = TURN.lock().await;
     let (store, shape) = (EdgeStore::start(3, "").await?, Shape(100_000, 10));
     let (mut client, mut keys) = (store.client(), 0);
     while shape.put(&mut client, keys..keys + 1).await?.status.is_success() {
@@ -174,7 +168,6 @@ async fn a_store_that_one_deletion_has_emptied_takes_keys_again() -> Result<()> 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn many_large_values_at_once_take_turns() -> Result<()> {
-    let _turn = TURN.lock().await;
     for members in [1, 3] {
         let (store, shape) = (EdgeStore::start(members, "").await?, Shape(10, 1_400_000));
         let put_and_get = async |number| {
@@ -193,7 +186,6 @@ async fn many_large_values_at_once_take_turns() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn a_snapshot_of_more_than_60_mb_goes_in_and_out() -> Result<()> {
-    let _turn = TURN.lock().await;
     let (native, shape) = (Cluster::start(Kind::Coracle, 1)?, Shape(20, 2_500));
     shape.fill(&mut HttpClient::new(&native.client_address(0)), 25_000).await?;
     for members in [1, 3] {
@@ -225,7 +217,6 @@ async fn a_snapshot_of_more_than_60_mb_goes_in_and_out() -> Result<()> {
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn a_lease_with_too_many_keys_for_one_deletion_expires_in_parts() -> Result<()> {
     const KEYS: usize = 40_000;
-    let _turn = TURN.lock().await;
     let (native, shape) = (Cluster::start(Kind::Coracle, 1)?, Shape(30, 0));
     let mut source = HttpClient::new(&native.client_address(0));
     ok(&mut source, "/v3/lease/grant", json!({ "ID": 7, "TTL": 15 })).await?;
@@ -263,8 +254,8 @@ async fn a_lease_with_too_many_keys_for_one_deletion_expires_in_parts() -> Resul
     Ok(())
 }
 
-/// Restores a large snapshot. The store answers only after it has written all of it, and shares the
-/// cores with other tests meanwhile, so the client's usual deadline is too short.
+/// Restores a large snapshot. The store answers only after it has written all of it, which can
+/// take longer than the client's usual deadline.
 async fn restore(store: &EdgeStore, snapshot: Vec<u8>) -> Result<()> {
     let mut client = store.client().with_deadline(Duration::from_secs(180));
     let restored = client.ask(Method::POST, "/restore", &[], snapshot).await?;
@@ -283,7 +274,6 @@ async fn watch(store: &EdgeStore, request: &str) -> Result<(WebSocketStream<TcpS
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn sockets_keep_no_memory_of_their_large_messages() -> Result<()> {
-    let _turn = TURN.lock().await;
     let (store, mut watches) = (EdgeStore::start(1, "").await?, Vec::new());
     let padded = format!(r#"{{"create_request":{}{{"key":"YQ=="}}}}"#, " ".repeat(1_100_000));
     for _ in 0..60 {
@@ -309,7 +299,6 @@ async fn sockets_keep_no_memory_of_their_large_messages() -> Result<()> {
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn a_socket_carries_messages_of_the_documented_size() -> Result<()> {
     const MIB: usize = 1024 * 1024;
-    let _turn = TURN.lock().await;
     for (members, documented) in [(1, 7), (3, 5)] {
         // Each key is a little less than a quarter of a MiB in JSON.
         let (store, shape) = (EdgeStore::start(members, "").await?, Shape(10, 196_000));

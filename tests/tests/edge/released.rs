@@ -12,7 +12,7 @@ use coracle_tests::released::{RELEASES, check_same, destination};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::memory::{Shape, TURN};
+use super::memory::Shape;
 use super::until;
 
 /// The revision up to which [`fill`] compacts, and the revision after its last write.
@@ -147,7 +147,6 @@ async fn stores_of_this_version_are_read_completely() -> Result<()> {
 async fn a_released_store_with_too_many_keys_opens_whole_and_can_be_emptied() -> Result<()> {
     const KEYS: usize = 4_000;
     const PART: usize = 200;
-    let _turn = TURN.lock().await;
     let (mut store, shape) = (EdgeStore::new(3, "")?, Shape(4_000, 0));
     unpack(Path::new("released/0387762/edge-3-full"), &store.data_dir())?;
     store.launch()?;
