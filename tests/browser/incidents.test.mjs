@@ -1,4 +1,4 @@
-// Steps whose cause is hidden. `lessons/tests/course` plays all of them, without a page.
+// Steps whose cause is hidden. `crates/lessons/tests/course` plays all of them, without a page.
 import { test } from "node:test";
 import { assert, browser, lab, open, violations } from "./harness.mjs";
 import { LAYOUTS, arrange, hidden } from "./layouts.mjs";

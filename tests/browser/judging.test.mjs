@@ -1,4 +1,4 @@
-// How the page answers a learner's attempts, and how time waits. `lessons/tests/course` judges
+// How the page answers a learner's attempts, and how time waits. `crates/lessons/tests/course` judges
 // many more answers, without a page. Time runs here as it does for a learner.
 import { test } from "node:test";
 import { assert, browser, eventually, lab, open, violations } from "./harness.mjs";

@@ -33,7 +33,7 @@ async function learn(page, lesson, step) {
 test("steps are done by keys, their likely mistakes do not pass, and axe-core is content",
   async (t) => {
     const lessons = await course();
-    // `lessons/tests/course` plays every step, without a page.
+    // `crates/lessons/tests/course` plays every step, without a page.
     const chosen = (steps) => (process.env.CORACLE_LONG ? steps : steps.slice(-1));
     const steps = lessons.flatMap(({ name, steps }) => chosen(steps).map((step) => [name, step]));
     assert.ok(steps.length > 0, "the site has no lessons");

@@ -1,4 +1,4 @@
-// The page opens a link, a lesson file and stored progress of released versions (`tests/released`).
+// The page opens a link, a lesson file and stored progress of released versions (`tests/data/released`).
 // With CORACLE_KEEP_DATA, it also stores those of this version in that folder.
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { test } from "node:test";
@@ -21,7 +21,7 @@ const LINKED = [
 const DONE = { keys: [0, 2], revisions: [0] };
 
 const read = async (release, name) =>
-  gunzipSync(await readFile(`tests/released/${release}/page/${name}.gz`)).toString();
+  gunzipSync(await readFile(`tests/data/released/${release}/page/${name}.gz`)).toString();
 
 const write = (name, text) =>
   writeFile(`${CORACLE_KEEP_DATA}/page/${name}.gz`, gzipSync(text), { flag: "wx" });

@@ -1,11 +1,11 @@
-// The ready-made scenarios: at each stop the page says what `tests/scenarios` says, which the tests
+// The ready-made scenarios: at each stop the page says what `tests/data/scenarios` says, which the tests
 // of coracle-web compare with a cluster outside of a browser.
 import { readFile, readdir } from "node:fs/promises";
 import { test } from "node:test";
 import { assert, browser, open, violations } from "./harness.mjs";
 import { PATIENCE, id } from "./visitor.mjs";
 
-const FOLDER = new URL("../scenarios/", import.meta.url);
+const FOLDER = new URL("../data/scenarios/", import.meta.url);
 
 /// What stands at the present stop, in the form of the texts.
 const stop = (page, number) =>

@@ -22,9 +22,9 @@ use crate::programs::from_environment;
 use crate::running::{DEADLINE, Running, eventually, free_port};
 
 /// The script that is run: the deployed one, with ways to end its objects.
-const SCRIPT: &str = include_str!("../edge/breakable.js");
+const SCRIPT: &str = include_str!("edge/js/breakable.js");
 /// The limits that it enforces, and the words with which it reports that one was passed.
-const LIMITS: &str = include_str!("../edge/hosted.js");
+const LIMITS: &str = include_str!("edge/js/hosted.js");
 const EXCEEDED: &str = "hosted limit exceeded";
 const CONFIGURATION: &str = "wrangler.json";
 
@@ -181,7 +181,7 @@ impl EdgeStore {
         Ok(())
     }
 
-    /// Applies an action from `tests/edge/breakable.js` to a member.
+    /// Applies an action from `tests/src/edge/js/breakable.js` to a member.
     ///
     /// # Errors
     /// If the runtime does not do it.
@@ -191,7 +191,8 @@ impl EdgeStore {
         Ok(())
     }
 
-    /// What a member's object has used since the process started; see `tests/edge/breakable.js`.
+    /// What a member's object has used since the process started; see
+    /// `tests/src/edge/js/breakable.js`.
     pub async fn usage(&self, member: u8) -> Result<Value> {
         Ok(self.client().get(&format!("/test/usage/{member}")).await?.json())
     }

@@ -1,8 +1,9 @@
 //! Replays recorded `etcdctl` sessions: the commands of a scenario and what `etcdctl` prints with
 //! etcd.
 //!
-//! A transcript in `tests/transcripts/` serves as the script of its own test. The test runs its
-//! commands against a new cluster, writes the outputs in the same form, and compares the two texts.
+//! A transcript in `tests/data/transcripts/` serves as the script of its own test. The test runs
+//! its commands against a new cluster, writes the outputs in the same form, and compares the two
+//! texts.
 //!
 //! ```text
 //! # A put is read back.

@@ -43,7 +43,7 @@ fn comparable(name: &str, text: &str) -> String {
 #[test]
 #[ignore = "needs a browser: cargo xtask test browser"]
 fn commands_in_the_page_print_what_etcdctl_prints() {
-    let mut names: Vec<String> = fs::read_dir("transcripts")
+    let mut names: Vec<String> = fs::read_dir("data/transcripts")
         .unwrap()
         .filter_map(|entry| entry.unwrap().path().file_stem()?.to_str().map(str::to_owned))
         .filter(|name| !NOT_IN_A_PAGE.iter().any(|(beginning, _)| name.starts_with(beginning)))
@@ -55,7 +55,7 @@ fn commands_in_the_page_print_what_etcdctl_prints() {
     let mut failures = Vec::new();
     for name in names {
         println!("{name}");
-        let text = fs::read_to_string(format!("transcripts/{name}.txt")).unwrap();
+        let text = fs::read_to_string(format!("data/transcripts/{name}.txt")).unwrap();
         let expected = comparable(&name, &expected_of_page(&text));
         let played = play_in_page(&mut page, &text).map(|actual| comparable(&name, &actual));
         match played {

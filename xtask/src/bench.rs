@@ -1,7 +1,7 @@
 //! `cargo xtask bench`: builds Coracle and the load generator, installs etcd, and compares both.
 //!
-//! The program `coracle-bench` (`bench/`) makes the measurements. With `--www`, the laboratory is
-//! measured in a browser instead.
+//! The program `coracle-bench` (`tests/bench/`) makes the measurements. With `--www`, the
+//! laboratory is measured in a browser instead.
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -132,7 +132,7 @@ fn lay_out(binary: &Path, dist: &Path) -> Result<()> {
     for name in ETCD_NAMES {
         symlink("coracle", programs.join(name))?;
     }
-    let packaging = paths::root().join("packaging");
+    let packaging = paths::root().join("xtask/packaging");
     fs::create_dir_all(dist.join("kubernetes"))?;
     for file in [
         "Dockerfile",

@@ -39,7 +39,7 @@ pub(crate) fn package(dist: &Path) -> Result<[PathBuf; 2]> {
 
     let root = work.join("data");
     lay_out(dist, &root.join("usr"))?;
-    let unit = fs::read_to_string(paths::root().join("packaging/coracle.service"))?;
+    let unit = fs::read_to_string(paths::root().join("xtask/packaging/coracle.service"))?;
     write(&root.join("usr/lib/systemd/system/coracle.service"), &installed(&unit))?;
     copy("coracle.env", &root.join("etc/coracle"))?;
     let control = work.join("control");
@@ -86,9 +86,9 @@ fn lay_out(dist: &Path, top: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Copies a file from `packaging/` into `folder`.
+/// Copies a file from `xtask/packaging/` into `folder`.
 fn copy(file: &str, folder: &Path) -> Result<()> {
-    let from = paths::root().join("packaging").join(file);
+    let from = paths::root().join("xtask/packaging").join(file);
     write(&folder.join(file.rsplit('/').next().unwrap_or(file)), &fs::read_to_string(from)?)
 }
 

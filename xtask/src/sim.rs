@@ -1,6 +1,6 @@
 //! `cargo xtask sim`: tests whole clusters with faults from a seed.
 //!
-//! This builds the simulator `coracle-sim` (`sim/`) and runs it with the given options.
+//! This builds the simulator `coracle-sim` (`tests/sim/`) and runs it with the given options.
 
 mod bugs;
 
@@ -120,7 +120,7 @@ pub(crate) fn compare_with_wasm() -> Result<()> {
     // Node accepts modules only with this file name.
     fs::rename(work.join("simulator.js"), work.join("simulator.mjs"))?;
     let mut as_wasm = Command::new("node");
-    as_wasm.arg(paths::root().join("sim/js/traces.mjs"));
+    as_wasm.arg(paths::root().join("tests/sim/js/traces.mjs"));
     as_wasm.arg(work.join("simulator.mjs")).arg(work.join("simulator_bg.wasm"));
     let as_wasm = capture(as_wasm.args([FIRST, SEEDS, MINUTES]))?;
     let mut natively = Command::new(binary("coracle-sim")?);

@@ -19,7 +19,7 @@ use super::EXCEEDED;
 use crate::http::HttpClient;
 
 const ISOLATE_BYTES: u64 = 128_000_000;
-/// What `tests/edge/hosted.js` keeps free of modules.
+/// What `tests/src/edge/js/hosted.js` keeps free of modules.
 const RESERVED_BYTES: u64 = 16_000_000;
 const INTERVAL: Duration = Duration::from_millis(25);
 /// After this time without an answer, a new connection to the inspector is made.

@@ -1,6 +1,6 @@
 //! Makes, stores, starts and describes data of released versions.
 //!
-//! `tests/released/README.md` describes what is stored.
+//! `tests/data/released/README.md` describes what is stored.
 //!
 //! | module | contains |
 //! |---|---|
@@ -27,7 +27,7 @@ use self::member::{Connection, Member};
 use crate::grpc::MaintenanceClient;
 
 /// The folders of releases that have every kind of data.
-pub const RELEASES: [&str; 1] = ["released/0387762"];
+pub const RELEASES: [&str; 1] = ["data/released/0387762"];
 
 /// The folder in which a test stores this version's data: `CORACLE_KEEP_DATA`, or `temporary`.
 pub fn destination(temporary: &Path) -> PathBuf {

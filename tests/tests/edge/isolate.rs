@@ -1,4 +1,5 @@
-//! Stores with different names share the memory of an isolate, which `tests/edge/hosted.js` limits.
+//! Stores with different names share the memory of an isolate, which `tests/src/edge/js/hosted.js`
+//! limits.
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::edge::EdgeStore;

@@ -91,7 +91,7 @@ const DIFFERENT_AT_EDGE: [(&str, &str, &str); 5] = [
 fn transcripts() -> Result<Vec<PathBuf>> {
     let only = env::var("TRANSCRIPT").ok();
     let mut paths = Vec::new();
-    for entry in fs::read_dir("transcripts")? {
+    for entry in fs::read_dir("data/transcripts")? {
         let path = entry?.path();
         let name = path.file_stem().context("a name")?.to_string_lossy().into_owned();
         let is_left_out = NOT_AT_EDGE.iter().any(|(beginning, _)| name.starts_with(beginning))

@@ -1,5 +1,5 @@
-//! Large operations stay within the hosted memory, which `tests/edge/hosted.js` enforces, or are
-//! refused beforehand.
+//! Large operations stay within the hosted memory, which `tests/src/edge/js/hosted.js` enforces, or
+//! are refused beforehand.
 
 use std::fs;
 use std::ops::Range;

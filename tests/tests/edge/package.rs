@@ -1,6 +1,6 @@
 //! The npm package's client, in Node, workerd and Chromium, with each kind of store.
 //!
-//! The tests are in `tests/client`; `run.mjs` lists the variables that they need.
+//! The tests are in `tests/npm`; `run.mjs` lists the variables that they need.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -26,7 +26,7 @@ async fn the_packed_client_passes_its_tests_in_each_runtime_with_each_store() ->
         format!("http://{}", etcd.client_address(0)),
     ];
     let mut node = Command::new("node");
-    let output = node.arg("client/run.mjs").args(&stores).output().context("cannot start node")?;
+    let output = node.arg("npm/run.mjs").args(&stores).output().context("cannot start node")?;
     ensure!(
         output.status.success(),
         "the edge, the native member and etcd are {stores:?}\n{}\n{}\n{}\n{}",
@@ -42,7 +42,7 @@ async fn the_packed_client_passes_its_tests_in_each_runtime_with_each_store() ->
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn the_documented_worker_and_the_store_for_tests_run_from_the_package() -> Result<()> {
     let app = TempDir::new()?;
-    super::run(Command::new("node").arg("client/examples.mjs").arg(app.path()))?;
+    super::run(Command::new("node").arg("npm/examples.mjs").arg(app.path()))?;
     for members in [1, 3] {
         let mut store = EdgeStore::of_app(app.path(), members, SECRET)?;
         store.launch()?;

@@ -1,5 +1,5 @@
-//! Starts the store on workerd's data folders of released versions (`tests/released`), and makes
-//! such folders.
+//! Starts the store on workerd's data folders of released versions (`tests/data/released`), and
+//! makes such folders.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -148,7 +148,7 @@ async fn a_released_store_with_too_many_keys_opens_whole_and_can_be_emptied() ->
     const KEYS: usize = 4_000;
     const PART: usize = 200;
     let (mut store, shape) = (EdgeStore::new(3, "")?, Shape(4_000, 0));
-    unpack(Path::new("released/0387762/edge-3-full"), &store.data_dir())?;
+    unpack(Path::new("data/released/0387762/edge-3-full"), &store.data_dir())?;
     store.launch()?;
     let all = json!({ "key": "AA==", "range_end": "AA==", "count_only": true });
     for member in 1..=3 {

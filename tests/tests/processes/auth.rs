@@ -142,7 +142,7 @@ async fn auth_03_signed_tokens_become_invalid_when_users_change() {
 }
 
 async fn signed_tokens() -> Result<()> {
-    let keys = std::path::absolute("keys")?;
+    let keys = std::path::absolute("data/keys")?;
     let key = |name: &str| keys.join(name).display().to_string();
     let (private, public) = (key("jwt-P-256.pem"), key("jwt-P-256.pub.pem"));
     let signing = format!("--auth-token=jwt,sign-method=ES256,priv-key={private},ttl=1m");
@@ -190,7 +190,7 @@ async fn auth_03_etcd_and_coracle_accept_each_others_signed_tokens() {
 }
 
 async fn tokens_of_both() -> Result<()> {
-    let keys = std::path::absolute("keys")?;
+    let keys = std::path::absolute("data/keys")?;
     let key = |name: &str| keys.join(name).display().to_string();
     for (method, name) in [("RS256", "jwt-rsa"), ("PS384", "jwt-rsa"), ("ES512", "jwt-P-521")] {
         let (private, public) = (key(&format!("{name}.pem")), key(&format!("{name}.pub.pem")));

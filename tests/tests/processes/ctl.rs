@@ -385,7 +385,7 @@ fn mnt_09_a_downgrade_is_validated_enabled_and_cancelled() {
 
 #[test]
 fn auth_03_a_signed_token_replaces_a_password() {
-    let key = std::path::absolute("keys/jwt-P-521.pem").expect("a current folder");
+    let key = std::path::absolute("data/keys/jwt-P-521.pem").expect("a current folder");
     let flag = format!("--auth-token=jwt,sign-method=ES512,priv-key={}", key.display());
     let cluster = Cluster::start_with(Kind::Coracle, 1, &["--bcrypt-cost=4", &flag]);
     let cluster = cluster.expect("a cluster starts");

@@ -145,9 +145,8 @@ fn the_log_texts_of_the_operations_page_exist() -> Result<()> {
         .collect();
     ensure!(texts.len() > 10, "the table has another form: {texts:?}");
     let mut sources = String::new();
-    let mut folders = ["core", "server", "utl", "crates/disk", "crates/net"]
-        .map(|it| Path::new("..").join(it).join("src"))
-        .to_vec();
+    let mut folders =
+        ["core/src", "server/src", "crates"].map(|it| Path::new("..").join(it)).to_vec();
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {
             let path = entry?.path();

@@ -1,5 +1,5 @@
 //! Restores a snapshot of etcd 3.7.1, and compares Coracle's responses with those that this etcd
-//! gave. Both are in `tests/snapshots`.
+//! gave. Both are in `tests/data/snapshots`.
 
 use std::process::Command;
 
@@ -10,8 +10,8 @@ use coracle_tests::programs;
 use http::Method;
 use serde_json::{Map, Value, json};
 
-const SNAPSHOT: &str = "snapshots/etcd-3.7.1.snapshot.db";
-const RESPONSES: &str = "snapshots/etcd-3.7.1.snapshot.json";
+const SNAPSHOT: &str = "data/snapshots/etcd-3.7.1.snapshot.db";
+const RESPONSES: &str = "data/snapshots/etcd-3.7.1.snapshot.json";
 
 /// `/history/`, the end of that prefix, and `/fruit/1`, in base64.
 const HISTORY: &str = "L2hpc3Rvcnkv";

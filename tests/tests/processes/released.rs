@@ -1,5 +1,5 @@
-//! Starts the binary under test on the stored data of released versions (`tests/released`). Its
-//! description of the data must equal that of the version that wrote it.
+//! Starts the binary under test on the stored data of released versions (`tests/data/released`).
+//! Its description of the data must equal that of the version that wrote it.
 
 use std::fs;
 use std::path::Path;
@@ -21,7 +21,7 @@ use coracle_tests::released::{
 use tempfile::TempDir;
 
 /// The oldest data, which has no clusters of three voters.
-const FORMAT_1: &str = "released/format-1";
+const FORMAT_1: &str = "data/released/format-1";
 
 /// Starts copies of the stored members; every member must have the stored data. Then runs `check`
 /// with the folder of the running members.

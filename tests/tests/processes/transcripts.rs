@@ -48,7 +48,7 @@ fn transcripts_are_etcds() {
 fn paths() -> Result<Vec<PathBuf>> {
     let only = env::var("TRANSCRIPT").ok();
     let mut paths = Vec::new();
-    for entry in fs::read_dir("transcripts")? {
+    for entry in fs::read_dir("data/transcripts")? {
         let path = entry?.path();
         let wanted = only.as_ref().is_none_or(|name| {
             path.file_stem().is_some_and(|stem| stem.to_string_lossy() == name.as_str())

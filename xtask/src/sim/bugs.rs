@@ -1,4 +1,5 @@
-//! Builds the simulator with the deliberate bugs of `sim/bugs`, and measures which ones it finds.
+//! Builds the simulator with the deliberate bugs of `tests/sim/bugs`, and measures which ones it
+//! finds.
 //!
 //! All patches are applied to one copy of the source, so one build has all bugs. Each bug acts only
 //! if the variable [`SWITCH`] has its name.
@@ -139,7 +140,7 @@ fn with_row(page: &str, bugs: &Bugs, name: &str, row: Row) -> Result<String> {
 }
 
 fn folder() -> PathBuf {
-    paths::root().join("sim/bugs")
+    paths::root().join("tests/sim/bugs")
 }
 
 /// All bugs. Fails if none has the name `required`.

@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn tls_01_files_are_read_in_every_unicode_encoding() {
-        let folder = "../../tests/certificates";
+        let folder = "../../tests/data/certificates";
         let pem = std::fs::read_to_string(format!("{folder}/version-1.pem")).unwrap();
         let policy = Policy::default();
         let utf16: Vec<u8> =

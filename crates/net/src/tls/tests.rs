@@ -146,9 +146,9 @@ async fn tls_01_server_certificates_are_checked_as_in_go() {
     }
 }
 
-/// A file of `tests/certificates`.
+/// A file of `tests/data/certificates`.
 fn test_certificate(name: &str) -> String {
-    format!("../../tests/certificates/{name}.pem")
+    format!("../../tests/data/certificates/{name}.pem")
 }
 
 #[tokio::test]

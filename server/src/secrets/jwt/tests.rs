@@ -4,7 +4,7 @@
 use super::*;
 
 fn key(name: &str) -> Option<String> {
-    Some(format!("../tests/keys/{name}"))
+    Some(format!("../tests/data/keys/{name}"))
 }
 
 fn config(sign_method: &str, private: Option<String>, public: Option<String>) -> JwtConfig {
@@ -68,7 +68,7 @@ fn auth_03_keys_are_read_in_every_unicode_encoding() {
     for saved in [format!("\u{feff}{pem}").into_bytes(), pem.replace('\n', "\r\n").into(), utf16] {
         assert!(method.signing_key(&saved).is_some());
     }
-    let certificate = fs::read("../tests/certificates/version-1.pem").unwrap();
+    let certificate = fs::read("../tests/data/certificates/version-1.pem").unwrap();
     assert!(method.verifying_key(&certificate).is_some());
 }
 

@@ -1,4 +1,4 @@
-//! Combines the properties in `tests/certificates/properties.txt` to descriptions of chains.
+//! Combines the properties in `tests/data/certificates/properties.txt` to descriptions of chains.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -105,7 +105,7 @@ pub(super) fn listed() -> Result<Vec<Case>> {
 
 /// The first word and the rest of each line that is not a comment.
 fn rows(file: &str) -> Result<Vec<(String, String)>> {
-    let text = fs::read_to_string(format!("certificates/{file}"))?;
+    let text = fs::read_to_string(format!("data/certificates/{file}"))?;
     Ok(text
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'))

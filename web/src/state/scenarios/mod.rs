@@ -2,8 +2,8 @@
 //! point of interest.
 //!
 //! A scenario begins with a fixed seed, and its time stops at moments that do not depend on the
-//! speed. So it takes the same course each time, natively and in the browser: `tests/scenarios`
-//! has what the page says at each stop.
+//! speed. So it takes the same course each time, natively and in the browser:
+//! `tests/data/scenarios` has what the page says at each stop.
 
 use std::collections::BTreeSet;
 

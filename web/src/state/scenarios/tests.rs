@@ -1,5 +1,5 @@
 //! Plays every scenario without a browser, and compares what the page says at each stop with the
-//! texts in `tests/scenarios`. With `UPDATE=1` the texts are written anew: read them then.
+//! texts in `tests/data/scenarios`. With `UPDATE=1` the texts are written anew: read them then.
 
 use std::cell::RefCell;
 use std::fmt::Write;
@@ -76,7 +76,7 @@ fn read(scenario: &'static Scenario) -> String {
 
 #[test]
 fn every_stop_says_what_the_texts_in_the_tests_say() {
-    let folder = Path::new("../tests/scenarios");
+    let folder = Path::new("../tests/data/scenarios");
     let is_update = std::env::var_os("UPDATE").is_some();
     let mut different = Vec::new();
     for scenario in ALL {
@@ -95,7 +95,7 @@ fn every_stop_says_what_the_texts_in_the_tests_say() {
 #[test]
 fn texts_name_no_node_that_is_not_there() {
     for scenario in ALL {
-        let file = Path::new("../tests/scenarios").join(format!("{}.txt", scenario.id));
+        let file = Path::new("../tests/data/scenarios").join(format!("{}.txt", scenario.id));
         let text = fs::read_to_string(file).expect("each scenario has its text");
         for gap in ["Node  ", "node  ", "LEADER", "OTHER", "TERM"] {
             assert!(!text.contains(gap), "{}: {gap:?}", scenario.id);

@@ -1,4 +1,5 @@
-//! Checks that the deliberate bugs in `sim/bugs` apply to the source, and that each has a score.
+//! Checks that the deliberate bugs in `tests/sim/bugs` apply to the source, and that each has a
+//! score.
 
 use std::fs;
 use std::io::Write;
@@ -9,7 +10,7 @@ use crate::root;
 /// The name and the text of each patch, in the order in which `cargo xtask sim` applies them.
 fn patches() -> Vec<(String, String)> {
     let mut patches = Vec::new();
-    for entry in fs::read_dir(root().join("sim/bugs")).expect("the folder of patches") {
+    for entry in fs::read_dir(root().join("tests/sim/bugs")).expect("the folder of patches") {
         let path = entry.expect("a readable folder").path();
         if path.extension().is_some_and(|extension| extension == "patch") {
             let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
@@ -35,7 +36,7 @@ fn all_patches_apply_together() {
     let (mut applied, mut failures) = (String::new(), String::new());
     for (name, patch) in patches() {
         match apply_errors(&format!("{applied}{patch}")) {
-            Some(errors) => failures += &format!("sim/bugs/{name}.patch:\n{errors}"),
+            Some(errors) => failures += &format!("tests/sim/bugs/{name}.patch:\n{errors}"),
             None => applied += &patch,
         }
     }

@@ -1,7 +1,7 @@
 //! Generates and checks `docs/compatibility.md`, which lists etcd's behaviour and the tests that
 //! cover it.
 //!
-//! `tests/requirements.txt` lists the behaviour, and the names of tests contain its labels
+//! `tests/data/requirements.txt` lists the behaviour, and the names of tests contain its labels
 //! (`kv_01_...` covers KV-01). The test fails if the page differs from the generated one, if a
 //! requirement has neither a test nor a reason, or if a label or a named test does not exist.
 //! `CORACLE_BLESS=1` writes the page.
@@ -17,8 +17,7 @@ use regex::Regex;
 use crate::root;
 
 /// The folders with tests in Rust, and with the scripts for browsers and clients.
-const FOLDERS: [&str; 10] =
-    ["core", "ctl", "server", "utl", "tcp-gateway", "lab", "web", "crates", "tests", "bench"];
+const FOLDERS: [&str; 5] = ["core", "server", "web", "crates", "tests"];
 
 struct Requirement {
     label: String,
@@ -73,7 +72,7 @@ fn the_page_says_what_the_tests_prove() -> Result<()> {
 
 /// The requirements, each with all tests that cover it.
 fn requirements() -> Result<Vec<Requirement>> {
-    let mut all = parse(&fs::read_to_string(root().join("tests/requirements.txt"))?)?;
+    let mut all = parse(&fs::read_to_string(root().join("tests/data/requirements.txt"))?)?;
     let mut named = tests_by_label()?;
     for requirement in &mut all {
         requirement.proofs.extend(named.remove(&requirement.label).unwrap_or_default());
@@ -200,7 +199,8 @@ fn render(requirements: &[Requirement]) -> String {
          \"Tested\" means that the named tests pass. They may cover only some cases of their \
          requirement; [differences](differences.md) has all known deviations.\n\
          The labels also occur in comments and in the names of tests.\n\
-         A test generates the page from `tests/requirements.txt` and the names of the tests.\n\n",
+         A test generates the page from `tests/data/requirements.txt` and the names of the \
+         tests.\n\n",
     );
     let count = |status: &str| requirements.iter().filter(|one| one.status() == status).count();
     // Writing to a string cannot fail.

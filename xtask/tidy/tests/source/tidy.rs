@@ -16,23 +16,7 @@ const LINE_COLUMNS_MAX: usize = 100;
 /// 70.
 const FUNCTION_LINES_MAX: usize = 78;
 /// All folders with Rust code.
-const PACKAGES: [&str; 15] = [
-    "utl",
-    "tcp-gateway",
-    "crates",
-    "core",
-    "ctl",
-    "edge",
-    "server",
-    "lessons",
-    "sim",
-    "tests",
-    "bench",
-    "xtask",
-    "lab",
-    "worker",
-    "web",
-];
+const PACKAGES: [&str; 8] = ["core", "crates", "edge", "server", "tests", "web", "worker", "xtask"];
 
 /// A source file with its path relative to the repository's root.
 struct Source {

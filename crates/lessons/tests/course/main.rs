@@ -19,7 +19,7 @@ use futures_util::FutureExt;
 
 use self::bench::Bench;
 
-const LESSONS: &str = "../www/lessons/en";
+const LESSONS: &str = "../../www/lessons/en";
 /// The pause of a slow learner before each action.
 const MINUTE_MS: u32 = 60_000;
 
