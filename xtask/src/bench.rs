@@ -34,7 +34,8 @@ pub(crate) struct Options {
     /// ten million keys. It takes ten minutes and 8 GB of disk.
     #[arg(long, group = "part")]
     scale: bool,
-    /// Measure the laboratory in a browser instead, and write docs/laboratory-benchmarks.md.
+    /// Measure the laboratory in a browser instead, and write
+    /// docs/results/laboratory-benchmarks.md.
     #[arg(long, group = "part")]
     www: bool,
     /// Arguments for the chosen part, or else for the comparison under our own loads, which is
@@ -98,7 +99,7 @@ fn laboratory() -> Result<()> {
         command
             .current_dir(paths::root())
             .env("CORACLE_SITE", &site)
-            .env("CORACLE_REPORT", "docs/laboratory-benchmarks.md");
+            .env("CORACLE_REPORT", "docs/results/laboratory-benchmarks.md");
         run(command.arg("tests/browser/bench.mjs"))
     })?;
     steps.print();

@@ -62,7 +62,7 @@ enum Command {
     Sim(sim::Options),
     /// Search for input that breaks the HTTP/2 server.
     Fuzz(fuzz::Options),
-    /// Compare the speed of Coracle and etcd, and write docs/benchmarks.md.
+    /// Compare the speed of Coracle and etcd, and write docs/results/benchmarks.md.
     Bench(bench::Options),
     /// Build the laboratory's page in www/dist, for any web server.
     Www(www::Options),

@@ -42,11 +42,11 @@ pub(crate) struct Options {
     /// Write the trace and the experiment of every run, not only of failures.
     #[arg(long)]
     write: bool,
-    /// Run with a deliberate bug; docs/testing.md lists their names.
+    /// Run with a deliberate bug; docs/internals/testing.md lists their names.
     #[arg(long)]
     bug: Option<String>,
     /// Search for each deliberate bug, or for that of --bug, in --seeds seeds [default: 500], and
-    /// write the score into docs/testing.md.
+    /// write the score into docs/internals/testing.md.
     #[arg(long, conflicts_with = "seed")]
     bugs: bool,
 }

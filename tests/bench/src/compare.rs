@@ -46,7 +46,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 0)]
     pub(crate) patience: u64,
     /// The file that receives the report; its table is also printed.
-    #[arg(long, default_value = "docs/benchmarks.md")]
+    #[arg(long, default_value = "docs/results/benchmarks.md")]
     pub(crate) output: PathBuf,
 }
 

@@ -40,7 +40,7 @@ pub(crate) struct Options {
     /// How often three new members are started.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    #[arg(long, default_value = "docs/benchmarks.md")]
+    #[arg(long, default_value = "docs/results/benchmarks.md")]
     output: PathBuf,
 }
 

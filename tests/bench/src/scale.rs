@@ -37,7 +37,7 @@ pub(crate) struct Options {
     #[arg(long, value_delimiter = ',', default_value = "1000,10000,100000")]
     watchers: Vec<usize>,
     /// The file that receives the report; its table is also printed.
-    #[arg(long, default_value = "docs/benchmarks.md")]
+    #[arg(long, default_value = "docs/results/benchmarks.md")]
     output: PathBuf,
 }
 

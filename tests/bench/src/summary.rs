@@ -20,7 +20,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 5)]
     patience: u64,
     /// The file that receives the report; its tables are also printed.
-    #[arg(long, default_value = "docs/benchmarks.md")]
+    #[arg(long, default_value = "docs/results/benchmarks.md")]
     output: PathBuf,
 }
 

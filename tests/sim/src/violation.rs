@@ -6,14 +6,14 @@ use crate::check;
 
 macro_rules! properties {
     ($($property:ident $words:literal;)*) => {
-        /// What must hold in every run. docs/testing.md describes each property.
+        /// What must hold in every run. docs/internals/testing.md describes each property.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Property {
             $(#[doc = $words] $property,)*
         }
 
         impl Property {
-            /// The property's name in docs/testing.md.
+            /// The property's name in docs/internals/testing.md.
             pub fn words(self) -> &'static str {
                 match self {
                     $(Property::$property => $words,)*

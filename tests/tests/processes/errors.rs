@@ -8,7 +8,7 @@
 //! | `cluster has a downgrade job in progress` | `services.rs` |
 //! | errors of users, roles, tokens and permissions | the tests of authentication |
 //!
-//! `docs/errors.md` names a test for each error.
+//! `docs/results/errors.md` names a test for each error.
 
 use std::time::Duration;
 

@@ -22,7 +22,7 @@ const SWITCH: &str = "CORACLE_BUG";
 /// How many seeds are tried for each bug by default.
 const SEEDS: u64 = 500;
 /// The score is in this page, between the lines [`BEGIN`] and [`END`].
-const PAGE: &str = "docs/testing.md";
+const PAGE: &str = "docs/internals/testing.md";
 const BEGIN: &str = "<!-- bugs: written by `cargo xtask sim --bugs` -->";
 const END: &str = "<!-- end of bugs -->";
 /// How the result of a bug that was not found begins.

@@ -33,7 +33,7 @@ pub(crate) struct Options {
     #[arg(long, value_delimiter = ',', default_values_t = DEFAULT)]
     gigabytes: Vec<f64>,
     /// The file that receives the report if the sizes are the default.
-    #[arg(long, default_value = "docs/benchmarks.md")]
+    #[arg(long, default_value = "docs/results/benchmarks.md")]
     output: PathBuf,
 }
 

@@ -48,7 +48,7 @@ pub(crate) struct Options {
     #[command(flatten)]
     sizes: Sizes,
     /// The file that receives the report if all groups run with the default sizes.
-    #[arg(long, default_value = "docs/benchmarks.md")]
+    #[arg(long, default_value = "docs/results/benchmarks.md")]
     output: PathBuf,
 }
 

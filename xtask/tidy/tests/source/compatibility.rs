@@ -1,5 +1,5 @@
-//! Generates and checks `docs/compatibility.md`, which lists etcd's behaviour and the tests that
-//! cover it.
+//! Generates and checks `docs/results/compatibility.md`, which lists etcd's behaviour and the
+//! tests that cover it.
 //!
 //! `tests/data/requirements.txt` lists the behaviour, and the names of tests contain its labels
 //! (`kv_01_...` covers KV-01). The test fails if the page differs from the generated one, if a
@@ -56,15 +56,15 @@ fn every_requirement_has_a_proof_or_a_reason() -> Result<()> {
 
 #[test]
 fn the_page_says_what_the_tests_prove() -> Result<()> {
-    let page = root().join("docs/compatibility.md");
+    let page = root().join("docs/results/compatibility.md");
     let text = render(&requirements()?);
     if std::env::var_os("CORACLE_BLESS").is_some() {
         fs::write(&page, &text)?;
     }
-    let written = fs::read_to_string(&page).context("docs/compatibility.md")?;
+    let written = fs::read_to_string(&page).context("docs/results/compatibility.md")?;
     ensure!(
         written == text,
-        "docs/compatibility.md is not what requirements and tests say: write it by \
+        "docs/results/compatibility.md is not what requirements and tests say: write it by \
          `CORACLE_BLESS=1 cargo test -p coracle-tidy`"
     );
     Ok(())
@@ -197,7 +197,7 @@ fn render(requirements: &[Requirement]) -> String {
         "# Compatibility with etcd\n\n\
          This page lists etcd's behaviour, and the tests that compare Coracle with it.\n\
          \"Tested\" means that the named tests pass. They may cover only some cases of their \
-         requirement; [differences](differences.md) has all known deviations.\n\
+         requirement; [differences](../differences.md) has all known deviations.\n\
          The labels also occur in comments and in the names of tests.\n\
          A test generates the page from `tests/data/requirements.txt` and the names of the \
          tests.\n\n",

@@ -1,4 +1,4 @@
-//! Checks `docs/errors.md`, which names a test for each error in `core/src/error.rs`.
+//! Checks `docs/results/errors.md`, which names a test for each error in `core/src/error.rs`.
 //!
 //! The author of a row chooses its test, because a search cannot tell a test that causes an error
 //! from one that only uses it as an example. This check keeps the rows complete and their tests in
@@ -29,11 +29,12 @@ fn errors() -> Result<Vec<[String; 3]>> {
 
 #[test]
 fn every_error_has_a_test_or_a_reason() -> Result<()> {
-    let (page, errors) = (fs::read_to_string(root().join("docs/errors.md"))?, errors()?);
+    let (page, errors) = (fs::read_to_string(root().join("docs/results/errors.md"))?, errors()?);
     for [name, code, message] in &errors {
         let start = format!("| {name} | {code} | `{message}` | ");
         let test = page.lines().find_map(|line| line.strip_prefix(&start)?.strip_suffix(" |"));
-        let test = test.with_context(|| format!("docs/errors.md needs a row `{start}TEST |`"))?;
+        let test =
+            test.with_context(|| format!("docs/results/errors.md needs a row `{start}TEST |`"))?;
         if test.starts_with("none: ") {
             continue;
         }
@@ -46,6 +47,9 @@ fn every_error_has_a_test_or_a_reason() -> Result<()> {
         ensure!(expects, "{name}: {file} does not expect this error");
     }
     let rows = page.lines().filter(|line| line.starts_with("| ")).count();
-    ensure!(rows == errors.len() + 1, "docs/errors.md has rows for errors that do not exist");
+    ensure!(
+        rows == errors.len() + 1,
+        "docs/results/errors.md has rows for errors that do not exist"
+    );
     Ok(())
 }
