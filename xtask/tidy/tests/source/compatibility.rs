@@ -197,7 +197,10 @@ fn render(requirements: &[Requirement]) -> String {
         "# Compatibility with etcd\n\n\
          This page lists etcd's behaviour, and the tests that compare Coracle with it.\n\
          \"Tested\" means that the named tests pass. They may cover only some cases of their \
-         requirement; [differences](../differences.md) has all known deviations.\n\
+         requirement.\n\
+         A tested requirement can still differ from etcd in details, such as an error code or a \
+         limit. The counts below do not include these details; \
+         [differences](../differences.md) lists all known ones.\n\
          The labels also occur in comments and in the names of tests.\n\
          A test generates the page from `tests/data/requirements.txt` and the names of the \
          tests.\n\n",
@@ -206,7 +209,7 @@ fn render(requirements: &[Requirement]) -> String {
     // Writing to a string cannot fail.
     let _ = writeln!(
         text,
-        "{} requirements: {} tested, {} with a difference, {} done in part, {} not done.",
+        "{} requirements: {} tested, {} met in a different way, {} done in part, {} not done.",
         requirements.len(),
         count("tested"),
         count("differs"),
