@@ -18,8 +18,8 @@
 //!    raise the term before that voter can win. Without pre-votes, that voter stands in a term
 //!    above all in which it has refused its vote: openraft ignores the term of a candidate with a
 //!    shorter log, so two such candidates could stay ahead of it for ever.
-//! 3. A member whose loss of its vote is not committed yet still stands. It may have the longest
-//!    log, and the others may need its vote.
+//! 3. A voter that is being removed may stand for election until the removal is committed. It may
+//!    have the longest log, and the others may need its vote.
 //!
 //! ## Voting (`votes.rs`, `longest_log.rs`)
 //!
