@@ -8,9 +8,9 @@ pub mod api;
 pub mod apply;
 pub mod auth;
 pub mod backend;
+mod checksum;
 pub mod cluster;
 pub mod error;
-pub mod humanize;
 pub mod key_range;
 pub mod lease;
 pub mod limits;
@@ -26,3 +26,5 @@ pub mod snapshot;
 pub mod trace;
 pub mod wal;
 pub mod watch;
+
+pub use coracle_api::{humanize, rpcs};

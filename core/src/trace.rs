@@ -8,6 +8,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+pub use coracle_api::raft::{Change, Role};
 use prost::Message;
 use serde::{Deserialize, Serialize};
 
@@ -15,27 +16,6 @@ use crate::api::coraclepb::Command;
 use crate::api::coraclepb::command::Request;
 use crate::api::etcdserverpb::WatchResponse;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
-
-/// The role of a Raft member, as the Raft paper (section 5.1) and etcd name them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Role {
-    #[default]
-    Follower,
-    Candidate,
-    Leader,
-    Learner,
-}
-
-impl Role {
-    pub fn name(self) -> &'static str {
-        match self {
-            Role::Follower => "follower",
-            Role::Candidate => "candidate",
-            Role::Leader => "leader",
-            Role::Learner => "learner",
-        }
-    }
-}
 
 /// Something that happened inside a node. Members are identified by their IDs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -199,115 +179,45 @@ pub enum VoteRefusal {
     StandsItself,
 }
 
-/// The content of an applied entry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Change {
-    /// The empty entry of a new leader.
-    Blank,
-    /// A change of Raft's voters and learners.
-    Membership {
-        voters: Vec<u64>,
-        learners: Vec<u64>,
-    },
-    Put {
-        key: Vec<u8>,
-        lease: i64,
-    },
-    DeleteRange {
-        key: Vec<u8>,
-        range_end: Vec<u8>,
-    },
-    Txn {
-        operations: u64,
-    },
-    Compaction {
-        revision: i64,
-    },
-    LeaseGrant {
-        id: i64,
-        ttl: i64,
-    },
-    LeaseRevoke {
-        id: i64,
-    },
-    LeaseCheckpoint {
-        leases: u64,
-    },
-    Alarm,
-    MemberAdd {
-        id: u64,
-        learner: bool,
-    },
-    MemberRemove {
-        id: u64,
-    },
-    MemberUpdate {
-        id: u64,
-    },
-    MemberPromote {
-        id: u64,
-    },
-    MemberPublish {
-        id: u64,
-    },
-    /// A change of users, roles, permissions or tokens.
-    Auth,
-    ClusterVersionSet {
-        version: String,
-    },
-    /// A downgrade to this version began, or ended (`None`).
-    Downgrade {
-        target: Option<String>,
-    },
-    /// A newer protocol, a command of an unknown kind, or an empty one.
-    Other,
-    /// A request for the list of alarms, which is a log entry as in etcd.
-    AlarmList,
+/// Returns the content of an encoded command, and the command's number.
+pub fn change_of_command(encoded: Bytes) -> (Change, u64) {
+    let command = Command::decode(encoded).unwrap_or_default();
+    (change_of_request(command.request), command.id)
 }
 
-impl Change {
-    /// Returns the content of an encoded command, and the command's number.
-    pub fn of_command(encoded: Bytes) -> (Change, u64) {
-        let command = Command::decode(encoded).unwrap_or_default();
-        (Change::of_request(command.request), command.id)
-    }
-
-    fn of_request(request: Option<Request>) -> Change {
-        match request {
-            Some(Request::Put(put)) => Change::Put { key: put.key.into(), lease: put.lease },
-            Some(Request::DeleteRange(delete)) => {
-                Change::DeleteRange { key: delete.key.into(), range_end: delete.range_end.into() }
-            }
-            Some(Request::Txn(txn)) => {
-                Change::Txn { operations: (txn.success.len() + txn.failure.len()) as u64 }
-            }
-            Some(Request::Compaction(compaction)) => {
-                Change::Compaction { revision: compaction.revision }
-            }
-            Some(Request::LeaseGrant(grant)) => Change::LeaseGrant { id: grant.id, ttl: grant.ttl },
-            Some(Request::LeaseRevoke(revoke)) => Change::LeaseRevoke { id: revoke.id },
-            Some(Request::LeaseCheckpoint(checkpoint)) => {
-                Change::LeaseCheckpoint { leases: checkpoint.checkpoints.len() as u64 }
-            }
-            Some(Request::Alarm(alarm)) if alarm.action() == AlarmAction::Get => Change::AlarmList,
-            Some(Request::Alarm(_)) => Change::Alarm,
-            Some(Request::MemberAdd(add)) => {
-                let member = add.member.unwrap_or_default();
-                Change::MemberAdd { id: member.id, learner: member.is_learner }
-            }
-            Some(Request::MemberRemove(remove)) => Change::MemberRemove { id: remove.id },
-            Some(Request::MemberUpdate(update)) => Change::MemberUpdate { id: update.id },
-            Some(Request::MemberPromote(promote)) => Change::MemberPromote { id: promote.id },
-            Some(Request::MemberPublish(publish)) => Change::MemberPublish { id: publish.id },
-            Some(Request::Auth(_)) => Change::Auth,
-            Some(Request::ClusterVersionSet(set)) => {
-                Change::ClusterVersionSet { version: set.version }
-            }
-            Some(Request::DowngradeInfoSet(set)) => {
-                Change::Downgrade { target: Some(set.target_version).filter(|_| set.enabled) }
-            }
-            Some(Request::ProtocolSet(_)) | None => Change::Other,
+fn change_of_request(request: Option<Request>) -> Change {
+    match request {
+        Some(Request::Put(put)) => Change::Put { key: put.key.into(), lease: put.lease },
+        Some(Request::DeleteRange(delete)) => {
+            Change::DeleteRange { key: delete.key.into(), range_end: delete.range_end.into() }
         }
+        Some(Request::Txn(txn)) => {
+            Change::Txn { operations: (txn.success.len() + txn.failure.len()) as u64 }
+        }
+        Some(Request::Compaction(compaction)) => {
+            Change::Compaction { revision: compaction.revision }
+        }
+        Some(Request::LeaseGrant(grant)) => Change::LeaseGrant { id: grant.id, ttl: grant.ttl },
+        Some(Request::LeaseRevoke(revoke)) => Change::LeaseRevoke { id: revoke.id },
+        Some(Request::LeaseCheckpoint(checkpoint)) => {
+            Change::LeaseCheckpoint { leases: checkpoint.checkpoints.len() as u64 }
+        }
+        Some(Request::Alarm(alarm)) if alarm.action() == AlarmAction::Get => Change::AlarmList,
+        Some(Request::Alarm(_)) => Change::Alarm,
+        Some(Request::MemberAdd(add)) => {
+            let member = add.member.unwrap_or_default();
+            Change::MemberAdd { id: member.id, learner: member.is_learner }
+        }
+        Some(Request::MemberRemove(remove)) => Change::MemberRemove { id: remove.id },
+        Some(Request::MemberUpdate(update)) => Change::MemberUpdate { id: update.id },
+        Some(Request::MemberPromote(promote)) => Change::MemberPromote { id: promote.id },
+        Some(Request::MemberPublish(publish)) => Change::MemberPublish { id: publish.id },
+        Some(Request::Auth(_)) => Change::Auth,
+        Some(Request::ClusterVersionSet(set)) => Change::ClusterVersionSet { version: set.version },
+        Some(Request::DowngradeInfoSet(set)) => {
+            Change::Downgrade { target: Some(set.target_version).filter(|_| set.enabled) }
+        }
+        Some(Request::ProtocolSet(_)) | None => Change::Other,
     }
 }
 

@@ -11,7 +11,7 @@ use crate::grpc::{
 };
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use coracle_console::{self as console, Route};
+use coracle_api::console::{self as console, Route};
 use coracle_core::api::authpb::{Permission, UserAddOptions, permission::Type};
 use coracle_core::api::etcdserverpb::request_op::Request as Op;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
-use coracle_console::{Cluster, Data, Failure, GetCluster, PATH, Route};
+use coracle_api::console::{Cluster, Data, Failure, GetCluster, PATH, Route};
 use http::Method;
 
 use crate::http::{HttpClient, Reply};

@@ -13,10 +13,10 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use bytes::{Buf, Bytes};
-use coracle_checksum::checksum;
 
 use super::files;
 use super::space::FreeSpace;
+use crate::checksum::checksum;
 use crate::error::Fatal;
 use crate::platform::{Disk, File};
 

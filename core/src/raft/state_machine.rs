@@ -23,7 +23,7 @@ use crate::apply::{self, Applier, Outcome, Reply};
 use crate::error::Fatal;
 use crate::meters::Meters;
 use crate::platform::Worker;
-use crate::trace::{Change, Event, Trace};
+use crate::trace::{Change, Event, Trace, change_of_command};
 
 /// How many entries are applied under one lock of the backend and answered together.
 const APPLY_GROUP: usize = 256;
@@ -362,7 +362,7 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
 pub(super) fn describe(payload: &Payload) -> (Change, u64) {
     match payload {
         EntryPayload::Blank => (Change::Blank, 0),
-        EntryPayload::Normal(command) => Change::of_command(command.0.clone()),
+        EntryPayload::Normal(command) => change_of_command(command.0.clone()),
         EntryPayload::Membership(membership) => {
             let voters: Vec<u64> = membership.voter_ids().collect();
             let all = membership.nodes().map(|(id, _)| *id);

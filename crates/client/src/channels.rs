@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{io, iter};
 
-use coracle_core::api::etcdserverpb::StatusRequest;
-use coracle_core::error::Code;
+use coracle_api::error::Code;
+use coracle_api::etcdserverpb::StatusRequest;
 use coracle_ctl::client::RpcError;
 use coracle_ctl::environment::Connection;
 use futures_util::stream::FuturesUnordered;

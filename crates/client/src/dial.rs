@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use coracle_core::error::Code;
+use coracle_api::error::Code;
+use coracle_api::text;
 use coracle_ctl::client::RpcError;
 use coracle_ctl::environment::Tls;
-use coracle_ctl::text;
 use coracle_net::socket::{PlainStream, Stream};
 use coracle_net::tls::{Connector, Identity, Policy};
 use coracle_net::urls::{Address, Url};

@@ -12,8 +12,8 @@ use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use coracle_core::api::etcdserverpb::*;
-use coracle_core::error::{Code, Error};
+use coracle_api::error::{Code, Error};
+use coracle_api::etcdserverpb::*;
 use coracle_ctl::client::{Client, Duplex, Effect, Replies, Reply, Requests, RpcError};
 use coracle_ctl::environment::{Connection, Credentials};
 use futures_util::{StreamExt, TryStreamExt, stream};

@@ -7,8 +7,8 @@ use std::future::{pending, ready};
 use std::marker::PhantomData;
 use std::pin::pin;
 
-use coracle_core::api::etcdserverpb::*;
-use coracle_core::error::{Code, Error};
+use coracle_api::error::{Code, Error};
+use coracle_api::etcdserverpb::*;
 use coracle_ctl::client::{Client, Duplex, Replies, Reply, RpcError};
 use coracle_ctl::environment::{Connection, Credentials};
 use coracle_gateway::Method;

@@ -7,7 +7,7 @@ mod fetch;
 mod grpc;
 mod json;
 
-/// gRPC clients of etcd's services, generated from `core/proto` (`cargo xtask codegen`).
+/// gRPC clients of etcd's services, generated from `crates/api/proto` (`cargo xtask codegen`).
 #[allow(unreachable_pub, unused_qualifications, clippy::all)]
 pub mod etcdserverpb {
     include!("generated/etcdserverpb.rs");

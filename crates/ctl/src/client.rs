@@ -1,7 +1,7 @@
 //! The RPCs that the commands need from a member, as an object-safe trait.
 //!
 //! The native program implements [`Client`] over gRPC, the page's terminal over messages to its
-//! worker, and tests with a script. The commands use only `coracle_core::api` messages and
+//! worker, and tests with a script. The commands use only `coracle_api` messages and
 //! [`RpcError`], so they behave the same everywhere.
 //!
 //! Futures and streams are *local* (not `Send`), because a browser's handles cannot leave their
@@ -12,7 +12,7 @@
 //! them and fails over as etcd's client does: it repeats reads after `Unavailable`, and writes only
 //! if the request was never sent.
 
-use coracle_core::api::etcdserverpb::*;
+use coracle_api::etcdserverpb::*;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::LocalBoxStream;
 

@@ -16,8 +16,6 @@
 //! | `args`, `help` | flags, their abbreviations, help texts |
 //! | `commands` | the commands, one file for each group |
 //! | `format` | the output formats |
-//! | `go` | strings, numbers and durations in Go's notation |
-//! | [`text`] | texts and lists in files and flags |
 
 #![forbid(unsafe_code)]
 // Without the feature `native`, items that only native commands use are dead code.
@@ -25,7 +23,6 @@
 
 pub mod client;
 pub mod environment;
-pub mod go;
 
 pub mod args;
 mod commands;
@@ -33,13 +30,13 @@ mod completion;
 mod format;
 mod help;
 mod outline;
-pub mod text;
 
 pub use completion::completion_script;
 pub use format::draw_table;
 
 use std::cell::Cell;
 
+use coracle_api::{go, text};
 use futures_util::future::{Either, select};
 
 use args::{Command, FlagError, GLOBAL, Parsed, descend, first_argument};

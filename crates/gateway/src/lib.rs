@@ -6,10 +6,10 @@
 //!                 {"header":{…}} ◄──reply── Method ◄── PutResponse, encoded ◄────────┘
 //! ```
 //!
-//! The conversion uses the protobuf descriptors of `core/proto`, which `cargo xtask codegen` writes
-//! to `generated/`, and core's table of RPCs. So a new field, message or RPC needs no change here.
-//! Requests and replies are encoded messages: the native server passes them to its RPC layer, and
-//! hosts without gRPC decode them into the types of `coracle_core::api`.
+//! The conversion uses the protobuf descriptors of `crates/api/proto`, which `cargo xtask codegen`
+//! writes to `generated/`, and core's table of RPCs. So a new field, message or RPC needs no change
+//! here. Requests and replies are encoded messages: the native server passes them to its RPC layer,
+//! and hosts without gRPC decode them into the types of `coracle_core::api`.
 //!
 //! The JSON is that of proto3, with the options of etcd's gateway (GW-02, GW-03). Names in replies
 //! are as in the `.proto` file; requests may also use lowerCamelCase. 64-bit integers are strings,

@@ -6,7 +6,7 @@ use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 
-use coracle_ctl::text;
+use coracle_api::text;
 
 /// One URL to listen on or to dial.
 #[derive(Clone, Debug, PartialEq, Eq)]

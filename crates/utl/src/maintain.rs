@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
+use coracle_api::go::parse_i64;
 use coracle_core::backend::{Backend, BackendOptions};
 use coracle_core::mvcc::Store;
 use coracle_core::node::STORAGE_VERSION;
 use coracle_core::platform::Disk;
 use coracle_ctl::args::Parsed;
-use coracle_ctl::go::parse_i64;
 use coracle_disk::NativeDisk;
 
 use super::Failure;

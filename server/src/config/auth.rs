@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle_ctl::go;
+use coracle_api::go;
 
 use super::Warning;
 use super::sources::Values;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use coracle_api::go;
 use coracle_core::node::{AutoCompaction, InitialClusterState, NodeConfig};
-use coracle_ctl::go;
 use coracle_logging::LogOutput;
 use coracle_net::tls::TlsFlags;
 use coracle_net::urls::Url;

@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use coracle_ctl::text;
+use coracle_api::text;
 use serde_yaml_ng::{Mapping, Number, Value};
 
 use super::flags;

@@ -6,7 +6,7 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use coracle_ctl::{go, text};
+use coracle_api::{go, text};
 use coracle_net::urls::Url;
 
 use super::gates;

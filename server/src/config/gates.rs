@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use coracle_ctl::go;
+use coracle_api::go;
 
 /// etcd's name for the maturity of a feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle_ctl::go;
+use coracle_api::go;
 use coracle_net::urls::Url;
 
 use super::flags;
@@ -36,7 +36,7 @@ impl Values {
     /// The items of a list, without duplicates.
     pub(super) fn list(&self, name: &str) -> Vec<String> {
         let mut items: Vec<String> = Vec::new();
-        for item in coracle_ctl::text::items(self.get(name)) {
+        for item in coracle_api::text::items(self.get(name)) {
             if !items.iter().any(|known| known == item) {
                 items.push(item.to_owned());
             }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use coracle_ctl::go;
+use coracle_api::go;
 use coracle_logging::{LogConfig, LogOutput, LogRotation};
 use serde_json::Value;
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use coracle_ctl::go;
+use coracle_api::go;
 
 use super::flags;
 use super::gates::{self, FeatureGates};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_console::{self as console, Cluster, Disk, Entry, GetCluster, Report};
+use coracle_api::console::{self as console, Cluster, Disk, Entry, GetCluster, Report};
 use coracle_core::api::coraclepb::peer_request::Request;
 use coracle_core::api::coraclepb::peer_response::Response;
 use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use coracle_console::Certificate;
+use coracle_api::console::Certificate;
 use coracle_net::tls::{TlsFlags, earliest_expiry};
 
 /// The files are read again after this time, because a rotation replaces them.

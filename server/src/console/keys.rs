@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use coracle_console::{
+use coracle_api::console::{
     Changes, Data, Edit, Edited, Event, GetChanges, GetHistory, GetKey, GetUsage, History, Item,
     KeyList, KeyValue, Lease, LeaseList, ListKeys, ListLeases, Prefix, Usage, Version,
 };

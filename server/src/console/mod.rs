@@ -1,5 +1,5 @@
 //! The console of a member (`--listen-console-urls`): the page, and the routes of
-//! [`coracle_console`].
+//! [`coracle_api::console`].
 //!
 //! Every route passes its [`Caller`] to the node, which checks it as it does for gRPC. The console
 //! works only while it answers a request, so it costs nothing while no page is open.
@@ -13,7 +13,7 @@ pub(crate) mod site;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_console::{
+use coracle_api::console::{
     Edit, GetChanges, GetCluster, GetHistory, GetKey, GetSession, GetUsage, ListKeys, ListLeases,
     LogIn, Route, Session, Token,
 };

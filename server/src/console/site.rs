@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_console::{Failure, PATH, Route};
+use coracle_api::console::{Failure, PATH, Route};
 use coracle_core::error::{Code, Error};
 use coracle_gateway::http_status;
 use coracle_gateway::pages::{JSON, content, error};

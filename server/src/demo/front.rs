@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use coracle_console::{
+use coracle_api::console::{
     Cluster, DEMO_MEMBER, DEMO_TOKEN, Fault, GetCluster, GetSession, Link, MAX_DELAY_MS, Member,
     PATH, Process, ROUTES, Route, Session,
 };

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use std::{env, fmt};
 
 use anyhow::{Context, Result};
-use coracle_console::Process;
+use coracle_api::console::Process;
 use futures_util::future::join_all;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::TcpStream;

@@ -7,7 +7,7 @@ use std::io;
 use std::net::Ipv4Addr;
 
 use bytes::{Bytes, BytesMut};
-use coracle_console::Link;
+use coracle_api::console::Link;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};

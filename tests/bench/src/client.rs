@@ -298,7 +298,7 @@ fn check_status(headers: &HeaderMap) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use coracle_core::api::etcdserverpb::RangeRequest;
+    use coracle_api::etcdserverpb::RangeRequest;
 
     #[test]
     fn a_frame_is_a_flag_a_length_and_the_message() {

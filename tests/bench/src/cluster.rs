@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use coracle_core::api::etcdserverpb::{RangeRequest, RangeResponse};
+use coracle_api::etcdserverpb::{RangeRequest, RangeResponse};
 use prost::Message;
 use rustix::process::{Pid, Signal, kill_process};
 

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use coracle_console::{GetChanges, GetCluster, GetUsage, ListKeys, PATH, Route};
+use coracle_api::console::{GetChanges, GetCluster, GetUsage, ListKeys, PATH, Route};
 
 use crate::cluster::{self, Cluster, Cores, Programs, Setup, System};
 use crate::load::{self, Load, Operation};

@@ -12,7 +12,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
-use coracle_core::api::etcdserverpb::{PutRequest, RangeRequest};
+use coracle_api::etcdserverpb::{PutRequest, RangeRequest};
 
 use crate::client::{Rpc, framed};
 use crate::cluster::{self, Cluster, Cores, Programs, SYSTEMS, System};

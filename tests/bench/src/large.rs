@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use coracle_core::api::etcdserverpb::{RangeRequest, RangeResponse};
+use coracle_api::etcdserverpb::{RangeRequest, RangeResponse};
 use prost::Message;
 
 use crate::client::{Connection, Rpc, framed};

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use clap::ValueEnum;
-use coracle_core::api::etcdserverpb::{PutRequest, RangeRequest};
+use coracle_api::etcdserverpb::{PutRequest, RangeRequest};
 use hdrhistogram::Histogram;
 use rand::RngExt;
 use tokio::task::{JoinHandle, LocalSet};

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::Result;
-use coracle_core::api::etcdserverpb::LeaseGrantRequest;
+use coracle_api::etcdserverpb::LeaseGrantRequest;
 
 use crate::client::{Rpc, framed};
 use crate::cluster::{Cluster, Cores, Programs, System};

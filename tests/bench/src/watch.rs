@@ -12,10 +12,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
-use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
-use coracle_core::api::etcdserverpb::{
-    PutRequest, WatchCreateRequest, WatchRequest, WatchResponse,
-};
+use coracle_api::etcdserverpb::watch_request::RequestUnion;
+use coracle_api::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
 use h2::SendStream;
 use hdrhistogram::Histogram;
 use prost::Message;

@@ -93,10 +93,10 @@ pub mod election_client {
         pub async fn campaign(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::v3electionpb::CampaignRequest,
+                ::coracle_api::v3electionpb::CampaignRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::v3electionpb::CampaignResponse>,
+            tonic::Response<::coracle_api::v3electionpb::CampaignResponse>,
             tonic::Status,
         > {
             self.inner
@@ -119,10 +119,10 @@ pub mod election_client {
         pub async fn proclaim(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::v3electionpb::ProclaimRequest,
+                ::coracle_api::v3electionpb::ProclaimRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::v3electionpb::ProclaimResponse>,
+            tonic::Response<::coracle_api::v3electionpb::ProclaimResponse>,
             tonic::Status,
         > {
             self.inner
@@ -145,10 +145,10 @@ pub mod election_client {
         pub async fn leader(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::v3electionpb::LeaderRequest,
+                ::coracle_api::v3electionpb::LeaderRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::v3electionpb::LeaderResponse>,
+            tonic::Response<::coracle_api::v3electionpb::LeaderResponse>,
             tonic::Status,
         > {
             self.inner
@@ -171,12 +171,12 @@ pub mod election_client {
         pub async fn observe(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::v3electionpb::LeaderRequest,
+                ::coracle_api::v3electionpb::LeaderRequest,
             >,
         ) -> std::result::Result<
             tonic::Response<
                 tonic::codec::Streaming<
-                    ::coracle_core::api::v3electionpb::LeaderResponse,
+                    ::coracle_api::v3electionpb::LeaderResponse,
                 >,
             >,
             tonic::Status,
@@ -201,10 +201,10 @@ pub mod election_client {
         pub async fn resign(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::v3electionpb::ResignRequest,
+                ::coracle_api::v3electionpb::ResignRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::v3electionpb::ResignResponse>,
+            tonic::Response<::coracle_api::v3electionpb::ResignResponse>,
             tonic::Status,
         > {
             self.inner

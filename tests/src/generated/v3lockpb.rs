@@ -92,9 +92,9 @@ pub mod lock_client {
         }
         pub async fn lock(
             &mut self,
-            request: impl tonic::IntoRequest<::coracle_core::api::v3lockpb::LockRequest>,
+            request: impl tonic::IntoRequest<::coracle_api::v3lockpb::LockRequest>,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::v3lockpb::LockResponse>,
+            tonic::Response<::coracle_api::v3lockpb::LockResponse>,
             tonic::Status,
         > {
             self.inner
@@ -114,10 +114,10 @@ pub mod lock_client {
         pub async fn unlock(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::v3lockpb::UnlockRequest,
+                ::coracle_api::v3lockpb::UnlockRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::v3lockpb::UnlockResponse>,
+            tonic::Response<::coracle_api::v3lockpb::UnlockResponse>,
             tonic::Status,
         > {
             self.inner

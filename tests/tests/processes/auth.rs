@@ -40,7 +40,7 @@ async fn matrix(kind: Kind) -> Result<()> {
     let peer_url = format!("http://{}", cluster.peer_address(0));
     let (mut rows, mut wrong) = (console_rows(&console), Vec::new());
     // Only the demo has faults.
-    for route in coracle_console::ROUTES.iter().filter(|route| **route != "fault") {
+    for route in coracle_api::console::ROUTES.iter().filter(|route| **route != "fault") {
         ensure!(rows.iter().any(|row| row.name == *route), "the route {route} has no row");
     }
     rows.extend(table(&peer_url));

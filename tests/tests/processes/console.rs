@@ -6,7 +6,7 @@ use std::net::TcpStream;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use coracle_console::*;
+use coracle_api::console::*;
 use coracle_core::api::etcdserverpb::{CompactionRequest, LeaseGrantRequest, PutRequest};
 use coracle_core::trace::Change;
 use coracle_tests::auth_matrix::{self, delete, put, token_of, with_token};
@@ -199,7 +199,7 @@ async fn the_console_demands_the_same_tls_and_certificates_as_the_api() -> Resul
     for (name, status) in [("root", 200), ("alice", 403), ("nameless", 400)] {
         assert_eq!(ask(&of(name), "/console/key", r#"{"key":"dw=="}"#)?.0, status, "{name}");
     }
-    let shown: coracle_console::Cluster =
+    let shown: coracle_api::console::Cluster =
         serde_json::from_str(&ask(&of("alice"), "/console/cluster", "{}")?.1)?;
     let certificates = &shown.members[0].report.as_ref().unwrap().certificates;
     let flags: Vec<_> = certificates.iter().map(|it| it.flag.as_str()).collect();

@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 use std::sync::LazyLock;
 
 use anyhow::{Context, Result};
-use coracle_console::*;
+use coracle_api::console::*;
 use coracle_tests::cluster::http_get;
 use coracle_tests::console::{Console, data};
 use coracle_tests::http::HttpClient;

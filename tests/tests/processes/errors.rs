@@ -1,5 +1,5 @@
-//! Provokes the errors of etcd's table (`core/src/error.rs`) and checks their codes and texts.
-//! Errors that etcd 3.5.1 has too are provoked in both servers.
+//! Provokes the errors of etcd's table (`crates/api/src/error.rs`) and checks their codes and
+//! texts. Errors that etcd 3.5.1 has too are provoked in both servers.
 //!
 //! | errors | provoked by |
 //! |---|---|

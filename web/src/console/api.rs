@@ -5,7 +5,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use coracle_console::{DEMO_MEMBER, DEMO_TOKEN, Failure, GetCluster, GetSession, Route};
+use coracle_api::console::{DEMO_MEMBER, DEMO_TOKEN, Failure, GetCluster, GetSession, Route};
 use coracle_lab::protocol::NodeNumber;
 use yew::Callback;
 

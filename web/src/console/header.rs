@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use coracle_console::Session;
+use coracle_api::console::Session;
 use yew::prelude::*;
 
 use super::place::{Place, View};

@@ -1,6 +1,6 @@
 //! The form with which a user logs in.
 
-use coracle_console::LogIn;
+use coracle_api::console::LogIn;
 use coracle_lab::protocol::Action;
 use yew::platform::spawn_local;
 use yew::prelude::*;

@@ -28,7 +28,7 @@ mod tests;
 
 use std::rc::Rc;
 
-use coracle_console::{GetCluster, GetSession, Session};
+use coracle_api::console::{GetCluster, GetSession, Session};
 use coracle_lab::protocol::Action;
 use yew::platform::spawn_local;
 use yew::prelude::*;
@@ -138,7 +138,7 @@ fn Page() -> Html {
 struct ViewsProps {
     session: Rc<Session>,
     place: Place,
-    onprefix: Callback<coracle_console::Data>,
+    onprefix: Callback<coracle_api::console::Data>,
 }
 
 #[component]

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use coracle_console::{Cluster, Member, Report};
+use coracle_api::console::{Cluster, Member, Report};
 
 /// Reports are compared for this long.
 const WINDOW_MS: f64 = 10_000.0;

@@ -1,6 +1,6 @@
 //! Converts the state of a real cluster to the laboratory's, so that the same components draw it.
 
-use coracle_console::{Cluster, Member, Process, Report};
+use coracle_api::console::{Cluster, Member, Process, Report};
 use coracle_core::trace::Role;
 use coracle_lab::conductor::entry_label;
 use coracle_lab::protocol::{

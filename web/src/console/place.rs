@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use coracle_console::Data;
+use coracle_api::console::Data;
 
 use super::escapes::hex_byte;
 

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::pin::Pin;
 use std::rc::Rc;
 
-use coracle_console::Route;
+use coracle_api::console::Route;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 

@@ -1,6 +1,8 @@
 //! Tests of what the console concludes from reports: trends, captions and warnings.
 
-use coracle_console::{Certificate, Cluster, Disk, Link, Member, Process, Report, SlowRequest};
+use coracle_api::console::{
+    Certificate, Cluster, Disk, Link, Member, Process, Report, SlowRequest,
+};
 use coracle_core::trace::Role;
 
 use super::observation::{Observation, Observer};

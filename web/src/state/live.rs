@@ -1,6 +1,6 @@
 //! What the picture needs besides a [`Lab`] to show a real cluster, and its actions there.
 
-use coracle_console::Fault;
+use coracle_api::console::Fault;
 use coracle_lab::protocol::{Action, Condition, Lab, NodeNumber};
 
 use super::State;

@@ -24,6 +24,7 @@ const GRPC_PROTOS: [&str; 3] = [
 const GRPC_DESCRIPTORS: &str = "grpc.bin";
 /// The two versions of reflection have the same messages, so one of them suffices.
 const GRPC_MESSAGES: [&str; 2] = ["grpc.health.v1.rs", "grpc.reflection.v1.rs"];
+const PEER_MESSAGES: &str = "coraclepb.rs";
 const CLIENTS: &str = "etcdserverpb.rs";
 /// The clients that only tests use.
 const TEST_CLIENTS: [&str; 2] = ["v3lockpb.rs", "v3electionpb.rs"];
@@ -40,9 +41,9 @@ fn main() -> Result<()> {
     let descriptions = scratch.join("descriptors");
     fs::create_dir_all(&descriptions)?;
 
-    let proto = root.join("core/proto");
-    let descriptors = protox::compile(PROTOS.map(|name| proto.join(name)), [&proto])
-        .context("core/proto does not parse")?;
+    let proto = root.join("crates/api/proto");
+    let descriptors = protox::compile(PROTOS, [&proto, &root.join("core/proto")])
+        .context("a .proto file does not parse")?;
 
     let mut config = prost_build::Config::new();
     // Keys and values are slices of the received frame instead of copies.
@@ -56,12 +57,12 @@ fn main() -> Result<()> {
         .codec_path("crate::codec::Codec")
         .out_dir(&services);
     for package in ["mvccpb", "authpb", "coraclepb", "etcdserverpb", "v3lockpb", "v3electionpb"] {
-        builder =
-            builder.extern_path(format!(".{package}"), format!("::coracle_core::api::{package}"));
+        builder = builder.extern_path(format!(".{package}"), format!("::coracle_api::{package}"));
     }
     builder.compile_fds(descriptors)?;
 
-    sync(&messages, &root.join("core/src/api/generated"), check, |_| true)?;
+    sync(&messages, &root.join("crates/api/src/generated"), check, |name| name != PEER_MESSAGES)?;
+    sync(&messages, &root.join("core/src/api/generated"), check, |name| name == PEER_MESSAGES)?;
     sync(&services, &root.join("crates/client/src/generated"), check, |name| name == CLIENTS)?;
     sync(&services, &root.join("tests/src/generated"), check, |name| TEST_CLIENTS.contains(&name))?;
     let own = |name: &&str| *name != "peer.proto";

@@ -93,10 +93,10 @@ pub mod kv_client {
         pub async fn range(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::RangeRequest,
+                ::coracle_api::etcdserverpb::RangeRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::RangeResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::RangeResponse>,
             tonic::Status,
         > {
             self.inner
@@ -116,12 +116,12 @@ pub mod kv_client {
         pub async fn range_stream(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::RangeRequest,
+                ::coracle_api::etcdserverpb::RangeRequest,
             >,
         ) -> std::result::Result<
             tonic::Response<
                 tonic::codec::Streaming<
-                    ::coracle_core::api::etcdserverpb::RangeStreamResponse,
+                    ::coracle_api::etcdserverpb::RangeStreamResponse,
                 >,
             >,
             tonic::Status,
@@ -146,10 +146,10 @@ pub mod kv_client {
         pub async fn put(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::PutRequest,
+                ::coracle_api::etcdserverpb::PutRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::PutResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::PutResponse>,
             tonic::Status,
         > {
             self.inner
@@ -169,10 +169,10 @@ pub mod kv_client {
         pub async fn delete_range(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::DeleteRangeRequest,
+                ::coracle_api::etcdserverpb::DeleteRangeRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::DeleteRangeResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::DeleteRangeResponse>,
             tonic::Status,
         > {
             self.inner
@@ -195,10 +195,10 @@ pub mod kv_client {
         pub async fn txn(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::TxnRequest,
+                ::coracle_api::etcdserverpb::TxnRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::TxnResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::TxnResponse>,
             tonic::Status,
         > {
             self.inner
@@ -218,10 +218,10 @@ pub mod kv_client {
         pub async fn compact(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::CompactionRequest,
+                ::coracle_api::etcdserverpb::CompactionRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::CompactionResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::CompactionResponse>,
             tonic::Status,
         > {
             self.inner
@@ -334,11 +334,11 @@ pub mod watch_client {
         pub async fn watch(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
-                Message = ::coracle_core::api::etcdserverpb::WatchRequest,
+                Message = ::coracle_api::etcdserverpb::WatchRequest,
             >,
         ) -> std::result::Result<
             tonic::Response<
-                tonic::codec::Streaming<::coracle_core::api::etcdserverpb::WatchResponse>,
+                tonic::codec::Streaming<::coracle_api::etcdserverpb::WatchResponse>,
             >,
             tonic::Status,
         > {
@@ -452,10 +452,10 @@ pub mod lease_client {
         pub async fn lease_grant(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::LeaseGrantRequest,
+                ::coracle_api::etcdserverpb::LeaseGrantRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::LeaseGrantResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::LeaseGrantResponse>,
             tonic::Status,
         > {
             self.inner
@@ -478,10 +478,10 @@ pub mod lease_client {
         pub async fn lease_revoke(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::LeaseRevokeRequest,
+                ::coracle_api::etcdserverpb::LeaseRevokeRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::LeaseRevokeResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::LeaseRevokeResponse>,
             tonic::Status,
         > {
             self.inner
@@ -504,12 +504,12 @@ pub mod lease_client {
         pub async fn lease_keep_alive(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
-                Message = ::coracle_core::api::etcdserverpb::LeaseKeepAliveRequest,
+                Message = ::coracle_api::etcdserverpb::LeaseKeepAliveRequest,
             >,
         ) -> std::result::Result<
             tonic::Response<
                 tonic::codec::Streaming<
-                    ::coracle_core::api::etcdserverpb::LeaseKeepAliveResponse,
+                    ::coracle_api::etcdserverpb::LeaseKeepAliveResponse,
                 >,
             >,
             tonic::Status,
@@ -534,10 +534,10 @@ pub mod lease_client {
         pub async fn lease_time_to_live(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::LeaseTimeToLiveRequest,
+                ::coracle_api::etcdserverpb::LeaseTimeToLiveRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::LeaseTimeToLiveResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::LeaseTimeToLiveResponse>,
             tonic::Status,
         > {
             self.inner
@@ -560,10 +560,10 @@ pub mod lease_client {
         pub async fn lease_leases(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::LeaseLeasesRequest,
+                ::coracle_api::etcdserverpb::LeaseLeasesRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::LeaseLeasesResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::LeaseLeasesResponse>,
             tonic::Status,
         > {
             self.inner
@@ -679,10 +679,10 @@ pub mod cluster_client {
         pub async fn member_add(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::MemberAddRequest,
+                ::coracle_api::etcdserverpb::MemberAddRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::MemberAddResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::MemberAddResponse>,
             tonic::Status,
         > {
             self.inner
@@ -705,10 +705,10 @@ pub mod cluster_client {
         pub async fn member_remove(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::MemberRemoveRequest,
+                ::coracle_api::etcdserverpb::MemberRemoveRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::MemberRemoveResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::MemberRemoveResponse>,
             tonic::Status,
         > {
             self.inner
@@ -731,10 +731,10 @@ pub mod cluster_client {
         pub async fn member_update(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::MemberUpdateRequest,
+                ::coracle_api::etcdserverpb::MemberUpdateRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::MemberUpdateResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::MemberUpdateResponse>,
             tonic::Status,
         > {
             self.inner
@@ -757,10 +757,10 @@ pub mod cluster_client {
         pub async fn member_list(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::MemberListRequest,
+                ::coracle_api::etcdserverpb::MemberListRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::MemberListResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::MemberListResponse>,
             tonic::Status,
         > {
             self.inner
@@ -783,10 +783,10 @@ pub mod cluster_client {
         pub async fn member_promote(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::MemberPromoteRequest,
+                ::coracle_api::etcdserverpb::MemberPromoteRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::MemberPromoteResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::MemberPromoteResponse>,
             tonic::Status,
         > {
             self.inner
@@ -902,10 +902,10 @@ pub mod maintenance_client {
         pub async fn alarm(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AlarmRequest,
+                ::coracle_api::etcdserverpb::AlarmRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::AlarmResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::AlarmResponse>,
             tonic::Status,
         > {
             self.inner
@@ -928,10 +928,10 @@ pub mod maintenance_client {
         pub async fn status(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::StatusRequest,
+                ::coracle_api::etcdserverpb::StatusRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::StatusResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::StatusResponse>,
             tonic::Status,
         > {
             self.inner
@@ -954,10 +954,10 @@ pub mod maintenance_client {
         pub async fn defragment(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::DefragmentRequest,
+                ::coracle_api::etcdserverpb::DefragmentRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::DefragmentResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::DefragmentResponse>,
             tonic::Status,
         > {
             self.inner
@@ -980,10 +980,10 @@ pub mod maintenance_client {
         pub async fn hash(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::HashRequest,
+                ::coracle_api::etcdserverpb::HashRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::HashResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::HashResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1006,10 +1006,10 @@ pub mod maintenance_client {
         pub async fn hash_kv(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::HashKvRequest,
+                ::coracle_api::etcdserverpb::HashKvRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::HashKvResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::HashKvResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1032,12 +1032,12 @@ pub mod maintenance_client {
         pub async fn snapshot(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::SnapshotRequest,
+                ::coracle_api::etcdserverpb::SnapshotRequest,
             >,
         ) -> std::result::Result<
             tonic::Response<
                 tonic::codec::Streaming<
-                    ::coracle_core::api::etcdserverpb::SnapshotResponse,
+                    ::coracle_api::etcdserverpb::SnapshotResponse,
                 >,
             >,
             tonic::Status,
@@ -1062,10 +1062,10 @@ pub mod maintenance_client {
         pub async fn move_leader(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::MoveLeaderRequest,
+                ::coracle_api::etcdserverpb::MoveLeaderRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::MoveLeaderResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::MoveLeaderResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1088,10 +1088,10 @@ pub mod maintenance_client {
         pub async fn downgrade(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::DowngradeRequest,
+                ::coracle_api::etcdserverpb::DowngradeRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::DowngradeResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::DowngradeResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1207,10 +1207,10 @@ pub mod auth_client {
         pub async fn auth_enable(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthEnableRequest,
+                ::coracle_api::etcdserverpb::AuthEnableRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::AuthEnableResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::AuthEnableResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1233,10 +1233,10 @@ pub mod auth_client {
         pub async fn auth_disable(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthDisableRequest,
+                ::coracle_api::etcdserverpb::AuthDisableRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::AuthDisableResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::AuthDisableResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1259,10 +1259,10 @@ pub mod auth_client {
         pub async fn auth_status(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthStatusRequest,
+                ::coracle_api::etcdserverpb::AuthStatusRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::AuthStatusResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::AuthStatusResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1285,10 +1285,10 @@ pub mod auth_client {
         pub async fn authenticate(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthenticateRequest,
+                ::coracle_api::etcdserverpb::AuthenticateRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::AuthenticateResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::AuthenticateResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1311,10 +1311,10 @@ pub mod auth_client {
         pub async fn user_add(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthUserAddRequest,
+                ::coracle_api::etcdserverpb::AuthUserAddRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::AuthUserAddResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::AuthUserAddResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1336,10 +1336,10 @@ pub mod auth_client {
         pub async fn user_get(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthUserGetRequest,
+                ::coracle_api::etcdserverpb::AuthUserGetRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::AuthUserGetResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::AuthUserGetResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1361,10 +1361,10 @@ pub mod auth_client {
         pub async fn user_list(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthUserListRequest,
+                ::coracle_api::etcdserverpb::AuthUserListRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::AuthUserListResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::AuthUserListResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1387,10 +1387,10 @@ pub mod auth_client {
         pub async fn user_delete(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthUserDeleteRequest,
+                ::coracle_api::etcdserverpb::AuthUserDeleteRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::AuthUserDeleteResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::AuthUserDeleteResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1413,11 +1413,11 @@ pub mod auth_client {
         pub async fn user_change_password(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthUserChangePasswordRequest,
+                ::coracle_api::etcdserverpb::AuthUserChangePasswordRequest,
             >,
         ) -> std::result::Result<
             tonic::Response<
-                ::coracle_core::api::etcdserverpb::AuthUserChangePasswordResponse,
+                ::coracle_api::etcdserverpb::AuthUserChangePasswordResponse,
             >,
             tonic::Status,
         > {
@@ -1441,11 +1441,11 @@ pub mod auth_client {
         pub async fn user_grant_role(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthUserGrantRoleRequest,
+                ::coracle_api::etcdserverpb::AuthUserGrantRoleRequest,
             >,
         ) -> std::result::Result<
             tonic::Response<
-                ::coracle_core::api::etcdserverpb::AuthUserGrantRoleResponse,
+                ::coracle_api::etcdserverpb::AuthUserGrantRoleResponse,
             >,
             tonic::Status,
         > {
@@ -1469,11 +1469,11 @@ pub mod auth_client {
         pub async fn user_revoke_role(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthUserRevokeRoleRequest,
+                ::coracle_api::etcdserverpb::AuthUserRevokeRoleRequest,
             >,
         ) -> std::result::Result<
             tonic::Response<
-                ::coracle_core::api::etcdserverpb::AuthUserRevokeRoleResponse,
+                ::coracle_api::etcdserverpb::AuthUserRevokeRoleResponse,
             >,
             tonic::Status,
         > {
@@ -1497,10 +1497,10 @@ pub mod auth_client {
         pub async fn role_add(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthRoleAddRequest,
+                ::coracle_api::etcdserverpb::AuthRoleAddRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::AuthRoleAddResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::AuthRoleAddResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1522,10 +1522,10 @@ pub mod auth_client {
         pub async fn role_get(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthRoleGetRequest,
+                ::coracle_api::etcdserverpb::AuthRoleGetRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::AuthRoleGetResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::AuthRoleGetResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1547,10 +1547,10 @@ pub mod auth_client {
         pub async fn role_list(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthRoleListRequest,
+                ::coracle_api::etcdserverpb::AuthRoleListRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::AuthRoleListResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::AuthRoleListResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1573,10 +1573,10 @@ pub mod auth_client {
         pub async fn role_delete(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthRoleDeleteRequest,
+                ::coracle_api::etcdserverpb::AuthRoleDeleteRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<::coracle_core::api::etcdserverpb::AuthRoleDeleteResponse>,
+            tonic::Response<::coracle_api::etcdserverpb::AuthRoleDeleteResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1599,11 +1599,11 @@ pub mod auth_client {
         pub async fn role_grant_permission(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthRoleGrantPermissionRequest,
+                ::coracle_api::etcdserverpb::AuthRoleGrantPermissionRequest,
             >,
         ) -> std::result::Result<
             tonic::Response<
-                ::coracle_core::api::etcdserverpb::AuthRoleGrantPermissionResponse,
+                ::coracle_api::etcdserverpb::AuthRoleGrantPermissionResponse,
             >,
             tonic::Status,
         > {
@@ -1627,11 +1627,11 @@ pub mod auth_client {
         pub async fn role_revoke_permission(
             &mut self,
             request: impl tonic::IntoRequest<
-                ::coracle_core::api::etcdserverpb::AuthRoleRevokePermissionRequest,
+                ::coracle_api::etcdserverpb::AuthRoleRevokePermissionRequest,
             >,
         ) -> std::result::Result<
             tonic::Response<
-                ::coracle_core::api::etcdserverpb::AuthRoleRevokePermissionResponse,
+                ::coracle_api::etcdserverpb::AuthRoleRevokePermissionResponse,
             >,
             tonic::Status,
         > {

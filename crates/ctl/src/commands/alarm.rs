@@ -1,6 +1,6 @@
 //! `alarm list` and `alarm disarm`.
 
-use coracle_core::api::etcdserverpb::{
+use coracle_api::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, alarm_request::AlarmAction,
 };
 

@@ -1,10 +1,10 @@
 //! `auth enable`, `disable` and `status`.
 
-use coracle_core::api::etcdserverpb::{
+use coracle_api::error::Error;
+use coracle_api::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthStatusRequest,
     AuthUserGrantRoleRequest,
 };
-use coracle_core::error::Error;
 
 use super::{Context, Failure};
 use crate::args::Command;

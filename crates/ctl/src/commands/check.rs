@@ -8,7 +8,7 @@ mod load;
 
 use std::time::Duration;
 
-use coracle_core::api::etcdserverpb::{
+use coracle_api::etcdserverpb::{
     CompactionRequest, DefragmentRequest, DeleteRangeRequest, RangeRequest,
 };
 

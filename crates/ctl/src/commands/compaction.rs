@@ -1,6 +1,6 @@
 //! `compaction`.
 
-use coracle_core::api::etcdserverpb::CompactionRequest;
+use coracle_api::etcdserverpb::CompactionRequest;
 
 use super::{Context, Exit, Failure};
 use crate::args::{Command, Flag};

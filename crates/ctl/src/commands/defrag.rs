@@ -1,6 +1,6 @@
 //! `defrag`.
 
-use coracle_core::api::etcdserverpb::DefragmentRequest;
+use coracle_api::etcdserverpb::DefragmentRequest;
 
 use super::{Context, Failure, endpoint, told};
 use crate::args::{Command, Flag};

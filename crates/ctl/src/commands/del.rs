@@ -1,6 +1,6 @@
 //! `del`.
 
-use coracle_core::api::etcdserverpb::DeleteRangeRequest;
+use coracle_api::etcdserverpb::DeleteRangeRequest;
 
 use super::{Context, Failure, range};
 use crate::args::{Command, Flag, Parsed};

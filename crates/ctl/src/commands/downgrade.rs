@@ -1,7 +1,7 @@
 //! `downgrade validate`, `enable` and `cancel`.
 
-use coracle_core::api::etcdserverpb::DowngradeRequest;
-use coracle_core::api::etcdserverpb::downgrade_request::DowngradeAction;
+use coracle_api::etcdserverpb::DowngradeRequest;
+use coracle_api::etcdserverpb::downgrade_request::DowngradeAction;
 
 use super::{Context, Failure};
 use crate::args::Command;

@@ -1,8 +1,8 @@
 //! `elect`: runs for leader until a signal, or with `-l` shows the leaders.
 
-use coracle_core::api::etcdserverpb::{RangeResponse, ResponseHeader, WatchCreateRequest};
-use coracle_core::api::mvccpb::KeyValue;
-use coracle_core::api::mvccpb::event::EventType;
+use coracle_api::etcdserverpb::{RangeResponse, ResponseHeader, WatchCreateRequest};
+use coracle_api::mvccpb::KeyValue;
+use coracle_api::mvccpb::event::EventType;
 
 use super::session::{DEFAULT_TTL, Ended, Session, canceled, first_of};
 use super::watch::Watches;

@@ -1,6 +1,6 @@
 //! `endpoint health`, `endpoint status`, `endpoint hashkv`: one result for each endpoint.
 
-use coracle_core::api::etcdserverpb::{
+use coracle_api::etcdserverpb::{
     AlarmMember, AlarmType, HashKvRequest, MemberListRequest, RangeRequest, StatusRequest,
 };
 use futures_util::StreamExt;

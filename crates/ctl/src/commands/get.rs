@@ -1,7 +1,7 @@
 //! `get`.
 
-use coracle_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
-use coracle_core::api::etcdserverpb::{RangeRequest, RangeResponse};
+use coracle_api::etcdserverpb::range_request::{SortOrder, SortTarget};
+use coracle_api::etcdserverpb::{RangeRequest, RangeResponse};
 use futures_util::StreamExt;
 
 use super::{Context, Exit, Failure, UNIMPLEMENTED, range};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle_core::api::etcdserverpb::{
+use coracle_api::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
     LeaseRevokeRequest, LeaseTimeToLiveRequest,
 };

@@ -8,12 +8,12 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_core::api::etcdserverpb::{
+use coracle_api::etcdserverpb::{
     DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
     WatchResponse, request_op,
 };
-use coracle_core::api::mvccpb::Event;
-use coracle_core::api::mvccpb::event::EventType;
+use coracle_api::mvccpb::Event;
+use coracle_api::mvccpb::event::EventType;
 use futures_util::future::{Either, select};
 
 use super::watch::Watches;

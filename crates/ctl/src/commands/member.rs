@@ -1,6 +1,6 @@
 //! `member list`, `add`, `remove`, `update` and `promote`.
 
-use coracle_core::api::etcdserverpb::{
+use coracle_api::etcdserverpb::{
     MemberAddRequest, MemberAddResponse, MemberListRequest, MemberPromoteRequest,
     MemberRemoveRequest, MemberUpdateRequest,
 };

@@ -1,6 +1,6 @@
 //! `move-leader`.
 
-use coracle_core::api::etcdserverpb::{MoveLeaderRequest, StatusRequest};
+use coracle_api::etcdserverpb::{MoveLeaderRequest, StatusRequest};
 
 use super::{Context, Failure};
 use crate::args::Command;

@@ -1,6 +1,6 @@
 //! `put`.
 
-use coracle_core::api::etcdserverpb::PutRequest;
+use coracle_api::etcdserverpb::PutRequest;
 
 use super::{Context, Failure};
 use crate::args::{Command, Flag, Kind, Parsed};

@@ -1,8 +1,8 @@
 //! `role add`, `delete`, `get`, `list`, `grant-permission` and `revoke-permission`.
 
-use coracle_core::api::authpb::Permission;
-use coracle_core::api::authpb::permission::Type;
-use coracle_core::api::etcdserverpb::{
+use coracle_api::authpb::Permission;
+use coracle_api::authpb::permission::Type;
+use coracle_api::etcdserverpb::{
     AuthRoleAddRequest, AuthRoleDeleteRequest, AuthRoleGetRequest, AuthRoleGrantPermissionRequest,
     AuthRoleListRequest, AuthRoleRevokePermissionRequest,
 };

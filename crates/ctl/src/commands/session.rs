@@ -6,16 +6,16 @@
 use std::future::Future;
 use std::pin::Pin;
 
-use coracle_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use coracle_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
-use coracle_core::api::etcdserverpb::request_op::Request as OpRequest;
-use coracle_core::api::etcdserverpb::response_op::Response as OpResponse;
-use coracle_core::api::etcdserverpb::{
+use coracle_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use coracle_api::etcdserverpb::range_request::{SortOrder, SortTarget};
+use coracle_api::etcdserverpb::request_op::Request as OpRequest;
+use coracle_api::etcdserverpb::response_op::Response as OpResponse;
+use coracle_api::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RangeResponse,
     RequestOp, ResponseOp, TxnRequest, WatchCreateRequest,
 };
-use coracle_core::api::mvccpb::KeyValue;
-use coracle_core::api::mvccpb::event::EventType;
+use coracle_api::mvccpb::KeyValue;
+use coracle_api::mvccpb::event::EventType;
 use futures_util::future::{Either, LocalBoxFuture, select};
 
 use super::watch::Watches;

@@ -3,7 +3,7 @@
 //! The stream is a backend's bytes, followed by their SHA-256 (32 bytes). Here only the length is
 //! checked; `snapshot restore` checks the hash.
 
-use coracle_core::api::etcdserverpb::{SnapshotRequest, SnapshotResponse};
+use coracle_api::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 

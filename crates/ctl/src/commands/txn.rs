@@ -17,8 +17,8 @@
 //! etcdctl 3.5 crashes at an unknown operator and at a compare of a lease. Here the first is an
 //! error and the second works, as in newer releases.
 
-use coracle_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use coracle_core::api::etcdserverpb::{Compare, RequestOp, TxnRequest, request_op};
+use coracle_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use coracle_api::etcdserverpb::{Compare, RequestOp, TxnRequest, request_op};
 
 use super::script::Script;
 use super::{Context, Exit, Failure, del, get, put};

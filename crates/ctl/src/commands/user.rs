@@ -1,7 +1,7 @@
 //! `user add`, `delete`, `get`, `list`, `passwd`, `grant-role` and `revoke-role`.
 
-use coracle_core::api::authpb::UserAddOptions;
-use coracle_core::api::etcdserverpb::{
+use coracle_api::authpb::UserAddOptions;
+use coracle_api::etcdserverpb::{
     AuthRoleGetRequest, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest,
     AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest,
 };

@@ -9,11 +9,11 @@
 
 use std::time::Duration;
 
-use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
-use coracle_core::api::etcdserverpb::{
+use coracle_api::etcdserverpb::watch_request::RequestUnion;
+use coracle_api::etcdserverpb::{
     WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
 };
-use coracle_core::api::mvccpb::Event;
+use coracle_api::mvccpb::Event;
 use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 

@@ -2,8 +2,8 @@
 
 use std::io::Write;
 
-use coracle_core::api::authpb::Permission;
-use coracle_core::api::authpb::permission::Type;
+use coracle_api::authpb::Permission;
+use coracle_api::authpb::permission::Type;
 
 use super::Output;
 use crate::commands::prefix_end;

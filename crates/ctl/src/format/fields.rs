@@ -2,11 +2,11 @@
 
 use std::fmt::{Display, Write};
 
-use coracle_core::api::etcdserverpb::{
+use coracle_api::etcdserverpb::{
     DeleteRangeResponse, PutResponse, RangeResponse, ResponseHeader, StatusResponse, TxnResponse,
     response_op,
 };
-use coracle_core::api::mvccpb::KeyValue;
+use coracle_api::mvccpb::KeyValue;
 
 use super::simple::{alarm_type, event_type};
 use super::{Output, Style, Unsupported};

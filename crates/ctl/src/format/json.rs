@@ -10,12 +10,12 @@ use std::io::Write;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use coracle_core::api::authpb::Permission;
-use coracle_core::api::etcdserverpb::{
+use coracle_api::authpb::Permission;
+use coracle_api::etcdserverpb::{
     AlarmMember, DeleteRangeResponse, LeaseTimeToLiveResponse, Member, PutResponse, RangeResponse,
     ResponseHeader, StatusResponse, TxnResponse, WatchResponse, response_op,
 };
-use coracle_core::api::mvccpb::{Event, KeyValue};
+use coracle_api::mvccpb::{Event, KeyValue};
 
 use super::{EndpointHealth, Output, Style};
 

@@ -25,8 +25,8 @@ mod tests;
 
 pub use table::draw as draw_table;
 
-use coracle_core::api::etcdserverpb::downgrade_request::DowngradeAction;
-use coracle_core::api::etcdserverpb::{
+use coracle_api::etcdserverpb::downgrade_request::DowngradeAction;
+use coracle_api::etcdserverpb::{
     AlarmResponse, AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse,
     AuthUserGetResponse, AuthUserListResponse, DeleteRangeResponse, DowngradeResponse,
     HashKvResponse, LeaseGrantResponse, LeaseKeepAliveResponse, LeaseLeasesResponse,

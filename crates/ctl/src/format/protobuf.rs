@@ -4,7 +4,7 @@
 //! because its client wraps these replies in structs that embed the header. Programs that decode
 //! the output expect that, so it is the same here.
 
-use coracle_core::api::etcdserverpb::{AuthEnableResponse, ResponseHeader, WatchResponse};
+use coracle_api::etcdserverpb::{AuthEnableResponse, ResponseHeader, WatchResponse};
 use prost::Message;
 
 use super::{Output, Unsupported};

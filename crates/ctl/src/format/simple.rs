@@ -2,11 +2,11 @@
 
 use std::io::Write;
 
-use coracle_core::api::etcdserverpb::{
+use coracle_api::etcdserverpb::{
     AlarmMember, AlarmType, DeleteRangeResponse, LeaseTimeToLiveResponse, PutResponse,
     RangeResponse, ResponseHeader, TxnResponse, WatchResponse, response_op,
 };
-use coracle_core::api::mvccpb::{KeyValue, event::EventType};
+use coracle_api::mvccpb::{KeyValue, event::EventType};
 
 use super::{EndpointHealth, Output, Rendered, Style, auth, table};
 

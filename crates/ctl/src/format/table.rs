@@ -1,7 +1,7 @@
 //! `-w table`: columns and rows for members and endpoints.
 
-use coracle_core::api::etcdserverpb::{HashKvResponse, Member, StatusResponse};
-use coracle_core::humanize::humanize_bytes;
+use coracle_api::etcdserverpb::{HashKvResponse, Member, StatusResponse};
+use coracle_api::humanize::humanize_bytes;
 
 use super::{EndpointHealth, Output, Style, Unsupported};
 

@@ -8,8 +8,8 @@
 
 use std::path::{Path, PathBuf};
 
-use coracle_core::api::authpb::Permission;
-use coracle_core::api::etcdserverpb::Member;
+use coracle_api::authpb::Permission;
+use coracle_api::etcdserverpb::Member;
 use prost::Message;
 
 use super::*;
@@ -174,7 +174,7 @@ fn ctl_03_the_health_of_endpoints_in_every_format() {
 
 #[test]
 fn ctl_03_hex_and_value_only_affect_only_the_simple_format() {
-    let kv = coracle_core::api::mvccpb::KeyValue {
+    let kv = coracle_api::mvccpb::KeyValue {
         key: "foo".into(),
         value: vec![0, 0xff].into(),
         ..Default::default()

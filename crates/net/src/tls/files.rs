@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use coracle_ctl::text;
+use coracle_api::text;
 use tokio_rustls::rustls::SignatureScheme;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};

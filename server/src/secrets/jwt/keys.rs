@@ -12,7 +12,7 @@ use aws_lc_rs::signature::{
 use aws_lc_rs::signature::{EcdsaSigningAlgorithm, RsaEncoding, VerificationAlgorithm};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use coracle_ctl::text;
+use coracle_api::text;
 use coracle_net::tls::public_key;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
-use coracle_core::api::etcdserverpb::RangeRequest;
+use coracle_api::etcdserverpb::RangeRequest;
 
 use super::objects::{PODS, below};
 use super::sides::Sides;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use coracle_core::api::etcdserverpb::{
+use coracle_api::etcdserverpb::{
     CompactionRequest, CompactionResponse, DefragmentRequest, DefragmentResponse, HashKvRequest,
     HashKvResponse, MemberAddRequest, MemberAddResponse, PutRequest, PutResponse, RangeRequest,
     RangeResponse, SnapshotRequest, SnapshotResponse,

@@ -1,7 +1,7 @@
 //! The keys and values of objects; they are the same in each run and for both systems.
 
 use bytes::Bytes;
-use coracle_core::api::etcdserverpb::RangeRequest;
+use coracle_api::etcdserverpb::RangeRequest;
 use rand::rngs::StdRng;
 use rand::seq::index;
 use rand::{RngExt, SeedableRng};

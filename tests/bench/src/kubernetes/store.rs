@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
-use coracle_core::api::etcdserverpb::compare::{CompareTarget, TargetUnion};
-use coracle_core::api::etcdserverpb::request_op::Request;
-use coracle_core::api::etcdserverpb::{
+use coracle_api::etcdserverpb::compare::{CompareTarget, TargetUnion};
+use coracle_api::etcdserverpb::request_op::Request;
+use coracle_api::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, StatusRequest, StatusResponse,
     TxnRequest, TxnResponse,
 };
-use coracle_core::api::mvccpb::KeyValue;
+use coracle_api::mvccpb::KeyValue;
 use futures_util::future::{try_join, try_join_all};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use prost::Message;

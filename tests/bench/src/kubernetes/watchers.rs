@@ -2,9 +2,9 @@
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
-use coracle_core::api::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
-use coracle_core::api::mvccpb::KeyValue;
+use coracle_api::etcdserverpb::watch_request::RequestUnion;
+use coracle_api::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use coracle_api::mvccpb::KeyValue;
 use futures_util::future::try_join_all;
 use h2::SendStream;
 use prost::Message;

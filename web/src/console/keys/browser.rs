@@ -1,6 +1,6 @@
 //! The keys and folders of a prefix, beside the open key.
 
-use coracle_console::{Data, Item, ListKeys};
+use coracle_api::console::{Data, Item, ListKeys};
 use yew::prelude::*;
 
 use super::REFRESH_MS;

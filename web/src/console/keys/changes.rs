@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use coracle_console::{Changes, Data, Event, GetChanges};
+use coracle_api::console::{Changes, Data, Event, GetChanges};
 use yew::prelude::*;
 
 use super::prefix::{PrefixField, Props};

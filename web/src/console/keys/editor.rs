@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use coracle_console::{Data, Edit, Edited, KeyValue};
+use coracle_api::console::{Data, Edit, Edited, KeyValue};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 

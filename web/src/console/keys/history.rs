@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use coracle_console::{Data, GetHistory, GetKey, History, KeyValue, Version};
+use coracle_api::console::{Data, GetHistory, GetKey, History, KeyValue, Version};
 use yew::prelude::*;
 
 use crate::console::diff::{Line, counterpart, diff, split};

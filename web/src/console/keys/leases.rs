@@ -1,6 +1,6 @@
 //! The leases, with their remaining time and their keys.
 
-use coracle_console::{Lease, ListLeases};
+use coracle_api::console::{Lease, ListLeases};
 use yew::prelude::*;
 
 use super::REFRESH_MS;

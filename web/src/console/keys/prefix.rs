@@ -1,6 +1,6 @@
 //! The field in which the user types a prefix.
 
-use coracle_console::Data;
+use coracle_api::console::Data;
 use yew::prelude::*;
 
 use crate::console::escapes;

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use coracle_console::KeyValue;
+use coracle_api::console::KeyValue;
 use yew::prelude::*;
 
 use crate::console::{escapes, parts};

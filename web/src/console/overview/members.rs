@@ -1,6 +1,6 @@
 //! The table of the members, and the numbers of the whole cluster.
 
-use coracle_console::{Member, Report};
+use coracle_api::console::{Member, Report};
 use coracle_core::trace::Role;
 use yew::prelude::*;
 

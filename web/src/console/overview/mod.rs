@@ -7,7 +7,7 @@ mod usage;
 use std::cmp::Reverse;
 use std::rc::Rc;
 
-use coracle_console::{Member, Session, SlowRequest};
+use coracle_api::console::{Member, Session, SlowRequest};
 use coracle_lab::protocol::Action;
 use yew::platform::spawn_local;
 use yew::prelude::*;

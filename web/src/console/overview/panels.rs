@@ -1,6 +1,6 @@
 //! The content of the popover for a real member or link.
 
-use coracle_console::{Data, Edit, Edited, Member};
+use coracle_api::console::{Data, Edit, Edited, Member};
 use coracle_lab::protocol::NodeNumber;
 use yew::platform::spawn_local;
 use yew::prelude::*;

@@ -1,6 +1,6 @@
 //! The prefixes with the most bytes and writes.
 
-use coracle_console::{GetUsage, Prefix, Usage};
+use coracle_api::console::{GetUsage, Prefix, Usage};
 use yew::prelude::*;
 
 use crate::console::place::{Place, View};

@@ -1,7 +1,7 @@
 //! The sentence above a real cluster. It says only what the reports show: a member that does not
 //! answer may still work, and a member in a minority knows nothing about the others.
 
-use coracle_console::{Member, Process};
+use coracle_api::console::{Member, Process};
 use coracle_core::trace::Role;
 use coracle_lab::outlook::{Outlook, outlook};
 use coracle_lab::protocol::{Condition, Lab, NodeView};

@@ -1,6 +1,6 @@
 //! The labels of the console's keys, changes and leases.
 
-use coracle_console::{KeyValue, Lease};
+use coracle_api::console::{KeyValue, Lease};
 
 use super::{count, duration, size};
 

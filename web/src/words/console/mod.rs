@@ -13,7 +13,7 @@ pub(crate) mod keys;
 pub(crate) mod overview;
 pub(crate) mod warnings;
 
-use coracle_console::{Member, Process};
+use coracle_api::console::{Member, Process};
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{Condition, LinkView, NodeView};
 

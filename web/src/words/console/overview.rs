@@ -1,6 +1,6 @@
 //! The labels of the console's first screen.
 
-use coracle_console::{Disk, Process, Usage};
+use coracle_api::console::{Disk, Process, Usage};
 
 use super::{count, duration, millis, size};
 use crate::console::observation::Trend;

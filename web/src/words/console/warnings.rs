@@ -1,6 +1,6 @@
 //! What is wrong with a real cluster, and what its operator can do about it.
 
-use coracle_console::{Member, Process, Report};
+use coracle_api::console::{Member, Process, Report};
 
 use super::caption::{Standing, asker, no_answer, standing};
 use super::{count, duration, millis, name, names, size};

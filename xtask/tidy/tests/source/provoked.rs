@@ -1,4 +1,4 @@
-//! Checks `docs/results/errors.md`, which names a test for each error in `core/src/error.rs`.
+//! Checks `docs/results/errors.md`, which names a test for each error in `crates/api/src/error.rs`.
 //!
 //! The author of a row chooses its test, because a search cannot tell a test that causes an error
 //! from one that only uses it as an example. This check keeps the rows complete and their tests in
@@ -14,7 +14,7 @@ use crate::root;
 /// The name, code and text of each error. They are read from the source text, because compiling
 /// the core takes minutes.
 fn errors() -> Result<Vec<[String; 3]>> {
-    let source = fs::read_to_string(root().join("core/src/error.rs"))?;
+    let source = fs::read_to_string(root().join("crates/api/src/error.rs"))?;
     let (_, table) = source.split_once("\nerrors! {\n").context("the table of errors has moved")?;
     let row = Regex::new(r#"^(\w+) (\w+) "(.*)";$"#)?;
     let lines = table.lines().take_while(|line| *line != "}").map(str::trim);

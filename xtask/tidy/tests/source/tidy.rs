@@ -116,7 +116,7 @@ fn lines_are_at_most_100_columns_wide() {
             let columns = line.chars().count();
             // The table of errors contains etcd's texts unbroken, so that they can be found by a
             // search.
-            let is_error_text = source.path == "core/src/error.rs" && line.ends_with("\";");
+            let is_error_text = source.path == "crates/api/src/error.rs" && line.ends_with("\";");
             if columns > LINE_COLUMNS_MAX && !is_error_text {
                 places.push(source.place(number, &format!("{columns} columns")));
             }
@@ -254,8 +254,11 @@ fn core_does_not_depend_on_a_platform() {
     ];
     // The step executor implements openraft's trait for random numbers; the numbers come from the
     // host's seed.
-    let lends = |source: &Source| source.path == "core/src/platform/step/runtime.rs";
-    let core = |source: &Source| source.is_in("core/src") && !source.is_test() && !lends(source);
+    // The checksum has the same result on every target, but different code.
+    let exceptions = ["core/src/platform/step/runtime.rs", "core/src/checksum.rs"];
+    let core = |source: &Source| {
+        source.is_in("core/src") && !source.is_test() && !exceptions.contains(&source.path.as_str())
+    };
     let places = uses(core, &forbidden);
     expect_none("core has no clock, file, socket, thread, randomness or platform in it", &places);
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_core::api::etcdserverpb::PutRequest;
+use coracle_api::etcdserverpb::PutRequest;
 use futures_util::future::join_all;
 
 use crate::client::Client;

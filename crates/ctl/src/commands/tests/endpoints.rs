@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use coracle_core::api::etcdserverpb::{DowngradeInfo, StatusResponse};
+use coracle_api::etcdserverpb::{DowngradeInfo, StatusResponse};
 
 use super::host::{Script, run};
 

@@ -10,9 +10,9 @@ mod streams;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use coracle_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use coracle_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
-use coracle_core::api::etcdserverpb::*;
+use coracle_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use coracle_api::etcdserverpb::range_request::{SortOrder, SortTarget};
+use coracle_api::etcdserverpb::*;
 
 use self::host::{Ran, Script, run, typed};
 use crate::client::RpcError;

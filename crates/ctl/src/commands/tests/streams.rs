@@ -3,9 +3,9 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
-use coracle_core::api::etcdserverpb::*;
-use coracle_core::api::mvccpb::{Event, KeyValue, event::EventType};
+use coracle_api::etcdserverpb::watch_request::RequestUnion;
+use coracle_api::etcdserverpb::*;
+use coracle_api::mvccpb::{Event, KeyValue, event::EventType};
 
 use super::error;
 use super::host::{Ran, Script, run};

@@ -1,10 +1,10 @@
-//! CRC-32C of large values. The choice by target is here, because the core's source has none.
+//! CRC-32C of large values, with the fastest code for each target.
 
 #[cfg(not(target_family = "wasm"))]
-pub use crc_fast::crc32_iscsi as checksum;
+pub(crate) use crc_fast::crc32_iscsi as checksum;
 /// `crc-fast` has no vector code for WebAssembly.
 #[cfg(target_family = "wasm")]
-pub use crc32c::crc32c as checksum;
+pub(crate) use crc32c::crc32c as checksum;
 
 #[cfg(test)]
 mod tests {

@@ -1,9 +1,9 @@
 //! The state of the members, and the faults of the demo.
 
-use coracle_core::trace::{Change, Role};
+use crate::raft::{Change, Role};
 use serde::{Deserialize, Serialize};
 
-use crate::Data;
+use super::Data;
 
 /// Asks for the state of all members. It needs a user, like etcd's `Status`, and no leader. The
 /// response takes up to a second if a member does not answer.

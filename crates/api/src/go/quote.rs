@@ -57,7 +57,7 @@ fn is_printable(character: char) -> bool {
 
 /// Reads one quoted string at the start of `input` after optional spaces: `"..."` with Go's
 /// escapes or `` `...` `` as it stands. Returns its value and what follows.
-pub(crate) fn scan_quoted(input: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+pub fn scan_quoted(input: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let input = input.trim_ascii_start();
     match input.first()? {
         b'`' => {

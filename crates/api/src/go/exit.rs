@@ -1,7 +1,7 @@
 //! The text of Go's `exec.ExitError` for the end of a program.
 
 /// The text for this exit code, or for a signal if `code` is its negative number.
-pub(crate) fn exit_text(code: i32) -> String {
+pub fn exit_text(code: i32) -> String {
     if code >= 0 {
         return format!("exit status {code}");
     }

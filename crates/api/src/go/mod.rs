@@ -4,13 +4,13 @@
 //! `time.Duration` in `endpoint health`, `strconv`'s errors for invalid numbers. Scripts compare
 //! these texts, so each is implemented once, here.
 
-pub(crate) mod duration;
-pub(crate) mod exit;
-pub(crate) mod number;
-pub(crate) mod quote;
+mod duration;
+mod exit;
+mod number;
+mod quote;
 
 pub use duration::{format_duration, parse_duration};
-pub(crate) use exit::exit_text;
+pub use exit::exit_text;
 pub use number::{parse_bool, parse_i64, parse_u64};
 pub use quote::quote;
-pub(crate) use quote::scan_quoted;
+pub use quote::scan_quoted;

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Data;
+use super::Data;
 
 /// Asks which prefixes take the most space and get the most writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

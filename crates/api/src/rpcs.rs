@@ -6,7 +6,7 @@
 ///
 /// | kind | carried out by |
 /// |---|---|
-/// | `unary` | the method of [`Node`](crate::node::Node) with the function's name, in every host |
+/// | `unary` | the method of `Node` with the function's name, in every host |
 /// | `by_host` | each host's own function, because it traces the call or responds in pieces |
 /// | `server_stream`, `bidi_stream` | each host's own function |
 #[macro_export]
