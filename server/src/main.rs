@@ -9,12 +9,12 @@ use std::process::ExitCode;
 
 use anyhow::{Context, Result};
 use coracle_core::node::{ETCD_VERSION, StopReason};
-use coracle_logging::{self as logging, FATAL};
+use coracle_native::logging::{self as logging, FATAL};
 use coracle_server::config::{self, Config, ConfigError, Parsed};
 use coracle_server::server::Server;
 use coracle_server::{demo, descriptors, links, outline, refusal, sd_notify};
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use {coracle_tcp_gateway as tcp_gateway, coracle_utl as utl};
+use {coracle_tools::tcp_gateway, coracle_tools::utl};
 
 /// Threads allocate and free parts of every request; `Cargo.toml` explains the choice.
 #[global_allocator]
@@ -133,7 +133,7 @@ fn serve(arguments: &[String]) -> ExitCode {
 /// text.
 fn ctl(arguments: &[String], given: Vec<OsString>) -> ExitCode {
     match utl::from_etcdctl_arguments(arguments) {
-        None => coracle_ctl_native::run(given),
+        None => coracle_tools::ctl::run(given),
         Some(words) => {
             print_error("Deprecated: this is a command of `etcdutl` now.\n");
             utl::run(&words)
@@ -255,7 +255,7 @@ fn die_of(signal: SignalKind) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let number = signal.as_raw_value();
-    coracle_ctl_native::die_of(number);
+    coracle_tools::ctl::die_of(number);
     ExitCode::from(128_u8.saturating_add(u8::try_from(number).unwrap_or(0)))
 }
 

@@ -1,5 +1,5 @@
-//! `coracle outline`: prints all programs, commands and flags as JSON. `xtask/manual` makes manual
-//! pages and completions from it, so that they match the program.
+//! `coracle outline`: prints all programs, commands and flags as JSON. `xtask/generate` makes
+//! manual pages and completions from it, so that they match the program.
 
 use coracle_ctl::{FlagOutline, Outline, completion_script};
 use serde_json::{Value, json};
@@ -38,14 +38,14 @@ pub fn programs() -> String {
             demo,
             config::outline(),
             Outline { name: "ctl", ..coracle_ctl::outline() },
-            Outline { name: "utl", ..coracle_utl::outline() },
+            Outline { name: "utl", ..coracle_tools::utl::outline() },
             gateway.clone(),
             links,
         ],
         ..command("coracle", "A key-value store that speaks etcd's API")
     };
     let server = Outline { name: "etcd", commands: vec![gateway], ..server };
-    let all = [program, server, coracle_ctl::outline(), coracle_utl::outline()];
+    let all = [program, server, coracle_ctl::outline(), coracle_tools::utl::outline()];
     let programs = all.iter().map(|program| {
         let scripts = SHELLS.map(|shell| (shell, completion_script(program, shell)));
         let mut described = json!(program);

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use coracle_core::error::Fatal;
 use coracle_core::node::StartError;
-use coracle_logging::FATAL;
-use coracle_utl::recovery_advice;
+use coracle_native::logging::FATAL;
+use coracle_tools::utl::recovery_advice;
 
 use crate::server::ServeError;
 

@@ -22,11 +22,11 @@ use std::time::Duration;
 
 use coracle_core::limits::GRPC_OVERHEAD_BYTES;
 use coracle_core::node::{Node, StartError, StopReason};
-use coracle_disk::NativeDisk;
+use coracle_native::disk::NativeDisk;
 use coracle_net::socket::{AsyncListener, Listener, SocketOptions};
 use coracle_net::tls::{Acceptor, Connector, SetupError, go_system_error_text};
 use coracle_net::urls::Url;
-use coracle_utl::{AdoptError, DataDir, adopt};
+use coracle_tools::utl::{AdoptError, DataDir, adopt};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::runtime::{Handle, Runtime};

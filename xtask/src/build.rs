@@ -33,6 +33,6 @@ pub(crate) fn bindgen() -> Result<Command> {
 /// Builds the generator of the protobuf code; returns its command.
 pub(crate) fn codegen() -> Result<Command> {
     let mut command = Command::new(binary("coracle-codegen")?);
-    command.env("CARGO_MANIFEST_DIR", paths::root().join("xtask/codegen"));
+    command.env("CARGO_MANIFEST_DIR", paths::root().join("xtask/generate"));
     Ok(command)
 }

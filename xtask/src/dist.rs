@@ -158,7 +158,10 @@ fn manual(dist: &Path) -> Result<()> {
     let program = dist.join("root/usr/local/bin/coracle");
     fs::write(&outline, capture(Command::new(program).arg("outline"))?)?;
     let mut command = cargo();
-    run(command.args(["run", "--quiet", "-p", "coracle-manual", "--"]).arg(outline).arg(dist))
+    run(command
+        .args(["run", "--quiet", "-p", "coracle-generate", "--bin", "coracle-manual", "--"])
+        .arg(outline)
+        .arg(dist))
 }
 
 #[cfg(test)]

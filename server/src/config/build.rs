@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use coracle_api::go;
 use coracle_core::node::{AutoCompaction, InitialClusterState, NodeConfig};
-use coracle_logging::LogOutput;
+use coracle_native::logging::LogOutput;
 use coracle_net::tls::TlsFlags;
 use coracle_net::urls::Url;
 

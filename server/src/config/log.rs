@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use coracle_api::go;
-use coracle_logging::{LogConfig, LogOutput, LogRotation};
+use coracle_native::logging::{LogConfig, LogOutput, LogRotation};
 use serde_json::Value;
 
 use super::sources::Values;

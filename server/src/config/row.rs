@@ -1,5 +1,5 @@
 //! A row of the table of flags. This file and the table depend on nothing else, so that
-//! `xtask/tidy` can generate the page of flags without compiling the server.
+//! `xtask/tests` can generate the page of flags without compiling the server.
 
 /// The type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

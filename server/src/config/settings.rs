@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use coracle_core::node::NodeConfig;
-use coracle_logging::LogConfig;
+use coracle_native::logging::LogConfig;
 use coracle_net::tls::TlsFlags;
 use coracle_net::urls::Url;
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use coracle_logging::{LogOutput, LogRotation};
+use coracle_native::logging::{LogOutput, LogRotation};
 
 use super::row::{Effect, Kind};
 use super::table::FLAGS;

@@ -10,7 +10,6 @@
 
 use std::time::Duration;
 
-use coracle_client::{GrpcClient, rpc_error};
 use coracle_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use coracle_core::api::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, compare, request_op,
@@ -22,6 +21,7 @@ use coracle_core::node::NodeConfig;
 use coracle_ctl::client::{Client, RpcError};
 use coracle_ctl::environment::{Connection, Credentials, Tls};
 use coracle_net::urls::parse_initial_cluster;
+use coracle_tools::client::{GrpcClient, rpc_error};
 use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 

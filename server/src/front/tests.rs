@@ -6,13 +6,13 @@ mod sizes;
 use std::io::{Read, Write};
 use std::net;
 
-use coracle_client::etcdserverpb::kv_client::KvClient;
-use coracle_client::etcdserverpb::watch_client::WatchClient;
 use coracle_core::api::etcdserverpb as pb;
 use coracle_core::error::Error;
 use coracle_net::socket::SocketOptions;
 use coracle_net::tls;
 use coracle_net::urls::Address;
+use coracle_tools::client::etcdserverpb::kv_client::KvClient;
+use coracle_tools::client::etcdserverpb::watch_client::WatchClient;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_stream::StreamExt;
 use tonic::Code;

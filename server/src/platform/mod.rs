@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_core::platform::{Disk, Passwords, Platform, TokenSigner, Transport, Worker};
-use coracle_disk::NativeDisk;
+use coracle_native::disk::NativeDisk;
 
 use self::runtime::TurnRuntime;
 pub(crate) use self::transport::{

@@ -1,1 +1,1 @@
-../../../crates/client/src/generated/etcdserverpb.rs
+../../../crates/tools/src/client/generated/etcdserverpb.rs

@@ -1,0 +1,4 @@
+//! A member's files and logs on an operating system, for the server and for `coracle utl`.
+
+pub mod disk;
+pub mod logging;

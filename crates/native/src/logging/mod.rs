@@ -1,0 +1,275 @@
+//! Logs in etcd's format: one JSON object per line, with zap's keys (LOG-01).
+//!
+//! ```text
+//! {"level":"info","ts":"2026-01-02T15:04:05.000000Z","caller":"src/main.rs:9","msg":"…","id":7}
+//! ```
+
+mod output;
+
+use std::fmt;
+use std::io;
+use std::path::PathBuf;
+
+use serde_json::Value;
+use tracing::field::{Field, Visit};
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{Layer, fmt as subscriber_fmt};
+
+use self::output::Outputs;
+
+/// The target of events with zap's level `fatal`, which tracing does not have. They end the
+/// process.
+pub const FATAL: &str = "fatal";
+
+/// How and where to log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogConfig {
+    pub level: Level,
+    pub json: bool,
+    pub outputs: Vec<LogOutput>,
+}
+
+/// One destination of the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LogOutput {
+    Stderr,
+    Stdout,
+    Journal,
+    File { path: PathBuf, rotation: Option<LogRotation> },
+}
+
+impl LogOutput {
+    /// Whether old log files should be compressed or named in local time.
+    pub fn wants_more_than_rotation(&self) -> bool {
+        let LogOutput::File { rotation: Some(rotation), .. } = self else { return false };
+        rotation.compress || rotation.local_time
+    }
+}
+
+/// When to begin a new file (`--log-rotation-config-json`); zero means no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogRotation {
+    pub max_size_megabytes: u64,
+    pub max_age_days: u64,
+    pub max_backups: u64,
+    pub local_time: bool,
+    pub compress: bool,
+}
+
+/// Starts logging as `config` says. Does nothing if it was called before.
+pub fn start(config: &LogConfig) -> io::Result<()> {
+    let layer = subscriber_fmt::layer()
+        .event_format(ZapFormat { json: config.json })
+        .with_writer(Outputs::open(&config.outputs)?)
+        .with_filter(filter(config.level));
+    // Fails only if a test or an embedding program has installed a subscriber.
+    _ = tracing_subscriber::registry().with(layer).try_init();
+    Ok(())
+}
+
+/// Filters by level. openraft's messages are for its developers, and the node itself reports what
+/// matters to operators. So openraft is silent, except for its warnings at debug level: the rest is
+/// gigabytes a day.
+fn filter(level: Level) -> Targets {
+    let raft = if level > Level::INFO { LevelFilter::WARN } else { LevelFilter::OFF };
+    Targets::new().with_default(LevelFilter::from_level(level)).with_target("openraft", raft)
+}
+
+/// Logs to standard error until the configuration is known.
+pub fn start_default() {
+    let config = LogConfig { level: Level::INFO, json: true, outputs: vec![LogOutput::Stderr] };
+    // Cannot fail for standard error.
+    _ = start(&config);
+}
+
+struct ZapFormat {
+    json: bool,
+}
+
+impl<S, N> FormatEvent<S, N> for ZapFormat
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(
+        &self,
+        _: &FmtContext<'_, S, N>,
+        mut writer: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
+        let mut time = String::new();
+        SystemTime.format_time(&mut Writer::new(&mut time))?;
+        let mut fields = Fields::default();
+        event.record(&mut fields);
+        let metadata = event.metadata();
+        let level = match metadata.target() {
+            FATAL => FATAL.to_owned(),
+            _ => metadata.level().as_str().to_lowercase(),
+        };
+        let line = metadata.line().unwrap_or_default();
+        let caller = format!("{}:{line}", short(metadata.file().unwrap_or_default()));
+        if self.json {
+            let mut line: Vec<(String, Value)> = vec![
+                ("level".to_owned(), level.into()),
+                ("ts".to_owned(), time.into()),
+                ("caller".to_owned(), caller.into()),
+                ("msg".to_owned(), fields.message.into()),
+            ];
+            line.extend(fields.others);
+            writeln!(writer, "{}", object(&line, ",", ":"))
+        } else {
+            write!(writer, "{time}\t{level}\t{caller}\t{}", fields.message)?;
+            if !fields.others.is_empty() {
+                // zap's console format has spaces in its JSON.
+                write!(writer, "\t{}", object(&fields.others, ", ", ": "))?;
+            }
+            writeln!(writer)
+        }
+    }
+}
+
+/// A JSON object that keeps the order of its fields.
+fn object(fields: &[(String, Value)], comma: &str, colon: &str) -> String {
+    let field = |(key, value): &(String, Value)| format!("{}{colon}{value}", Value::from(&key[..]));
+    format!("{{{}}}", fields.iter().map(field).collect::<Vec<_>>().join(comma))
+}
+
+/// The fields of an event in their order, because scripts that search logs rely on etcd's order.
+/// Names are written with hyphens, as in etcd.
+#[derive(Default)]
+struct Fields {
+    message: String,
+    others: Vec<(String, Value)>,
+}
+
+/// Parses `text`, Rust's `Debug` form of a list, as JSON; that works for a list of strings.
+fn list(text: &str) -> Option<Value> {
+    serde_json::from_str(text).ok().filter(Value::is_array)
+}
+
+/// The file with its folder, as zap shows a caller.
+fn short(file: &str) -> &str {
+    let start = file.rmatch_indices('/').nth(1).map_or(0, |(index, _)| index + 1);
+    &file[start..]
+}
+
+impl Fields {
+    fn put(&mut self, field: &Field, value: Value) {
+        self.others.push((field.name().replace('_', "-"), value));
+    }
+}
+
+impl Visit for Fields {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        let text = format!("{value:?}");
+        if field.name() == "message" {
+            self.message = text;
+        } else {
+            self.put(field, list(&text).unwrap_or_else(|| text.into()));
+        }
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        if field.name() == "message" {
+            self.message = value.to_owned();
+        } else {
+            self.put(field, value.into());
+        }
+    }
+
+    fn record_i64(&mut self, field: &Field, value: i64) {
+        self.put(field, value.into());
+    }
+
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        self.put(field, value.into());
+    }
+
+    fn record_f64(&mut self, field: &Field, value: f64) {
+        self.put(field, value.into());
+    }
+
+    fn record_bool(&mut self, field: &Field, value: bool) {
+        self.put(field, value.into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{Arc, Mutex};
+
+    use super::*;
+
+    #[derive(Clone, Default)]
+    struct Sink(Arc<Mutex<Vec<u8>>>);
+
+    impl io::Write for Sink {
+        fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+            self.0.lock().unwrap().extend_from_slice(data);
+            Ok(data.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    fn logged(json: bool) -> String {
+        let sink = Sink::default();
+        let writer = sink.clone();
+        let layer = subscriber_fmt::layer()
+            .event_format(ZapFormat { json })
+            .with_writer(move || writer.clone());
+        tracing::subscriber::with_default(tracing_subscriber::registry().with(layer), || {
+            tracing::info!(name = "a\"b", member_id = 7, "ready to serve client requests");
+        });
+        let bytes = sink.0.lock().unwrap().clone();
+        String::from_utf8(bytes).unwrap()
+    }
+
+    #[test]
+    fn log_01_json_lines_have_zaps_keys() {
+        let line = logged(true);
+        assert!(line.starts_with("{\"level\":\"info\",\"ts\":\"20"), "{line}");
+        let parsed: Value = serde_json::from_str(&line).unwrap();
+        assert_eq!(parsed["msg"], "ready to serve client requests");
+        assert_eq!((&parsed["member-id"], &parsed["name"]), (&7.into(), &"a\"b".into()));
+        assert!(parsed["caller"].as_str().unwrap().starts_with("logging/mod.rs:"));
+        assert!(line.ends_with(",\"name\":\"a\\\"b\",\"member-id\":7}\n"), "{line}");
+    }
+
+    #[test]
+    fn log_01_lists_of_urls_are_lists_in_json() {
+        let urls = ["http://[::1]:2379".to_owned(), "http://a\"b".to_owned()];
+        assert_eq!(list(&format!("{urls:?}")), Some(serde_json::json!(urls)));
+        assert_eq!([list("[::1]:2379"), list("7")], [None, None]);
+    }
+
+    #[test]
+    fn log_01_openraft_logs_little_even_at_the_lowest_level() {
+        let debug = filter(Level::DEBUG);
+        assert!(debug.would_enable("coracle_core::node", &Level::DEBUG));
+        assert!(debug.would_enable("openraft::core", &Level::WARN));
+        assert!(!debug.would_enable("openraft::core", &Level::INFO));
+        let info = filter(Level::INFO);
+        assert!(info.would_enable("coracle_core::node", &Level::INFO));
+        assert!(!info.would_enable("coracle_core::node", &Level::DEBUG));
+        assert!(!info.would_enable("openraft::core", &Level::ERROR));
+    }
+
+    #[test]
+    fn console_lines_are_tab_separated() {
+        let line = logged(false);
+        let columns: Vec<_> = line.trim_end().split('\t').collect();
+        assert_eq!(columns[1], "info");
+        assert_eq!(columns[3], "ready to serve client requests");
+        assert_eq!(columns[4], r#"{"name": "a\"b", "member-id": 7}"#);
+    }
+}

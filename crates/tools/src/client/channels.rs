@@ -1,0 +1,231 @@
+//! The connections to a cluster's endpoints: which one is used, and when the next one is.
+
+use std::error::Error as _;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use std::{io, iter};
+
+use coracle_api::error::Code;
+use coracle_api::etcdserverpb::StatusRequest;
+use coracle_ctl::client::RpcError;
+use coracle_ctl::environment::Connection;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{StreamExt, TryFutureExt};
+use tokio::time::timeout;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{ConnectError, Status};
+
+use super::dial::{Dialer, Dialers};
+use super::etcdserverpb::maintenance_client::MaintenanceClient;
+use super::fetch;
+use super::grpc::rpc_error;
+
+/// gRPC servers treat shorter intervals as abuse; etcd's client uses the same minimum.
+const MIN_KEEPALIVE: Duration = Duration::from_secs(10);
+/// Windows large enough that a client with many streams does not stall.
+const STREAM_WINDOW: u32 = 1024 * 1024;
+const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
+/// How long a server may take to show its protocol before it counts as one with gRPC.
+const GREETING_LIMIT: Duration = Duration::from_secs(1);
+/// How long a server without HTTP/2 may take to send a page; its member may have to start first.
+const PAGE_LIMIT: Duration = Duration::from_secs(5);
+/// The error of [`Channels::connect`] for a server that speaks only HTTP/1.
+pub const NO_GRPC: &str = "the server speaks no gRPC";
+/// How long to wait for one endpoint before the next one is tried in parallel (RFC 8305, section
+/// 5).
+const HEAD_START: Duration = Duration::from_millis(250);
+
+/// Connections to all endpoints, opened on demand. One is used until it fails.
+#[derive(Clone)]
+pub(super) struct Channels {
+    all: Arc<[Channel]>,
+    current: Arc<AtomicUsize>,
+}
+
+impl Channels {
+    /// Connects, starting with the endpoint that answers first.
+    pub(super) async fn connect(connection: &Connection) -> Result<Channels, RpcError> {
+        // As in Go, zero means no limit.
+        let limit = match connection.dial_timeout {
+            Duration::ZERO => Duration::MAX,
+            limit => limit,
+        };
+        let mut dialers = Dialers::new(&connection.tls)?;
+        let mut targets = Vec::with_capacity(connection.endpoints.len());
+        let mut failure = None;
+        for text in &connection.endpoints {
+            match dialers.endpoint(text) {
+                Ok((endpoint, dialer)) => {
+                    let endpoint = configured(endpoint, connection).connect_timeout(limit);
+                    targets.push(Target { text, endpoint, dialer });
+                }
+                Err(error) => failure = Some(error),
+            }
+        }
+        // An invalid endpoint counts as unreachable if there are others.
+        if let Some(failure) = failure.filter(|_| targets.is_empty()) {
+            return Err(failure);
+        }
+        let (place, first) = first_to_answer(&targets, limit).await?;
+        targets.rotate_left(place);
+        let others = targets.into_iter().skip(1).map(Target::dial_when_needed);
+        let all = iter::once(first).chain(others).collect();
+        Ok(Channels { all, current: Arc::default() })
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    /// The connection to use, and its index.
+    pub(super) fn current(&self) -> (usize, Channel) {
+        let number = self.current.load(Ordering::Relaxed);
+        (number, self.all[number].clone())
+    }
+
+    /// Records a failed call on connection `number`: after `Unavailable`, the next connection is
+    /// used.
+    pub(super) fn failed(&self, number: usize, status: &Status) {
+        if code_of(status) == tonic::Code::Unavailable {
+            let next = (number + 1) % self.all.len();
+            // Does nothing if another call has already switched.
+            _ = self.current.compare_exchange(number, next, Ordering::Relaxed, Ordering::Relaxed);
+        }
+    }
+}
+
+/// An endpoint with its dialer.
+struct Target<'a> {
+    text: &'a str,
+    endpoint: Endpoint,
+    dialer: Dialer,
+}
+
+impl Target<'_> {
+    fn dial_when_needed(self) -> Channel {
+        self.endpoint.connect_with_connector_lazy(self.dialer)
+    }
+
+    async fn dial(&self) -> Result<Channel, RpcError> {
+        let dialled = self.endpoint.connect_with_connector(self.dialer.clone()).await;
+        let channel = dialled.map_err(|error| {
+            if chain(error.source()).any(is_without_http2) {
+                return no_grpc();
+            }
+            let cause = error.source().map_or_else(|| error.to_string(), |e| e.to_string());
+            rpc_error(Code::Unavailable, format!("cannot connect to {}: {cause}", self.text))
+        })?;
+        // A server that is about to stop looks the same, but does not send a page.
+        if self.dialer.speaks_no_http2(GREETING_LIMIT).await {
+            let page = fetch::read(self.dialer.clone(), "/version");
+            if let Ok(Ok(_)) = timeout(PAGE_LIMIT, page).await {
+                return Err(no_grpc());
+            }
+        }
+        Ok(channel)
+    }
+
+    /// Connects to the only endpoint. Web servers with TLS speak HTTP/2 as well, so a first request
+    /// finds out whether this one answers gRPC.
+    async fn dial_alone(&self) -> Result<Channel, RpcError> {
+        let channel = self.dial().await?;
+        if self.dialer.is_secure() {
+            let mut client = MaintenanceClient::new(channel.clone());
+            let answer = timeout(GREETING_LIMIT, client.status(StatusRequest::default())).await;
+            if matches!(answer, Ok(Err(status)) if is_page(&status)) {
+                return Err(no_grpc());
+            }
+        }
+        Ok(channel)
+    }
+
+    /// Connects and waits for an answer, because a process that hangs still accepts connections.
+    async fn dial_and_ask(&self, limit: Duration) -> Result<Channel, RpcError> {
+        let channel = self.dial().await?;
+        let mut client = MaintenanceClient::new(channel.clone());
+        match timeout(limit, client.status(StatusRequest::default())).await {
+            Ok(Err(status)) if is_page(&status) => Err(no_grpc()),
+            // An error is an answer, too.
+            Ok(_) => Ok(channel),
+            Err(_) => Err(rpc_error(Code::DeadlineExceeded, "context deadline exceeded".into())),
+        }
+    }
+}
+
+/// Dials the targets in order, each one when the one before has failed or was silent for a while.
+/// Returns the index and connection of the first that answers.
+async fn first_to_answer(
+    targets: &[Target<'_>],
+    limit: Duration,
+) -> Result<(usize, Channel), RpcError> {
+    if let [only] = targets {
+        return Ok((0, only.dial_alone().await?));
+    }
+    let mut failure = rpc_error(Code::Unavailable, "no endpoints available".to_owned());
+    let mut waiting = targets.iter().enumerate();
+    let mut dialled = FuturesUnordered::new();
+    loop {
+        if let Some((place, target)) = waiting.next() {
+            let answered = target.dial_and_ask(limit);
+            dialled.push(answered.map_ok(move |channel| (place, channel)));
+        }
+        match timeout(HEAD_START, dialled.next()).await {
+            Ok(Some(Ok(found))) => return Ok(found),
+            Ok(Some(Err(error))) => failure = error,
+            Ok(None) => return Err(failure),
+            // Start the next one in parallel.
+            Err(_) => {}
+        }
+    }
+}
+
+fn no_grpc() -> RpcError {
+    rpc_error(Code::Unimplemented, NO_GRPC.to_owned())
+}
+
+/// Whether the server rejected a call with an HTTP status of 4xx. gRPC servers always send the
+/// status 200; tonic reports others only in the message.
+fn is_page(status: &Status) -> bool {
+    let begins = ["while receiving response with status: 4", "mapped from HTTP status code 4"];
+    begins.iter().any(|begin| status.message().contains(begin))
+}
+
+fn configured(endpoint: Endpoint, connection: &Connection) -> Endpoint {
+    endpoint
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
+        .http2_keep_alive_interval(connection.keepalive_time.max(MIN_KEEPALIVE))
+        .keep_alive_timeout(connection.keepalive_timeout)
+}
+
+/// The code of a failed call. As in etcd's client, every broken connection counts as `Unavailable`;
+/// tonic reports some as `Canceled` or `Unknown`.
+pub(super) fn code_of(status: &Status) -> tonic::Code {
+    let is_broken = |cause: Cause<'_>| cause.downcast_ref().is_some_and(h2::Error::is_io);
+    match causes(status).any(|cause| is_unsent(cause) || is_broken(cause)) {
+        true => tonic::Code::Unavailable,
+        false => status.code(),
+    }
+}
+
+pub(super) type Cause<'a> = &'a (dyn std::error::Error + 'static);
+
+pub(super) fn causes(status: &Status) -> impl Iterator<Item = Cause<'_>> {
+    chain(status.source())
+}
+
+fn chain(first: Option<Cause<'_>>) -> impl Iterator<Item = Cause<'_>> {
+    iter::successors(first, |error: &Cause<'_>| (*error).source())
+}
+
+/// Whether a server with TLS rejected HTTP/2.
+fn is_without_http2(cause: Cause<'_>) -> bool {
+    let error = cause.downcast_ref::<io::Error>();
+    error.is_some_and(|error| error.kind() == io::ErrorKind::Unsupported)
+}
+
+/// Whether the call was never sent: there was no connection, or it had ended.
+pub(super) fn is_unsent(cause: Cause<'_>) -> bool {
+    cause.is::<ConnectError>() || cause.downcast_ref().is_some_and(hyper::Error::is_canceled)
+}

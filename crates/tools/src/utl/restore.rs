@@ -1,0 +1,170 @@
+//! `snapshot restore`: makes a member's data directory from an etcd snapshot.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use coracle_core::limits::LARGE_VALUE_BYTES;
+use coracle_core::platform::Disk;
+use coracle_core::snapshot::{Import, NewCluster};
+use coracle_ctl::args::Parsed;
+use coracle_native::disk::NativeDisk;
+use coracle_net::urls::Url;
+use coracle_net::urls::parse_initial_cluster;
+
+use super::snapshot_file::{self, Positioned};
+use super::{DataDir, Failure, only_argument, salvage};
+
+pub(super) fn restore(parsed: &Parsed) -> Result<String, Failure> {
+    let path = only_argument(parsed, "snapshot restore requires exactly one argument")?;
+    let bump = parsed.uint64("bump-revision");
+    if (bump > 0) != parsed.is_on("mark-compacted") {
+        return Err(Failure::arguments("--mark-compacted required if --revision-bump > 0"));
+    }
+    let cluster = cluster(parsed, (bump > 0).then_some(bump))?;
+    let data_dir = match parsed.text("data-dir") {
+        "" => format!("{}.etcd", parsed.text("name")),
+        given => given.to_owned(),
+    };
+    check_folders(&data_dir, parsed.text("wal-dir"))?;
+    if !parsed.is_on("skip-hash-check") {
+        snapshot_file::check_hash(&path)?;
+    }
+    let new_cluster = &cluster;
+    let fill: Fill<'_> = if salvage::is_own(&path)? {
+        Box::new(|disk| salvage::import(&path, disk, new_cluster))
+    } else {
+        let database = snapshot_file::open(&path)?;
+        Box::new(move |disk| import(&database, disk, new_cluster))
+    };
+    tracing::info!(path, data_dir, "restoring snapshot");
+    let wal_dir = match parsed.text("wal-dir") {
+        "" => Path::new(&data_dir).join("member/wal"),
+        given => given.into(),
+    };
+    restore_into(&data_dir, &wal_dir, fill)?;
+    for member in cluster.members() {
+        tracing::info!(
+            added_peer_id = format!("{:x}", member.id),
+            added_peer_peer_urls = member.peer_ur_ls.join(","),
+            "added member"
+        );
+    }
+    tracing::info!(path, data_dir, "restored snapshot");
+    Ok(String::new())
+}
+
+/// Writes a member's data to an empty disk.
+type Fill<'a> = Box<dyn FnOnce(Arc<dyn Disk>) -> Result<(), Failure> + 'a>;
+
+/// Makes `data_dir`, which is empty or missing, the data directory of a member, with its log in
+/// `wal_dir`, which must not exist. After a failure both are as before, so that the command can be
+/// repeated.
+fn restore_into(data_dir: &str, wal_dir: &Path, fill: Fill<'_>) -> Result<(), Failure> {
+    let folder = Path::new(data_dir);
+    let existed = folder.exists();
+    let disk = NativeDisk::open_with_wal(folder, wal_dir, true)
+        .map_err(|error| Failure::error(format!("cannot use the data-dir {data_dir}: {error}")))?;
+    let disk = Arc::new(disk);
+    let claim = |()| Ok(DataDir::new(folder, Some(wal_dir)).claim()?);
+    let imported = fill(disk.clone()).and_then(claim);
+    if imported.is_err() {
+        // If a folder cannot be removed, the next attempt reports it.
+        _ = std::fs::remove_dir_all(wal_dir);
+        _ = std::fs::remove_dir_all(folder.join("member"));
+        if !existed {
+            _ = std::fs::remove_dir(folder);
+        }
+    }
+    imported
+}
+
+/// Imports `database` as the state of a new member on the empty `disk`.
+pub(super) fn import(
+    database: &coracle_bolt::Database<Positioned>,
+    disk: Arc<dyn Disk>,
+    cluster: &NewCluster,
+) -> Result<(), Failure> {
+    let mut import = Import::create(disk, LARGE_VALUE_BYTES).map_err(Failure::error)?;
+    snapshot_file::for_each(database, |bucket, entry| match entry {
+        None => Ok(()),
+        Some((key, value)) => import.entry(bucket, key, value).map_err(Failure::error),
+    })?;
+    for (bucket, entries) in import.unknown() {
+        tracing::warn!(bucket, entries, "ignored an unknown bucket");
+    }
+    import.finish(cluster).map_err(Failure::error)
+}
+
+/// The cluster that the flags describe, with etcd's checks.
+fn cluster(parsed: &Parsed, bump_revision: Option<u64>) -> Result<NewCluster, Failure> {
+    let urls = Url::parse_list(parsed.text("initial-advertise-peer-urls"));
+    let urls: Vec<_> = urls.map_err(Failure::error)?.iter().map(ToString::to_string).collect();
+    let initial = parse_initial_cluster(parsed.text("initial-cluster")).map_err(Failure::error)?;
+    let token = parsed.text("initial-cluster-token");
+    let cluster = NewCluster::new(&initial, token, parsed.text("name"), &urls);
+    let mut cluster = cluster.map_err(Failure::error)?;
+    cluster.bump_revision = bump_revision;
+    cluster.id_from_data = true;
+    Ok(cluster)
+}
+
+/// Fails if data would be overwritten.
+fn check_folders(data_dir: &str, wal_dir: &str) -> Result<(), Failure> {
+    let folder = Path::new(data_dir);
+    let is_empty = || folder.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+    if folder.exists() && !is_empty() {
+        let message = format!("data-dir {data_dir:?} not empty or could not be read");
+        return Err(Failure::error(message));
+    }
+    if !wal_dir.is_empty() && Path::new(wal_dir).exists() {
+        return Err(Failure::error(format!("wal-dir {wal_dir:?} exists")));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_bolt::Writer;
+
+    use super::*;
+
+    /// Writes a database with an invalid entry in the bucket of keys.
+    fn broken_database(path: &Path) {
+        let fill = |writer: &mut Writer| {
+            writer.bucket(b"key").unwrap();
+            writer.put(b"no revision", b"no value").unwrap();
+        };
+        let mut measuring = Writer::measuring();
+        fill(&mut measuring);
+        let mut writer = Writer::writing(measuring.finish().unwrap());
+        fill(&mut writer);
+        writer.finish().unwrap();
+        std::fs::write(path, writer.take()).unwrap();
+    }
+
+    #[test]
+    fn mnt_07_a_restore_that_fails_leaves_nothing_behind() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("broken.db");
+        broken_database(&path);
+        let database = snapshot_file::open(path.to_str().unwrap()).unwrap();
+        let (name, url) = ("default".to_owned(), "http://localhost:2380".to_owned());
+        let cluster =
+            NewCluster::new(&[(name.clone(), url.clone())], "token", &name, &[url]).unwrap();
+        let data_dir = folder.path().join("new");
+        let text = data_dir.to_str().unwrap();
+        let elsewhere = folder.path().join("elsewhere");
+        for (exists, wal_dir) in
+            [(false, data_dir.join("member/wal")), (true, elsewhere.join("wal"))]
+        {
+            if exists {
+                std::fs::create_dir(&data_dir).unwrap();
+            }
+            let fill = Box::new(|disk| import(&database, disk, &cluster));
+            assert!(restore_into(text, &wal_dir, fill).is_err());
+            assert_eq!(data_dir.exists(), exists);
+            let wal_dir = wal_dir.to_str().unwrap();
+            assert!(check_folders(text, wal_dir).is_ok(), "another attempt is possible");
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! `snapshot restore` of one of our own database files, as far as it can be read.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use coracle_core::backend::Bucket;
+use coracle_core::backend::salvage::{Losses, MAGIC, salvage};
+use coracle_core::limits::LARGE_VALUE_BYTES;
+use coracle_core::mvcc::Revision;
+use coracle_core::platform::{self, Disk};
+use coracle_core::snapshot::{Import, NewCluster};
+
+use super::Failure;
+use super::snapshot_file::open_file;
+
+/// How many losses are logged individually.
+const MAX_LOGGED_LOSSES: usize = 20;
+
+/// A file that is not changed.
+struct ReadOnly(File);
+
+impl platform::File for ReadOnly {
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read_at(buffer, offset)
+    }
+
+    fn write_at(&self, _: u64, _: &[u8]) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.len())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Whether the file at `path` is one of our databases, by its first bytes or its name.
+pub(super) fn is_own(path: &str) -> Result<bool, Failure> {
+    let mut beginning = [0; MAGIC.len()];
+    let is_read = open_file(path)?.read_exact_at(&mut beginning, 0).is_ok();
+    let name = Path::new(path).file_name().unwrap_or_default().to_string_lossy();
+    Ok(is_read && beginning == MAGIC || number(&name).is_some())
+}
+
+fn number(name: &str) -> Option<u64> {
+    u64::from_str_radix(name.strip_prefix("db-")?, 16).ok()
+}
+
+/// The file of large values beside the database at `path`, if there is one.
+fn open_values(path: &str) -> Option<File> {
+    let path = Path::new(path);
+    let number = number(path.file_name()?.to_str()?)?;
+    File::open(path.with_file_name(format!("values-{number:016x}"))).ok()
+}
+
+/// Imports everything readable in the database at `path` as the state of a new member on the empty
+/// `disk`.
+pub(super) fn import(path: &str, disk: Arc<dyn Disk>, cluster: &NewCluster) -> Result<(), Failure> {
+    let file = ReadOnly(open_file(path)?);
+    let values = open_values(path).map(ReadOnly);
+    let values = values.as_ref().map(|values| values as &dyn platform::File);
+    let mut import = Import::create(disk, LARGE_VALUE_BYTES).map_err(Failure::error)?;
+    let mut refusal = None;
+    let losses = salvage(&file, values, &mut |bucket, key, value| {
+        // If the reason for an alarm persists, it is raised again.
+        if bucket != Bucket::Alarm && refusal.is_none() {
+            refusal = import.entry(bucket.name(), key, value).err();
+        }
+    });
+    let losses = losses.map_err(|error| Failure::error(format!("read {path}: {error}")))?;
+    if let Some(refusal) = refusal {
+        return Err(Failure::error(refusal));
+    }
+    if losses.lacks_values {
+        return Err(Failure::error(format!(
+            "{path} keeps its large values in a second file: put values-N from the same folder \
+             beside it, and call it db-N with the same number N. To restore without these values, \
+             create that file empty"
+        )));
+    }
+    log_losses(path, &losses);
+    import.finish(cluster).map_err(Failure::error)
+}
+
+fn log_losses(path: &str, losses: &Losses) {
+    for (bucket, key) in losses.entries.iter().take(MAX_LOGGED_LOSSES) {
+        let bucket = bucket.name();
+        match Revision::from_stored_key(key) {
+            Some(change) => tracing::warn!(revision = change.main, "a change cannot be read"),
+            None => tracing::warn!(bucket, ?key, "an entry cannot be read"),
+        }
+    }
+    let (entries, pages) = (losses.entries.len(), losses.pages);
+    if entries > 0 || pages > 0 {
+        tracing::warn!(
+            path,
+            entries,
+            pages,
+            "restored what can be read of a damaged database: keys may be missing, and some that \
+             were deleted may be back"
+        );
+    }
+}
+
+/// What an operator can do about the damaged member in `data_dir`.
+pub fn recovery_advice(data_dir: &Path) -> String {
+    let snap = data_dir.join("member/snap");
+    let names = fs::read_dir(&snap).into_iter().flatten().flatten();
+    // A valid database has an empty file `.complete` beside it.
+    let marked = |name: String| name.strip_suffix(".complete").map(str::to_owned);
+    let names = names.filter_map(|entry| marked(entry.file_name().into_string().ok()?));
+    let replace = "if the cluster has other members, replace this one (`etcdctl member remove`, \
+                   then `member add`): they have its data";
+    let Some(newest) = names.filter(|name| number(name).is_some()).max() else {
+        return replace.to_owned();
+    };
+    format!(
+        "{replace}. If it is the only one, save what can be read: `coracle utl snapshot restore {} \
+         --skip-hash-check --data-dir {}.restored`",
+        snap.join(newest).display(),
+        data_dir.display()
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_core::backend::{Backend, BackendOptions};
+    use coracle_native::disk::NativeDisk;
+
+    use super::*;
+
+    #[test]
+    fn the_printed_remedy_names_the_database() {
+        let folder = tempfile::tempdir().unwrap();
+        let disk = NativeDisk::open(folder.path(), false).unwrap();
+        Backend::open(Arc::new(disk), BackendOptions::default()).unwrap();
+        let path = folder.path().join("member/snap/db-0000000000000001");
+        let path = path.to_str().unwrap();
+        assert!(
+            recovery_advice(folder.path()).contains(&format!("restore {path} --skip-hash-check"))
+        );
+        assert!(is_own(path).unwrap());
+    }
+}

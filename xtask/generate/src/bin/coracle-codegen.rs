@@ -1,0 +1,134 @@
+//! Generates Rust code from `core/proto/*.proto` without `protoc`: protox parses the files, and
+//! prost and tonic write the code.
+//!
+//! Messages are written to `core/src/api/generated`, gRPC clients to `crates/tools/src/client`, and
+//! the descriptors of etcd's API to `crates/gateway/src/generated`. Messages and descriptors of
+//! gRPC's own services (`server/proto`) are written to `server/src/generated`. The output is part
+//! of the repository; `--check` fails if it differs from the `.proto` files.
+
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+use anyhow::{Context, Result, bail};
+
+const PROTOS: [&str; 6] =
+    ["kv.proto", "auth.proto", "rpc.proto", "v3lock.proto", "v3election.proto", "peer.proto"];
+/// The file with the descriptors of etcd's messages, which the JSON gateway uses.
+const DESCRIPTORS: &str = "etcd.bin";
+/// gRPC's own services, which only the native server offers.
+const GRPC_PROTOS: [&str; 3] = [
+    "grpc/health/v1/health.proto",
+    "grpc/reflection/v1/reflection.proto",
+    "grpc/reflection/v1alpha/reflection.proto",
+];
+const GRPC_DESCRIPTORS: &str = "grpc.bin";
+/// The two versions of reflection have the same messages, so one of them suffices.
+const GRPC_MESSAGES: [&str; 2] = ["grpc.health.v1.rs", "grpc.reflection.v1.rs"];
+const PEER_MESSAGES: &str = "coraclepb.rs";
+const CLIENTS: &str = "etcdserverpb.rs";
+/// The clients that only tests use.
+const TEST_CLIENTS: [&str; 2] = ["v3lockpb.rs", "v3electionpb.rs"];
+
+fn main() -> Result<()> {
+    let check = env::args().any(|argument| argument == "--check");
+    let package = env::var_os("CARGO_MANIFEST_DIR").context("run it with cargo")?;
+    let root = Path::new(&package).join("../..");
+    let scratch = env::temp_dir().join(format!("coracle-codegen-{}", std::process::id()));
+    let messages = scratch.join("messages");
+    let services = scratch.join("services");
+    fs::create_dir_all(&messages)?;
+    fs::create_dir_all(&services)?;
+    let descriptions = scratch.join("descriptors");
+    fs::create_dir_all(&descriptions)?;
+
+    let proto = root.join("crates/api/proto");
+    let descriptors = protox::compile(PROTOS, [&proto, &root.join("core/proto")])
+        .context("a .proto file does not parse")?;
+
+    let mut config = prost_build::Config::new();
+    // Keys and values are slices of the received frame instead of copies.
+    config.bytes(["."]).out_dir(&messages);
+    config.compile_fds(descriptors.clone())?;
+
+    let mut builder = tonic_prost_build::configure()
+        // The server's side is written by hand (`server/src/rpc`), which needs half the processor
+        // time per call.
+        .build_server(false)
+        .codec_path("crate::codec::Codec")
+        .out_dir(&services);
+    for package in ["mvccpb", "authpb", "coraclepb", "etcdserverpb", "v3lockpb", "v3electionpb"] {
+        builder = builder.extern_path(format!(".{package}"), format!("::coracle_api::{package}"));
+    }
+    builder.compile_fds(descriptors)?;
+
+    sync(&messages, &root.join("crates/api/src/generated"), check, |name| name != PEER_MESSAGES)?;
+    sync(&messages, &root.join("core/src/api/generated"), check, |name| name == PEER_MESSAGES)?;
+    sync(&services, &root.join("crates/tools/src/client/generated"), check, |name| {
+        name == CLIENTS
+    })?;
+    sync(&services, &root.join("tests/src/generated"), check, |name| TEST_CLIENTS.contains(&name))?;
+    let own = |name: &&str| *name != "peer.proto";
+    let etcd = file_descriptors(&proto, PROTOS.iter().copied().filter(own))?;
+    fs::write(descriptions.join(DESCRIPTORS), etcd)?;
+    sync(&descriptions, &root.join("crates/gateway/src/generated"), check, |_| true)?;
+
+    let grpc = scratch.join("grpc");
+    fs::create_dir_all(&grpc)?;
+    let proto = scratch.join("proto");
+    for name in GRPC_PROTOS {
+        // The older version of reflection differs only in its package.
+        let source = root.join("server/proto").join(name.replace("v1alpha", "v1"));
+        let (text, copy) = (fs::read_to_string(source)?, proto.join(name));
+        fs::create_dir_all(copy.parent().context("the file is in a folder")?)?;
+        let is_older = name.contains("v1alpha");
+        fs::write(copy, if is_older { text.replace(".v1;", ".v1alpha;") } else { text })?;
+    }
+    let descriptors = protox::compile(GRPC_PROTOS.map(|name| proto.join(name)), [&proto])
+        .context("server/proto does not parse")?;
+    let mut config = prost_build::Config::new();
+    config.bytes(["."]).out_dir(&grpc);
+    config.compile_fds(descriptors)?;
+    fs::write(grpc.join(GRPC_DESCRIPTORS), file_descriptors(&proto, GRPC_PROTOS)?)?;
+    sync(&grpc, &root.join("server/src/generated"), check, |name| {
+        name == GRPC_DESCRIPTORS || GRPC_MESSAGES.contains(&name)
+    })?;
+    fs::remove_dir_all(&scratch)?;
+    Ok(())
+}
+
+/// A `FileDescriptorSet` with the messages and services of `files`, without comments.
+fn file_descriptors(
+    proto: &Path,
+    files: impl IntoIterator<Item = &'static str>,
+) -> Result<Vec<u8>> {
+    let mut compiler = protox::Compiler::new([proto])?;
+    compiler.include_imports(true).include_source_info(false);
+    compiler.open_files(files)?;
+    Ok(compiler.encode_file_descriptor_set())
+}
+
+/// Copies the files of `from` for which `wanted` is true to `to`, or checks that they are equal.
+fn sync(from: &Path, to: &Path, check: bool, wanted: impl Fn(&str) -> bool) -> Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let path: PathBuf = entry?.path();
+        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
+        if !wanted(&name) {
+            continue;
+        }
+        let text = fs::read(&path)?;
+        let target = to.join(&name);
+        if fs::read(&target).is_ok_and(|present| present == text) {
+            continue;
+        }
+        if check {
+            bail!(
+                "{} is not what the .proto files say: run `cargo xtask codegen`",
+                target.display()
+            );
+        }
+        fs::write(&target, text)?;
+        println!("wrote {}", target.display());
+    }
+    Ok(())
+}
