@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_core::cluster::MemberIdentity;
 use coracle_core::error::Error;
-use coracle_core::node::{Limits, Node, NodeConfig, StopReason};
+use coracle_core::node::{Limits, NodeConfig, StopReason};
 use coracle_core::platform::Disk;
 use coracle_core::platform::step::{Executor, StepRuntime, Tag};
 use coracle_core::wal::WalOptions;
@@ -36,7 +36,7 @@ use crate::sleep::Sleep;
 use crate::streams::{self, SharedStream};
 
 /// The node of a member at the edge.
-pub(crate) type EdgeNode = Node<Edge>;
+pub(crate) type EdgeNode = coracle_step_node::StepNode;
 
 /// The tag of the node's tasks. An object has only one node.
 pub(crate) const TAG: Tag = 1;
@@ -470,7 +470,9 @@ async fn run(
         peers: context.peers.clone(),
         began_millis: context.began_millis,
     };
-    let node = Node::start(config(&context.settings), edge).await.map_err(|it| it.to_string())?;
+    let node = coracle_step_node::start(config(&context.settings), Arc::new(edge))
+        .await
+        .map_err(|it| it.to_string())?;
     let identity = MemberIdentity { member_id: node.member_id(), cluster_id: node.cluster_id() };
     // Sending fails if the object has just been replaced.
     let _ = own.send(identity);

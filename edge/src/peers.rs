@@ -218,7 +218,7 @@ pub(crate) async fn hear(context: &Context, message: u64, data: Bytes) -> Vec<u8
         let status = Status { code: Code::Unavailable as u32, message: text };
         return PeerResponse { response: Some(Response::Error(status)) }.encode_to_vec();
     }
-    let answer = node.handle_peer(member_id, request).await.encode_to_vec();
+    let answer = coracle_step_node::handle_peer(&node, member_id, request).await.encode_to_vec();
     context.peers.count(member_id, |counts| {
         counts.received += length;
         counts.sent += answer.len() as u64;

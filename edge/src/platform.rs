@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_core::error::Error;
-use coracle_core::platform::step::{Executor, StepRuntime, StepWorker};
+use coracle_core::platform::step::{Executor, StepWorker};
 use coracle_core::platform::{
     Disk, Passwords, Platform, Transport, Worker, hash_password, is_password,
 };
@@ -30,8 +30,6 @@ pub(crate) struct Edge {
 }
 
 impl Platform for Edge {
-    type Runtime = StepRuntime;
-
     fn disk(&self) -> Arc<dyn Disk> {
         self.disk.clone()
     }

@@ -6,6 +6,7 @@ use coracle_core::api::etcdserverpb::{RangeRequest, RangeResponse};
 use coracle_core::api::validate::check_range_stream;
 use coracle_core::error::Error;
 use coracle_core::node::Response;
+use coracle_core::platform::step::StepRuntime;
 use prost::Message;
 
 use crate::body::Body;
@@ -13,7 +14,6 @@ use crate::budget::Hold;
 use crate::calls::Call;
 use crate::http::Request;
 use crate::outbox::Reply;
-use crate::platform::Edge;
 use crate::rpc::decode;
 
 pub(crate) const METHODS: [&str; 3] = ["Range", "DeleteRange", "Txn"];
@@ -45,7 +45,7 @@ pub(crate) async fn answer(
 }
 
 async fn send(
-    response: Response<impl Message, Edge>,
+    response: Response<impl Message, StepRuntime>,
     call: &Call<'_>,
     (body, _hold): (Body, Option<Hold>),
     reply: &mut Reply,

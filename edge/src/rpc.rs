@@ -17,7 +17,7 @@ pub(crate) async fn unary(
     request: Bytes,
 ) -> Result<Vec<u8>, Error> {
     check_membership(rpc)?;
-    node.call(by, rpc.rsplit('/').next().unwrap_or(rpc), request).await
+    coracle_step_node::call(node, by, rpc.rsplit('/').next().unwrap_or(rpc), request).await
 }
 
 /// Rejects changes of the membership. The host starts one object for each number up to

@@ -26,7 +26,6 @@ use crate::budget::SMALL_BYTES;
 use crate::calls::Call;
 use crate::http::{Request, within};
 use crate::outbox::Reply;
-use crate::platform::Edge;
 use crate::ranges::encoded;
 use crate::rpc::decode;
 
@@ -39,7 +38,7 @@ const HEARTBEAT: Duration = Duration::from_secs(10);
 pub(crate) struct Stream {
     /// Whether it only waits for the client or for a write.
     pub(crate) is_idle: bool,
-    pub(crate) watch: Option<NodeWatch<Edge>>,
+    pub(crate) watch: Option<NodeWatch<StepRuntime>>,
 }
 
 pub(crate) type SharedStream = Arc<Mutex<Stream>>;
@@ -156,7 +155,7 @@ async fn watch(
         watch.resume(decode::<SavedWatch>(saved.clone().into())?);
     }
     lock(stream).watch = Some(watch);
-    let with = |work: &mut dyn FnMut(&mut NodeWatch<Edge>)| {
+    let with = |work: &mut dyn FnMut(&mut NodeWatch<StepRuntime>)| {
         lock(stream).watch.iter_mut().for_each(work);
     };
     let (mut half_closed, mut is_silent) = (false, false);

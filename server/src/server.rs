@@ -397,7 +397,7 @@ fn run_node(
                 .map(|(listener, tls)| Ok((listener.into_async()?, tls)))
                 .collect::<io::Result<Vec<_>>>()?;
             let member = tokio::select! {
-                member = Node::start(config.node, native) => member?,
+                member = Node::start(config.node, Arc::new(native)) => member?,
                 never = turn_away(&listeners), if peers.turn_away => match never {},
             };
             node = Some(member.clone());
@@ -461,7 +461,7 @@ fn serve_peers(
     });
     // The member owns the transport, so the transport must not own the member.
     let (weak, stopped, shared) = (Arc::downgrade(member), deaf.clone(), reporter.clone());
-    let reverse = member.platform().reverse().clone();
+    let reverse = Native::of(member).reverse().clone();
     reverse.answer_with(move |from, request| {
         let member = weak.upgrade().filter(|_| !stopped.is_cancelled())?;
         Some(match shared.answer(&member, from, &request) {
@@ -469,10 +469,10 @@ fn serve_peers(
             None => Box::pin(async move { member.handle_peer(from, request).await }),
         })
     });
-    member.platform().set_identity(identity);
+    Native::of(member).set_identity(identity);
     for (listener, tls) in listeners {
         let (member, told, ruled) = (member.clone(), member.clone(), member.clone());
-        let traffic = member.platform().traffic().clone();
+        let traffic = Native::of(&member).traffic().clone();
         let known = member.clone();
         let knows = move |id| known.others().contains(&id);
         let protocol = move || ruled.protocol();

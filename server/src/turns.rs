@@ -24,6 +24,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use tokio::runtime::{Builder, Runtime};
 
@@ -97,6 +99,8 @@ pub(crate) fn spawn<F>(future: F) -> tokio::task::JoinHandle<F::Output>
 where
     F: Future<Output: Send + 'static> + Send + 'static,
 {
+    // With a box, tokio's code for a task is compiled once for each output and not for each future.
+    let future = future.boxed();
     match TURN.with_borrow(|turn| turn.as_ref().map(|turn| turn.inbox.clone())) {
         Some(inbox) => tokio::spawn(InTurns::new(future, inbox)),
         None => tokio::spawn(future),
@@ -173,8 +177,8 @@ impl Inbox {
 }
 
 /// A future that is woken through its thread's inbox.
-struct InTurns<F> {
-    future: Pin<Box<F>>,
+struct InTurns<T> {
+    future: BoxFuture<'static, T>,
     task: Arc<Task>,
     /// A waker of `task`.
     waker: Waker,
@@ -191,20 +195,20 @@ struct Task {
     is_woken_here: AtomicBool,
 }
 
-impl<F> InTurns<F> {
-    fn new(future: F, inbox: Arc<Inbox>) -> InTurns<F> {
+impl<T> InTurns<T> {
+    fn new(future: BoxFuture<'static, T>, inbox: Arc<Inbox>) -> InTurns<T> {
         let waker = AtomicWaker::new();
         let (is_in_inbox, is_woken_here) = Default::default();
         let task = Arc::new(Task { inbox, waker, is_in_inbox, is_woken_here });
         let waker = Waker::from(task.clone());
-        InTurns { future: Box::pin(future), task, waker, has_stepped: false }
+        InTurns { future, task, waker, has_stepped: false }
     }
 }
 
-impl<F: Future> Future for InTurns<F> {
-    type Output = F::Output;
+impl<T> Future for InTurns<T> {
+    type Output = T;
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
         self.task.waker.register(cx.waker());
         let InTurns { future, waker, task, has_stepped } = &mut *self;
         if std::mem::take(has_stepped) {

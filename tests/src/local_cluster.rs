@@ -18,7 +18,7 @@ use coracle_core::platform::{
 use coracle_core::trace::Trace;
 use openraft_rt_tokio::TokioRuntime;
 
-pub type LocalNode = Node<LocalPlatform>;
+pub type LocalNode = Node<TokioRuntime>;
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Connects the nodes by their URLs and knows which links are cut.
@@ -55,8 +55,6 @@ impl Worker for ThreadWorker {
 }
 
 impl Platform for LocalPlatform {
-    type Runtime = TokioRuntime;
-
     fn disk(&self) -> Arc<dyn Disk> {
         Arc::new(self.disk.clone())
     }
@@ -233,7 +231,7 @@ impl LocalCluster {
             started: Instant::now(),
             trace: self.trace.clone(),
         };
-        let node = Node::start(config, platform).await?;
+        let node = Node::start(config, Arc::new(platform)).await?;
         if let Err(refused) = node.check_before_serving().await {
             node.shutdown().await;
             return Err(refused);

@@ -17,6 +17,7 @@ use crate::cluster::{
 };
 use crate::error::Fatal;
 use crate::platform::{Platform, parse_peer_url};
+use crate::raft::types::AsyncRuntime;
 
 /// `--name` of a member that is started without the flag.
 const DEFAULT_NAME: &str = "default";
@@ -36,9 +37,9 @@ pub(super) struct Bootstrap {
 
 /// Finds this member's identity and seeds the member table. As in etcd, flags about the initial
 /// cluster count only for a new data directory.
-pub(super) async fn bootstrap<P: Platform>(
+pub(super) async fn bootstrap<R: AsyncRuntime>(
     config: &NodeConfig,
-    platform: &P,
+    platform: &dyn Platform,
     backend: &Backend,
     members: &Members,
 ) -> Result<Bootstrap, StartError> {
@@ -63,7 +64,9 @@ pub(super) async fn bootstrap<P: Platform>(
                 None => (own, voters),
             }
         }
-        InitialClusterState::Existing => (join(config, platform, members).await?, BTreeSet::new()),
+        InitialClusterState::Existing => {
+            (join::<R>(config, platform, members).await?, BTreeSet::new())
+        }
     };
     identity.store(backend);
     backend.flush()?;
@@ -189,9 +192,9 @@ fn is_restored(answer: &pb::MembersResponse, own: MemberIdentity) -> bool {
 /// Fails if other members know that this member has started before: its data is lost then. As a new
 /// member it could vote for a leader that lacks entries which it has acknowledged. (etcd:
 /// `isMemberBootstrapped`) Otherwise returns their answers.
-async fn refuse_a_second_start<P: Platform>(
+async fn refuse_a_second_start(
     config: &NodeConfig,
-    platform: &P,
+    platform: &dyn Platform,
     own: MemberIdentity,
 ) -> Result<Vec<pb::MembersResponse>, StartError> {
     let mut answers = Vec::new();

@@ -15,8 +15,9 @@ use crate::api::coraclepb as pb;
 use crate::backend::Restorer;
 use crate::humanize::{humanize_bytes, humanize_duration};
 use crate::meters::PeerMeters;
-use crate::platform::{Platform, on_worker};
+use crate::platform::on_worker;
 use crate::raft::network::AT_WORK_TEXT;
+use crate::raft::types::AsyncRuntime;
 
 /// How long the disk may do nothing while a chunk waits for it, and how long the next chunk may
 /// take to arrive.
@@ -84,7 +85,7 @@ struct Work<'a> {
     begun: Duration,
 }
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Takes one chunk. After the last one the received state replaces this member's own.
     pub(super) async fn receive_snapshot(
         &self,

@@ -14,10 +14,11 @@ use crate::auth::{Caller, Identity, Rights};
 use crate::error::{Code, Error, Fatal};
 use crate::key_range::{Interval, KeyRange};
 use crate::mvcc::{LatestEvents, Revision, Usage, UsageScan};
-use crate::platform::{Platform, TransportError, yield_now};
+use crate::platform::{TransportError, yield_now};
+use crate::raft::types::AsyncRuntime;
 use crate::trace::Change;
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// The caller's rights on keys; `None` if it may do everything.
     pub async fn rights(&self, by: &Caller) -> Result<Option<Arc<Rights>>, Error> {
         let rights = self.state.auth.current_rights(&self.identify(by).await?)?;

@@ -29,15 +29,15 @@ const JOIN_PAUSE: Duration = Duration::from_millis(100);
 const STRAGGLER_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Returns this member's identity and seeds the member table.
-pub(super) async fn join<P: Platform>(
+pub(super) async fn join<R: AsyncRuntime>(
     config: &NodeConfig,
-    platform: &P,
+    platform: &dyn Platform,
     members: &Members,
 ) -> Result<MemberIdentity, StartError> {
     let begin = platform.monotonic();
     let mut answers = Answers::default();
     loop {
-        answers.collect(config, platform).await;
+        answers.collect::<R>(config, platform).await;
         let waited = platform.monotonic().saturating_sub(begin);
         match answers.find_own(config) {
             Ok((table, own)) => {
@@ -58,7 +58,7 @@ pub(super) async fn join<P: Platform>(
             Err(refused) if waited > JOIN_PATIENCE => return Err(refused),
             Err(_) => {}
         }
-        P::Runtime::sleep(JOIN_PAUSE).await;
+        R::sleep(JOIN_PAUSE).await;
     }
 }
 
@@ -82,7 +82,7 @@ struct Answers {
 
 impl Answers {
     /// Asks the members of `--initial-cluster`, and those that earlier answers have named.
-    async fn collect<P: Platform>(&mut self, config: &NodeConfig, platform: &P) {
+    async fn collect<R: AsyncRuntime>(&mut self, config: &NodeConfig, platform: &dyn Platform) {
         let given = config.initial_cluster.iter().filter(|(name, _)| *name != config.name);
         let named = self.tables.values().flat_map(|table| &table.members);
         let named = named.flat_map(|member| &member.peer_ur_ls);
@@ -94,7 +94,7 @@ impl Answers {
             .collect();
         self.failures.clear();
         let mut patience = JOIN_TIMEOUT + STRAGGLER_PATIENCE;
-        while let Ok(Some((answer, url))) = P::Runtime::timeout(patience, asked.next()).await {
+        while let Ok(Some((answer, url))) = R::timeout(patience, asked.next()).await {
             match answer {
                 Ok(table) => {
                     self.tables.insert(url, table);
@@ -143,8 +143,8 @@ impl Answers {
 }
 
 /// Asks the member at `url` for its member table.
-pub(super) async fn ask_for_members<P: Platform>(
-    platform: &P,
+pub(super) async fn ask_for_members(
+    platform: &dyn Platform,
     url: &str,
     patience: Duration,
 ) -> Result<pb::MembersResponse, String> {

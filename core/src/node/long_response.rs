@@ -20,7 +20,7 @@ use crate::limits::RANGE_STEP_BYTES;
 use crate::mvcc::encoded::{
     EncodedKvs, EncodedPart, KVS_FIELD, begin_field, begin_key_value, field_length,
 };
-use crate::platform::Platform;
+use crate::raft::types::AsyncRuntime;
 
 /// The numbers of `responses` in `TxnResponse`, and of `prev_kvs` in `DeleteRangeResponse`.
 const RESPONSES_FIELD: u32 = 3;
@@ -31,16 +31,16 @@ const DELETE_FIELD: u32 = 3;
 const TXN_FIELD: u32 = 4;
 
 /// The answer to a request.
-pub enum Response<T, P: Platform> {
+pub enum Response<T, R: AsyncRuntime> {
     Whole(T),
-    Long(Box<LongResponse<P>>),
+    Long(Box<LongResponse<R>>),
 }
 
 /// A range that is read: a response, and key-values that follow those in it.
 pub(super) type Ranged = (RangeResponse, Option<(EncodedKvs, BackendView)>);
 
-pub struct LongResponse<P: Platform> {
-    node: Arc<Node<P>>,
+pub struct LongResponse<R: AsyncRuntime> {
+    node: Arc<Node<R>>,
     /// `None` if the response was ended to free its memory.
     unsent: Arc<Mutex<Option<Encoder>>>,
     length: usize,
@@ -208,8 +208,8 @@ impl Encoder {
     }
 }
 
-impl<P: Platform> LongResponse<P> {
-    pub(super) fn new(node: Arc<Node<P>>, encoder: Encoder, reservation: Reservation) -> Self {
+impl<R: AsyncRuntime> LongResponse<R> {
+    pub(super) fn new(node: Arc<Node<R>>, encoder: Encoder, reservation: Reservation) -> Self {
         let (length, count) = (encoder.length, encoder.count);
         let unsent = Arc::new(Mutex::new(Some(encoder)));
         let evicted = unsent.clone();

@@ -5,9 +5,9 @@ use super::Node;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::error::{Code, Error};
 use crate::lease::LeaseView;
-use crate::platform::Platform;
+use crate::raft::types::AsyncRuntime;
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Reads keys of this member's store. Also returns the revision of the last compaction, or 0 if
     /// there was none.
     pub fn look_at_keys(&self, request: &RangeRequest) -> Result<(RangeResponse, i64), Error> {

@@ -8,9 +8,9 @@
 use super::Node;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::append_entries_response::Kind;
-use crate::platform::Platform;
+use crate::raft::types::AsyncRuntime;
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Has Raft answer a leader's message, and stops this member if the message proves that its log
     /// lacks entries.
     ///

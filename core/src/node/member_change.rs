@@ -34,7 +34,7 @@ use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::apply::Outcome;
 use crate::limits::MAX_QUEUED_MEMBER_CHANGES;
 use crate::notify::Notify;
-use crate::platform::Platform;
+use crate::raft::types::AsyncRuntime;
 use crate::raft::{ProposeError, RaftStatus};
 
 /// A command's log index and outcome.
@@ -92,7 +92,7 @@ impl MemberChanges {
     }
 }
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Proposes a command on the leader. `change` is what it does to the members.
     pub(super) async fn submit(&self, command: Bytes, change: Option<MemberChange>) -> Proposed {
         if !self.is_writable() {

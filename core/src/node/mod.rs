@@ -73,16 +73,17 @@ use crate::raft::{
 use crate::trace::{Event, Trace};
 use crate::watch::WatchOptions;
 
-/// A running member.
-pub struct Node<P: Platform> {
-    platform: Arc<P>,
+/// A running member. `R` provides its tasks, timers and channels: tokio in the server, and the step
+/// executor in all other hosts.
+pub struct Node<R: AsyncRuntime> {
+    platform: Arc<dyn Platform>,
     config: NodeConfig,
     identity: MemberIdentity,
     state: Arc<Applier>,
 
     // Raft.
-    consensus: Consensus<P::Runtime>,
-    log: LogStore<P::Runtime>,
+    consensus: Consensus<R>,
+    log: LogStore<R>,
     shared: Arc<StateMachineShared>,
     leadership: Leadership,
     lost_cluster: LostCluster,
@@ -120,14 +121,16 @@ struct Counters {
     command_ids: AtomicU64,
 }
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Opens the member's data, or makes it, and starts its Raft group and tasks.
-    pub async fn start(config: NodeConfig, platform: P) -> Result<Arc<Node<P>>, StartError> {
-        let platform = Arc::new(platform);
+    pub async fn start(
+        config: NodeConfig,
+        platform: Arc<dyn Platform>,
+    ) -> Result<Arc<Node<R>>, StartError> {
         let stop = Arc::new(StopSignal::default());
         let backend = open_backend(&config, &platform)?;
         let members = Arc::new(Members::open_knowing(backend.clone(), config.newest_protocol)?);
-        let start = bootstrap::bootstrap(&config, &*platform, &backend, &members).await?;
+        let start = bootstrap::bootstrap::<R>(&config, &*platform, &backend, &members).await?;
         let applier = Arc::new(open_applier(&config, &*platform, &backend, &members)?);
         let meters = meters(&platform);
         let shared = Arc::new(shared(&config, &platform, &stop, &meters));
@@ -219,8 +222,8 @@ impl<P: Platform> Node<P> {
         self.identity.cluster_id
     }
 
-    pub fn platform(&self) -> &P {
-        &self.platform
+    pub fn platform(&self) -> &dyn Platform {
+        &*self.platform
     }
 
     /// This node's view of itself and its cluster.
@@ -322,7 +325,7 @@ impl<P: Platform> Node<P> {
     pub async fn leader_lost(&self) {
         let mut loss = LeaderLoss::default();
         while !loss.look(self.has_leader()) {
-            P::Runtime::sleep(self.config.election_timeout / LeaderLoss::LOOKS_PER_TIMEOUT).await;
+            R::sleep(self.config.election_timeout / LeaderLoss::LOOKS_PER_TIMEOUT).await;
         }
     }
 
@@ -382,10 +385,7 @@ impl<P: Platform> Node<P> {
     }
 }
 
-fn open_backend<P: Platform>(
-    config: &NodeConfig,
-    platform: &Arc<P>,
-) -> Result<Arc<Backend>, Fatal> {
+fn open_backend(config: &NodeConfig, platform: &Arc<dyn Platform>) -> Result<Arc<Backend>, Fatal> {
     check_database(platform.disk(), &config.wal)?;
     let backend = Arc::new(Backend::open(platform.disk(), config.backend_options())?);
     if config.bootstrap_defrag_threshold > 0 {
@@ -422,7 +422,7 @@ fn defragment_at_start(backend: &Backend, threshold: u64) -> Result<(), Fatal> {
 /// Opens the state in the backend. Fails if a newer release may have written it.
 fn open_applier(
     config: &NodeConfig,
-    platform: &impl Platform,
+    platform: &dyn Platform,
     backend: &Arc<Backend>,
     members: &Arc<Members>,
 ) -> Result<Applier, StartError> {
@@ -444,13 +444,13 @@ fn open_applier(
     Ok(applier)
 }
 
-fn open_log<P: Platform>(
+fn open_log<R: AsyncRuntime>(
     config: &NodeConfig,
-    platform: &Arc<P>,
+    platform: &Arc<dyn Platform>,
     shared: &StateMachineShared,
     start: &bootstrap::Bootstrap,
     backend: &Backend,
-) -> Result<LogStore<P::Runtime>, Fatal> {
+) -> Result<LogStore<R>, Fatal> {
     let clock = platform.clone();
     let host = LogHost {
         disk: platform.disk(),
@@ -466,12 +466,12 @@ fn open_log<P: Platform>(
     LogStore::open_beside(backend, host, options, config.force_new_cluster)
 }
 
-fn meters<P: Platform>(platform: &Arc<P>) -> Arc<Meters> {
+fn meters(platform: &Arc<dyn Platform>) -> Arc<Meters> {
     let clock = platform.clone();
     Arc::new(Meters::new(Arc::new(move || clock.monotonic())))
 }
 
-fn slow_applies<P: Platform>(config: &NodeConfig, platform: &Arc<P>) -> SlowApplies {
+fn slow_applies(config: &NodeConfig, platform: &Arc<dyn Platform>) -> SlowApplies {
     let clock = platform.clone();
     SlowApplies::new(config.warning_apply_duration, Arc::new(move || clock.monotonic()))
 }
@@ -537,9 +537,9 @@ fn consensus_options(config: &NodeConfig, keeps_leases: bool) -> ConsensusOption
     }
 }
 
-fn shared<P: Platform>(
+fn shared(
     config: &NodeConfig,
-    platform: &Arc<P>,
+    platform: &Arc<dyn Platform>,
     stop: &Arc<StopSignal>,
     meters: &Arc<Meters>,
 ) -> StateMachineShared {

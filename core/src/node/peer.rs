@@ -15,10 +15,11 @@ use crate::api::coraclepb::peer_response::Response;
 use crate::auth::Identity;
 use crate::cluster::Version;
 use crate::error::{Code, Error};
-use crate::platform::{Platform, TransportError};
+use crate::platform::TransportError;
 use crate::raft::network::REMOVED_TEXT;
+use crate::raft::types::AsyncRuntime;
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Answers a request of member `from` (0 for a process that has not joined yet).
     pub async fn handle_peer(&self, from: u64, request: pb::PeerRequest) -> pb::PeerResponse {
         let response = match request.request {

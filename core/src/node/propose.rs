@@ -19,7 +19,7 @@ use crate::apply::{self, Outcome, Reply};
 use crate::auth::Identity;
 use crate::error::{Code, Error};
 use crate::limits;
-use crate::platform::{Platform, TransportError};
+use crate::platform::TransportError;
 use crate::raft::ProposeError;
 use crate::trace::{Event, Note};
 
@@ -33,7 +33,7 @@ enum Attempt {
     Refused,
 }
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Replicates and applies `request` for `who`; returns the result of applying it on this
     /// member.
     ///
@@ -96,7 +96,7 @@ impl<P: Platform> Node<P> {
     /// Waits for a proposal's outcome, at most for the request timeout.
     async fn await_outcome(&self, proposed: impl Future<Output = Outcome> + Send) -> Outcome {
         let _pending = Pending::count(&self.counters.proposals_pending);
-        let outcome = P::Runtime::timeout(self.request_timeout(), proposed).await;
+        let outcome = R::timeout(self.request_timeout(), proposed).await;
         outcome.unwrap_or_else(|_| {
             self.counters.proposals_failed.fetch_add(1, Ordering::Relaxed);
             Err(Error::Timeout)
@@ -141,7 +141,7 @@ impl<P: Platform> Node<P> {
     /// member has stopped.
     pub(super) async fn pause_for_leader(&self) -> Result<(), Error> {
         // Whether it timed out does not matter: the caller tries again.
-        let _ = P::Runtime::timeout(RETRY_PAUSE, self.leadership.changed()).await;
+        let _ = R::timeout(RETRY_PAUSE, self.leadership.changed()).await;
         match self.stop.reason() {
             Some(_) => Err(Error::Stopped),
             None => Ok(()),
@@ -261,12 +261,12 @@ impl Drop for Pending<'_> {
 }
 
 /// Unregisters a forwarded proposal when its caller gives up waiting.
-struct ForgetOnDrop<'a, P: Platform> {
-    node: &'a Node<P>,
+struct ForgetOnDrop<'a, R: AsyncRuntime> {
+    node: &'a Node<R>,
     id: u64,
 }
 
-impl<P: Platform> Drop for ForgetOnDrop<'_, P> {
+impl<R: AsyncRuntime> Drop for ForgetOnDrop<'_, R> {
     fn drop(&mut self) {
         self.node.shared.forwarded.forget(self.id);
     }

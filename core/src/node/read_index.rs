@@ -14,7 +14,6 @@ use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::error::Error;
 use crate::humanize::humanize_duration;
 use crate::notify::Notify;
-use crate::platform::Platform;
 use crate::raft::ProposeError;
 use crate::raft::ask::ask_until_answered;
 use crate::raft::types::AsyncRuntime;
@@ -77,7 +76,7 @@ impl Drop for CloseOnDrop<'_> {
     }
 }
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Waits until everything that was committed before this call is applied here.
     pub(super) async fn linearize(&self) -> Result<(), Error> {
         let applied = self.shared.applied.get();
@@ -97,7 +96,7 @@ impl<P: Platform> Node<P> {
 
     async fn confirmed(&self, applied: bool) -> Confirmed {
         let confirmed = self.read_index.push(applied);
-        match P::Runtime::timeout(self.request_timeout(), confirmed).await {
+        match R::timeout(self.request_timeout(), confirmed).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(Error::Stopped),
             Err(_) => Err(Error::Timeout),
@@ -114,7 +113,7 @@ impl<P: Platform> Node<P> {
                 continue;
             }
             let start = self.meters.now();
-            let confirm = P::Runtime::timeout(self.request_timeout(), self.confirm_read_index());
+            let confirm = R::timeout(self.request_timeout(), self.confirm_read_index());
             let result = confirm.await.unwrap_or(Err(Error::Timeout));
             if self.meters.since(start) > SLOW_READ_INDEX {
                 self.meters.read_indexes_slow.add(1);
@@ -149,7 +148,7 @@ impl<P: Platform> Node<P> {
             self.spawn(|node| async move {
                 // Without a limit, these tasks would pile up on a member that applies nothing.
                 let applied = node.shared.applied.wait(index);
-                let applied = P::Runtime::timeout(node.request_timeout(), applied).await;
+                let applied = R::timeout(node.request_timeout(), applied).await;
                 tell(readers, &applied.map(|()| index).map_err(|_| Error::Timeout));
             });
         }
@@ -192,11 +191,8 @@ impl<P: Platform> Node<P> {
             let question = PeerMessage::ReadIndex(ReadIndex {});
             Box::pin(self.call_peer(leader, question, self.request_timeout()))
         };
-        let answer = Box::pin(ask_until_answered::<P::Runtime, _>(
-            SLOW_READ_INDEX,
-            self.request_timeout(),
-            ask,
-        ));
+        let answer =
+            Box::pin(ask_until_answered::<R, _>(SLOW_READ_INDEX, self.request_timeout(), ask));
         match select(answer, Box::pin(self.leadership.changed())).await {
             Either::Left((Ok(PeerAnswer::ReadIndex(answer)), _)) => Some(answer.index),
             _ => None,

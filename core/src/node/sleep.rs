@@ -13,9 +13,10 @@ use crate::key_range::KeyRange;
 use crate::lease::Lessor;
 use crate::limits::LEASE_REVOKE_RATE;
 use crate::mvcc::Weight;
-use crate::platform::{Platform, on_worker};
+use crate::platform::on_worker;
+use crate::raft::types::AsyncRuntime;
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     pub fn lessor(&self) -> &Lessor {
         &self.state.lessor
     }
@@ -67,7 +68,7 @@ impl<P: Platform> Node<P> {
         self.or_stop(on_worker(&self.shared.worker, move || backend.record_free_pages()).await)
     }
 
-    /// Passes a copy of the index to `write`, in the parts that [`Platform::index_checkpoint`]
+    /// Passes a copy of the index to `write`, in the parts that `Platform::index_checkpoint`
     /// should return; nothing if it returns these already. The member must be
     /// [settled](Node::is_settled).
     pub fn index_checkpoint(&self, write: &mut dyn FnMut(Vec<u8>)) -> Result<(), Error> {

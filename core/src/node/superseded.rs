@@ -9,7 +9,7 @@ use super::Node;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::error::Fatal;
-use crate::platform::{Platform, TransportError};
+use crate::platform::TransportError;
 use crate::raft::snapshot::load_applied;
 use crate::raft::types::AsyncRuntime;
 
@@ -21,7 +21,7 @@ pub const OTHER_CLUSTER_REMEDY: &str = "if the cluster was restored, move the da
     release and flags, or remove the member and add it again; otherwise check --data-dir, \
     --initial-cluster, --initial-cluster-state and --initial-cluster-token";
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Stops this member once another cluster answers in place of a majority of the voters. Hosts
     /// whose members are restored one by one run this as a task.
     pub async fn stop_if_superseded(&self) {
@@ -35,7 +35,7 @@ impl<P: Platform> Node<P> {
                     self.identity.cluster_id
                 )));
             }
-            P::Runtime::sleep(self.config.election_timeout).await;
+            R::sleep(self.config.election_timeout).await;
             has_leader = self.has_leader();
         }
     }

@@ -1,5 +1,6 @@
-//! What a host provides besides files: runtime, clock, randomness, transport, and workers.
+//! What a host provides besides files: clock, randomness, transport, and workers.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,14 +10,10 @@ use futures_util::future::BoxFuture;
 use super::Disk;
 use crate::api::coraclepb::{PeerRequest, PeerResponse};
 use crate::error::Error;
-use crate::raft::types::AsyncRuntime;
 use crate::trace::Trace;
 
-/// Everything that a host provides to a node.
-pub trait Platform: Send + Sync + 'static {
-    /// Tasks, timers and channels: tokio natively, the step executor elsewhere.
-    type Runtime: AsyncRuntime;
-
+/// Everything that a host provides to a node, except the runtime.
+pub trait Platform: Any + Send + Sync {
     /// The member's files.
     fn disk(&self) -> Arc<dyn Disk>;
 

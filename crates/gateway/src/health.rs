@@ -8,7 +8,7 @@ use bytes::Bytes;
 use coracle_core::api::etcdserverpb::{AlarmMember, AlarmType, RangeRequest};
 use coracle_core::auth::Caller;
 use coracle_core::node::{Node, NodeInfo};
-use coracle_core::platform::Platform;
+use coracle_core::raft::types::AsyncRuntime;
 use http::{Method, Response, StatusCode};
 use tracing::{debug, warn};
 
@@ -32,8 +32,8 @@ fn log_refusal(path: &str) {
 }
 
 /// Answers the health check `path`.
-pub async fn page<P: Platform>(
-    node: &Node<P>,
+pub async fn page<R: AsyncRuntime>(
+    node: &Node<R>,
     counters: &HealthCounters,
     method: &Method,
     path: &str,
@@ -124,7 +124,7 @@ impl HealthCounters {
     }
 
     /// Runs every check once, so that the metrics have results before the first request.
-    pub async fn fill<P: Platform>(&self, node: &Node<P>) {
+    pub async fn fill<R: AsyncRuntime>(&self, node: &Node<R>) {
         for probe in [Probe::Livez, Probe::Readyz] {
             for check in probe.checks() {
                 let good = check.run(node).await.is_ok();
@@ -135,7 +135,7 @@ impl HealthCounters {
 }
 
 /// `/health`: alarms, then the leader, then a read.
-async fn health<P: Platform>(node: &Node<P>, query: &Query<'_>) -> Response<Bytes> {
+async fn health<R: AsyncRuntime>(node: &Node<R>, query: &Query<'_>) -> Response<Bytes> {
     let serializable = query.all("serializable").next().as_deref() == Some("true");
     let excluded: Vec<_> = query.all("exclude").collect();
     let excluded: Vec<_> = excluded.iter().map(AsRef::as_ref).collect();
@@ -197,7 +197,7 @@ fn alarm_name(alarm: &AlarmMember) -> &'static str {
 
 /// The cheapest possible read, which still goes through the whole cluster unless it is
 /// serializable.
-async fn read<P: Platform>(node: &Node<P>, serializable: bool) -> Result<(), String> {
+async fn read<R: AsyncRuntime>(node: &Node<R>, serializable: bool) -> Result<(), String> {
     let key = Bytes::from_static(b"a");
     let request = RangeRequest { key, limit: 1, serializable, ..RangeRequest::default() };
     let result = node.range(&Caller::Internal, request).await;
@@ -251,7 +251,7 @@ impl Check {
         }
     }
 
-    async fn run<P: Platform>(self, node: &Node<P>) -> Result<(), String> {
+    async fn run<R: AsyncRuntime>(self, node: &Node<R>) -> Result<(), String> {
         match self {
             DataCorruption => {
                 let corrupt = |alarm: &AlarmMember| alarm.alarm() == AlarmType::Corrupt;

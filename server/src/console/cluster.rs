@@ -10,7 +10,6 @@ use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
 use coracle_core::api::etcdserverpb::{self as pb, MemberListRequest};
 use coracle_core::auth::{Caller, Rights};
 use coracle_core::key_range::KeyRange;
-use coracle_core::platform::Platform;
 use coracle_core::trace::Change;
 use futures_util::future::join_all;
 
@@ -18,6 +17,7 @@ use super::Console;
 use super::expiry::Expiries;
 use super::site::{Refusal, json};
 use crate::front::slow::{SHOWN_KEY_BYTES, SlowLog};
+use crate::platform::Native;
 use crate::rpc::Member;
 
 /// The number of entries at the end of the log in a report.
@@ -50,7 +50,7 @@ impl Reporter {
         let alarm = |it: &pb::AlarmMember| (it.member_id, it.alarm().as_str_name().to_owned());
         let entry = |(index, term, change)| Entry { index, term, change: shortened(change) };
         let mut unreachable = member.others();
-        unreachable.retain(|id| !member.platform().traffic().counts(*id).active);
+        unreachable.retain(|id| !Native::of(member).traffic().counts(*id).active);
         Report {
             release: env!("CARGO_PKG_VERSION").to_owned(),
             role: progress.role,

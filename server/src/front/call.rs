@@ -40,7 +40,7 @@ use super::slow::{SlowLog, Watched};
 use super::stream::ResponseStream;
 pub(crate) use super::wire::framed;
 use super::wire::{Inbound, Outbound, Responder};
-use crate::platform::Native;
+use crate::platform::TurnRuntime;
 use crate::traces::{CallTrace, Traced};
 
 /// The longest message that etcd sends, and that gRPC's clients accept, in bytes.
@@ -172,7 +172,7 @@ impl Call {
     where
         Q: Message + Default,
         A: Message + 'static,
-        F: Future<Output = Result<Response<A, Native>, Error>>,
+        F: Future<Output = Result<Response<A, TurnRuntime>, Error>>,
     {
         let request = match self.first_message().await {
             Ok(request) => request,
@@ -216,7 +216,7 @@ impl Call {
     where
         Q: Message + Default + Traced,
         A: Message + 'static,
-        F: Future<Output = Result<Response<A, Native>, Error>>,
+        F: Future<Output = Result<Response<A, TurnRuntime>, Error>>,
     {
         let trace = self.counters.trace.clone();
         self.respond_to(async move |request| {
@@ -240,7 +240,7 @@ impl Call {
     }
 
     /// Sends `answer` as fast as the client reads it.
-    async fn answer_in_pieces(self, mut answer: Box<LongResponse<Native>>) {
+    async fn answer_in_pieces(self, mut answer: Box<LongResponse<TurnRuntime>>) {
         let size = answer.encoded_len();
         if size > LONGEST_RESPONSE {
             let text = format!(

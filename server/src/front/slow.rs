@@ -18,7 +18,7 @@ use coracle_core::node::Response;
 use coracle_net::socket::Remote;
 use prost::Message;
 
-use crate::platform::Native;
+use crate::platform::TurnRuntime;
 
 /// The number of slow calls that are kept.
 const KEPT: usize = 10;
@@ -78,7 +78,7 @@ impl Watched {
     pub(super) fn ended<A: Message + 'static>(
         self,
         remote: &Remote,
-        answer: Option<&Response<A, Native>>,
+        answer: Option<&Response<A, TurnRuntime>>,
     ) {
         let spent = self.began.elapsed();
         if spent <= self.log.limit {

@@ -4,17 +4,19 @@ mod runtime;
 mod transport;
 mod worker;
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_core::platform::{Disk, Passwords, Platform, TokenSigner, Transport, Worker};
 use coracle_native::disk::NativeDisk;
 
-use self::runtime::TurnRuntime;
+pub(crate) use self::runtime::TurnRuntime;
 pub(crate) use self::transport::{
     Handshakes, Identity, PeerListener, Reverse, TcpTransport, Traffic, read_hello,
 };
 use self::worker::ThreadWorker;
+use crate::rpc::Member;
 use crate::secrets::Secrets;
 
 /// What a native node gets from its host.
@@ -34,6 +36,12 @@ impl Native {
         Native { disk, transport, secrets, started: Instant::now() }
     }
 
+    /// The platform that `member` was started with.
+    pub(crate) fn of(member: &Member) -> &Native {
+        let platform: &dyn Any = member.platform();
+        platform.downcast_ref().expect("the server starts its node with `Native`")
+    }
+
     /// The traffic with other members.
     pub(crate) fn traffic(&self) -> &Traffic {
         self.transport.traffic()
@@ -51,8 +59,6 @@ impl Native {
 }
 
 impl Platform for Native {
-    type Runtime = TurnRuntime;
-
     fn disk(&self) -> Arc<dyn Disk> {
         self.disk.clone()
     }

@@ -30,12 +30,12 @@ use self::watch::watch;
 use crate::front::call::{Abort, Call, Status};
 use crate::front::slow::SlowLog;
 use crate::front::unknown_method;
-use crate::platform::Native;
+use crate::platform::TurnRuntime;
 use crate::traces::Traces;
 pub(crate) use watch::WatchSends;
 
 /// The node type of this server.
-pub(crate) type Member = Node<Native>;
+pub(crate) type Member = Node<TurnRuntime>;
 
 /// One RPC.
 pub(crate) struct Method {

@@ -17,7 +17,7 @@ use prost::Message;
 
 use super::Context;
 use crate::front::call::{Abort, Requests, Responses};
-use crate::platform::Native;
+use crate::platform::TurnRuntime;
 
 /// Responses that are sent before other streams of the connection get their turn (WATCH-21).
 const BURST: usize = 64;
@@ -39,7 +39,7 @@ struct Stream {
     requests: Requests<WatchRequest>,
     /// The client sends no more requests, but still wants events (WATCH-19).
     half_closed: bool,
-    watch: NodeWatch<Native>,
+    watch: NodeWatch<TurnRuntime>,
     sends: Arc<WatchSends>,
 }
 

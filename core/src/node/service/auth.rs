@@ -19,13 +19,13 @@ use crate::error::{Code, Error};
 use crate::limits::MAX_PASSWORD_BYTES;
 use crate::node::Node;
 use crate::node::propose::mismatch;
-use crate::platform::{Passwords, Platform};
+use crate::platform::Passwords;
 use crate::raft::types::AsyncRuntime;
 
 /// How often unused simple tokens are removed.
 const TOKEN_TICK: Duration = Duration::from_secs(1);
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     pub fn auth_enabled(&self) -> bool {
         self.state.auth.is_enabled()
     }
@@ -88,7 +88,7 @@ impl<P: Platform> Node<P> {
     /// Removes tokens that were not used for `--auth-token-ttl`.
     pub(in crate::node) async fn expire_tokens(&self) {
         loop {
-            P::Runtime::sleep(TOKEN_TICK).await;
+            R::sleep(TOKEN_TICK).await;
             self.state.auth.tokens.tick(self.platform.monotonic(), self.config.auth_token_ttl);
         }
     }
@@ -165,7 +165,7 @@ impl<P: Platform> Node<P> {
 /// Methods that propose their request unchanged and answer with a header.
 macro_rules! changes {
     ($($(#[$doc:meta])* $method:ident $command:ident $request:ident $response:ident;)*) => {
-        impl<P: Platform> Node<P> {$(
+        impl<R: AsyncRuntime> Node<R> {$(
             $(#[$doc])*
             pub async fn $method(
                 &self,
@@ -203,7 +203,7 @@ changes! {
 }
 
 /// Methods that do more than propose their request.
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Auth.AuthStatus; needs no authentication. AUTH-04.
     pub async fn auth_status(
         &self,

@@ -18,7 +18,7 @@ use crate::cluster::member_id;
 use crate::error::Error;
 use crate::node::Node;
 use crate::node::propose::mismatch;
-use crate::platform::{Platform, parse_peer_url};
+use crate::platform::parse_peer_url;
 use crate::raft::ask::ask_until_answered;
 use crate::raft::types::AsyncRuntime;
 
@@ -27,7 +27,7 @@ const LEARNER_READY_PERCENT: u64 = 90;
 /// How often [`Node::published`] checks the member table.
 const PUBLISHED_LOOKS: Duration = Duration::from_millis(5);
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Cluster.MemberAdd. CL-01. It returns at once, before the new member's process runs.
     pub async fn member_add(
         &self,
@@ -191,7 +191,7 @@ impl<P: Platform> Node<P> {
             if id == self.identity.member_id {
                 return Some(self.time_up_here());
             }
-            match ask_until_answered::<P::Runtime, _>(pause, Duration::MAX, ask).await {
+            match ask_until_answered::<R, _>(pause, Duration::MAX, ask).await {
                 Ok(PeerAnswer::Members(answer)) => Some(Duration::from_millis(answer.up_millis)),
                 _ => None,
             }
@@ -314,7 +314,7 @@ impl<P: Platform> Node<P> {
             || is_electing()
             || self.lost_cluster.has_members.load(Ordering::Acquire)
         {
-            P::Runtime::sleep(PUBLISHED_LOOKS).await;
+            R::sleep(PUBLISHED_LOOKS).await;
         }
     }
 

@@ -28,15 +28,14 @@ use crate::api::mvccpb::event::EventType;
 use crate::auth::Caller;
 use crate::error::{Code, Error};
 use crate::node::{Node, NodeWatch};
-use crate::platform::Platform;
 use crate::raft::types::AsyncRuntime;
 
 /// TTL in seconds of the lease for a client that brings none. The server does not renew it. LK-01.
 const SESSION_TTL: i64 = 60;
 
 /// A key in the queue, which is deleted on drop unless [`Place::keep`] was called.
-pub(in crate::node) struct Place<P: Platform> {
-    node: Arc<Node<P>>,
+pub(in crate::node) struct Place<R: AsyncRuntime> {
+    node: Arc<Node<R>>,
     pub(in crate::node) key: Bytes,
     /// The key's create revision, which is its position in the queue.
     pub(in crate::node) revision: i64,
@@ -48,14 +47,14 @@ pub(in crate::node) struct Place<P: Platform> {
     kept: bool,
 }
 
-impl<P: Platform> Place<P> {
+impl<R: AsyncRuntime> Place<R> {
     /// Lets the key stay in the queue.
     pub(in crate::node) fn keep(mut self) {
         self.kept = true;
     }
 }
 
-impl<P: Platform> Drop for Place<P> {
+impl<R: AsyncRuntime> Drop for Place<R> {
     fn drop(&mut self) {
         // A key that existed before belongs to another call of the same session. The cluster itself
         // deletes the key, because the client's token may have expired.
@@ -63,7 +62,7 @@ impl<P: Platform> Drop for Place<P> {
             return;
         }
         let (node, leave) = (self.node.clone(), leave(&self.key, self.revision));
-        drop(P::Runtime::spawn(async move {
+        drop(R::spawn(async move {
             // If this fails, the key is deleted when its lease ends. It is not tried again: the
             // session may have queued up again meanwhile, and hold the lock with the same key.
             let _ = node.txn(&Caller::Internal, leave).await;
@@ -71,7 +70,7 @@ impl<P: Platform> Drop for Place<P> {
     }
 }
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// The lease of a session: the client's own, or a new one.
     pub(in crate::node) async fn session(&self, by: &Caller, lease: i64) -> Result<i64, Error> {
         if lease != 0 {
@@ -91,11 +90,11 @@ impl<P: Platform> Node<P> {
         name: &[u8],
         value: Bytes,
         lease: i64,
-    ) -> Result<Place<P>, Error> {
+    ) -> Result<Place<R>, Error> {
         let (node, by) = (self.clone(), by.clone());
         let (key, first) = (session_key(name, lease), first_of(name));
         let (sender, receiver) = oneshot::channel();
-        drop(P::Runtime::spawn(async move {
+        drop(R::spawn(async move {
             // If the caller is gone, sending fails, and the dropped place deletes its key.
             let _ = sender.send(node.take_place(&by, key, value, lease, first).await);
         }));
@@ -109,7 +108,7 @@ impl<P: Platform> Node<P> {
         value: Bytes,
         lease: i64,
         first: pb::RangeRequest,
-    ) -> Result<Place<P>, Error> {
+    ) -> Result<Place<R>, Error> {
         let put = pb::PutRequest { key: key.clone(), value, lease, ..Default::default() };
         let get = pb::RangeRequest { key: key.clone(), ..Default::default() };
         let first = op(OpRequest::RequestRange(first));
@@ -142,7 +141,7 @@ impl<P: Platform> Node<P> {
         self: &Arc<Self>,
         by: &Caller,
         name: &[u8],
-        place: &Place<P>,
+        place: &Place<R>,
     ) -> Result<Option<pb::ResponseHeader>, Error> {
         loop {
             let before = pb::RangeRequest {
@@ -165,7 +164,7 @@ impl<P: Platform> Node<P> {
     async fn key_of(
         &self,
         by: &Caller,
-        place: &Place<P>,
+        place: &Place<R>,
     ) -> Result<Option<pb::ResponseHeader>, Error> {
         let get = pb::RangeRequest { key: place.key.clone(), ..Default::default() };
         let response = self.range(by, get).await?;
@@ -198,8 +197,8 @@ impl<P: Platform> Node<P> {
 }
 
 /// Adds a watch of `key`, or of the range up to `range_end`.
-pub(in crate::node) fn watch_key<P: Platform>(
-    watch: &mut NodeWatch<P>,
+pub(in crate::node) fn watch_key<R: AsyncRuntime>(
+    watch: &mut NodeWatch<R>,
     key: Bytes,
     range_end: Bytes,
     start_revision: i64,

@@ -8,10 +8,10 @@ use crate::auth::Caller;
 use crate::error::{Error, Fatal};
 use crate::node::Node;
 use crate::node::propose::mismatch;
-use crate::platform::Platform;
 use crate::quota::{put_cost, txn_cost};
+use crate::raft::types::AsyncRuntime;
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// KV.Put. PUT-01 to PUT-04.
     pub async fn put(
         &self,

@@ -17,7 +17,7 @@ use crate::lease::Renewal;
 use crate::limits;
 use crate::node::Node;
 use crate::node::propose::mismatch;
-use crate::platform::{Platform, TransportError};
+use crate::platform::TransportError;
 use crate::quota::LEASE_COST;
 use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
@@ -25,7 +25,7 @@ use crate::trace::Event;
 /// How long a renewal waits for the entry that may have granted its lease (etcd: `applyTimeout`).
 const APPLY_LIMIT: Duration = Duration::from_secs(1);
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Lease.LeaseGrant. LEASE-01, LEASE-02.
     pub async fn lease_grant(
         &self,
@@ -79,7 +79,7 @@ impl<P: Platform> Node<P> {
         let header = Some(self.header(self.state.store.current_revision()));
         let who = self.identify(by).await?;
         let renew = self.renew_on_leader(&who, request.id);
-        let ttl = P::Runtime::timeout(self.request_timeout(), renew)
+        let ttl = R::timeout(self.request_timeout(), renew)
             .await
             .unwrap_or(Err(Error::Timeout))
             .map_err(|error| self.no_leader_after_timeout(error))?;
@@ -146,7 +146,7 @@ impl<P: Platform> Node<P> {
             if !self.config.fast_lease_keep_alive || !self.state.lessor.exists(id) || !has_caught_up
             {
                 let applied = self.shared.applied.wait(committed);
-                let applied = P::Runtime::timeout(APPLY_LIMIT, applied).await;
+                let applied = R::timeout(APPLY_LIMIT, applied).await;
                 applied.map_err(|_| Error::TimeoutWaitAppliedIndex)?;
             }
             self.permit(who).lease_change(id)?;
@@ -213,7 +213,7 @@ impl<P: Platform> Node<P> {
         let (id, keys) = (request.id, request.keys);
         let who = self.identify(by).await?;
         let ask = self.time_to_live_on_leader(&who, request);
-        let reply = P::Runtime::timeout(self.request_timeout(), ask)
+        let reply = R::timeout(self.request_timeout(), ask)
             .await
             .unwrap_or(Err(Error::Timeout))
             .map_err(|error| self.no_leader_after_timeout(error))?;

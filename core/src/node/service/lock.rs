@@ -10,9 +10,9 @@ use crate::api::v3lockpb as pb;
 use crate::auth::Caller;
 use crate::error::Error;
 use crate::node::Node;
-use crate::platform::Platform;
+use crate::raft::types::AsyncRuntime;
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Lock.Lock: waits until the session owns the lock. If the call is dropped earlier, the
     /// session leaves the queue.
     pub async fn lock(

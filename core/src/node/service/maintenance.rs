@@ -21,7 +21,7 @@ use crate::meters::Meters;
 use crate::mvcc::{HashKv, HashSteps};
 use crate::node::Node;
 use crate::node::propose::mismatch;
-use crate::platform::{Platform, Worker, in_steps, on_worker};
+use crate::platform::{Worker, in_steps, on_worker};
 use crate::quota::put_cost;
 use crate::raft::types::AsyncRuntime;
 use crate::snapshot::{Export, Piece};
@@ -31,7 +31,7 @@ pub const ETCD_VERSION: &str = "3.7.1";
 /// The storage version reported beside it, which has no patch number of its own.
 pub const STORAGE_VERSION: &str = "3.7.0";
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Maintenance.Alarm. MNT-01.
     pub async fn alarm(
         &self,
@@ -174,7 +174,7 @@ impl<P: Platform> Node<P> {
         };
         let (sender, done) = oneshot::channel();
         // A task of its own completes the work even if the caller stops waiting.
-        drop(P::Runtime::spawn(async move {
+        drop(R::spawn(async move {
             let (start, size, in_use) = (meters.now(), measured.size(), measured.size_in_use());
             tracing::info!("starting defragment");
             tracing::info!(
@@ -299,10 +299,10 @@ impl<P: Platform> Node<P> {
                 self.consensus.transfer_leadership(target).await;
                 let pause = self.config.election_timeout;
                 // If the target could not take over at once, the loop asks again.
-                let _ = P::Runtime::timeout(pause, self.leadership.changed()).await;
+                let _ = R::timeout(pause, self.leadership.changed()).await;
             }
         };
-        let moved = P::Runtime::timeout(limit, moved).await;
+        let moved = R::timeout(limit, moved).await;
         if moved.is_err() {
             tracing::warn!(local_member_id, "leadership transfer failed");
             return Err(Error::TimeoutLeaderTransfer);
@@ -326,7 +326,7 @@ impl<P: Platform> Node<P> {
         let begin = move || backend.flush().and_then(|()| Export::new(backend.client_view()));
         let export = self.or_stop(on_worker(&self.shared.worker, begin).await)?;
         let (sender, blobs) = mpsc::channel(1);
-        drop(P::Runtime::spawn(send_export(export, self.shared.worker.clone(), sender)));
+        drop(R::spawn(send_export(export, self.shared.worker.clone(), sender)));
         let measured = Some((self.meters.clone(), self.meters.now()));
         Ok(MaintenanceSnapshot { blobs, total: 0, measured })
     }

@@ -20,7 +20,7 @@ use crate::mvcc::{RangeReader, View};
 use crate::node::Node;
 use crate::node::long_response::{Encoder, LongResponse, Ranged, Response};
 use crate::node::response_budget::{Reservation, budget_exhausted, too_large};
-use crate::platform::{Platform, yield_now};
+use crate::platform::yield_now;
 use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
 
@@ -45,7 +45,7 @@ impl Reading {
     }
 }
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// KV.Range. KV-01 to KV-10.
     pub async fn range(
         &self,
@@ -60,7 +60,7 @@ impl<P: Platform> Node<P> {
         self: &Arc<Self>,
         by: &Caller,
         request: pb::RangeRequest,
-    ) -> Result<Response<pb::RangeResponse, P>, Error> {
+    ) -> Result<Response<pb::RangeResponse, R>, Error> {
         let mut reading = Reading::new(true);
         let ranged = self.timed_range(by, &request, &mut reading).await?;
         Ok(match self.reservation_if_long(reading, ranged.1.is_some()) {
@@ -74,7 +74,7 @@ impl<P: Platform> Node<P> {
         self: &Arc<Self>,
         by: &Caller,
         request: pb::TxnRequest,
-    ) -> Result<Response<pb::TxnResponse, P>, Error> {
+    ) -> Result<Response<pb::TxnResponse, R>, Error> {
         if !apply::is_read_only(&request) {
             let response = self.write_txn(by, request).await?;
             return Ok(self.written(response, |response| Encoder::of_txn(response, Vec::new())));
@@ -93,7 +93,7 @@ impl<P: Platform> Node<P> {
         self: &Arc<Self>,
         by: &Caller,
         request: pb::DeleteRangeRequest,
-    ) -> Result<Response<pb::DeleteRangeResponse, P>, Error> {
+    ) -> Result<Response<pb::DeleteRangeResponse, R>, Error> {
         Ok(self.written(self.delete_range(by, request).await?, Encoder::of_deletion))
     }
 
@@ -103,7 +103,7 @@ impl<P: Platform> Node<P> {
         self: &Arc<Self>,
         response: T,
         encode: fn(T) -> Encoder,
-    ) -> Response<T, P> {
+    ) -> Response<T, R> {
         match response.encoded_len() > RANGE_STEP_BYTES {
             true => self.long_response(encode(response), self.response_budget.reserve()),
             false => Response::Whole(response),
@@ -125,7 +125,7 @@ impl<P: Platform> Node<P> {
         (has_rest || reading.bytes > RANGE_STEP_BYTES).then(reservation)
     }
 
-    fn long_response<T>(self: &Arc<Self>, encoder: Encoder, share: Reservation) -> Response<T, P> {
+    fn long_response<T>(self: &Arc<Self>, encoder: Encoder, share: Reservation) -> Response<T, R> {
         Response::Long(Box::new(LongResponse::new(self.clone(), encoder, share)))
     }
 
@@ -284,7 +284,7 @@ impl<P: Platform> Node<P> {
             if reading.waited + self.meters.since(begin) > RESPONSE_BUDGET_WAIT {
                 return Err(budget_exhausted());
             }
-            P::Runtime::sleep(BUDGET_RETRY).await;
+            R::sleep(BUDGET_RETRY).await;
         }
         reading.waited += self.meters.since(begin);
         Ok(())

@@ -9,24 +9,24 @@ use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::mvcc::RangeCursor;
 use crate::node::Node;
-use crate::platform::Platform;
+use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
 
 /// A range that is being read; the store is read only as far as the client has asked.
-pub struct NodeRangeStream<P: Platform> {
-    node: Arc<Node<P>>,
+pub struct NodeRangeStream<R: AsyncRuntime> {
+    node: Arc<Node<R>>,
     cursor: RangeCursor,
     /// The caller; `None` after an error, which ends the stream.
     who: Option<Identity>,
 }
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// KV.RangeStream: everything is read at the revision that the store has now.
     pub async fn range_stream(
         self: &Arc<Self>,
         by: &Caller,
         request: pb::RangeRequest,
-    ) -> Result<NodeRangeStream<P>, Error> {
+    ) -> Result<NodeRangeStream<R>, Error> {
         self.range_stream_of(by, request, self.config.max_request_bytes).await
     }
 
@@ -36,7 +36,7 @@ impl<P: Platform> Node<P> {
         by: &Caller,
         request: pb::RangeRequest,
         piece_bytes: usize,
-    ) -> Result<NodeRangeStream<P>, Error> {
+    ) -> Result<NodeRangeStream<R>, Error> {
         validate::check_range(&request)?;
         validate::check_range_stream(&request)?;
         if !request.serializable {
@@ -54,7 +54,7 @@ impl<P: Platform> Node<P> {
     }
 }
 
-impl<P: Platform> NodeRangeStream<P> {
+impl<R: AsyncRuntime> NodeRangeStream<R> {
     /// The header of the last message.
     pub fn header(&self) -> pb::ResponseHeader {
         self.node.header(self.cursor.current_revision())

@@ -12,20 +12,19 @@ use crate::auth::Caller;
 use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::node::Node;
-use crate::platform::Platform;
 use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
 use crate::watch::{SavedStream, WatchStream};
 
-type Sleep<P> = <<P as Platform>::Runtime as AsyncRuntime>::Sleep;
+type Sleep<R> = <R as AsyncRuntime>::Sleep;
 
 /// A watch stream: takes requests, returns responses.
-pub struct NodeWatch<P: Platform> {
-    node: Arc<Node<P>>,
+pub struct NodeWatch<R: AsyncRuntime> {
+    node: Arc<Node<R>>,
     stream: WatchStream,
     by: Caller,
     /// When the watchers that asked for progress notifications get the next ones. WATCH-13.
-    progress: Pin<Box<Sleep<P>>>,
+    progress: Pin<Box<Sleep<R>>>,
     /// That time, in Unix milliseconds.
     progress_at: u64,
 }
@@ -46,9 +45,9 @@ impl SavedWatch {
     }
 }
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Opens a watch stream. WATCH-01.
-    pub async fn watch(self: &Arc<Self>, by: Caller) -> NodeWatch<P> {
+    pub async fn watch(self: &Arc<Self>, by: Caller) -> NodeWatch<R> {
         // Waits until a new token has arrived here. Whether it is valid is checked for each
         // watcher.
         let _ = self.identify(&by).await;
@@ -56,14 +55,14 @@ impl<P: Platform> Node<P> {
         NodeWatch { node: self.clone(), stream: self.state.hub.stream(), by, progress, progress_at }
     }
 
-    fn progress_sleep(&self) -> (Pin<Box<Sleep<P>>>, u64) {
+    fn progress_sleep(&self) -> (Pin<Box<Sleep<R>>>, u64) {
         let interval = self.config.watch_progress_notify_interval;
         let at = self.platform.unix_millis().saturating_add(interval.as_millis() as u64);
-        (Box::pin(P::Runtime::sleep(interval)), at)
+        (Box::pin(R::sleep(interval)), at)
     }
 }
 
-impl<P: Platform> NodeWatch<P> {
+impl<R: AsyncRuntime> NodeWatch<R> {
     /// Takes a request to create or cancel a watcher or for progress; [`NodeWatch::poll_next`]
     /// returns the answers.
     pub fn request(&mut self, request: pb::WatchRequest) {
@@ -109,7 +108,7 @@ impl<P: Platform> NodeWatch<P> {
     pub fn resume(&mut self, saved: SavedWatch) {
         self.stream.resume(saved.stream);
         let left = saved.progress_at.saturating_sub(self.node.platform.unix_millis());
-        self.progress = Box::pin(P::Runtime::sleep(Duration::from_millis(left)));
+        self.progress = Box::pin(R::sleep(Duration::from_millis(left)));
         self.progress_at = saved.progress_at;
     }
 

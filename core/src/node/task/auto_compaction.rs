@@ -20,7 +20,6 @@ use crate::api::etcdserverpb::CompactionRequest;
 use crate::auth::Identity;
 use crate::error::Error;
 use crate::node::Node;
-use crate::platform::Platform;
 use crate::raft::types::AsyncRuntime;
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -96,13 +95,13 @@ impl Schedule {
     }
 }
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     pub(in crate::node) async fn compact_automatically(self: &Arc<Self>) {
         let Some(mode) = self.config.auto_compaction else { return };
         let mut schedule = Schedule::new(mode, self.platform.monotonic());
         loop {
             schedule.note(self.state.store.current_revision());
-            P::Runtime::sleep(schedule.interval()).await;
+            R::sleep(schedule.interval()).await;
             if !self.leadership.role().is_leader {
                 continue;
             }

@@ -27,7 +27,7 @@ use crate::auth::Identity;
 use crate::error::Error;
 use crate::mvcc::{HashKv, HashKvSteps};
 use crate::node::{Node, StartError};
-use crate::platform::{Platform, in_steps};
+use crate::platform::in_steps;
 use crate::raft::types::AsyncRuntime;
 
 /// How long a peer may take to hash all that it holds.
@@ -43,7 +43,7 @@ struct PeerHash {
     compact_revision: i64,
 }
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// With the gate `InitialCorruptCheck`, compares this member's data with its peers'. The host
     /// calls it when it serves peers but no clients yet. Peers that do not answer or have another
     /// compact revision are skipped, and a member without data has nothing to compare.
@@ -88,7 +88,7 @@ impl<P: Platform> Node<P> {
         }
         tracing::info!(interval = format!("{interval:?}"), "enabled corruption checking");
         loop {
-            P::Runtime::sleep(interval).await;
+            R::sleep(interval).await;
             if self.leadership.role().is_leader
                 && let Err(error) = self.check_corruption_now().await
             {
@@ -118,7 +118,7 @@ impl<P: Platform> Node<P> {
         let Some(interval) = self.config.compact_hash_check else { return };
         let mut checked = 0;
         loop {
-            P::Runtime::sleep(interval).await;
+            R::sleep(interval).await;
             let revision = self.state.store.compact_revision();
             if !self.leadership.role().is_leader || revision <= 0 || revision == checked {
                 continue;

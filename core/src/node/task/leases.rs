@@ -16,7 +16,6 @@ use crate::apply::Outcome;
 use crate::lease::{Lessor, key_weight};
 use crate::limits;
 use crate::node::Node;
-use crate::platform::Platform;
 use crate::raft::Role;
 use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
@@ -26,11 +25,11 @@ const LEASE_TICK: Duration = Duration::from_millis(500);
 /// The weight of the keys that one entry deletes, if a lease has too many for a single deletion.
 const PART_WEIGHT: usize = 256 * 1024;
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     pub(super) async fn expire_leases(self: &Arc<Self>) {
         let mut continued_term = None;
         loop {
-            P::Runtime::sleep(LEASE_TICK).await;
+            R::sleep(LEASE_TICK).await;
             let Role { term, is_leader, .. } = self.leadership.role();
             if !is_leader || !self.state.lessor.is_primary() {
                 continue;

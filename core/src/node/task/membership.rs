@@ -14,13 +14,12 @@ use crate::api::etcdserverpb::{Member, MemberPromoteRequest, MemberRemoveRequest
 use crate::auth::Identity;
 use crate::node::bootstrap::new_address;
 use crate::node::{Node, StopReason};
-use crate::platform::Platform;
 use crate::raft::types::AsyncRuntime;
 
 /// How often a leader compares Raft's membership with the member table.
 const RECONCILE_TICK: Duration = Duration::from_millis(200);
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// After `--force-new-cluster`: removes all other members through the log. Otherwise Raft's
     /// membership, which follows the member table, would get them back.
     pub(super) async fn forget_lost_members(self: &Arc<Self>) {
@@ -81,7 +80,7 @@ impl<P: Platform> Node<P> {
         while !self.state.members.is_removed(self.identity.member_id) {
             let is_urgent = self.leadership.role().is_leader && !self.is_writable();
             let pause = if is_urgent { RECONCILE_TICK / 10 } else { RECONCILE_TICK };
-            let tick = Box::pin(P::Runtime::sleep(pause));
+            let tick = Box::pin(R::sleep(pause));
             select(pin!(self.member_changes.wake.notified()), tick).await;
             let role = self.leadership.role();
             if role.is_leader {
@@ -101,7 +100,7 @@ impl<P: Platform> Node<P> {
         }
         self.member_changes.refuse_all();
         // Meanwhile it answers the client that removed it, and acknowledges earlier entries.
-        P::Runtime::sleep(self.config.election_timeout).await;
+        R::sleep(self.config.election_timeout).await;
         self.stop.stop(StopReason::Removed);
     }
 

@@ -14,13 +14,12 @@ pub(super) mod version;
 use std::future::Future;
 use std::sync::Arc;
 
-use futures_util::future::select;
+use futures_util::future::{BoxFuture, select};
 
 use super::Node;
-use crate::platform::Platform;
 use crate::raft::types::AsyncRuntime;
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Starts all tasks on the calling runtime.
     pub(in crate::node) fn spawn_tasks(self: &Arc<Self>) {
         self.spawn(|node| async move { node.follow_role().await });
@@ -54,12 +53,16 @@ impl<P: Platform> Node<P> {
     where
         F: Future<Output = ()> + Send + 'static,
     {
+        self.spawn_boxed(Box::pin(task(self.clone())));
+    }
+
+    /// All tasks have one type here, so that the runtime's code for a task is compiled once.
+    fn spawn_boxed(self: &Arc<Self>, work: BoxFuture<'static, ()>) {
         let node = self.clone();
-        let work = Box::pin(task(self.clone()));
         let until_stopped = async move {
             let stopped = Box::pin(node.stop.wait());
             select(work, stopped).await;
         };
-        drop(P::Runtime::spawn(until_stopped));
+        drop(R::spawn(until_stopped));
     }
 }

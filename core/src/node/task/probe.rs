@@ -11,13 +11,13 @@ use futures_util::future::join_all;
 use crate::api::coraclepb::Members;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::node::Node;
-use crate::platform::{Platform, TransportError};
+use crate::platform::TransportError;
 use crate::raft::types::AsyncRuntime;
 
 /// While a member does not answer, all are asked this many times as often.
 const SOONER: u32 = 4;
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Asks every other member once per `NodeConfig::probe_interval`; zero turns this off.
     pub(in crate::node) async fn probe_peers(&self) {
         let interval = self.config.probe_interval;
@@ -25,7 +25,7 @@ impl<P: Platform> Node<P> {
             return;
         }
         // By then the host has told its transport this member's identity.
-        P::Runtime::sleep(self.config.heartbeat_interval).await;
+        R::sleep(self.config.heartbeat_interval).await;
         // For each silent member: since when it is silent, or when that was last logged.
         let mut silent = BTreeMap::new();
         loop {
@@ -41,7 +41,7 @@ impl<P: Platform> Node<P> {
                     }
                 }
             }
-            P::Runtime::sleep(if silent.is_empty() { interval } else { interval / SOONER }).await;
+            R::sleep(if silent.is_empty() { interval } else { interval / SOONER }).await;
         }
     }
 

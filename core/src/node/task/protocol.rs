@@ -10,14 +10,13 @@ use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::api::coraclepb::{Members, ProtocolSet};
 use crate::node::Node;
-use crate::platform::Platform;
 use crate::protocol::newest_of;
 use crate::raft::types::AsyncRuntime;
 
 /// How often the leader asks the members which protocols they know.
 const PROTOCOL_TICK: Duration = Duration::from_secs(1);
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// The protocol that the cluster uses, according to the entries that this member has applied.
     pub fn protocol(&self) -> u32 {
         self.state.members.protocol.get()
@@ -27,7 +26,7 @@ impl<P: Platform> Node<P> {
     /// member's newest one.
     pub(in crate::node) async fn raise_protocol(self: &Arc<Self>) {
         while !self.state.members.protocol.is_at_least(self.state.members.protocol.newest()) {
-            P::Runtime::sleep(PROTOCOL_TICK).await;
+            R::sleep(PROTOCOL_TICK).await;
             let role = self.leadership.role();
             if !role.is_leader {
                 continue;

@@ -8,11 +8,11 @@ use crate::auth::Identity;
 use crate::error::Error;
 use crate::lease::LeaseView;
 use crate::node::{Node, StopReason};
-use crate::platform::Platform;
 use crate::raft::Role;
+use crate::raft::types::AsyncRuntime;
 use crate::trace::{self, Event, Note};
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Keeps the node's `Leadership` current, and starts and stops the lessor's clock.
     pub(super) async fn follow_role(self: &Arc<Self>) {
         let mut watch = self.consensus.watch_role();

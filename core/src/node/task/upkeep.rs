@@ -9,14 +9,14 @@ use futures_util::future::select;
 use crate::error::Error;
 use crate::humanize::humanize_bytes;
 use crate::node::Node;
-use crate::platform::{Platform, on_worker};
+use crate::platform::on_worker;
 use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
 
 /// How often an idle member looks for changes that no entry brings, such as those of a compaction.
 const IDLE_TICK: Duration = Duration::from_secs(1);
 
-impl<P: Platform> Node<P> {
+impl<R: AsyncRuntime> Node<R> {
     /// Makes applied state durable in the backend regularly. Replies do not wait for this; they
     /// rest on the WAL.
     pub(super) async fn flush_backend(self: &Arc<Self>) {
@@ -26,10 +26,10 @@ impl<P: Platform> Node<P> {
             if self.state.backend.pending_bytes() == 0 {
                 // An idle member does not wake up for every interval.
                 let applied = Box::pin(self.shared.applied.wait(next));
-                select(applied, Box::pin(P::Runtime::sleep(IDLE_TICK))).await;
+                select(applied, Box::pin(R::sleep(IDLE_TICK))).await;
                 continue;
             }
-            P::Runtime::sleep(self.config.backend_batch_interval).await;
+            R::sleep(self.config.backend_batch_interval).await;
             let applied = self.shared.applied.get();
             let (backend, meters) = (self.state.backend.clone(), self.meters.clone());
             let flush = move || {
@@ -73,7 +73,7 @@ impl<P: Platform> Node<P> {
                 Ok(left)
             });
             self.or_stop(step.await)?;
-            P::Runtime::sleep(self.config.compaction_sleep_interval).await;
+            R::sleep(self.config.compaction_sleep_interval).await;
         }
         // Requests with `physical` wait here too, beside the task that does the work; only one of
         // them reports.

@@ -26,7 +26,7 @@ pub(super) const HEALTH_INTERVAL: Duration = Duration::from_millis(500);
 /// Virtual time after which a test gives up waiting.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-pub(super) type TestNode = Node<TestPlatform>;
+pub(super) type TestNode = Node<StepRuntime>;
 
 /// A message between two members, as the test's filter sees it.
 #[derive(Clone, Copy)]
@@ -53,7 +53,7 @@ struct Board {
     random: Mutex<BTreeMap<Tag, usize>>,
 }
 
-pub(super) struct TestPlatform {
+struct TestPlatform {
     tag: Tag,
     disk: Arc<MemoryDisk>,
     executor: Executor,
@@ -87,8 +87,6 @@ pub(super) fn url(tag: Tag) -> String {
 }
 
 impl Platform for TestPlatform {
-    type Runtime = StepRuntime;
-
     fn disk(&self) -> Arc<dyn Disk> {
         self.disk.clone()
     }
@@ -240,7 +238,7 @@ impl Cluster {
             executor: self.executor.clone(),
             board: self.board.clone(),
         };
-        let node = self.run_on(tag, Node::start(config, platform))?;
+        let node = self.run_on(tag, Node::start(config, Arc::new(platform)))?;
         lock(&self.board.nodes).insert(tag, Arc::downgrade(&node));
         self.nodes.insert(tag, node);
         Ok(())

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use prost::Message;
 
-use super::cluster::{Cluster, TestPlatform};
+use super::cluster::Cluster;
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::request_op::Request as Op;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
@@ -16,6 +16,7 @@ use crate::auth::Caller;
 use crate::error::Error;
 use crate::limits::{KEPT_EVENTS, RANGE_STEP_BYTES, WATCH_INDEX_LOOKS, WATCH_RESPONSE_EVENTS};
 use crate::node::{LongResponse, Response};
+use crate::platform::step::StepRuntime;
 use crate::platform::step::Tag;
 use crate::platform::yield_now;
 
@@ -45,7 +46,7 @@ fn all() -> pb::RangeRequest {
     pb::RangeRequest { key: "k".into(), range_end: "l".into(), ..Default::default() }
 }
 
-fn begin_list(cluster: &Cluster, request: pb::RangeRequest) -> LongResponse<TestPlatform> {
+fn begin_list(cluster: &Cluster, request: pb::RangeRequest) -> LongResponse<StepRuntime> {
     let node = cluster.nodes[&1].clone();
     match cluster.run_on(1, async move { node.range_in_pieces(BY, request).await }).unwrap() {
         Response::Long(response) => *response,
@@ -54,7 +55,7 @@ fn begin_list(cluster: &Cluster, request: pb::RangeRequest) -> LongResponse<Test
 }
 
 /// Reads all pieces, and checks their sizes.
-fn decoded<T: Message + Default>(mut response: LongResponse<TestPlatform>) -> Result<T, Error> {
+fn decoded<T: Message + Default>(mut response: LongResponse<StepRuntime>) -> Result<T, Error> {
     let mut bytes = Vec::new();
     while let Some(piece) = response.next_piece()? {
         assert!(piece.len() < 3 * RANGE_STEP_BYTES);
@@ -64,7 +65,7 @@ fn decoded<T: Message + Default>(mut response: LongResponse<TestPlatform>) -> Re
     Ok(T::decode(Bytes::from(bytes)).unwrap())
 }
 
-fn whole<T: Message + Default>(response: Response<T, TestPlatform>) -> T {
+fn whole<T: Message + Default>(response: Response<T, StepRuntime>) -> T {
     match response {
         Response::Whole(whole) => whole,
         Response::Long(long) => decoded(*long).unwrap(),

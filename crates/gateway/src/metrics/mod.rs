@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use coracle_core::node::Node;
-use coracle_core::platform::Platform;
+use coracle_core::raft::types::AsyncRuntime;
 use http::{HeaderValue, Response};
 
 pub use self::calls::{Counters, Handling, Rpc};
@@ -28,8 +28,8 @@ use crate::health::HealthCounters;
 use crate::pages::content;
 
 /// The data for the page.
-pub struct Sources<'a, P: Platform> {
-    pub node: &'a Node<P>,
+pub struct Sources<'a, R: AsyncRuntime> {
+    pub node: &'a Node<R>,
     pub health: &'a HealthCounters,
     /// All RPCs that the host serves.
     pub rpcs: Vec<Rpc<'a>>,
@@ -43,7 +43,7 @@ pub struct Sources<'a, P: Platform> {
 }
 
 /// Writes the metrics that all hosts have.
-pub fn write<P: Platform>(page: &mut Page, sources: &Sources<'_, P>) {
+pub fn write<R: AsyncRuntime>(page: &mut Page, sources: &Sources<'_, R>) {
     let node = sources.node;
     let (info, meters) = (node.info(), node.meters());
     server::write(page, &info, meters);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coracle_core::meters::PeerMeters;
 use coracle_core::node::Node;
-use coracle_core::platform::Platform;
+use coracle_core::raft::types::AsyncRuntime;
 
 use super::page::Page;
 
@@ -31,9 +31,9 @@ struct Peer {
 
 type Value = fn(&Peer) -> u64;
 
-pub(super) fn write<P: Platform>(
+pub(super) fn write<R: AsyncRuntime>(
     page: &mut Page,
-    node: &Node<P>,
+    node: &Node<R>,
     counts: &dyn Fn(u64) -> PeerCounts,
 ) {
     let peers = node.others().into_iter().map(|id| Peer {
@@ -50,7 +50,7 @@ pub(super) fn write<P: Platform>(
 }
 
 /// All members of the cluster, this one included, and the removed ones.
-fn known<P: Platform>(page: &mut Page, local: &str, node: &Node<P>) {
+fn known<R: AsyncRuntime>(page: &mut Page, local: &str, node: &Node<R>) {
     let name = "etcd_network_known_peers";
     page.family(name, "gauge", "1 for each member of the cluster, 0 for those removed.");
     let mut members: Vec<_> = node.others().into_iter().map(|id| (id, 1)).collect();

@@ -27,7 +27,7 @@ use coracle_core::api::etcdserverpb::{HashKvRequest, MoveLeaderRequest};
 use coracle_core::auth::Caller;
 use coracle_core::error::Error;
 use coracle_core::limits::COMPACTION_BATCH;
-use coracle_core::node::{InitialClusterState, Limits, Node, NodeConfig, StopReason};
+use coracle_core::node::{InitialClusterState, Limits, NodeConfig, StopReason};
 use coracle_core::platform::Disk;
 use coracle_core::platform::step::{Executor, Tag};
 use coracle_core::trace::{Event, Note, Role};
@@ -53,7 +53,7 @@ use crate::protocol::{
 };
 
 /// The node that runs in a process.
-pub(crate) type LabNode = Node<Lab>;
+pub(crate) type LabNode = coracle_step_node::StepNode;
 
 /// The tag of the node's tasks, so that all of them can be dropped together.
 const TAG: Tag = 1;
@@ -307,7 +307,7 @@ impl NodeProcess {
         self.setup = Some(setup);
         let shared = self.shared.clone();
         self.executor.spawn(TAG, async move {
-            let reason = match Node::start(config, lab).await {
+            let reason = match coracle_step_node::start(config, Arc::new(lab)).await {
                 Ok(node) => {
                     shared.lock().node = Some(node.clone());
                     match node.stopped().await {
@@ -393,7 +393,7 @@ impl NodeProcess {
         let restarts_timer = platform::restarts_timer(&request);
         let shared = self.shared.clone();
         self.executor.spawn(TAG, async move {
-            let answer = node.handle_peer(member, request).await;
+            let answer = coracle_step_node::handle_peer(&node, member, request).await;
             if restarts_timer && platform::accepted(&answer) {
                 let mut state = shared.lock();
                 state.heard = Some(state.now);

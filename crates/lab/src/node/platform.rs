@@ -60,8 +60,6 @@ impl Lab {
 }
 
 impl Platform for Lab {
-    type Runtime = StepRuntime;
-
     fn disk(&self) -> Arc<dyn Disk> {
         self.disk.clone()
     }

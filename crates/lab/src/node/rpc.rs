@@ -186,7 +186,7 @@ async fn serve(
             replies.send(&super::metrics::text(&node, sync_time));
         }
         _ => {
-            let response = node.call(by, method.name(), data.into()).await;
+            let response = coracle_step_node::call(&node, by, method.name(), data.into()).await;
             replies.send_encoded(response.map_err(failure)?);
         }
     }

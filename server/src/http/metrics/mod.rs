@@ -12,6 +12,7 @@ use http::Response;
 
 pub(super) use self::process::{NANOS_PER_TICK, Process};
 use crate::config::gates::FeatureGates;
+use crate::platform::Native;
 use crate::rpc::{Member, Router, WatchSends};
 
 /// The data for the page besides the node itself.
@@ -29,7 +30,7 @@ pub(super) struct Sources<'a> {
 pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
     let Sources { member, router, health, gates, extensive, scrapes } = *sources;
     let mut page = Page::new(Time::Runs);
-    let traffic = member.platform().traffic();
+    let traffic = Native::of(member).traffic();
     let shared = metrics::Sources {
         node: member,
         health,

@@ -1,0 +1,52 @@
+//! The node on the step executor, compiled once for the laboratory, the edge and tests.
+//!
+//! Rust compiles a generic or `async` function in each crate that uses it. The three methods of
+//! [`Node`] below reach nearly all of the node and of openraft. Here they return boxed futures, so
+//! their code is in this crate alone. It is not a part of the core, because the server does not
+//! need it. `#[inline(never)]` keeps the compiler from copying these short functions, and with them
+//! all that they reach, into their callers.
+
+#![forbid(unsafe_code)]
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
+use coracle_core::auth::Caller;
+use coracle_core::error::Error;
+use coracle_core::node::{Node, NodeConfig, StartError};
+use coracle_core::platform::Platform;
+use coracle_core::platform::step::StepRuntime;
+use futures_util::future::BoxFuture;
+
+pub type StepNode = Node<StepRuntime>;
+
+/// See [`Node::start`].
+#[inline(never)]
+pub fn start(
+    config: NodeConfig,
+    platform: Arc<dyn Platform>,
+) -> BoxFuture<'static, Result<Arc<StepNode>, StartError>> {
+    Box::pin(Node::start(config, platform))
+}
+
+/// See [`Node::handle_peer`].
+#[inline(never)]
+pub fn handle_peer(
+    node: &Arc<StepNode>,
+    from: u64,
+    request: PeerRequest,
+) -> BoxFuture<'_, PeerResponse> {
+    Box::pin(node.handle_peer(from, request))
+}
+
+/// See [`Node::call`].
+#[inline(never)]
+pub fn call<'a>(
+    node: &'a Arc<StepNode>,
+    by: &'a Caller,
+    name: &'a str,
+    request: Bytes,
+) -> BoxFuture<'a, Result<Vec<u8>, Error>> {
+    Box::pin(node.call(by, name, request))
+}
