@@ -1,8 +1,8 @@
-//! gRPC clients, generated like those of `coracle ctl` but used with another codec
-//! ([`crate::codec`]). They work with any etcd server and need no code of Coracle's server.
+//! gRPC clients that tonic has generated. They work with any etcd server, and share only the
+//! messages with Coracle.
 //!
-//! Two files in `generated` are links to those of other crates, because `cargo package` copies only
-//! what is in the crate's folder.
+//! The file for reflection in `generated` is a link to that of the server, because `cargo package`
+//! copies only what is in a crate's folder.
 
 #[allow(unreachable_pub, unused_qualifications, dead_code, clippy::all)]
 pub mod etcdserverpb {

@@ -57,63 +57,57 @@ pub enum Effect {
 }
 
 /// Calls the macro `$host` with the unary methods of [`Client`]. A row has the method, the RPC, its
-/// [`Effect`], the gRPC client of its service, and its messages. `Authenticate` is missing, because
+/// [`Effect`], and its messages. `Authenticate` is missing, because
 /// a client logs in when it connects.
 #[macro_export]
 macro_rules! unary_calls {
     ($host:ident) => {
         $host! {
-            range Range Reads KvClient RangeRequest RangeResponse;
-            put Put Writes KvClient PutRequest PutResponse;
-            delete_range DeleteRange Writes KvClient DeleteRangeRequest DeleteRangeResponse;
-            txn Txn Writes KvClient TxnRequest TxnResponse;
-            compact Compact Writes KvClient CompactionRequest CompactionResponse;
-            lease_grant LeaseGrant Repeatable LeaseClient LeaseGrantRequest LeaseGrantResponse;
-            lease_revoke LeaseRevoke Repeatable LeaseClient LeaseRevokeRequest LeaseRevokeResponse;
-            lease_time_to_live LeaseTimeToLive Reads LeaseClient
-                LeaseTimeToLiveRequest LeaseTimeToLiveResponse;
-            lease_leases LeaseLeases Reads LeaseClient LeaseLeasesRequest LeaseLeasesResponse;
-            member_add MemberAdd Writes ClusterClient MemberAddRequest MemberAddResponse;
-            member_remove MemberRemove Writes ClusterClient
-                MemberRemoveRequest MemberRemoveResponse;
-            member_update MemberUpdate Writes ClusterClient
-                MemberUpdateRequest MemberUpdateResponse;
-            member_list MemberList Reads ClusterClient MemberListRequest MemberListResponse;
-            member_promote MemberPromote Writes ClusterClient
-                MemberPromoteRequest MemberPromoteResponse;
-            alarm Alarm Repeatable MaintenanceClient AlarmRequest AlarmResponse;
-            status Status Reads MaintenanceClient StatusRequest StatusResponse;
-            defragment Defragment Writes MaintenanceClient DefragmentRequest DefragmentResponse;
-            hash_kv HashKv Reads MaintenanceClient HashKvRequest HashKvResponse;
-            move_leader MoveLeader Repeatable MaintenanceClient
-                MoveLeaderRequest MoveLeaderResponse;
-            auth_enable AuthEnable Writes AuthClient AuthEnableRequest AuthEnableResponse;
-            auth_disable AuthDisable Writes AuthClient AuthDisableRequest AuthDisableResponse;
-            auth_status AuthStatus Reads AuthClient AuthStatusRequest AuthStatusResponse;
-            user_add UserAdd Writes AuthClient AuthUserAddRequest AuthUserAddResponse;
-            user_get UserGet Reads AuthClient AuthUserGetRequest AuthUserGetResponse;
-            user_list UserList Reads AuthClient AuthUserListRequest AuthUserListResponse;
-            user_delete UserDelete Writes AuthClient AuthUserDeleteRequest AuthUserDeleteResponse;
-            user_change_password UserChangePassword Writes AuthClient
+            range Range Reads RangeRequest RangeResponse;
+            put Put Writes PutRequest PutResponse;
+            delete_range DeleteRange Writes DeleteRangeRequest DeleteRangeResponse;
+            txn Txn Writes TxnRequest TxnResponse;
+            compact Compact Writes CompactionRequest CompactionResponse;
+            lease_grant LeaseGrant Repeatable LeaseGrantRequest LeaseGrantResponse;
+            lease_revoke LeaseRevoke Repeatable LeaseRevokeRequest LeaseRevokeResponse;
+            lease_time_to_live LeaseTimeToLive Reads LeaseTimeToLiveRequest LeaseTimeToLiveResponse;
+            lease_leases LeaseLeases Reads LeaseLeasesRequest LeaseLeasesResponse;
+            member_add MemberAdd Writes MemberAddRequest MemberAddResponse;
+            member_remove MemberRemove Writes MemberRemoveRequest MemberRemoveResponse;
+            member_update MemberUpdate Writes MemberUpdateRequest MemberUpdateResponse;
+            member_list MemberList Reads MemberListRequest MemberListResponse;
+            member_promote MemberPromote Writes MemberPromoteRequest MemberPromoteResponse;
+            alarm Alarm Repeatable AlarmRequest AlarmResponse;
+            status Status Reads StatusRequest StatusResponse;
+            defragment Defragment Writes DefragmentRequest DefragmentResponse;
+            hash_kv HashKv Reads HashKvRequest HashKvResponse;
+            move_leader MoveLeader Repeatable MoveLeaderRequest MoveLeaderResponse;
+            auth_enable AuthEnable Writes AuthEnableRequest AuthEnableResponse;
+            auth_disable AuthDisable Writes AuthDisableRequest AuthDisableResponse;
+            auth_status AuthStatus Reads AuthStatusRequest AuthStatusResponse;
+            user_add UserAdd Writes AuthUserAddRequest AuthUserAddResponse;
+            user_get UserGet Reads AuthUserGetRequest AuthUserGetResponse;
+            user_list UserList Reads AuthUserListRequest AuthUserListResponse;
+            user_delete UserDelete Writes AuthUserDeleteRequest AuthUserDeleteResponse;
+            user_change_password UserChangePassword Writes
                 AuthUserChangePasswordRequest AuthUserChangePasswordResponse;
-            user_grant_role UserGrantRole Writes AuthClient
-                AuthUserGrantRoleRequest AuthUserGrantRoleResponse;
-            user_revoke_role UserRevokeRole Writes AuthClient
+            user_grant_role UserGrantRole Writes AuthUserGrantRoleRequest AuthUserGrantRoleResponse;
+            user_revoke_role UserRevokeRole Writes
                 AuthUserRevokeRoleRequest AuthUserRevokeRoleResponse;
-            role_add RoleAdd Writes AuthClient AuthRoleAddRequest AuthRoleAddResponse;
-            role_get RoleGet Reads AuthClient AuthRoleGetRequest AuthRoleGetResponse;
-            role_list RoleList Reads AuthClient AuthRoleListRequest AuthRoleListResponse;
-            role_delete RoleDelete Writes AuthClient AuthRoleDeleteRequest AuthRoleDeleteResponse;
-            role_grant_permission RoleGrantPermission Writes AuthClient
+            role_add RoleAdd Writes AuthRoleAddRequest AuthRoleAddResponse;
+            role_get RoleGet Reads AuthRoleGetRequest AuthRoleGetResponse;
+            role_list RoleList Reads AuthRoleListRequest AuthRoleListResponse;
+            role_delete RoleDelete Writes AuthRoleDeleteRequest AuthRoleDeleteResponse;
+            role_grant_permission RoleGrantPermission Writes
                 AuthRoleGrantPermissionRequest AuthRoleGrantPermissionResponse;
-            role_revoke_permission RoleRevokePermission Writes AuthClient
+            role_revoke_permission RoleRevokePermission Writes
                 AuthRoleRevokePermissionRequest AuthRoleRevokePermissionResponse;
         }
     };
 }
 
 macro_rules! declare {
-    ($($method:ident $rpc:ident $effect:ident $client:ident $request:ident $reply:ident;)*) => {$(
+    ($($method:ident $rpc:ident $effect:ident $request:ident $reply:ident;)*) => {$(
         fn $method(&self, _: $request) -> Reply<'_, $reply> {
             Box::pin(std::future::ready(Err(unimplemented(stringify!($rpc)))))
         }
@@ -125,7 +119,7 @@ macro_rules! declare {
 pub trait Client {
     unary_calls!(declare);
     // The laboratory does not have this one.
-    declare! { downgrade Downgrade Writes MaintenanceClient DowngradeRequest DowngradeResponse; }
+    declare! { downgrade Downgrade Writes DowngradeRequest DowngradeResponse; }
 
     /// Opens a watch stream that needs its member to have a leader (metadata `hasleader: true`). It
     /// returns at once, because a server may send its first header only with its first reply, which

@@ -4,5 +4,3 @@ pub mod client;
 pub mod ctl;
 pub mod tcp_gateway;
 pub mod utl;
-
-use client::codec;

@@ -1,5 +1,6 @@
 //! The front with real clients on the loopback interface: a tonic client and plain sockets.
 
+mod client;
 mod protocol;
 mod sizes;
 
@@ -11,13 +12,12 @@ use coracle_core::error::Error;
 use coracle_net::socket::SocketOptions;
 use coracle_net::tls;
 use coracle_net::urls::Address;
-use coracle_tools::client::etcdserverpb::kv_client::KvClient;
-use coracle_tools::client::etcdserverpb::watch_client::WatchClient;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_stream::StreamExt;
 use tonic::Code;
 use tonic::transport::Channel;
 
+use self::client::TonicClient;
 use super::*;
 
 /// Answers a put with its own value as the previous one, echoes watch ids, and knows `/health`.
@@ -111,7 +111,7 @@ fn put(key: &'static str, length: usize) -> pb::PutRequest {
 #[tokio::test]
 async fn unary_calls_answer_errors_and_limits_as_grpc_go_does() {
     let (front, address) = start();
-    let mut client = KvClient::new(channel(address).await);
+    let mut client = TonicClient::new(channel(address).await);
     for length in [0, 100, 1000, 2000] {
         let answer = client.put(put("k", length)).await.unwrap().into_inner();
         assert_eq!(answer.prev_kv.unwrap().value.len(), length);
@@ -134,7 +134,7 @@ async fn unary_calls_answer_errors_and_limits_as_grpc_go_does() {
 #[tokio::test]
 async fn streams_answer_message_by_message_and_end_with_a_status() {
     let (front, address) = start();
-    let mut client = WatchClient::new(channel(address).await);
+    let mut client = TonicClient::new(channel(address).await);
     let requests = tokio_stream::iter(vec![pb::WatchRequest::default(); 500]);
     let mut responses = client.watch(requests).await.unwrap().into_inner();
     for count in 1..=500 {
@@ -151,7 +151,7 @@ async fn many_calls_share_connections_and_threads() {
     let (front, address) = start();
     let mut calls = tokio::task::JoinSet::new();
     for _ in 0..4 {
-        let client = KvClient::new(channel(address).await);
+        let client = TonicClient::new(channel(address).await);
         for length in 0..100 {
             let mut client = client.clone();
             calls.spawn(async move {

@@ -324,7 +324,7 @@ impl Drop for Sender {
 }
 
 macro_rules! unary {
-    ($($method:ident $rpc:ident $effect:ident $client:ident $request:ident $reply:ident;)*) => {$(
+    ($($method:ident $rpc:ident $effect:ident $request:ident $reply:ident;)*) => {$(
         fn $method(&self, message: $request) -> Reply<'_, $reply> {
             let call = self.call(Effect::$effect, Method::$rpc, message.encode_to_vec());
             call.boxed_local().map(|data| decode(data?)).boxed_local()

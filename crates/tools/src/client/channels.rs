@@ -7,7 +7,6 @@ use std::time::Duration;
 use std::{io, iter};
 
 use coracle_api::error::Code;
-use coracle_api::etcdserverpb::StatusRequest;
 use coracle_ctl::client::RpcError;
 use coracle_ctl::environment::Connection;
 use futures_util::stream::FuturesUnordered;
@@ -17,9 +16,8 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{ConnectError, Status};
 
 use super::dial::{Dialer, Dialers};
-use super::etcdserverpb::maintenance_client::MaintenanceClient;
 use super::fetch;
-use super::grpc::rpc_error;
+use super::grpc::{probe, rpc_error};
 
 /// gRPC servers treat shorter intervals as abuse; etcd's client uses the same minimum.
 const MIN_KEEPALIVE: Duration = Duration::from_secs(10);
@@ -131,8 +129,7 @@ impl Target<'_> {
     async fn dial_alone(&self) -> Result<Channel, RpcError> {
         let channel = self.dial().await?;
         if self.dialer.is_secure() {
-            let mut client = MaintenanceClient::new(channel.clone());
-            let answer = timeout(GREETING_LIMIT, client.status(StatusRequest::default())).await;
+            let answer = timeout(GREETING_LIMIT, probe(&channel)).await;
             if matches!(answer, Ok(Err(status)) if is_page(&status)) {
                 return Err(no_grpc());
             }
@@ -143,8 +140,7 @@ impl Target<'_> {
     /// Connects and waits for an answer, because a process that hangs still accepts connections.
     async fn dial_and_ask(&self, limit: Duration) -> Result<Channel, RpcError> {
         let channel = self.dial().await?;
-        let mut client = MaintenanceClient::new(channel.clone());
-        match timeout(limit, client.status(StatusRequest::default())).await {
+        match timeout(limit, probe(&channel)).await {
             Ok(Err(status)) if is_page(&status) => Err(no_grpc()),
             // An error is an answer, too.
             Ok(_) => Ok(channel),

@@ -1,61 +1,90 @@
-//! The codec of the generated gRPC clients: prost, without tonic's 8 KiB buffer for every call.
+//! Encodes requests and decodes replies at the surface of the clients.
 //!
-//! tonic allocates an 8 KiB buffer before it knows a message's size, and a `PutRequest` has a few
-//! hundred bytes. Buffers here start at `BUFFER_BYTES`, and the encoder reserves what the message
-//! needs: a small message costs one small allocation, a large one a single exact one. The server's
-//! own side of the wire is `front::call`.
+//! Below it, all calls pass bytes. So the code for connections, retries and streams is compiled
+//! once, and not for each of 40 RPCs.
 
-use std::marker::PhantomData;
-
-use bytes::BufMut;
+use bytes::{Buf, BufMut, Bytes};
+use coracle_api::error::Code;
+use coracle_ctl::client::{Duplex, Replies, Reply, Requests, RpcError};
+use futures_util::{FutureExt, StreamExt};
 use prost::Message;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
-use tonic::codec::{BufferSettings, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+
+use super::grpc::rpc_error;
 
 /// A buffer's initial size in bytes, enough for most requests and for replies without a value.
+/// tonic would allocate 8 KiB for every call.
 const BUFFER_BYTES: usize = 256;
 /// Messages of a stream are sent together up to this many bytes.
 const YIELD_BYTES: usize = 32 * 1024;
+/// Requests of a stream that wait to be sent.
+const QUEUED_REQUESTS: usize = 1024;
 
-/// A [`tonic::codec::Codec`] that encodes `T` and decodes `U`.
-pub(crate) struct Codec<T, U>(PhantomData<fn(T) -> U>);
+pub(super) fn encode(request: &impl Message) -> Bytes {
+    request.encode_to_vec().into()
+}
 
-impl<T, U> Default for Codec<T, U> {
-    fn default() -> Self {
-        Codec(PhantomData)
+pub(super) fn decode<A: Message + Default>(reply: Result<Bytes, RpcError>) -> Result<A, RpcError> {
+    A::decode(reply?).map_err(|error| rpc_error(Code::Internal, error.to_string()))
+}
+
+pub(super) fn decode_reply<A: Message + Default + 'static>(
+    reply: Reply<'_, Bytes>,
+) -> Reply<'_, A> {
+    async { decode(reply.await) }.boxed_local()
+}
+
+pub(super) fn decode_replies<A: Message + Default + 'static>(
+    replies: Replies<Bytes>,
+) -> Replies<A> {
+    replies.map(decode).boxed_local()
+}
+
+/// A stream in both directions. `open` gets the encoded requests, and returns the encoded replies.
+pub(super) fn duplex<Q: Message, A: Message + Default + 'static>(
+    open: impl FnOnce(ReceiverStream<Bytes>) -> Replies<Bytes>,
+) -> Duplex<Q, A> {
+    let (sender, receiver) = mpsc::channel(QUEUED_REQUESTS);
+    Duplex { requests: Box::new(Queue(sender)), replies: decode_replies(open(receiver.into())) }
+}
+
+struct Queue(mpsc::Sender<Bytes>);
+
+impl<Q: Message> Requests<Q> for Queue {
+    fn send(&self, request: Q) -> Result<(), RpcError> {
+        let ended = |_| rpc_error(Code::Unavailable, "the stream has ended".to_owned());
+        self.0.try_send(encode(&request)).map_err(ended)
     }
 }
 
-impl<T, U> tonic::codec::Codec for Codec<T, U>
-where
-    T: Message + Send + 'static,
-    U: Message + Default + Send + 'static,
-{
-    type Encode = T;
-    type Decode = U;
-    type Encoder = MessageEncoder<T>;
-    type Decoder = MessageDecoder<U>;
+/// tonic's codec for messages that are already encoded.
+pub(super) struct BytesCodec;
 
-    fn encoder(&mut self) -> MessageEncoder<T> {
-        MessageEncoder(PhantomData)
+impl Codec for BytesCodec {
+    type Encode = Bytes;
+    type Decode = Bytes;
+    type Encoder = BytesCodec;
+    type Decoder = BytesCodec;
+
+    fn encoder(&mut self) -> BytesCodec {
+        BytesCodec
     }
 
-    fn decoder(&mut self) -> MessageDecoder<U> {
-        MessageDecoder(PhantomData)
+    fn decoder(&mut self) -> BytesCodec {
+        BytesCodec
     }
 }
 
-/// Writes messages into a buffer of their size.
-pub(crate) struct MessageEncoder<T>(PhantomData<fn(T)>);
-
-impl<T: Message> Encoder for MessageEncoder<T> {
-    type Item = T;
+impl Encoder for BytesCodec {
+    type Item = Bytes;
     type Error = Status;
 
-    fn encode(&mut self, message: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        buffer.reserve(message.encoded_len());
-        debug_assert!(buffer.remaining_mut() >= message.encoded_len());
-        message.encode(buffer).map_err(|error| Status::internal(error.to_string()))
+    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put_slice(&message);
+        Ok(())
     }
 
     fn buffer_settings(&self) -> BufferSettings {
@@ -63,15 +92,12 @@ impl<T: Message> Encoder for MessageEncoder<T> {
     }
 }
 
-/// Reads messages; their byte fields are slices of the received frame.
-pub(crate) struct MessageDecoder<U>(PhantomData<fn() -> U>);
-
-impl<U: Message + Default> Decoder for MessageDecoder<U> {
-    type Item = U;
+impl Decoder for BytesCodec {
+    type Item = Bytes;
     type Error = Status;
 
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
-        U::decode(buffer).map(Some).map_err(|error| Status::internal(error.to_string()))
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
     }
 
     fn buffer_settings(&self) -> BufferSettings {

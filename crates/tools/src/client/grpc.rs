@@ -8,30 +8,25 @@
 //! A call whose token is outdated is repeated with a new one. A stream begins with a new token,
 //! because some streams report an outdated one too late to start again.
 
-use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use coracle_api::error::{Code, Error};
 use coracle_api::etcdserverpb::*;
-use coracle_ctl::client::{Client, Duplex, Effect, Replies, Reply, Requests, RpcError};
+use coracle_ctl::client::{Client, Duplex, Effect, Replies, Reply, RpcError};
 use coracle_ctl::environment::{Connection, Credentials};
+use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use prost::Message;
-use tokio::sync::mpsc;
+use http::uri::PathAndQuery;
 use tokio::time::sleep;
-use tokio_stream::wrappers::ReceiverStream;
+use tonic::client::Grpc;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Status};
 
 use super::channels::{Channels, causes, code_of, is_unsent};
-use super::etcdserverpb::auth_client::AuthClient;
-use super::etcdserverpb::cluster_client::ClusterClient;
-use super::etcdserverpb::kv_client::KvClient;
-use super::etcdserverpb::lease_client::LeaseClient;
-use super::etcdserverpb::maintenance_client::MaintenanceClient;
-use super::etcdserverpb::watch_client::WatchClient;
+use super::codec::{BytesCodec, decode, decode_replies, decode_reply, duplex, encode};
 
 /// The largest request that etcd's client sends by default, in bytes.
 const DEFAULT_SEND_BYTES: usize = 2 * 1024 * 1024;
@@ -44,8 +39,6 @@ const UNSENT_PAUSE: Duration = Duration::from_millis(100);
 /// etcd's client).
 const MAX_REFUSALS: u32 = 100;
 const REFUSAL_PAUSE: Duration = Duration::from_millis(25);
-/// Requests of a stream that wait to be sent.
-const QUEUED_REQUESTS: usize = 1024;
 
 /// A client of one cluster. Clones share its connections and token.
 #[derive(Clone)]
@@ -67,9 +60,11 @@ struct Limits {
 }
 
 impl Limits {
+    const DEFAULT: Limits = Limits { send: DEFAULT_SEND_BYTES, receive: DEFAULT_RECEIVE_BYTES };
+
     /// Rejects a message that is too large to send, with the error of Go's client.
-    fn check_sent(self, message: &impl Message) -> Result<(), RpcError> {
-        let (length, limit) = (message.encoded_len(), self.send);
+    fn check_sent(self, message: &[u8]) -> Result<(), RpcError> {
+        let (length, limit) = (message.len(), self.send);
         if length <= limit {
             return Ok(());
         }
@@ -111,14 +106,12 @@ impl GrpcClient {
     /// Gets a token, if there is a user.
     async fn log_in(&self) -> Result<(), RpcError> {
         let Some((name, password)) = self.user.clone() else { return Ok(()) };
-        let request = AuthenticateRequest { name, password };
-        let answer = self.attempt(None, None, request, &|channel, request| async move {
-            AuthClient::new(channel).authenticate(request).await
-        });
+        let request = encode(&AuthenticateRequest { name, password });
+        let answer = self.attempt(None, None, "Authenticate", request);
         let token = match answer.await {
             // Without authentication there is no token, and none is needed.
             Err(status) if status.message() == Error::AuthNotEnabled.message() => return Ok(()),
-            answer => answer.map_err(status_error)?.token,
+            answer => decode::<AuthenticateResponse>(answer.map_err(status_error))?.token,
         };
         self.take_token(&token)
     }
@@ -135,20 +128,12 @@ impl GrpcClient {
 
     /// Makes a unary call, and repeats it with a new token if the current one is outdated. That is
     /// safe for every call, because the server checks the token first.
-    async fn call<Q: Message + Clone, A, F>(
-        &self,
-        effect: Effect,
-        message: Q,
-        call: impl Fn(Channel, Request<Q>) -> F,
-    ) -> Result<A, RpcError>
-    where
-        F: Future<Output = Result<Response<A>, Status>>,
-    {
+    async fn call(&self, effect: Effect, rpc: &str, message: Bytes) -> Result<Bytes, RpcError> {
         self.limits.check_sent(&message)?;
         let mut attempts = 1;
         loop {
             let token = self.token().clone();
-            match self.attempt(Some(effect), token, message.clone(), &call).await {
+            match self.attempt(Some(effect), token, rpc, message.clone()).await {
                 Err(status) if attempts < MAX_ATTEMPTS && self.is_retryable(&status) => {
                     attempts += 1;
                     self.log_in().await?;
@@ -172,22 +157,21 @@ impl GrpcClient {
     /// Makes a unary call, on other endpoints too if that is safe. A call that was never sent is
     /// repeated without end: the caller limits the time. A log-in has no `effect`. It tries every
     /// endpoint only once, because some callers have no time limit; others call again.
-    async fn attempt<Q: Clone, A, F>(
+    async fn attempt(
         &self,
         effect: Option<Effect>,
         token: Option<Token>,
-        message: Q,
-        call: &impl Fn(Channel, Request<Q>) -> F,
-    ) -> Result<A, Status>
-    where
-        F: Future<Output = Result<Response<A>, Status>>,
-    {
+        rpc: &str,
+        message: Bytes,
+    ) -> Result<Bytes, Status> {
+        // The user's limits apply to the command, and not to its log-in.
+        let limits = effect.map_or(Limits::DEFAULT, |_| self.limits);
         let (mut tried, mut refusals) = (0, 0);
         loop {
             let (number, channel) = self.channels.current();
             let request = with_token(message.clone(), token.as_ref());
-            let status = match call(channel, request).await {
-                Ok(response) => return Ok(response.into_inner()),
+            let status = match unary(channel, limits, rpc, request).await {
+                Ok(response) => return Ok(response),
                 Err(status) => status,
             };
             self.channels.failed(number, &status);
@@ -219,13 +203,6 @@ fn with_token<Q>(message: Q, token: Option<&Token>) -> Request<Q> {
     request
 }
 
-/// Requires a member that has a leader; a member that loses its leader ends the stream
-/// (`WithRequireLeader` in Go).
-fn with_leader<Q>(mut request: Request<Q>) -> Request<Q> {
-    request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
-    request
-}
-
 pub fn rpc_error(code: Code, message: String) -> RpcError {
     RpcError { code: code as u32, message }
 }
@@ -242,104 +219,115 @@ fn status_error(status: Status) -> RpcError {
     RpcError { code: code_of(&status) as u32, message }
 }
 
-/// A generated client on `channel`, with this client's limits.
-macro_rules! service {
-    ($limits:expr, $client:ident $channel:expr) => {
-        $client::new($channel)
-            .max_encoding_message_size($limits.send)
-            .max_decoding_message_size($limits.receive)
-    };
+/// The path of the RPC called `rpc`, which may differ in case: `HashKv` for `HashKV`.
+fn path_of(rpc: &str) -> Result<PathAndQuery, Status> {
+    macro_rules! paths {
+        ($($service:literal { $($name:literal $kind:ident $method:ident $($_:literal)*;)* })*) => {
+            &[$($(($name, concat!("/", $service, "/", $name)),)*)*]
+        };
+    }
+    const PATHS: &[(&str, &str)] = coracle_api::rpcs!(paths);
+    match PATHS.iter().find(|(name, _)| name.eq_ignore_ascii_case(rpc)) {
+        Some((_, path)) => Ok(PathAndQuery::from_static(path)),
+        None => Err(Status::unimplemented(format!("unknown method {rpc}"))),
+    }
+}
+
+/// Waits until `channel` can take a call.
+async fn ready(channel: Channel, limits: Limits) -> Result<Grpc<Channel>, Status> {
+    let mut grpc = Grpc::new(channel)
+        .max_encoding_message_size(limits.send)
+        .max_decoding_message_size(limits.receive);
+    let not_ready = |error| Status::unknown(format!("Service was not ready: {error}"));
+    grpc.ready().await.map_err(not_ready)?;
+    Ok(grpc)
+}
+
+async fn unary(
+    channel: Channel,
+    limits: Limits,
+    rpc: &str,
+    request: Request<Bytes>,
+) -> Result<Bytes, Status> {
+    let mut grpc = ready(channel, limits).await?;
+    Ok(grpc.client_streaming(request.map(only), path_of(rpc)?, BytesCodec).await?.into_inner())
+}
+
+/// Calls `Status` once, to see whether a gRPC server answers on `channel`.
+pub(super) async fn probe(channel: &Channel) -> Result<(), Status> {
+    unary(channel.clone(), Limits::DEFAULT, "Status", Request::new(Bytes::new())).await.map(drop)
+}
+
+/// The requests of a call that has one.
+fn only(request: Bytes) -> BoxStream<'static, Bytes> {
+    stream::iter([request]).boxed()
 }
 
 macro_rules! unary {
-    ($($method:ident $rpc:ident $effect:ident $client:ident $request:ident $reply:ident;)*) => {$(
+    ($($method:ident $rpc:ident $effect:ident $request:ident $reply:ident;)*) => {$(
         fn $method(&self, message: $request) -> Reply<'_, $reply> {
-            let limits = self.limits;
-            Box::pin(self.call(Effect::$effect, message, move |channel, request| async move {
-                service!(limits, $client channel).$method(request).await
-            }))
+            decode_reply(Box::pin(self.call(Effect::$effect, stringify!($rpc), encode(&message))))
         }
     )*};
 }
 
 impl Client for GrpcClient {
     coracle_ctl::unary_calls!(unary);
-    unary! { downgrade Downgrade Writes MaintenanceClient DowngradeRequest DowngradeResponse; }
+    unary! { downgrade Downgrade Writes DowngradeRequest DowngradeResponse; }
 
     fn watch(&self) -> Duplex<WatchRequest, WatchResponse> {
-        let ((requests, queue), limits) = (requests(), self.limits);
-        let replies = self.replies(queue, async move |channel, request| {
-            service!(limits, WatchClient channel).watch(with_leader(request)).await
-        });
-        Duplex { requests, replies }
+        duplex(|requests| self.replies("Watch", requests.boxed(), Leader::Required))
     }
 
     fn watch_without_leader(&self) -> Duplex<WatchRequest, WatchResponse> {
-        let ((requests, queue), limits) = (requests(), self.limits);
-        let replies = self.replies(queue, async move |channel, request| {
-            service!(limits, WatchClient channel).watch(request).await
-        });
-        Duplex { requests, replies }
+        duplex(|requests| self.replies("Watch", requests.boxed(), Leader::Optional))
     }
 
     fn range_stream(&self, request: RangeRequest) -> Replies<RangeStreamResponse> {
-        let limits = self.limits;
-        self.replies(request, async move |channel, request| {
-            service!(limits, KvClient channel).range_stream(request).await
-        })
+        decode_replies(self.replies("RangeStream", only(encode(&request)), Leader::Optional))
     }
 
     fn lease_keep_alive(&self) -> Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse> {
-        let ((requests, queue), limits) = (requests(), self.limits);
-        let replies = self.replies(queue, async move |channel, request| {
-            service!(limits, LeaseClient channel).lease_keep_alive(with_leader(request)).await
-        });
-        Duplex { requests, replies }
+        duplex(|requests| self.replies("LeaseKeepAlive", requests.boxed(), Leader::Required))
     }
 
     fn snapshot(&self, request: SnapshotRequest) -> Replies<SnapshotResponse> {
-        let limits = self.limits;
-        self.replies(request, async move |channel, request| {
-            service!(limits, MaintenanceClient channel).snapshot(request).await
-        })
+        decode_replies(self.replies("Snapshot", only(encode(&request)), Leader::Optional))
     }
 }
 
+/// Whether a member ends a stream when it has no leader (`WithRequireLeader` in Go).
+#[derive(PartialEq)]
+enum Leader {
+    Required,
+    Optional,
+}
+
 impl GrpcClient {
-    /// The stream that `open` opens with `message`. If opening fails, the error is the first item.
-    fn replies<Q: 'static, A: 'static>(
+    /// Opens a stream. If that fails, the error is the first item.
+    fn replies(
         &self,
-        message: Q,
-        open: impl AsyncFnOnce(Channel, Request<Q>) -> Opened<A> + 'static,
-    ) -> Replies<A> {
+        rpc: &'static str,
+        requests: BoxStream<'static, Bytes>,
+        leader: Leader,
+    ) -> Replies<Bytes> {
         let client = self.clone();
         let opened = async move {
             client.log_in().await?;
-            let request = with_token(message, client.token().as_ref());
+            let mut request = with_token(requests, client.token().as_ref());
+            if leader == Leader::Required {
+                request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+            }
             let (number, channel) = client.channels.current();
             let failed = move |status| {
                 client.channels.failed(number, &status);
                 status_error(status)
             };
-            let stream = open(channel, request).await.map_err(&failed)?;
+            let mut grpc = ready(channel, client.limits).await.map_err(&failed)?;
+            let path = path_of(rpc).map_err(status_error)?;
+            let stream = grpc.streaming(request, path, BytesCodec).await.map_err(&failed)?;
             Ok(stream.into_inner().map_err(failed))
         };
         stream::once(opened).try_flatten().boxed_local()
-    }
-}
-
-type Opened<A> = Result<Response<Streaming<A>>, Status>;
-
-struct Queue<Q>(mpsc::Sender<Q>);
-
-pub(super) fn requests<Q: 'static>() -> (Box<dyn Requests<Q>>, ReceiverStream<Q>) {
-    let (sender, receiver) = mpsc::channel(QUEUED_REQUESTS);
-    (Box::new(Queue(sender)), ReceiverStream::new(receiver))
-}
-
-impl<Q> Requests<Q> for Queue<Q> {
-    fn send(&self, request: Q) -> Result<(), RpcError> {
-        let ended = |_| rpc_error(Code::Unavailable, "the stream has ended".to_owned());
-        self.0.try_send(request).map_err(ended)
     }
 }

@@ -4,9 +4,9 @@
 //! request and for each line of the answer. Only the first endpoint is used.
 
 use std::future::{pending, ready};
-use std::marker::PhantomData;
 use std::pin::pin;
 
+use bytes::Bytes;
 use coracle_api::error::{Code, Error};
 use coracle_api::etcdserverpb::*;
 use coracle_ctl::client::{Client, Duplex, Replies, Reply, RpcError};
@@ -16,14 +16,15 @@ use coracle_net::socket as net;
 use futures_util::{Sink, SinkExt, Stream, StreamExt, TryStreamExt, stream};
 use http::HeaderValue;
 use http::header::AUTHORIZATION;
-use prost::Message;
 use serde_json::Value;
+use tokio_stream::wrappers::ReceiverStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
+use super::codec::{decode, decode_replies, decode_reply, duplex, encode};
 use super::dial::{Dialer, Dialers};
-use super::grpc::{requests, rpc_error};
+use super::grpc::rpc_error;
 
 type Socket = WebSocketStream<net::Stream>;
 
@@ -48,38 +49,31 @@ fn prefix_of(endpoint: &str) -> &str {
     }
 }
 
-/// A path of the gateway, with the message types of its method.
-struct Path<Q, A>(&'static str, PhantomData<fn(Q) -> A>);
-
-impl<Q, A> Clone for Path<Q, A> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<Q, A> Copy for Path<Q, A> {}
+/// A path of the gateway.
+#[derive(Clone, Copy)]
+struct Path(&'static str);
 
 /// The path of the RPC with this name.
-fn path<Q, A>(rpc: &'static str) -> Path<Q, A> {
-    Path(coracle_gateway::path_of(rpc).unwrap_or(rpc), PhantomData)
+fn path(rpc: &'static str) -> Path {
+    Path(coracle_gateway::path_of(rpc).unwrap_or(rpc))
 }
 
 fn unknown(error: impl ToString) -> RpcError {
     rpc_error(Code::Unknown, error.to_string())
 }
 
-impl<Q: Message, A: Message + Default> Path<Q, A> {
+impl Path {
     fn method(&self) -> Result<&'static Method, RpcError> {
         coracle_gateway::find(self.0).ok_or_else(|| unknown(format!("no method at {}", self.0)))
     }
 
-    fn write(&self, request: &Q) -> Result<tungstenite::Message, RpcError> {
-        let json = self.method()?.request_json(&request.encode_to_vec()).map_err(unknown)?;
+    fn write(&self, request: &[u8]) -> Result<tungstenite::Message, RpcError> {
+        let json = self.method()?.request_json(request).map_err(unknown)?;
         Ok(tungstenite::Message::text(json))
     }
 
     /// Parses one text as a reply or an error.
-    fn read(&self, text: &str) -> Result<A, RpcError> {
+    fn read(&self, text: &str) -> Result<Bytes, RpcError> {
         let method = self.method()?;
         let value: Value = serde_json::from_str(text).map_err(unknown)?;
         let error = value.get("error").filter(|error| error.is_object()).unwrap_or(&value);
@@ -89,14 +83,14 @@ impl<Q: Message, A: Message + Default> Path<Q, A> {
         }
         let reply = if method.server_streams() { &value["result"] } else { &value };
         let reply = method.read_reply(reply.to_string().as_bytes()).map_err(unknown)?;
-        A::decode(&reply[..]).map_err(unknown)
+        Ok(reply.into())
     }
 
     /// The replies on a socket, up to the first error.
     fn read_all(
         self,
         texts: impl Stream<Item = tungstenite::Result<tungstenite::Message>>,
-    ) -> impl Stream<Item = Result<A, RpcError>> {
+    ) -> impl Stream<Item = Result<Bytes, RpcError>> {
         texts.filter_map(move |text| {
             ready(match text {
                 Ok(text) if text.is_text() => text.to_text().ok().map(|text| self.read(text)),
@@ -116,8 +110,10 @@ impl JsonClient {
         let token = match connection.credentials.clone() {
             Some(Credentials::Token(token)) => token,
             Some(Credentials::User(name, password)) if !name.is_empty() && !password.is_empty() => {
-                let log_in: Path<_, AuthenticateResponse> = path("Authenticate");
-                match client.call(log_in, AuthenticateRequest { name, password }).await {
+                let request = encode(&AuthenticateRequest { name, password });
+                match decode::<AuthenticateResponse>(
+                    client.call(path("Authenticate"), request).await,
+                ) {
                     Ok(reply) => reply.token,
                     // Without authentication there is no token, and none is needed.
                     Err(error) if error.message == Error::AuthNotEnabled.message() => {
@@ -145,11 +141,7 @@ impl JsonClient {
         Ok(opened.map_err(|error| unavailable(error.to_string()))?.0)
     }
 
-    async fn call<Q: Message, A: Message + Default>(
-        &self,
-        path: Path<Q, A>,
-        request: Q,
-    ) -> Result<A, RpcError> {
+    async fn call(&self, path: Path, request: Bytes) -> Result<Bytes, RpcError> {
         let mut socket = self.open(path.0).await?;
         socket.send(path.write(&request)?).await.map_err(unknown)?;
         let reply = pin!(path.read_all(socket)).next().await;
@@ -157,11 +149,7 @@ impl JsonClient {
     }
 
     /// A call with one request and any number of replies.
-    fn replies<Q: Message + 'static, A: Message + Default + 'static>(
-        &self,
-        path: Path<Q, A>,
-        request: Q,
-    ) -> Replies<A> {
+    fn replies(&self, path: Path, request: Bytes) -> Replies<Bytes> {
         let client = self.clone();
         let opened = async move {
             let mut socket = client.open(path.0).await?;
@@ -173,11 +161,7 @@ impl JsonClient {
 
     /// A call with requests and replies at the same time. It ends when the replies are dropped,
     /// because one direction of a socket cannot be closed alone.
-    fn duplex<Q: Message + 'static, A: Message + Default + 'static>(
-        &self,
-        path: Path<Q, A>,
-    ) -> Duplex<Q, A> {
-        let (requests, mut queue) = requests();
+    fn duplex(&self, path: Path, mut queue: ReceiverStream<Bytes>) -> Replies<Bytes> {
         let client = self.clone();
         let opened = async move {
             let (mut sink, texts) = client.open(path.0).await?.split();
@@ -194,40 +178,40 @@ impl JsonClient {
             let both = stream::select(read, stream::once(written));
             Ok(both.take_while(|reply| ready(reply.is_some())).filter_map(ready))
         };
-        Duplex { requests, replies: stream::once(opened).try_flatten().boxed_local() }
+        stream::once(opened).try_flatten().boxed_local()
     }
 }
 
-async fn send<Q: Message, A: Message + Default>(
+async fn send(
     sink: &mut (impl Sink<tungstenite::Message, Error = tungstenite::Error> + Unpin),
-    path: &Path<Q, A>,
-    request: &Q,
+    path: &Path,
+    request: &[u8],
 ) -> Result<(), RpcError> {
     sink.send(path.write(request)?).await.map_err(unknown)
 }
 
 macro_rules! unary {
-    ($($method:ident $rpc:ident $effect:ident $client:ident $request:ident $reply:ident;)*) => {$(
+    ($($method:ident $rpc:ident $effect:ident $request:ident $reply:ident;)*) => {$(
         fn $method(&self, request: $request) -> Reply<'_, $reply> {
-            Box::pin(self.call(path(stringify!($rpc)), request))
+            decode_reply(Box::pin(self.call(path(stringify!($rpc)), encode(&request))))
         }
     )*};
 }
 
 impl Client for JsonClient {
     coracle_ctl::unary_calls!(unary);
-    unary! { downgrade Downgrade Writes MaintenanceClient DowngradeRequest DowngradeResponse; }
+    unary! { downgrade Downgrade Writes DowngradeRequest DowngradeResponse; }
 
     fn watch(&self) -> Duplex<WatchRequest, WatchResponse> {
-        self.duplex(path("Watch"))
+        duplex(|requests| self.duplex(path("Watch"), requests))
     }
 
     fn lease_keep_alive(&self) -> Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse> {
-        self.duplex(path("LeaseKeepAlive"))
+        duplex(|requests| self.duplex(path("LeaseKeepAlive"), requests))
     }
 
     fn snapshot(&self, request: SnapshotRequest) -> Replies<SnapshotResponse> {
-        self.replies(path("Snapshot"), request)
+        decode_replies(self.replies(path("Snapshot"), encode(&request)))
     }
 }
 

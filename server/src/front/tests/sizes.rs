@@ -59,7 +59,7 @@ async fn calls_are_answered_while_a_client_reads_a_large_response() {
     assert_eq!(paths.recv().await.unwrap(), "/index.html");
     // One connection for each thread.
     for _ in 0..2 {
-        KvClient::new(channel(address).await).put(put("k", 1)).await.unwrap();
+        TonicClient::new(channel(address).await).put(put("k", 1)).await.unwrap();
     }
     client.shutdown(net::Shutdown::Both).unwrap();
     // Ends by close or by reset.
@@ -93,7 +93,7 @@ async fn large_messages_arrive_whole_in_both_directions() {
     let channel = channel(address).await;
     let mut calls = tokio::task::JoinSet::new();
     for length in [16_380, 100_000, 1_500_000].repeat(3) {
-        let mut client = KvClient::new(channel.clone());
+        let mut client = TonicClient::new(channel.clone());
         calls.spawn(async move {
             let value: Bytes = (0..length).map(|index| (index % 251) as u8).collect();
             let request = pb::PutRequest { value: value.clone(), ..put("k", 0) };
@@ -107,7 +107,7 @@ async fn large_messages_arrive_whole_in_both_directions() {
     let create = pb::WatchCreateRequest { key: vec![0; 50_000].into(), ..Default::default() };
     let request_union = Some(pb::watch_request::RequestUnion::CreateRequest(create));
     let requests = tokio_stream::iter(vec![pb::WatchRequest { request_union }; 50]);
-    let mut responses = WatchClient::new(channel).watch(requests).await.unwrap().into_inner();
+    let mut responses = TonicClient::new(channel).watch(requests).await.unwrap().into_inner();
     for count in 1..=50 {
         assert_eq!(responses.next().await.unwrap().unwrap().watch_id, count);
     }

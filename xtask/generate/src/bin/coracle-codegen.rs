@@ -1,10 +1,15 @@
-//! Generates Rust code from `core/proto/*.proto` without `protoc`: protox parses the files, and
-//! prost and tonic write the code.
+//! Generates Rust code from the `.proto` files without `protoc`: protox parses them, and prost and
+//! tonic write the code.
 //!
-//! Messages are written to `core/src/api/generated`, gRPC clients to `crates/tools/src/client`, and
-//! the descriptors of etcd's API to `crates/gateway/src/generated`. Messages and descriptors of
-//! gRPC's own services (`server/proto`) are written to `server/src/generated`. The output is part
-//! of the repository; `--check` fails if it differs from the `.proto` files.
+//! | folder | gets, in its folder `generated` |
+//! |---|---|
+//! | `crates/api/src` | etcd's messages |
+//! | `core/src/api` | the messages for members and the log |
+//! | `crates/gateway/src` | the descriptors of etcd's API |
+//! | `server/src` | messages and descriptors of gRPC's own services |
+//! | `tests/src` | gRPC clients |
+//!
+//! The output is part of the repository; `--check` fails if it differs from the `.proto` files.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -25,9 +30,7 @@ const GRPC_DESCRIPTORS: &str = "grpc.bin";
 /// The two versions of reflection have the same messages, so one of them suffices.
 const GRPC_MESSAGES: [&str; 2] = ["grpc.health.v1.rs", "grpc.reflection.v1.rs"];
 const PEER_MESSAGES: &str = "coraclepb.rs";
-const CLIENTS: &str = "etcdserverpb.rs";
-/// The clients that only tests use.
-const TEST_CLIENTS: [&str; 2] = ["v3lockpb.rs", "v3electionpb.rs"];
+const CLIENTS: [&str; 3] = ["etcdserverpb.rs", "v3lockpb.rs", "v3electionpb.rs"];
 
 fn main() -> Result<()> {
     let check = env::args().any(|argument| argument == "--check");
@@ -63,10 +66,7 @@ fn main() -> Result<()> {
 
     sync(&messages, &root.join("crates/api/src/generated"), check, |name| name != PEER_MESSAGES)?;
     sync(&messages, &root.join("core/src/api/generated"), check, |name| name == PEER_MESSAGES)?;
-    sync(&services, &root.join("crates/tools/src/client/generated"), check, |name| {
-        name == CLIENTS
-    })?;
-    sync(&services, &root.join("tests/src/generated"), check, |name| TEST_CLIENTS.contains(&name))?;
+    sync(&services, &root.join("tests/src/generated"), check, |name| CLIENTS.contains(&name))?;
     let own = |name: &&str| *name != "peer.proto";
     let etcd = file_descriptors(&proto, PROTOS.iter().copied().filter(own))?;
     fs::write(descriptions.join(DESCRIPTORS), etcd)?;
