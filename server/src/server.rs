@@ -168,7 +168,7 @@ impl Server {
             tracing::warn!("startEtcd: timed out waiting for the ready notification");
         }
         let checked = services.clone();
-        node.handle.spawn(async move { checked.pages.check_health().await });
+        node.handle.spawn(async move { checked.pages.check_health().await }.boxed());
         let clients = Front::start(clients, threads, &services)?;
         tracing::info!("ready to serve client requests");
         served.announce_clients();
@@ -187,7 +187,7 @@ impl Server {
         // Clients that watch this server's health learn of the stop before calls fail.
         self.serving.send_replace(false);
         let member = self.member.clone();
-        let shutdown = self.node.handle.spawn(async move { member.shutdown().await });
+        let shutdown = self.node.handle.spawn(async move { member.shutdown().await }.boxed());
         if timeout(SHUTDOWN_LIMIT, shutdown).await.is_err() {
             tracing::warn!("the node did not stop in time");
         }
@@ -405,10 +405,10 @@ fn run_node(
             announcements::member(&member.info(), peers.turn_away);
             serve_peers(&member, &peers.reporter, listeners, &handshakes, &stopping);
             let watched = member.clone();
-            tokio::spawn(async move { watched.stop_if_superseded().await });
+            tokio::spawn(async move { watched.stop_if_superseded().await }.boxed());
             member.check_before_serving().await?;
             let (seen, outlook) = watch::channel(Outlook::default());
-            tokio::spawn(rpc::keep_looking(member.clone(), election_timeout, seen));
+            tokio::spawn(rpc::keep_looking(member.clone(), election_timeout, seen).boxed());
             Ok((member, outlook))
         };
         // Either fails only if the start was abandoned.
@@ -455,10 +455,13 @@ fn serve_peers(
     // it.
     let deaf = stopping.child_token();
     let stopped = (member.clone(), deaf.clone());
-    tokio::spawn(async move {
-        stopped.0.stopped().await;
-        stopped.1.cancel();
-    });
+    tokio::spawn(
+        async move {
+            stopped.0.stopped().await;
+            stopped.1.cancel();
+        }
+        .boxed(),
+    );
     // The member owns the transport, so the transport must not own the member.
     let (weak, stopped, shared) = (Arc::downgrade(member), deaf.clone(), reporter.clone());
     let reverse = Native::of(member).reverse().clone();
@@ -500,7 +503,7 @@ fn serve_peers(
             reverse: reverse.clone(),
             stopping,
         };
-        tokio::spawn(peers.serve(listener));
+        tokio::spawn(peers.serve(listener).boxed());
     }
 }
 

@@ -75,12 +75,15 @@ pub(crate) fn block_on<F: Future>(runtime: &Runtime, future: F) -> F::Output {
     let turn = Turn { inbox: inbox.clone(), filled: Vec::new(), wakes: 0, polls: 0 };
     TURN.set(Some(turn));
     let output = runtime.block_on(async {
-        let delivery = tokio::spawn(deliver(inbox));
-        let alarm = tokio::spawn(async {
-            loop {
-                tokio::time::sleep(LONGEST_SLEEP).await;
+        let delivery = tokio::spawn(deliver(inbox).boxed());
+        let alarm = tokio::spawn(
+            async {
+                loop {
+                    tokio::time::sleep(LONGEST_SLEEP).await;
+                }
             }
-        });
+            .boxed(),
+        );
         let output = future.await;
         delivery.abort();
         alarm.abort();

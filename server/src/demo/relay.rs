@@ -8,6 +8,7 @@ use std::net::Ipv4Addr;
 
 use bytes::{Bytes, BytesMut};
 use coracle_api::console::Link;
+use futures_util::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -58,7 +59,7 @@ impl Network {
         let network = Network::default();
         for (index, listener) in listeners.into_iter().enumerate() {
             let listener = TcpListener::from_std(listener)?;
-            tokio::spawn(network.clone().accept(listener, index, targets[index]));
+            tokio::spawn(network.clone().accept(listener, index, targets[index]).boxed());
         }
         Ok(network)
     }
@@ -91,7 +92,9 @@ impl Network {
         loop {
             match listener.accept().await {
                 // An error ends the connection, which the members notice.
-                Ok((stream, _)) => drop(tokio::spawn(self.clone().relay(stream, to, target))),
+                Ok((stream, _)) => {
+                    drop(tokio::spawn(self.clone().relay(stream, to, target).boxed()))
+                }
                 Err(_) => sleep(POLL).await,
             }
         }

@@ -174,7 +174,7 @@ impl Call {
         A: Message + 'static,
         F: Future<Output = Result<Response<A, TurnRuntime>, Error>>,
     {
-        let request = match self.first_message().await {
+        let request = match self.first_message().await.and_then(decode) {
             Ok(request) => request,
             Err(status) => return self.refuse(status),
         };
@@ -266,13 +266,13 @@ impl Call {
     }
 
     /// The message of a unary call. As in etcd, the call does not wait for the rest of the request.
-    async fn first_message<Q: Message + Default>(&mut self) -> Result<Q, Status> {
+    async fn first_message(&mut self) -> Result<Bytes, Status> {
         let body = poll_fn(|cx| self.messages.poll_next(cx)).await?.ok_or_else(no_message)?;
         self.counters.received(body.len());
         if let Some(watched) = &mut self.watched {
             watched.asks(&body);
         }
-        decode(body)
+        Ok(body)
     }
 }
 

@@ -41,6 +41,7 @@ use bytes::{Bytes, BytesMut};
 use coracle_http2::PREFACE;
 use coracle_net::socket::{Accepted, Listener, PlainStream, Remote, Stream};
 use coracle_net::tls::{self, Acceptor};
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncReadExt;
@@ -136,7 +137,7 @@ impl Front {
                 turns::block_on(&runtime, async move {
                     for (listener, settings) in accepting {
                         let accept = accept(listener, settings, queues.clone(), stopping.clone());
-                        tokio::spawn(accept);
+                        tokio::spawn(accept.boxed());
                     }
                     drop(queues);
                     serve_accepted(accepted, handler, stopping).await;

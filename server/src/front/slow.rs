@@ -84,7 +84,6 @@ impl Watched {
         if spent <= self.log.limit {
             return;
         }
-        let remote = remote.address.map(|address| address.to_string());
         let (range, deletion);
         let (size, answer): (_, Option<&dyn Any>) = match answer {
             None => (0, None),
@@ -98,6 +97,12 @@ impl Watched {
                 (answer.encoded_len(), Some(&range))
             }
         };
+        self.report(remote, spent, size, answer);
+    }
+
+    /// Not generic, so that it is compiled once and not for each RPC.
+    fn report(self, remote: &Remote, spent: Duration, size: usize, answer: Option<&dyn Any>) {
+        let remote = remote.address.map(|address| address.to_string());
         // These calls wait for other clients by design.
         if !(self.path.ends_with("/Lock") || self.path.ends_with("/Campaign")) {
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

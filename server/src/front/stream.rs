@@ -87,7 +87,7 @@ impl ResponseStream {
         mut self,
         head: &Block,
         length: usize,
-        write: impl FnOnce(&mut Vec<u8>),
+        write: &dyn Fn(&mut Vec<u8>),
         trailers: &Block,
     ) {
         self.is_complete = true;

@@ -62,7 +62,7 @@ impl Responder {
             Responder::Http2(stream) => {
                 let size = answer.encoded_len();
                 let write = |output: &mut Vec<u8>| put_frame(output, answer, size);
-                stream.reply(&HEAD, FRAME_HEADER + size, write, &OK);
+                stream.reply(&HEAD, FRAME_HEADER + size, &write, &OK);
                 size
             }
             Responder::Local(mailbox) => {

@@ -10,6 +10,7 @@ use coracle_core::api::coraclepb::{Hello, Members, PeerRequest, PeerResponse};
 use coracle_core::api::coraclepb::{peer_request::Request, peer_response::Response};
 use coracle_net::socket::{Accepted, AsyncListener, Stream};
 use coracle_net::tls::Acceptor;
+use futures_util::FutureExt;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
@@ -75,7 +76,9 @@ where
                 Ok((place, stream)) => {
                     let evicted = place.evicted.clone();
                     let connection = listener_of_all.clone().connection(stream, place);
-                    tokio::spawn(async move { evicted.run_until_cancelled(connection).await });
+                    tokio::spawn(
+                        async move { evicted.run_until_cancelled(connection).await }.boxed(),
+                    );
                 }
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a peer connection; trying again");

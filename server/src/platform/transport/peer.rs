@@ -14,6 +14,7 @@ use coracle_core::platform::TransportError;
 use coracle_net::socket::{PlainStream, Stream};
 use coracle_net::tls::{self, Connector};
 use coracle_net::urls::Url;
+use futures_util::FutureExt;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::runtime::Handle;
@@ -55,7 +56,7 @@ impl Peer {
     pub(super) fn start(runtime: &Handle, dialler: Dialler, traffic: Arc<PeerTraffic>) -> Peer {
         let (queue, requests) = mpsc::channel(MAX_IN_FLIGHT);
         let urls = dialler.urls.clone();
-        runtime.spawn(run(requests, dialler, traffic));
+        runtime.spawn(run(requests, dialler, traffic).boxed());
         Peer { queue, urls }
     }
 
