@@ -2,12 +2,13 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::build::bindgen;
+use crate::build::{self, bindgen};
 use crate::paths;
-use crate::run::{cargo, run};
+use crate::run::run;
 
 /// The package of this program.
 pub(crate) const PACKAGE: &str = "coracle-lessons";
@@ -24,10 +25,10 @@ pub(crate) fn files(compiled: &Path, work: &Path) -> Result<Vec<(PathBuf, PathBu
     if read.exists() {
         fs::remove_dir_all(&read)?;
     }
-    // With the features of the whole workspace, this program would need a native build of the core.
-    let mut command = cargo();
-    command.args(["run", "--quiet", "-p", PACKAGE, "--"]);
-    run(command.arg(&sources).arg(&read)).context("a lesson has to be corrected")?;
+    let (mut command, program) = build::command(PACKAGE);
+    // The page turns on the feature `play`, with which this program would need a native core.
+    run(command.args(["--exclude", "coracle-web"]))?;
+    run(Command::new(program).arg(&sources).arg(&read)).context("a lesson has to be corrected")?;
     let mut files = Vec::new();
     for language in fs::read_dir(&read)? {
         let language = language?;

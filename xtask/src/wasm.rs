@@ -19,8 +19,8 @@ use crate::{paths, run, setup};
 /// The target of all commands in this module.
 const TARGET: &str = "wasm32-unknown-unknown";
 
-/// Builds the standard library from its source code.
-const BUILD_STD: [&str; 2] = ["-Z", "build-std=std,panic_abort"];
+/// Builds the standard library from its source code, without backtraces, which this target lacks.
+const BUILD_STD: [&str; 2] = ["-Zbuild-std=std,panic_abort", "-Zbuild-std-features="];
 
 const DEBIAN_PACKAGES: [&str; 4] = ["rustc-web", "cargo-web", "rust-web-src", "lld-19"];
 const DEBIAN_CARGO: &str = "/usr/bin/cargo";

@@ -63,8 +63,10 @@ impl Collector {
     async fn serve(&self) -> Result<String> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?.to_string();
-        let server = Server::builder().add_service(TraceServiceServer::new(self.clone()));
-        tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+        let service = TraceServiceServer::new(self.clone());
+        tokio::spawn(
+            Server::builder().serve_with_incoming(service, TcpListenerStream::new(listener)),
+        );
         Ok(address)
     }
 
