@@ -41,7 +41,7 @@ mod isolate;
 pub mod member;
 mod memory;
 mod notes;
-#[cfg(target_arch = "wasm32")]
+#[cfg(any(target_arch = "wasm32", clippy))]
 mod object;
 mod outbox;
 mod peers;

@@ -110,6 +110,9 @@ static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 const WASM_PAGE: usize = 64 * 1024;
 const GAUGE: Gauge = Gauge {
     live: || ALLOCATOR.allocated(),
+    #[cfg(not(target_arch = "wasm32"))] // Only clippy compiles this module for another target.
+    size: || WASM_PAGE,
+    #[cfg(target_arch = "wasm32")]
     size: || core::arch::wasm32::memory_size::<0>() * WASM_PAGE,
 };
 

@@ -34,7 +34,7 @@ mod state;
 mod words;
 
 fn main() {
-    #[cfg(target_arch = "wasm32")]
+    #[cfg(any(target_arch = "wasm32", clippy))]
     if web_sys::window().is_none() {
         return coracle_worker::main();
     }

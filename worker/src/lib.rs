@@ -14,7 +14,7 @@
 //! The page compiles the program once and sends it to the conductor's worker, which sends it to the
 //! nodes' workers. The engine itself does not use the browser's API.
 
-#![cfg(target_arch = "wasm32")]
+#![cfg(any(target_arch = "wasm32", clippy))]
 #![forbid(unsafe_code)]
 
 mod conductor;

@@ -193,8 +193,10 @@ struct Process {
     in_memory: Cell<bool>,
     state: Rc<State>,
     /// Kept because the worker calls them.
-    _listeners: (Closure<dyn FnMut(MessageEvent)>, Closure<dyn FnMut(Event)>),
+    _listeners: (Listener<MessageEvent>, Listener<Event>),
 }
+
+type Listener<E> = Closure<dyn FnMut(E)>;
 
 /// The state of the worker's current request.
 #[derive(Default)]

@@ -37,7 +37,7 @@ pub mod shrink;
 pub mod space;
 pub mod users;
 pub mod violation;
-#[cfg(target_arch = "wasm32")]
+#[cfg(any(target_arch = "wasm32", clippy))]
 pub mod wasm;
 pub mod watchers;
 
