@@ -23,7 +23,6 @@ pub mod edge;
 pub mod etcd3gw;
 pub mod grpc;
 pub mod http;
-pub mod local_cluster;
 pub mod picture;
 pub mod programs;
 pub mod raw;

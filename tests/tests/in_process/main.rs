@@ -7,8 +7,5 @@ mod lab_tools;
 mod laboratory;
 mod links;
 mod looks;
-mod node;
 mod power_loss;
 mod rounds;
-mod upkeep;
-mod versions;

@@ -3,7 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +14,7 @@ use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
 
 use crate::api::coraclepb::peer_request::Request;
+use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{PeerRequest, PeerResponse};
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller;
@@ -18,6 +22,7 @@ use crate::node::{InitialClusterState, Node, NodeConfig, StartError};
 use crate::platform::step::{Executor, StepRuntime, StepWorker, Tag};
 use crate::platform::{Disk, MemoryDisk, PeerTarget, Platform, Transport, TransportError, Worker};
 use crate::raft::types::AsyncRuntime;
+use crate::trace::Trace;
 
 /// How long a message takes one way, unless a test slows the network down.
 const LATENCY: Duration = Duration::from_millis(1);
@@ -25,6 +30,8 @@ const LATENCY: Duration = Duration::from_millis(1);
 pub(super) const HEALTH_INTERVAL: Duration = Duration::from_millis(500);
 /// Virtual time after which a test gives up waiting.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// The tag of tasks that belong to no node, and so survive its end.
+pub(super) const CLIENT: Tag = 0;
 
 pub(super) type TestNode = Node<StepRuntime>;
 
@@ -51,9 +58,14 @@ struct Board {
     slow: Mutex<BTreeMap<(Tag, String), Duration>>,
     /// How many random numbers each node has taken from its platform.
     random: Mutex<BTreeMap<Tag, usize>>,
+    /// Releases that nodes report instead of their real one.
+    releases: Mutex<BTreeMap<Tag, Option<&'static str>>>,
+    /// How often each node has sent its list of members.
+    introductions: Mutex<BTreeMap<Tag, usize>>,
 }
 
 struct TestPlatform {
+    trace: Trace,
     tag: Tag,
     disk: Arc<MemoryDisk>,
     executor: Executor,
@@ -71,9 +83,12 @@ pub(super) struct Cluster {
     pub executor: Executor,
     pub nodes: BTreeMap<Tag, Arc<TestNode>>,
     board: Arc<Board>,
-    disks: BTreeMap<Tag, Arc<MemoryDisk>>,
+    pub disks: BTreeMap<Tag, Arc<MemoryDisk>>,
     size: Tag,
-    adjust: fn(&mut NodeConfig),
+    /// Changes the configuration of nodes that start from now on.
+    pub adjust: fn(&mut NodeConfig),
+    /// Receives the events of nodes that start from now on.
+    pub trace: Trace,
     /// Members that were added to the running cluster.
     added: BTreeSet<Tag>,
 }
@@ -107,6 +122,10 @@ impl Platform for TestPlatform {
     fn random(&self) -> u64 {
         *lock(&self.board.random).entry(self.tag).or_default() += 1;
         self.executor.enter(self.tag, || self.executor.random())
+    }
+
+    fn trace(&self) -> Trace {
+        self.trace.clone()
     }
 
     fn worker(&self, name: &str) -> Arc<dyn Worker> {
@@ -168,7 +187,13 @@ async fn deliver(
         // Fails if the caller has given up.
         let _ = sender.send(node.handle_peer(sender_id, request).await);
     });
-    let answer = answer.await.map_err(|_| TransportError::Broken("it crashed".to_owned()))?;
+    let mut answer = answer.await.map_err(|_| TransportError::Broken("it crashed".to_owned()))?;
+    if let Some(Response::Members(members)) = &mut answer.response {
+        *lock(&board.introductions).entry(to).or_default() += 1;
+        if let Some(Some(release)) = lock(&board.releases).get(&to) {
+            members.server_version = (*release).to_owned();
+        }
+    }
     if is_lost(true) {
         return std::future::pending().await;
     }
@@ -189,24 +214,36 @@ impl Cluster {
 
     /// The same with another seed.
     pub(super) fn seeded(seed: u64, size: Tag, adjust: fn(&mut NodeConfig)) -> Cluster {
-        let mut cluster = Cluster {
-            executor: Executor::new(seed),
+        let mut cluster =
+            Cluster { executor: Executor::new(seed), adjust, ..Cluster::unstarted(size) };
+        cluster.start_all();
+        cluster
+    }
+
+    /// A new cluster whose members the test starts itself.
+    pub(super) fn unstarted(size: Tag) -> Cluster {
+        Cluster {
+            executor: Executor::new(1),
             nodes: BTreeMap::new(),
-            board: Arc::new(Board::default()),
+            board: Arc::default(),
             disks: BTreeMap::new(),
             size,
-            adjust,
+            adjust: |_| (),
+            trace: Trace::default(),
             added: BTreeSet::new(),
-        };
-        for tag in 1..=size {
-            cluster.start(tag);
         }
-        cluster.until("every member knows one leader", |nodes| {
+    }
+
+    /// Starts the initial members, and waits for their leader.
+    pub(super) fn start_all(&mut self) {
+        for tag in 1..=self.size {
+            self.start(tag);
+        }
+        self.until("every member knows one leader", |nodes| {
             let leaders: Vec<_> =
                 nodes.values().map(|node| node.leadership.role().leader).collect();
             leaders[0].is_some() && leaders.iter().all(|leader| *leader == leaders[0])
         });
-        cluster
     }
 
     /// Starts member `tag` on its disk, which is empty the first time.
@@ -220,6 +257,7 @@ impl Cluster {
             initial_cluster: (1..=self.size.max(tag))
                 .map(|tag| (format!("n{tag}"), url(tag)))
                 .collect(),
+            advertise_client_urls: vec![url(10_000 + tag)],
             heartbeat_interval: Duration::from_millis(10),
             election_timeout: Duration::from_millis(100),
             health_interval: HEALTH_INTERVAL,
@@ -233,15 +271,23 @@ impl Cluster {
         }
         (self.adjust)(&mut config);
         let platform = TestPlatform {
+            trace: self.trace.clone(),
             tag,
             disk: self.disks.entry(tag).or_default().clone(),
             executor: self.executor.clone(),
             board: self.board.clone(),
         };
         let node = self.run_on(tag, Node::start(config, Arc::new(platform)))?;
+        node.check_before_serving().on(self).inspect_err(|_| self.executor.crash(tag))?;
         lock(&self.board.nodes).insert(tag, Arc::downgrade(&node));
         self.nodes.insert(tag, node);
         Ok(())
+    }
+
+    /// Stops member `tag` cleanly.
+    pub(super) fn stop(&mut self, tag: Tag) {
+        self.nodes[&tag].shutdown().on(self);
+        self.kill(tag);
     }
 
     /// Kills member `tag`. Its disk keeps everything that was written.
@@ -312,6 +358,23 @@ impl Cluster {
         *lock(&self.board.losing) = Some(Arc::new(losing));
     }
 
+    /// Loses from now on all messages between the nodes of `left` and those of `right`.
+    pub(super) fn partition(&self, left: &[Tag], right: &[Tag]) {
+        let (left, right) = (left.to_vec(), right.to_vec());
+        let crosses = move |from, to| left.contains(&from) && right.contains(&to);
+        self.lose(move |sent| crosses(sent.from, sent.to) || crosses(sent.to, sent.from));
+    }
+
+    /// Makes node `tag` report `release`; `None` restores its real one.
+    pub(super) fn pretend(&self, tag: Tag, release: Option<&'static str>) {
+        lock(&self.board.releases).insert(tag, release);
+    }
+
+    /// How often node `tag` has sent its list of members.
+    pub(super) fn introductions(&self, tag: Tag) -> usize {
+        lock(&self.board.introductions).get(&tag).copied().unwrap_or_default()
+    }
+
     /// Makes every message take this much longer from now on.
     pub(super) fn delay(&self, delay: Duration) {
         *lock(&self.board.delay) = delay;
@@ -348,12 +411,17 @@ impl Cluster {
 
     /// Lets time pass until a started task ends.
     pub(super) fn wait<T>(&self, mut result: oneshot::Receiver<T>) -> T {
-        let mut done = None;
-        self.until("a task ends", |_| {
-            done = result.try_recv().expect("its node did not crash");
-            done.is_some()
+        self.eventually("a task ends", || result.try_recv().expect("its node did not crash"))
+    }
+
+    /// Lets time pass until `find` returns a value.
+    pub(super) fn eventually<T>(&self, what: &str, mut find: impl FnMut() -> Option<T>) -> T {
+        let mut found = None;
+        self.until(what, |_| {
+            found = find();
+            found.is_some()
         });
-        done.expect("it ended")
+        found.expect("the wait has ended")
     }
 
     /// Lets time pass until `condition` holds.
@@ -391,6 +459,14 @@ impl Cluster {
         *newest.expect("a member leads").0
     }
 
+    /// Lets time pass until exactly one member leads by its own account; returns it.
+    pub(super) fn only_leader(&self) -> Tag {
+        self.until("one leader", |nodes| {
+            nodes.values().filter(|node| node.leadership.role().is_leader).count() == 1
+        });
+        self.leader()
+    }
+
     /// All members except `tag`.
     pub(super) fn others(&self, tag: Tag) -> Vec<Tag> {
         self.nodes.keys().copied().filter(|other| *other != tag).collect()
@@ -413,5 +489,34 @@ impl Cluster {
         let request = pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
         let put = self.run_on(tag, async move { node.put(&Caller::Internal, request).await });
         put.expect("a put on a healthy cluster");
+    }
+}
+
+/// Takes the place of `.await` in a test.
+pub(super) trait On: Future + Sized {
+    /// Lets the time of `cluster` pass until this future ends.
+    fn on(self, cluster: &Cluster) -> Self::Output {
+        let (mut future, woken) = (pin!(self), Arc::new(Woken(true.into())));
+        let waker = Waker::from(woken.clone());
+        let mut poll = || future.as_mut().poll(&mut Context::from_waker(&waker));
+        cluster.eventually("a call ends", || {
+            while woken.0.swap(false, Ordering::Relaxed) {
+                if let Poll::Ready(output) = cluster.executor.enter(CLIENT, &mut poll) {
+                    return Some(output);
+                }
+                cluster.executor.run_until_idle();
+            }
+            None
+        })
+    }
+}
+
+impl<F: Future> On for F {}
+
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
     }
 }

@@ -9,15 +9,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use openraft::EntryPayload;
-use openraft_rt_tokio::TokioRuntime;
 
 use super::super::types::{CommittedLeaderId, ProposedCommand};
 use super::record::{Change, decode_entry};
 use super::*;
+use crate::platform::step::StepRuntime;
 use crate::platform::{Fault, FaultyDisk};
 use crate::wal::Kind;
 
-pub(super) type Log = LogStore<TokioRuntime>;
+pub(super) type Log = LogStore<StepRuntime>;
 
 pub(super) fn log_id(term: u64, index: u64) -> LogId {
     LogId { leader_id: CommittedLeaderId::new(term), index }
@@ -106,7 +106,7 @@ pub(super) fn append(
     log: &mut Log,
     entries: Vec<Entry>,
 ) -> impl Future<Output = io::Result<()>> + use<> {
-    let (done, durable) = TypeConfig::<TokioRuntime>::oneshot();
+    let (done, durable) = TypeConfig::<StepRuntime>::oneshot();
     let appended = log.append(entries, IOFlushed::signal(done)).now_or_never();
     appended.expect("append never waits").unwrap();
     durable.map(|completed| completed.expect("completed"))

@@ -118,7 +118,7 @@ impl Life {
                     entries.push(entry(self.term, self.asked.next(), command));
                     self.ask(Step::Entry(entries[entries.len() - 1].clone()));
                 }
-                let (done, durable) = TypeConfig::<TokioRuntime>::oneshot();
+                let (done, durable) = TypeConfig::<StepRuntime>::oneshot();
                 let appended = log.append(entries, IOFlushed::signal(done)).now_or_never();
                 if appended.expect("append never waits").is_ok() {
                     self.wait_for(Box::pin(durable.map(|done| done.expect("completed"))));

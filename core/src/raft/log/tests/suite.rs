@@ -10,15 +10,15 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::{OptionalSend, RaftSnapshotBuilder, StorageError};
-use openraft_rt_tokio::TokioRuntime;
 
 use super::super::super::types::{LogId, StoredMembership, TypeConfig};
 use super::super::{LogHost, LogOptions, LogStore};
 use super::small;
 use crate::apply::Reply;
+use crate::platform::step::{Executor, StepRuntime};
 use crate::platform::{MemoryDisk, Worker};
 
-type Config = TypeConfig<TokioRuntime>;
+type Config = TypeConfig<StepRuntime>;
 
 /// Runs every job before `submit` returns.
 struct InlineWorker;
@@ -29,13 +29,12 @@ impl Worker for InlineWorker {
     }
 }
 
-/// Runs every job on a new thread.
-struct ThreadWorker;
+/// Runs every job in a new task, after `submit` has returned.
+struct TaskWorker;
 
-#[expect(clippy::disallowed_methods, reason = "a test's host has threads")]
-impl Worker for ThreadWorker {
+impl Worker for TaskWorker {
     fn submit(&self, job: Box<dyn FnOnce() + Send>) {
-        std::thread::spawn(job);
+        Executor::current().spawn_sibling(async { job() });
     }
 }
 
@@ -105,8 +104,8 @@ struct Builder {
     options: LogOptions,
 }
 
-impl StoreBuilder<Config, LogStore<TokioRuntime>, Machine> for Builder {
-    async fn build(&self) -> Result<((), LogStore<TokioRuntime>, Machine), StorageError<Config>> {
+impl StoreBuilder<Config, LogStore<StepRuntime>, Machine> for Builder {
+    async fn build(&self) -> Result<((), LogStore<StepRuntime>, Machine), StorageError<Config>> {
         let host = LogHost {
             disk: Arc::new(MemoryDisk::default()),
             worker: self.worker.clone(),
@@ -122,7 +121,7 @@ impl StoreBuilder<Config, LogStore<TokioRuntime>, Machine> for Builder {
 fn run(worker: impl Worker, options: LogOptions) {
     use openraft::AsyncRuntime;
     let builder = Builder { worker: Arc::new(worker), options };
-    let mut runtime = TokioRuntime::new(1);
+    let mut runtime = StepRuntime::new(1);
     runtime.block_on(Suite::test_all(builder)).unwrap();
 }
 
@@ -137,6 +136,6 @@ fn openraft_suite_with_small_segments_and_no_cache() {
 }
 
 #[test]
-fn openraft_suite_on_a_thread() {
-    run(ThreadWorker, small());
+fn openraft_suite_with_jobs_that_run_later() {
+    run(TaskWorker, small());
 }
