@@ -12,6 +12,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use crate::run::{cargo, run};
+use crate::runner::{Format, Load, Test};
 use crate::setup::Browser;
 use crate::wasm::Build;
 use crate::{build, paths, setup, site};
@@ -49,31 +50,67 @@ impl Visit {
         run(command.arg("tests/browser/animation.mjs"))
     }
 
-    /// Runs the tests of `tests/browser` whose names match the pattern, or all.
-    /// `is_long` selects their long versions.
-    pub(crate) fn test(&self, pattern: Option<&str>, is_long: bool) -> Result<()> {
-        if pattern.is_none() {
-            run(cargo().args(["test", "--workspace", "--test", "in_process", EXPERIMENT_TEST]))?;
-        }
-        let mut command = Command::new("node");
-        command
-            .current_dir(paths::root())
-            // The test in Firefox needs a WebSocket, which Node has without this since version 22.
-            .env("NODE_OPTIONS", "--experimental-websocket")
-            // One browser leaves a core idle much of the time, and many tests wait for timeouts.
-            .args(["--test", "--test-concurrency=2", "--test-reporter=spec"]);
-        if let Some(pattern) = pattern {
-            command.arg(format!("--test-name-pattern={pattern}"));
-        }
-        if is_long {
-            command.env("CORACLE_LONG", "1").env("CORACLE_FIREFOX", setup::firefox()?);
-        }
-        self.set_environment(&mut command);
+    /// Installs and builds the other things that tests need, and tells `commands` where they are.
+    pub(crate) fn provide<'a>(
+        &self,
+        commands: impl IntoIterator<Item = &'a mut Command>,
+        is_long: bool,
+    ) -> Result<()> {
+        run(cargo().args(["test", "--workspace", "--test", "in_process", EXPERIMENT_TEST]))?;
+        let firefox = is_long.then(setup::firefox).transpose()?;
         // The tests of the console start real members, and use them with etcdctl.
-        setup::test_tools()?.set_environment(&mut command);
-        command.env("CORACLE_BIN", build::binary("coracle")?).env("CORACLE_PAGE_DIR", &self.dist);
-        run(command.args(scripts()?))
+        let (tools, coracle) = (setup::test_tools()?, build::tested("coracle")?);
+        for command in commands {
+            self.set_environment(command);
+            tools.set_environment(command);
+            command.env("CORACLE_BIN", &coracle).env("CORACLE_PAGE_DIR", &self.dist);
+            command.envs(firefox.iter().map(|path| ("CORACLE_FIREFOX", path)));
+        }
+        Ok(())
     }
+
+    /// Runs the tests of `tests/browser` whose names match the pattern, or all.
+    pub(crate) fn test(&self, pattern: Option<&str>) -> Result<()> {
+        let mut command = node_test(pattern);
+        self.provide([&mut command], false)?;
+        run(command.args(["--test-concurrency=2", "--test-reporter=spec"]).args(scripts()?))
+    }
+}
+
+/// A command for each script in `tests/browser`. A test's name is `browser::SCRIPT::TITLE`. Each of
+/// `only` is such a name, a part of `browser::SCRIPT`, or a part of a title in the source text.
+pub(crate) fn tests(only: &[String]) -> Result<Vec<Test>> {
+    let mut tests = Vec::new();
+    for script in scripts()? {
+        let name = format!("browser::{}", script.file_prefix().unwrap_or_default().display());
+        let source = fs::read_to_string(&script)?;
+        let pattern = |text: &String| match text.strip_prefix(&format!("{name}::")) {
+            Some(title) => Some(format!("^{}", escaped(title))),
+            None => source.contains(text).then(|| escaped(text)),
+        };
+        let patterns = only.iter().filter_map(pattern).collect::<Vec<_>>().join("|");
+        let is_whole = only.is_empty() || only.iter().any(|text| name.contains(text));
+        if is_whole || !patterns.is_empty() {
+            let mut command = node_test((!is_whole).then_some(&patterns));
+            command.arg("--test-reporter=tap").arg(script);
+            tests.push(Test { name, command, load: Load::Computes, format: Format::Tap });
+        }
+    }
+    Ok(tests)
+}
+
+/// The regular expression that matches `text`.
+fn escaped(text: &str) -> String {
+    let backslash = |letter: char| letter.is_ascii_punctuation().then_some('\\');
+    text.chars().flat_map(|letter| backslash(letter).into_iter().chain([letter])).collect()
+}
+
+fn node_test(pattern: Option<&str>) -> Command {
+    let mut command = Command::new("node");
+    // The test in Firefox needs a WebSocket, which Node has without this since version 22.
+    command.current_dir(paths::root()).env("NODE_OPTIONS", "--experimental-websocket");
+    command.arg("--test").args(pattern.map(|pattern| format!("--test-name-pattern={pattern}")));
+    command
 }
 
 /// The test scripts. They are listed here, because versions of Node search folders in different

@@ -11,7 +11,7 @@ use anyhow::Result;
 use crate::paths;
 use crate::run::{cargo, run};
 
-/// The command that builds the program `name` as the tests do, and the program's path.
+/// The command that builds the program `name` without optimisation, and the program's path.
 pub(crate) fn command(name: &str) -> (Command, PathBuf) {
     let mut command = cargo();
     command.args(["build", "--workspace", "--bin", name]);
@@ -19,9 +19,16 @@ pub(crate) fn command(name: &str) -> (Command, PathBuf) {
 }
 
 /// Builds the program `name`; returns its path.
-pub(crate) fn binary(name: &str) -> Result<PathBuf> {
+fn binary(name: &str) -> Result<PathBuf> {
     let (mut command, path) = command(name);
     run(&mut command)?;
+    Ok(path)
+}
+
+/// Builds the program `name` with the profile of the tests; returns its path.
+pub(crate) fn tested(name: &str) -> Result<PathBuf> {
+    let (mut command, path) = command(name);
+    run(command.arg("--profile=test"))?;
     Ok(path)
 }
 

@@ -1,8 +1,9 @@
 //! `cargo xtask test`: runs all checks and tests that a change must pass, also in a new clone.
 //!
-//! Each [`Part`] installs and builds what it needs, so it can run alone. The first part that fails
-//! ends the run. Tests that need other programs are marked as ignored for `cargo test`; they run
-//! here, and find the programs through environment variables:
+//! Each [`Part`] installs and builds what it needs, so it can run alone. Then the tests of all
+//! parts run together ([`crate::runner`]); a failure does not end the run. Tests that need other
+//! programs are marked as ignored for `cargo test`; they run here, and find the programs through
+//! environment variables:
 //!
 //! | variable | content |
 //! |---|---|
@@ -20,38 +21,46 @@
 //! | `CORACLE_LONG` | set by `--long`: more seeds, longer runs |
 //! | `CORACLE_RELEASED_BIN` | a released version, see [`crate::released`] |
 
+use std::ffi::OsString;
 use std::process::Command;
+use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Result, ensure};
 use clap::ValueEnum;
-use serde_json::Value;
+use clap::builder::PossibleValue;
 
 use crate::browser::Visit;
-use crate::run::{Beside, Steps, capture, cargo, run};
+use crate::run::{Steps, cargo, run};
+use crate::runner::{Load, Runner, Test};
 use crate::wasm::Build;
-use crate::{build, dist, edge, fuzz, paths, released, scripts, setup, sim, www};
+use crate::{browser, build, dist, edge, fuzz, libtest, paths, released, scripts, setup, sim, www};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// The parts to run [default: from source to sim, in this order].
+    /// The parts to run [default: from source to sim; with --long, all].
     #[arg(value_name = "PART")]
     parts: Vec<Part>,
-    /// Also run what takes long: more seeds, longer chaos, Firefox, Rust clients, the packages.
+    /// Also run what takes long: new and more seeds, longer chaos, Firefox, older releases.
     #[arg(long)]
     long: bool,
-    /// Run only the tests in tests/tests/processes whose names contain one of these texts.
-    #[arg(long, value_name = "NAME", num_args = 1.., conflicts_with = "parts")]
+    /// Run only the test with this name, or else those whose names contain this text.
+    #[arg(long, value_name = "NAME", num_args = 1..)]
+    only: Vec<String>,
+    /// The same as `processes --only NAME`.
+    #[arg(long, value_name = "NAME", num_args = 1.., conflicts_with_all = ["parts", "only"])]
     processes: Vec<String>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, ValueEnum)]
 enum Part {
     /// Formatting, rules for the source text, generated pages and code
     Source,
     /// Clippy, and the types and lints of JavaScript and Python
     Lint,
-    /// The tests of all crates, with real processes, etcd and its clients
-    Native,
+    /// The tests that need only Rust
+    Unit,
+    /// Real members, beside etcd and with its clients
+    Processes,
     /// Clusters with members of a released version and of this one
     Upgrade,
     /// A store in Durable Objects
@@ -60,64 +69,102 @@ enum Part {
     Traces,
     /// The laboratory and the console in a browser
     Browser,
-    /// A hundred simulated clusters with faults
+    /// Simulated clusters with faults
     Sim,
-    /// A minute of fuzzing the HTTP/2 server; only by name or with --long
+    /// The first quarter of a million random requests, compared with etcd
+    Conformance1,
+    /// The second quarter
+    Conformance2,
+    /// The third quarter
+    Conformance3,
+    /// The last quarter
+    Conformance4,
+    /// A minute of fuzzing the HTTP/2 server
     Fuzz,
-    /// Real members of Coracle and etcd under lasting faults; only by name or with --long
+    /// Real members of Coracle and etcd under lasting faults
     Lasting,
-    /// Patroni and Kubernetes through a move from etcd and back; only by name or with --long
+    /// Patroni and Kubernetes through a move from etcd and back
     Applications,
-    /// The packages, installed and used; only by name or with --long
+    /// The packages, installed and used
     Dist,
+    /// The parts unit and processes
+    Native,
 }
 
-/// The parts that run only by name or with `--long`.
-const LONG_PARTS: [Part; 4] = [Part::Fuzz, Part::Lasting, Part::Applications, Part::Dist];
-/// Test binaries that have their own command below. The part `native` runs all others.
-const SEPARATE_TESTS: [&str; 6] = ["source", "processes", "long", "rolling", "edge", "page"];
-/// The modules of the test binary `long` that are parts of their own.
-const APPLICATIONS: &str = "applications";
-const LASTING: &str = "lasting_faults";
-/// With `--long`, these tests measure how soon a cluster recovers, which other tests would disturb.
-const CHAOS: &str = "chaos::";
-/// These tests at the edge fill a store, and keep a core busy. They run one at a time: beside other
-/// tests, their requests would pass the store's own limit of 30 seconds for a wait.
-const HEAVY_EDGE: [&str; 3] = ["memory::", "isolate::", "with_too_many_keys"];
-/// Tests with processes wait more than they compute, so this many run on each core.
-const TESTS_PER_CORE: usize = 3;
+/// The parts after this one run only by name or with `--long`.
+const LAST_DEFAULT: Part = Part::Sim;
+/// The part of a test in Rust, by the first prefix that its name has. All others are in `unit`.
+const PREFIXES: [(&str, Part); 11] = [
+    ("source::", Part::Source),
+    ("processes::rolling::", Part::Upgrade),
+    ("processes::conformance::long::sequences_1", Part::Conformance1),
+    ("processes::conformance::long::sequences_2", Part::Conformance2),
+    ("processes::conformance::long::sequences_3", Part::Conformance3),
+    ("processes::conformance::long::sequences_4", Part::Conformance4),
+    ("processes::long::lasting_faults::", Part::Lasting),
+    ("processes::long::applications::", Part::Applications),
+    ("processes::", Part::Processes),
+    ("edge::", Part::Edge),
+    ("page::", Part::Browser),
+];
+/// Tests in a module with this name need `--long`.
+const LONG_MODULE: &str = "::long::";
 
-/// Runs the parts; prints their durations and what did not run, also after a failure.
-pub(crate) fn test(options: &Options) -> Result<()> {
-    if !options.processes.is_empty() {
-        return run(tests_with_processes("processes", options.long)?.args(&options.processes));
+impl Part {
+    fn value(self) -> PossibleValue {
+        self.to_possible_value().expect("no part is skipped")
     }
-    let is_wanted = |part: &Part| match options.parts.is_empty() {
-        true => options.long || !LONG_PARTS.contains(part),
-        false => options.parts.contains(part),
-    };
-    let (mut steps, mut outcome, mut not_run) = (Steps::default(), Ok(()), Vec::new());
-    let is_default = options.parts.is_empty() && !options.long;
-    let skips_upgrade = is_default && !released::contains(paths::root(), released::COMMITS[0]);
-    let mut simulator = None;
-    for part in Part::value_variants() {
-        let value = part.to_possible_value().context("every part has a name")?;
-        if *part == Part::Upgrade && skips_upgrade {
-            not_run.push("upgrade (it needs the history: `git fetch --unshallow`)".to_owned());
-        } else if outcome.is_ok() && is_wanted(part) {
-            let purpose = value.get_help().map(ToString::to_string).unwrap_or_default();
-            outcome = steps.step(value.get_name(), &purpose, || {
-                part.run(options.long, &mut simulator)?;
-                // The next parts often leave a core idle.
-                if *part == Part::Native && is_wanted(&Part::Sim) {
-                    simulator = Some(sim::start_test()?);
-                }
-                Ok(())
-            });
-        } else {
-            not_run.push(value.get_name().to_owned());
+
+    fn of(test: &str) -> Part {
+        let found = PREFIXES.iter().find(|(prefix, _)| test.starts_with(prefix));
+        found.map_or(Part::Unit, |(_, part)| *part)
+    }
+}
+
+impl Options {
+    fn wants(&self, part: Part) -> bool {
+        match part {
+            _ if !self.processes.is_empty() => part == Part::Processes,
+            _ if self.parts.is_empty() => self.long || part <= LAST_DEFAULT,
+            Part::Unit | Part::Processes if self.parts.contains(&Part::Native) => true,
+            _ => self.parts.contains(&part),
         }
     }
+}
+
+/// Runs the parts; prints their durations, what did not run, and all failures.
+pub(crate) fn test(options: &Options) -> Result<()> {
+    let is_long = options.long
+        || options.parts.iter().any(|it| (Part::Conformance1..Part::Native).contains(it));
+    let limit = Duration::from_mins(if is_long { 60 } else { 15 });
+    let mut runner = Runner::new(paths::target().join("test-logs"), limit);
+    let (mut steps, mut not_run) = (Steps::default(), Vec::new());
+    let only = [&options.only[..], &options.processes].concat();
+    let is_default = options.parts.is_empty() && !options.long;
+    let skips_upgrade = is_default && !released::contains(paths::root(), released::COMMITS[0]);
+    for &part in Part::value_variants().iter().filter(|part| **part != Part::Native) {
+        let value = part.value();
+        let (name, purpose) = (value.get_name(), value.get_help().cloned().unwrap_or_default());
+        if !options.wants(part) {
+            not_run.push(name.to_owned());
+        } else if part == Part::Upgrade && skips_upgrade {
+            not_run.push("upgrade (it needs the history: `git fetch --unshallow`)".to_owned());
+        } else {
+            let command =
+                format!("cargo xtask test {name}{}", if options.long { " --long" } else { "" });
+            let mut plan = Plan {
+                part,
+                is_long: options.long,
+                only: &only,
+                command: &command,
+                runner: &mut runner,
+            };
+            if let Err(error) = steps.step(name, &purpose.to_string(), || plan.prepare()) {
+                runner.record(Err(error), command);
+            }
+        }
+    }
+    steps.step("run", "the tests of these parts", || runner.run())?;
     steps.print();
     if !options.long {
         not_run.push("the tests that need --long".to_owned());
@@ -125,135 +172,195 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     if !not_run.is_empty() {
         println!("Not run: {}.", not_run.join(", "));
     }
-    outcome
+    runner.finish()
 }
 
-impl Part {
-    /// `simulator` is the run of [`Part::Sim`], if that was started in advance.
-    fn run(self, is_long: bool, simulator: &mut Option<Beside>) -> Result<()> {
-        // A long run tests the WebAssembly that is published.
-        let build = if is_long { Build::Published } else { Build::Quick };
-        match self {
+/// What one part has to run.
+struct Plan<'a> {
+    part: Part,
+    is_long: bool,
+    only: &'a [String],
+    /// The command that runs this part alone.
+    command: &'a str,
+    runner: &'a mut Runner,
+}
+
+impl Plan<'_> {
+    /// Installs and builds what the part needs, runs its checks, and queues its tests.
+    fn prepare(&mut self) -> Result<()> {
+        match self.part {
             Part::Source => {
-                run(cargo().args(["fmt", "--all", "--check"]))?;
-                run(cargo().args(["test", "--workspace", "--test", "source"]))?;
-                run(build::codegen()?.arg("--check"))
+                self.check("rustfmt", || run(cargo().args(["fmt", "--all", "--check"])));
+                self.check("codegen", || run(build::codegen()?.arg("--check")));
+                self.queue(self.rust_tests(Some("source"))?, &[]);
+                // They take seconds, so their result comes before the long builds.
+                self.runner.run()?;
             }
-            Part::Lint => {
-                scripts::check()?;
-                run(cargo().args(["clippy", "--workspace", "--all-targets", "--", "-Dwarnings"]))
+            Part::Lint => self.lint()?,
+            Part::Unit => {
+                self.queue(self.rust_tests(None)?, &[]);
+                self.check("doctests", || {
+                    run(cargo().args(["test", "--workspace", "--doc", "--no-fail-fast", "--quiet"]))
+                });
             }
-            Part::Native => native(is_long),
-            Part::Upgrade => {
-                let mut tests = tests_with_processes("rolling", is_long)?;
-                let count = if is_long { released::COMMITS.len() } else { 1 };
-                released::COMMITS[..count].iter().try_for_each(|commit| {
-                    run(tests.env("CORACLE_RELEASED_BIN", released::binary(commit)?))
-                })
+            Part::Processes
+            | Part::Lasting
+            | Part::Conformance1
+            | Part::Conformance2
+            | Part::Conformance3
+            | Part::Conformance4 => {
+                let protoc = self.is_long.then(setup::protoc).transpose()?;
+                let variables = Vec::from_iter(protoc.map(|path| ("CORACLE_PROTOC", path.into())));
+                self.queue(self.process_tests("processes")?, &variables);
             }
-            Part::Sim => sim::finish_test(simulator.take().map_or_else(sim::start_test, Ok)?),
-            Part::Edge => edge_tests(build, is_long),
-            Part::Traces => sim::compare_with_wasm(),
-            Part::Browser => {
-                let visit = Visit::prepare(&www::build(build)?, build)?;
-                visit.test(None, is_long)?;
-                let mut tests = cargo_test(is_long);
-                visit.set_environment(&mut tests);
-                run(tests.args(["--test", "page", "--", "--include-ignored"]))
+            Part::Upgrade => self.upgrade()?,
+            Part::Edge => self.edge()?,
+            Part::Traces => self.check("traces", sim::compare_with_wasm),
+            Part::Browser => self.browser()?,
+            Part::Sim => self.queue(self.selected(sim::tests(self.is_long)?), &[]),
+            Part::Fuzz => self.check("fuzz", || fuzz::fuzz(&fuzz::Options::default())),
+            Part::Applications => {
+                let variables = [("CORACLE_APPLICATIONS", setup::applications()?.into())];
+                self.queue(self.process_tests("processes")?, &variables);
             }
-            Part::Fuzz => fuzz::fuzz(&fuzz::Options::default()),
-            Part::Lasting => {
-                run(tests_with_processes("long", is_long)?.args([LASTING, "--nocapture"]))
-            }
-            Part::Applications => run(tests_with_processes("long", is_long)?
-                .arg(APPLICATIONS)
-                .env("CORACLE_APPLICATIONS", setup::applications()?)),
             Part::Dist => {
                 // The release workflow also compiles the archives, which takes minutes.
                 let package = ["package", "--locked", "--no-verify", "--allow-dirty", "--quiet"];
-                run(cargo().args(package))?;
-                run(cargo().args(package).arg("--workspace"))?;
-                dist::dist(&dist::Options { try_out: true, ..dist::Options::default() })?;
-                install()
+                self.check("default-crates", || run(cargo().args(package)));
+                self.check("all-crates", || run(cargo().args(package).arg("--workspace")));
+                self.check("packages", || {
+                    dist::dist(&dist::Options { try_out: true, ..dist::Options::default() })
+                });
+                self.check("install", install);
+            }
+            Part::Native => unreachable!("it only selects other parts"),
+        }
+        Ok(())
+    }
+
+    fn lint(&mut self) -> Result<()> {
+        const CLIPPY: [&str; 4] = ["--all-targets", "--keep-going", "--", "-Dwarnings"];
+        // It also sees the code for WebAssembly, which is marked with `cfg(any(…, clippy))`.
+        self.check("clippy-workspace", || {
+            run(cargo().args(["clippy", "--workspace"]).args(CLIPPY))
+        });
+        self.check("clippy-concurrency", || {
+            let mut clippy = cargo();
+            clippy.args(["clippy", "--manifest-path=crates/concurrency/Cargo.toml"]).args(CLIPPY);
+            run(clippy.env("CARGO_TARGET_DIR", paths::target()).env("PROTOC", setup::protoc()?))
+        });
+        for (name, mut command) in scripts::checks()? {
+            self.check(name, || run(&mut command));
+        }
+        Ok(())
+    }
+
+    fn upgrade(&mut self) -> Result<()> {
+        let count = if self.is_long { released::COMMITS.len() } else { 1 };
+        for commit in &released::COMMITS[..count] {
+            let mut tests = self.all_rust_tests(Some("processes"))?;
+            tests.iter_mut().for_each(|test| test.name += &format!("::{commit}"));
+            let tests = self.with_programs(self.selected(tests))?;
+            if !tests.is_empty() {
+                self.queue(tests, &[("CORACLE_RELEASED_BIN", released::binary(commit)?.into())]);
             }
         }
+        Ok(())
     }
-}
 
-fn native(is_long: bool) -> Result<()> {
-    // One build of all test binaries keeps all cores busy.
-    run(cargo_test(is_long).arg("--no-run"))?;
-    let mut tests = cargo_test(is_long);
-    tests.args(["--lib", "--bins"]);
-    for name in test_binaries()?.iter().filter(|name| !SEPARATE_TESTS.contains(&name.as_str())) {
-        tests.args(["--test", name]);
+    fn edge(&mut self) -> Result<()> {
+        let mut tests = self.process_tests("edge")?;
+        if tests.is_empty() {
+            return Ok(());
+        }
+        let browser = setup::browser(self.build())?;
+        tests.iter_mut().for_each(|test| browser.set_environment(&mut test.command));
+        let app = edge::build(self.build())?;
+        let variables = [
+            ("CORACLE_PACKAGE", edge::package(&app)?.into()),
+            ("CORACLE_EDGE_APP", app.into()),
+            ("CORACLE_WORKERD", setup::workerd()?.into()),
+        ];
+        self.queue(tests, &variables);
+        Ok(())
     }
-    run(tests.args(["--", "--include-ignored"]))?;
-    run(cargo_test(is_long).arg("--doc"))?;
-    if !is_long {
-        run(&mut tests_with_processes("processes", is_long)?)?;
-        // Lists them as ignored.
-        return run(cargo_test(is_long).args(["--test", "long"]));
+
+    fn browser(&mut self) -> Result<()> {
+        let mut tests = browser::tests(self.only)?;
+        tests.extend(self.rust_tests(Some("page"))?);
+        if !tests.is_empty() {
+            let visit = Visit::prepare(&www::build(self.build())?, self.build())?;
+            visit.provide(tests.iter_mut().map(|test| &mut test.command), self.is_long)?;
+        }
+        self.queue(tests, &[]);
+        Ok(())
     }
-    run(tests_with_processes("processes", is_long)?.args(["--skip", CHAOS]))?;
-    run(tests_with_processes("processes", is_long)?.arg(CHAOS))?;
-    run(tests_with_processes("long", is_long)?
-        .args(["--skip", LASTING, "--skip", APPLICATIONS])
-        .env("CORACLE_PROTOC", setup::protoc()?))
-}
 
-fn edge_tests(build: Build, is_long: bool) -> Result<()> {
-    let browser = setup::browser(build)?;
-    let paths = [
-        ("CORACLE_EDGE_APP", edge::build(build)?),
-        ("CORACLE_PACKAGE", edge::package(build)?),
-        ("CORACLE_WORKERD", setup::workerd()?),
-    ];
-    let mut light = tests_with_processes("edge", is_long)?;
-    light.args(HEAVY_EDGE.iter().flat_map(|name| ["--skip", name]));
-    let mut heavy = tests_on_threads("edge", is_long, 1)?;
-    heavy.args(HEAVY_EDGE);
-    [light, heavy].iter_mut().try_for_each(|tests| {
-        browser.set_environment(tests);
-        run(tests.envs(paths.clone()))
-    })
-}
+    /// A long run tests the WebAssembly that is published.
+    fn build(&self) -> Build {
+        if self.is_long { Build::Published } else { Build::Quick }
+    }
 
-/// The names of the workspace's integration tests.
-fn test_binaries() -> Result<Vec<String>> {
-    let metadata = capture(cargo().args(["metadata", "--no-deps", "--format-version=1"]))?;
-    let metadata: Value = serde_json::from_str(&metadata)?;
-    let mut names = Vec::new();
-    for package in metadata["packages"].as_array().context("cargo lists no packages")? {
-        for target in package["targets"].as_array().context("cargo lists no targets")? {
-            if target["kind"][0] == "test" {
-                names.push(target["name"].as_str().context("a test has no name")?.to_owned());
-            }
+    /// Runs a check at once, unless `--only` leaves it out.
+    fn check(&mut self, name: &str, work: impl FnOnce() -> Result<()>) {
+        if self.only.is_empty() || self.only.iter().any(|text| name.contains(text)) {
+            self.runner.record(work(), format!("{} --only {name}", self.command));
         }
     }
-    Ok(names)
-}
 
-fn cargo_test(is_long: bool) -> Command {
-    let mut command = cargo();
-    command.args(["test", "--workspace"]).envs(is_long.then_some(("CORACLE_LONG", "1")));
-    command
-}
+    fn queue(&mut self, tests: Vec<Test>, variables: &[(&str, OsString)]) {
+        for mut test in tests {
+            test.command.envs(variables.iter().cloned());
+            test.command.envs(self.is_long.then_some(("CORACLE_LONG", "1")));
+            self.runner.add(test, self.command);
+        }
+    }
 
-/// Installs etcd and its clients and builds Coracle. Returns the command that runs all tests of the
-/// test binary `name` with them.
-fn tests_with_processes(name: &str, is_long: bool) -> Result<Command> {
-    let cores = std::thread::available_parallelism()?.get();
-    tests_on_threads(name, is_long, if name == "long" { 1 } else { cores * TESTS_PER_CORE })
-}
+    /// Those of `tests` that `--only` selects.
+    fn selected(&self, mut tests: Vec<Test>) -> Vec<Test> {
+        let is_name = |text: &&String| tests.iter().any(|test| test.name == **text);
+        let (names, texts): (Vec<_>, Vec<_>) = self.only.iter().partition(is_name);
+        tests.retain(|Test { name, .. }| {
+            self.only.is_empty()
+                || names.contains(&name)
+                || texts.iter().any(|it| name.contains(*it))
+        });
+        tests
+    }
 
-/// Like [`tests_with_processes`], with this many tests at a time.
-fn tests_on_threads(name: &str, is_long: bool, threads: usize) -> Result<Command> {
-    let mut command = cargo_test(is_long);
-    setup::test_tools()?.set_environment(&mut command);
-    command.env("CORACLE_BIN", build::binary("coracle")?);
-    command.args(["--test", name, "--", "--include-ignored", &format!("--test-threads={threads}")]);
-    Ok(command)
+    /// This part's tests in the test binary `binary`, or in all.
+    fn all_rust_tests(&self, binary: Option<&str>) -> Result<Vec<Test>> {
+        let mut tests = libtest::tests(binary)?;
+        let is_long = self.is_long || self.part > LAST_DEFAULT;
+        tests.retain(|Test { name, .. }| {
+            Part::of(name) == self.part && (is_long || !name.contains(LONG_MODULE))
+        });
+        ensure!(!tests.is_empty(), "no test has this part's prefix in xtask/src/check.rs");
+        Ok(tests)
+    }
+
+    fn rust_tests(&self, binary: Option<&str>) -> Result<Vec<Test>> {
+        Ok(self.selected(self.all_rust_tests(binary)?))
+    }
+
+    fn process_tests(&self, binary: &str) -> Result<Vec<Test>> {
+        self.with_programs(self.rust_tests(Some(binary))?)
+    }
+
+    /// Installs etcd and its clients, builds Coracle, and tells `tests` where they are.
+    fn with_programs(&self, mut tests: Vec<Test>) -> Result<Vec<Test>> {
+        if tests.is_empty() {
+            return Ok(tests);
+        }
+        let (tools, coracle) = (setup::test_tools()?, build::tested("coracle")?);
+        for test in &mut tests {
+            tools.set_environment(test.command.env("CORACLE_BIN", &coracle));
+            let measures = matches!(self.part, Part::Lasting | Part::Applications)
+                || (self.is_long && test.name.starts_with("processes::chaos::"));
+            test.load = if measures { Load::Alone } else { Load::Waits };
+        }
+        Ok(tests)
+    }
 }
 
 /// Installs the last commit as docs/operations.md describes it, but without optimisation.

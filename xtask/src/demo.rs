@@ -1,7 +1,7 @@
 //! `cargo xtask demo`: builds the page and the server, and runs `coracle demo` with them.
 //!
 //! The page comes first and is served at once, so that the visitor can use it while the server is
-//! built. Both are built as for the tests, with little optimisation. This process then becomes the
+//! built. Both are built with little optimisation. This process then becomes the
 //! demo, which serves the page at the same address if it had the usual port.
 
 use std::os::unix::process::CommandExt;

@@ -63,7 +63,7 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
         steps.step("try out", "the package in a bare Debian", || try_out(&packages[1]))?;
     }
     let npm = steps.step("npm", "the package for JavaScript", || {
-        let built = edge::package(Build::Published)?;
+        let built = edge::package(&edge::build(Build::Published)?)?;
         let npm = dist.join(built.file_name().context("the package has a name")?);
         fs::copy(built, &npm)?;
         Ok(npm)

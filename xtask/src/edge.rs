@@ -136,9 +136,9 @@ fn copy_scripts(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Builds the npm package, and returns the path of its archive.
-pub(crate) fn package(kind: Build) -> Result<PathBuf> {
-    let work = build(kind)?.with_file_name("work");
+/// Builds the npm package from the result of [`build`], and returns the path of its archive.
+pub(crate) fn package(app: &Path) -> Result<PathBuf> {
+    let work = app.with_file_name("work");
     let tsc = setup::script_checkers()?.tsc;
     for project in ["edge/js", "edge/js/testing.tsconfig.json"] {
         let mut types = Command::new(&tsc);

@@ -10,7 +10,7 @@
 //! | `cargo xtask www` | builds the laboratory's page in `www/dist`, for any web server |
 //! | `cargo xtask edge` | runs a store in a Durable Object with `workerd`, until Ctrl-C |
 //! | `cargo xtask dist` | builds the packages for operators in `target/dist` |
-//! | `cargo xtask codegen` | generates code from `core/proto` |
+//! | `cargo xtask codegen` | generates code from the `.proto` files |
 //!
 //! xtask is compiled before everything else, so it has few dependencies and uses no other crate of
 //! the workspace. The load generator and the code generator, which need other crates, are separate
@@ -27,11 +27,13 @@ mod edge;
 mod fuzz;
 mod health;
 mod lessons;
+mod libtest;
 mod offline;
 mod package;
 mod paths;
 mod released;
 mod run;
+mod runner;
 mod scripts;
 mod setup;
 mod sim;
@@ -70,7 +72,7 @@ enum Command {
     Edge(edge::Options),
     /// Build the packages for operators in target/dist.
     Dist(dist::Options),
-    /// Generate code from core/proto.
+    /// Generate code from the .proto files.
     Codegen,
 }
 

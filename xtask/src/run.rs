@@ -45,7 +45,11 @@ pub(crate) fn run_within(command: &mut Command, limit: Duration) -> Result<()> {
     println!("    $ {}", line(command));
     let mut child =
         command.stdin(Stdio::null()).spawn().map_err(|error| cannot_start(command, error))?;
-    match wait_within(&mut child, limit)? {
+    finish_within(command, &mut child, limit)
+}
+
+fn finish_within(command: &Command, child: &mut Child, limit: Duration) -> Result<()> {
+    match wait_within(child, limit)? {
         Some(status) => finished(command, status),
         None => {
             child.kill().context("a program that hangs cannot be ended")?;
@@ -65,7 +69,10 @@ pub(crate) fn wait_within(child: &mut Child, limit: Duration) -> Result<Option<E
         if start.elapsed() >= limit {
             return Ok(None);
         }
-        thread::sleep(Duration::from_millis(20));
+        // Most tests end within milliseconds.
+        thread::sleep(
+            (start.elapsed() / 4).clamp(Duration::from_millis(1), Duration::from_millis(50)),
+        );
     }
 }
 
@@ -92,11 +99,15 @@ pub(crate) struct Beside {
 
 impl Beside {
     pub(crate) fn start(mut command: Command, log: &Path) -> Result<Beside> {
-        println!("    $ {} &", line(&command));
         let output = File::create(log)?;
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output);
         let child = command.spawn().map_err(|error| cannot_start(&command, error))?;
         Ok(Beside { command, child, log: log.to_owned() })
+    }
+
+    /// Waits until it ends, and ends it after `limit`.
+    pub(crate) fn finish_within(mut self, limit: Duration) -> Result<()> {
+        finish_within(&self.command, &mut self.child, limit)
     }
 
     /// Waits until it ends. Prints its output if it fails.
@@ -179,10 +190,8 @@ mod tests {
 
     #[test]
     fn a_program_that_hangs_is_ended() {
-        let start = Instant::now();
-        let error = run_within(Command::new("sleep").arg("60"), Duration::from_millis(50));
+        let error = run_within(Command::new("sleep").arg("100000"), Duration::from_millis(50));
         assert!(error.unwrap_err().to_string().contains("had not finished"));
-        assert!(start.elapsed() < Duration::from_secs(30));
     }
 
     #[test]

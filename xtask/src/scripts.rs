@@ -4,24 +4,28 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::run::run;
 use crate::{paths, setup};
 
 /// Configurations of `tsc`, or their folders. Each lists scripts with types in comments.
-const TYPED: [&str; 4] =
-    ["edge/js", "edge/js/client", "edge/js/testing.tsconfig.json", "xtask/types"];
+const TYPED: [(&str, &str); 4] = [
+    ("tsc-edge", "edge/js"),
+    ("tsc-client", "edge/js/client"),
+    ("tsc-testing", "edge/js/testing.tsconfig.json"),
+    ("tsc-page", "xtask/types"),
+];
 
-/// Checks the types of the published scripts, and lints all scripts (`biome.jsonc`, `ruff.toml`).
-pub(crate) fn check() -> Result<()> {
+/// The commands that check the types of the published scripts and lint all scripts (`biome.jsonc`,
+/// `ruff.toml`), with their names.
+pub(crate) fn checks() -> Result<Vec<(&'static str, Command)>> {
     let checkers = setup::script_checkers()?;
-    let at_root = |program| {
+    let check = |name, program, arguments: [&str; 2]| {
         let mut command = Command::new(program);
-        command.current_dir(paths::root());
-        command
+        command.current_dir(paths::root()).args(arguments);
+        (name, command)
     };
-    for folder in TYPED {
-        run(at_root(&checkers.tsc).args(["--project", folder]))?;
-    }
-    run(at_root(&checkers.biome).args(["lint", "--error-on-warnings"]))?;
-    run(at_root(&checkers.ruff).args(["check", "--quiet"]))
+    let mut checks =
+        Vec::from(TYPED.map(|(name, project)| check(name, &checkers.tsc, ["--project", project])));
+    checks.push(check("biome", &checkers.biome, ["lint", "--error-on-warnings"]));
+    checks.push(check("ruff", &checkers.ruff, ["check", "--quiet"]));
+    Ok(checks)
 }

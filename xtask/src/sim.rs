@@ -10,14 +10,15 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::build::{binary, bindgen};
-use crate::run::{Beside, capture, cargo, run};
+use crate::build::{bindgen, tested};
+use crate::run::{capture, cargo, run};
+use crate::runner::{Format, Load, Test};
 use crate::{paths, wasm};
 
 /// The simulator's profile in `Cargo.toml`.
 const PROFILE: &str = "sim";
-/// The file in the target folder for the output of [`start_test`].
-const TEST_LOG: &str = "sim-test.log";
+/// The number of seeds in each of [`tests`].
+const BATCH: u64 = 5;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -81,20 +82,19 @@ pub(crate) fn sim(options: &Options) -> Result<()> {
     }
 }
 
-/// Starts a hundred seeds at the lowest priority. The first seed follows from the content of the
-/// last commit, so each change is tested with new seeds, and a failure repeats.
-pub(crate) fn start_test() -> Result<Beside> {
-    let mut simulator = Command::new("nice");
-    simulator.current_dir(paths::root()).args(["-n", "19"]).arg(binary("coracle-sim")?);
-    simulator.args(["--seed", &first_seed().to_string(), "--seeds", "100"]);
-    Beside::start(simulator, &paths::target().join(TEST_LOG))
-}
-
-/// Waits for the seeds of [`start_test`], and prints their result.
-pub(crate) fn finish_test(simulator: Beside) -> Result<()> {
-    simulator.finish()?;
-    print!("{}", fs::read_to_string(paths::target().join(TEST_LOG))?);
-    Ok(())
+/// The seeds 1 to 30. A long run has 200 others, which follow from the content of the last commit:
+/// each change is tested with new seeds, and a failure repeats.
+pub(crate) fn tests(is_long: bool) -> Result<Vec<Test>> {
+    let simulator = tested("coracle-sim")?;
+    let (first, count) = if is_long { (first_seed(), 200) } else { (1, 30) };
+    let test = |seed: u64| {
+        let mut command = Command::new(&simulator);
+        command.current_dir(paths::root()).arg("--jobs=1");
+        command.args([format!("--seed={seed}"), format!("--seeds={BATCH}")]);
+        let name = format!("sim::seeds_{seed}_to_{}", seed + BATCH - 1);
+        Test { name, command, load: Load::Computes, format: Format::Plain }
+    };
+    Ok((0..count / BATCH).map(|batch| test(first + batch * BATCH)).collect())
 }
 
 fn first_seed() -> u64 {
@@ -123,7 +123,7 @@ pub(crate) fn compare_with_wasm() -> Result<()> {
     as_wasm.arg(paths::root().join("tests/sim/js/traces.mjs"));
     as_wasm.arg(work.join("simulator.mjs")).arg(work.join("simulator_bg.wasm"));
     let as_wasm = capture(as_wasm.args([FIRST, SEEDS, MINUTES]))?;
-    let mut natively = Command::new(binary("coracle-sim")?);
+    let mut natively = Command::new(tested("coracle-sim")?);
     natively.args(["--traces", "--jobs", "1", "--no-shrink", "--seed", FIRST, "--seeds", SEEDS]);
     let natively = capture(natively.args(["--minutes", MINUTES]))?;
     let traces = |text: &str| -> Vec<String> {

@@ -65,7 +65,7 @@ pub(crate) fn www(options: &Options) -> Result<()> {
     println!("    the site is in {}", paths::shown(&dist));
     if let Some(pattern) = &options.test {
         let pattern = Some(pattern.as_str()).filter(|pattern| !pattern.is_empty());
-        Visit::prepare(&dist, kind)?.test(pattern, false)?;
+        Visit::prepare(&dist, kind)?.test(pattern)?;
     }
     if options.animation {
         Visit::prepare(&dist, kind)?.record_animation()?;

@@ -1,0 +1,47 @@
+//! Builds the workspace's test binaries, and lists their tests.
+
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+
+use crate::run::{capture, cargo};
+use crate::runner::{Format, Load, Test};
+
+/// Builds the test binary `only`, or all. Returns their tests, also those that `cargo test` ignores
+/// because they need other programs. A test's name begins with that of its binary.
+pub(crate) fn tests(only: Option<&str>) -> Result<Vec<Test>> {
+    let mut build = cargo();
+    build.args(["test", "--workspace", "--no-run", "--message-format=json-render-diagnostics"]);
+    build.args(only.iter().flat_map(|name| ["--test", name]));
+    let built = build.stderr(Stdio::inherit()).output().context("cargo does not start")?;
+    ensure!(built.status.success(), "the tests do not compile");
+    let mut tests = Vec::new();
+    for line in String::from_utf8(built.stdout)?.lines() {
+        let artifact: Value = serde_json::from_str(line)?;
+        if artifact["profile"]["test"] == true {
+            tests.extend(list(&artifact)?);
+        }
+    }
+    tests.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(tests)
+}
+
+fn list(artifact: &Value) -> Result<Vec<Test>> {
+    let text = |pointer| {
+        let found = artifact.pointer(pointer).and_then(Value::as_str);
+        found.with_context(|| format!("cargo reports no {pointer} for a test binary"))
+    };
+    let (binary, program) = (text("/target/name")?, text("/executable")?);
+    let package = Path::new(text("/manifest_path")?).with_file_name("");
+    let listed = capture(Command::new(program).args(["--list", "--format=terse"]))?;
+    let test = |name: &str| {
+        let mut command = Command::new(program);
+        command.current_dir(&package).env("CARGO_MANIFEST_DIR", &package);
+        command.args([name, "--exact", "--include-ignored", "--nocapture"]);
+        let name = format!("{binary}::{name}");
+        Test { name, command, load: Load::Computes, format: Format::Libtest }
+    };
+    Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(test).collect())
+}

@@ -1,0 +1,262 @@
+//! Runs tests, each in a process of its own, and reports all failures and the slowest tests.
+//!
+//! `cargo nextest` works in the same way. It is not used, because a new machine would have to
+//! compile it first, and because it cannot schedule the browser's tests and the simulator.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::{Mutex, PoisonError, mpsc};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+
+use crate::run::Beside;
+
+/// How many of the slowest tests the report lists.
+const SLOWEST: usize = 20;
+/// The report shows this many of the last lines of a failed test's output.
+const SHOWN_LINES: usize = 200;
+
+/// A command that runs one test, or one file of tests.
+pub(crate) struct Test {
+    pub(crate) name: String,
+    pub(crate) command: Command,
+    pub(crate) load: Load,
+    pub(crate) format: Format,
+}
+
+/// How a test uses the machine, which determines how many run at once.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Load {
+    /// It keeps a core busy. One runs for each core.
+    Computes,
+    /// It mostly waits for other processes. Two run for each core, beside those that compute.
+    Waits,
+    /// It measures how soon a cluster recovers, so it runs after all others.
+    Alone,
+}
+
+/// What a test's output says besides its exit status.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Format {
+    Plain,
+    /// The number of tests that Rust's harness has run.
+    Libtest,
+    /// The result of each test in the file, in the Test Anything Protocol.
+    Tap,
+}
+
+struct Outcome {
+    name: String,
+    duration: Duration,
+    /// The end of the output, if the test has failed.
+    failure: Option<String>,
+}
+
+/// The tests that wait to run, and the results so far.
+pub(crate) struct Runner {
+    /// Each test, with the command that runs its part.
+    queued: Vec<(Test, String)>,
+    /// The folder for the output of each test.
+    logs: PathBuf,
+    /// A test that takes longer counts as hung, and is ended.
+    limit: Duration,
+    durations: Vec<(Duration, String)>,
+    passed: usize,
+    /// Each failure's output, and the command that repeats it.
+    failures: Vec<(String, String)>,
+}
+
+impl Runner {
+    pub(crate) fn new(logs: PathBuf, limit: Duration) -> Runner {
+        let (queued, durations, failures) = Default::default();
+        Runner { queued, logs, limit, durations, passed: 0, failures }
+    }
+
+    /// Queues `test`. The command `part`, with `--only` and the test's name, must repeat it.
+    pub(crate) fn add(&mut self, test: Test, part: &str) {
+        self.queued.push((test, part.to_owned()));
+    }
+
+    /// Records the result of a check or a build that the caller has run itself.
+    pub(crate) fn record(&mut self, result: Result<()>, repeat: String) {
+        match result {
+            Ok(()) => self.passed += 1,
+            Err(error) => self.failures.push((format!("{error:#}"), repeat)),
+        }
+    }
+
+    /// Runs the queued tests, and prints a line for each.
+    pub(crate) fn run(&mut self) -> Result<()> {
+        fs::create_dir_all(&self.logs)?;
+        let cores = thread::available_parallelism()?.get();
+        self.run_together(&[(Load::Computes, cores), (Load::Waits, 2 * cores)]);
+        self.run_together(&[(Load::Alone, 1)]);
+        Ok(())
+    }
+
+    /// Runs the queued tests with these loads, the given number of each at a time.
+    fn run_together(&mut self, loads: &[(Load, usize)]) {
+        let queued = Mutex::new(std::mem::take(&mut self.queued));
+        let next = |load| {
+            let mut queued = queued.lock().unwrap_or_else(PoisonError::into_inner);
+            let index = queued.iter().position(|(test, _)| test.load == load)?;
+            Some(queued.remove(index))
+        };
+        let (logs, limit) = (&self.logs.clone(), self.limit);
+        thread::scope(|scope| {
+            let (sender, results) = mpsc::channel();
+            for load in loads.iter().flat_map(|(load, count)| vec![*load; *count]) {
+                let sender = sender.clone();
+                scope.spawn(move || {
+                    while let Some((test, part)) = next(load) {
+                        sender.send((test.run(logs, limit), part)).expect("the loop below waits");
+                    }
+                });
+            }
+            drop(sender);
+            for (outcomes, part) in results {
+                outcomes.into_iter().for_each(|outcome| self.note(outcome, &part));
+            }
+        });
+        self.queued = queued.into_inner().unwrap_or_else(PoisonError::into_inner);
+    }
+
+    fn note(&mut self, Outcome { name, duration, failure }: Outcome, part: &str) {
+        println!("test {name} ... {}", if failure.is_none() { "ok" } else { "FAILED" });
+        match failure {
+            None => self.passed += 1,
+            Some(output) => {
+                let quoted = name.replace('\'', r"'\''");
+                self.failures.push((output, format!("{part} --only '{quoted}'")));
+            }
+        }
+        self.durations.push((duration, name));
+    }
+
+    /// Prints the report. Fails if a test has failed, or none has run.
+    pub(crate) fn finish(mut self) -> Result<()> {
+        self.durations.sort_by(|one, other| other.cmp(one));
+        if self.durations.len() > 1 {
+            println!("\nThe slowest tests:");
+            for (duration, name) in self.durations.iter().take(SLOWEST) {
+                println!("  {:>7.1} s  {name}", duration.as_secs_f64());
+            }
+        }
+        for (output, repeat) in &self.failures {
+            println!("\n---- {repeat} ----\n{output}");
+        }
+        let (passed, failed) = (self.passed, self.failures.len());
+        ensure!(passed + failed > 0, "no test of these parts has such a name");
+        let verdict = if failed == 0 { "ok" } else { "FAILED" };
+        println!("\ntest result: {verdict}. {passed} passed; {failed} failed; 0 ignored");
+        let repeats: Vec<&str> = self.failures.iter().map(|(_, repeat)| repeat.as_str()).collect();
+        ensure!(failed == 0, "each of these repeats a failure:\n  {}", repeats.join("\n  "));
+        Ok(())
+    }
+}
+
+impl Test {
+    fn run(self, logs: &Path, limit: Duration) -> Vec<Outcome> {
+        let log = logs.join(format!("{}.log", self.name.replace("::", "-")));
+        let start = Instant::now();
+        let ended = Beside::start(self.command, &log).and_then(|test| test.finish_within(limit));
+        let duration = start.elapsed();
+        let output = String::from_utf8_lossy(&fs::read(&log).unwrap_or_default()).into_owned();
+        let ended = ended.and_then(|()| {
+            let has_run = self.format != Format::Libtest || output.contains("ok. 1 passed");
+            ensure!(has_run, "the harness has not run the test");
+            Ok(())
+        });
+        let lines: Vec<&str> = output.lines().collect();
+        let end = lines[lines.len().saturating_sub(SHOWN_LINES)..].join("\n");
+        let failure = ended.err().map(|error| format!("{end}\n{error:#}\nSee {}", log.display()));
+        let mut outcomes = match self.format {
+            Format::Tap => read_tap(&self.name, &output),
+            _ => Vec::new(),
+        };
+        // A file can also fail outside its tests.
+        let is_unexplained = failure.is_some() && outcomes.iter().all(|it| it.failure.is_none());
+        if self.format != Format::Tap || is_unexplained {
+            outcomes.push(Outcome { name: self.name, duration, failure });
+        }
+        outcomes
+    }
+}
+
+/// The results of the outermost tests in the output of Node's test runner, without skipped ones.
+fn read_tap(file: &str, output: &str) -> Vec<Outcome> {
+    let read = |block: &str| {
+        let result = block.lines().find(|it| it.starts_with("ok ") || it.starts_with("not ok "))?;
+        let name = block.lines().next()?.replace(r"\#", "#");
+        let millis = block.lines().find_map(|line| line.strip_prefix("  duration_ms: "))?;
+        // Node reports a file that does not load, or runs no test, as a test with the file's path.
+        (!result.contains(" # SKIP") && !name.ends_with(".mjs")).then(|| Outcome {
+            name: format!("{file}::{name}"),
+            duration: Duration::from_secs_f64(millis.parse::<f64>().unwrap_or_default() / 1000.0),
+            failure: result.starts_with("not").then(|| block.to_owned()),
+        })
+    };
+    output.split("\n# Subtest: ").skip(1).filter_map(read).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Runs shell scripts as tests. Returns how many passed, and the commands that repeat the
+    /// others.
+    fn run(limit: Duration, scripts: &[(&str, Load, Format, &str)]) -> (usize, Vec<String>) {
+        let logs = tempfile::tempdir().unwrap();
+        let mut runner = Runner::new(logs.path().to_owned(), limit);
+        for &(name, load, format, script) in scripts {
+            let mut command = Command::new("sh");
+            command.args(["-c", script]);
+            runner.add(Test { name: name.to_owned(), command, load, format }, "part");
+        }
+        runner.run().unwrap();
+        let mut repeats: Vec<String> = runner.failures.iter().map(|it| it.1.clone()).collect();
+        repeats.sort();
+        let passed = runner.passed;
+        assert_eq!(runner.finish().is_ok(), passed > 0 && repeats.is_empty());
+        (passed, repeats)
+    }
+
+    #[test]
+    fn a_failure_does_not_end_the_run() {
+        let scripts = [
+            ("a", Load::Computes, Format::Plain, "exit 1"),
+            ("b", Load::Waits, Format::Libtest, "echo ok. 0 passed"),
+            ("c", Load::Alone, Format::Libtest, "echo ok. 1 passed"),
+        ];
+        let (passed, repeats) = run(Duration::MAX, &scripts);
+        assert_eq!(passed, 1);
+        assert_eq!(repeats, ["part --only 'a'", "part --only 'b'"]);
+    }
+
+    #[test]
+    fn a_run_without_tests_fails() {
+        assert_eq!(run(Duration::MAX, &[]).0, 0);
+    }
+
+    #[test]
+    fn a_test_that_hangs_fails() {
+        let scripts = [("a", Load::Waits, Format::Plain, "exec sleep 100000")];
+        assert_eq!(run(Duration::ZERO, &scripts).1, ["part --only 'a'"]);
+    }
+
+    #[test]
+    fn a_file_reports_each_of_its_tests() {
+        let three = "echo \"TAP version 13\n\
+            # Subtest: one\nok 1 - one\n  duration_ms: 1.5\n\
+            # Subtest: it's\n    ok 1 - inner\nnot ok 2 - it's\n  duration_ms: 2\n\
+            # Subtest: long\nok 3 - long # SKIP\n  duration_ms: 0\"; exit 1";
+        let scripts =
+            [("a", Load::Waits, Format::Tap, three), ("b", Load::Waits, Format::Tap, "exit 1")];
+        let (passed, repeats) = run(Duration::MAX, &scripts);
+        assert_eq!(passed, 1);
+        assert_eq!(repeats, [r"part --only 'a::it'\''s'", "part --only 'b'"]);
+    }
+}
