@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
-use crate::relay::{LinkFault, Network};
+use super::relay::{LinkFault, Network};
 
 /// Each healthy member gets this many puts, one every [`INTERVAL`].
 const PUTS: u32 = 150;
