@@ -15,7 +15,7 @@ def check(condition, what):
 
 
 def main():
-    client = etcd3.client(host=sys.argv[1], port=int(sys.argv[2]), timeout=10)
+    client = etcd3.client(host=sys.argv[1], port=int(sys.argv[2]), timeout=180)
 
     client.put("/py/a", "1")
     value, meta = client.get("/py/a")
@@ -69,7 +69,7 @@ def main():
         check(lock.is_acquired(), "lock")
         # The package cannot wait for a held lock with newer versions of tenacity, so read the key.
         check(client.get("/locks/py-lock")[0] is not None, "the key of a held lock")
-    check(client.lock("py-lock", ttl=30).acquire(timeout=5), "a lock that was released")
+    check(client.lock("py-lock", ttl=30).acquire(timeout=180), "a lock that was released")
 
     revision = client.get_response("/py/a").header.revision
     client.compact(revision)

@@ -8,6 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use crate::cluster::{Cluster, Kind};
+use crate::member::DEFAULT_ELECTIONS;
 
 /// Starts the member.
 pub fn start() -> Result<Cluster> {
@@ -15,7 +16,8 @@ pub fn start() -> Result<Cluster> {
         Ok("etcd") => Kind::Etcd,
         _ => Kind::Coracle,
     };
-    Cluster::start(kind, 1)
+    // The tests of clients expect the usual shortest TTL of a lease.
+    Cluster::start_with(kind, 1, &[DEFAULT_ELECTIONS])
 }
 
 /// Runs a client's test program, which must print `ok`.

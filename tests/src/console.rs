@@ -1,13 +1,12 @@
 //! A client of the console of a member or of the demo.
 
-use std::time::{Duration, Instant};
-
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, anyhow};
 use coracle_api::console::{Cluster, Data, Failure, GetCluster, PATH, Route};
 use http::Method;
 
 use crate::http::{HttpClient, Reply};
-use crate::running::{DEADLINE, free_port};
+use crate::running::free_port;
+use crate::wait::eventually_async;
 
 #[derive(Clone)]
 pub struct Console {
@@ -79,14 +78,10 @@ impl Console {
 
     /// Waits until the state of the cluster fulfils `condition`.
     pub async fn cluster_when(&self, condition: impl Fn(&Cluster) -> bool) -> Result<Cluster> {
-        let began = Instant::now();
-        loop {
+        eventually_async("a state of the cluster", async || {
             let cluster = self.ask(&GetCluster::default()).await?;
-            if condition(&cluster) {
-                return Ok(cluster);
-            }
-            ensure!(began.elapsed() < DEADLINE, "the cluster stays like this: {cluster:#?}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+            Ok(if condition(&cluster) { Ok(cluster) } else { Err(anyhow!("it is {cluster:#?}")) })
+        })
+        .await
     }
 }

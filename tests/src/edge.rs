@@ -11,7 +11,6 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -19,7 +18,8 @@ use tempfile::TempDir;
 
 use crate::http::HttpClient;
 use crate::programs::from_environment;
-use crate::running::{DEADLINE, Running, eventually, free_port};
+use crate::running::{Running, free_port};
+use crate::wait::{eventually, eventually_async};
 
 /// The script that is run: the deployed one, with ways to end its objects.
 const SCRIPT: &str = include_str!("edge/js/breakable.js");
@@ -160,7 +160,7 @@ impl EdgeStore {
             .stderr(log.try_clone()?);
         self.process = Some(Running(command.spawn().context("workerd does not start")?));
         for address in [&self.address(), &inspector] {
-            eventually("workerd's port", || TcpStream::connect(address).is_ok())?;
+            eventually("workerd's port", || Ok(TcpStream::connect(address).is_ok()))?;
         }
         self.heap_watch = Some(heap::watch(inspector, self.address(), log)?);
         Ok(())
@@ -169,16 +169,13 @@ impl EdgeStore {
     /// Kills the process, if there is one, and starts it with the same data.
     ///
     /// # Errors
-    /// If the store does not answer within a minute.
+    /// If the store does not become healthy.
     pub async fn restart(&mut self) -> Result<()> {
         self.launch()?;
         // The first request starts the member; several have a leader to elect.
-        let (mut client, deadline) = (self.client(), Instant::now() + DEADLINE);
-        while !client.get("/health").await.with_context(|| self.said())?.status.is_success() {
-            ensure!(Instant::now() < deadline, "the store is not healthy: {}", self.said());
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        Ok(())
+        let mut client = self.client();
+        let is_healthy = async || Ok(client.get("/health").await?.status.is_success());
+        eventually_async("a healthy store", is_healthy).await.with_context(|| self.said())
     }
 
     /// Applies an action from `tests/src/edge/js/breakable.js` to a member.

@@ -1,8 +1,6 @@
 //! A simple HTTP client with one connection at a time. It can read a response while it still sends
 //! the request's body.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use futures_channel::mpsc;
@@ -17,15 +15,13 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// How long a response, or one line of a streamed response, may take.
-const DEADLINE: Duration = Duration::from_secs(30);
+use crate::wait::DEADLINE;
 
 type Body = UnsyncBoxBody<Bytes, std::convert::Infallible>;
 
 pub struct HttpClient {
     address: String,
     connection: Option<SendRequest<Body>>,
-    deadline: Duration,
 }
 
 /// A complete response.
@@ -55,13 +51,7 @@ impl Reply {
 impl HttpClient {
     /// A client for the server at `address` (`host:port`).
     pub fn new(address: &str) -> HttpClient {
-        HttpClient { address: address.to_owned(), connection: None, deadline: DEADLINE }
-    }
-
-    /// Sets how long a complete response may take.
-    #[must_use]
-    pub fn with_deadline(self, deadline: Duration) -> HttpClient {
-        HttpClient { deadline, ..self }
+        HttpClient { address: address.to_owned(), connection: None }
     }
 
     /// Sends a request and reads the complete response.
@@ -77,14 +67,13 @@ impl HttpClient {
     ) -> Result<Reply> {
         let body = Full::new(body.into()).boxed_unsync();
         let request = self.request(method, path, headers, body)?;
-        let deadline = self.deadline;
         let answer = async {
             let response = self.connection().await?.send_request(request).await?;
             let (head, body) = response.into_parts();
             let body = body.collect().await?.to_bytes();
             anyhow::Ok(Reply { status: head.status, headers: head.headers, body })
         };
-        let answer = timeout(deadline, answer).await;
+        let answer = timeout(DEADLINE, answer).await;
         answer.with_context(|| format!("no answer of {path} in time"))?
     }
 

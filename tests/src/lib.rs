@@ -4,12 +4,15 @@
 //! recorded `etcdctl` sessions, and [`conformance`] sends the same random requests to etcd and to
 //! Coracle and compares the responses. [`chaos`] puts load on a cluster while members are killed
 //! and paused, and [`check`] verifies that the recorded history is consistent with etcd's
-//! guarantees. [`local_cluster`] runs nodes within the test's process, [`running`] starts other
+//! guarantees. [`local_cluster`] runs nodes within the test's process, [`running`] ends other
 //! processes, and [`picture`] compares the visible state of two clusters. [`grpc`] contains the
 //! generated clients, [`raw`] makes calls that they cannot make, [`http`] is a simple HTTP client,
 //! and [`side_by_side`] uses it to compare etcd and Coracle. [`edge`] runs a store in Durable
 //! Objects, [`etcd3gw`] runs the tests of a Python client, and [`released`] contains data that
 //! released versions have written.
+//!
+//! Tests start servers with [`member`] and clients with [`commands`], wait with [`wait`], and take
+//! their sizes and seeds from [`extent`].
 
 pub mod auth_matrix;
 pub mod chaos;
@@ -17,12 +20,15 @@ pub mod cli;
 pub mod clients;
 pub mod cluster;
 pub mod codec;
+pub mod commands;
 pub mod conformance;
 pub mod console;
 pub mod edge;
 pub mod etcd3gw;
+pub mod extent;
 pub mod grpc;
 pub mod http;
+pub mod member;
 pub mod picture;
 pub mod programs;
 pub mod raw;
@@ -31,5 +37,6 @@ pub mod running;
 pub mod side_by_side;
 pub mod tls;
 pub mod transcript;
+pub mod wait;
 
 pub use coracle_sim::{check, laboratory};

@@ -1,9 +1,7 @@
 //! Makes gRPC calls by path with messages as bytes, for tables of calls and for messages that the
 //! generated clients cannot send.
 
-use std::time::Duration;
-
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use bytes::{Buf, BufMut, Bytes};
 use coracle_core::api::etcdserverpb::StatusRequest;
 use prost::Message;
@@ -15,9 +13,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request, Status, Streaming};
 
 use crate::grpc::MaintenanceClient;
-
-/// How long one call may take.
-const CALL_DEADLINE: Duration = Duration::from_secs(30);
+use crate::wait::{DEADLINE, eventually_async};
 
 /// A codec that passes bytes on unchanged.
 #[derive(Clone, Copy, Default)]
@@ -66,7 +62,7 @@ pub struct RawClient {
 impl RawClient {
     /// Connects to the member at `endpoint`.
     pub async fn connect(endpoint: String) -> Result<RawClient> {
-        let endpoint = Endpoint::from_shared(endpoint)?.timeout(CALL_DEADLINE);
+        let endpoint = Endpoint::from_shared(endpoint)?.timeout(DEADLINE);
         Ok(RawClient { channel: endpoint.connect().await.context("connecting to a member")? })
     }
 
@@ -131,12 +127,15 @@ pub fn metadata(name: &'static str, value: &[u8]) -> Result<MetadataMap> {
 /// # Errors
 /// If a member does not respond, or none reports that it is the leader.
 pub async fn leader_of(members: &[RawClient]) -> Result<usize> {
-    for (index, member) in members.iter().enumerate() {
-        let mut maintenance = MaintenanceClient::new(member.channel());
-        let status = maintenance.status(StatusRequest {}).await?.into_inner();
-        if status.leader == status.header.context("a header")?.member_id {
-            return Ok(index);
+    eventually_async("a leader", async || {
+        for (index, member) in members.iter().enumerate() {
+            let mut maintenance = MaintenanceClient::new(member.channel());
+            let status = maintenance.status(StatusRequest {}).await?.into_inner();
+            if status.leader == status.header.context("a header")?.member_id {
+                return Ok(Some(index));
+            }
         }
-    }
-    bail!("none of the members says that it leads")
+        Ok(None)
+    })
+    .await
 }

@@ -1,5 +1,4 @@
-//! Starts processes that are not members of a [`Cluster`](crate::cluster::Cluster), waits for them,
-//! and ends them with the test.
+//! Reserves ports for processes, and ends the processes with the test.
 
 use std::fs;
 use std::net::{TcpStream, UdpSocket};
@@ -8,15 +7,10 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Child, Command};
 use std::sync::{Mutex, PoisonError};
-use std::thread;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
 use crate::programs;
-
-/// How long a test waits for any condition.
-pub const DEADLINE: Duration = Duration::from_secs(60);
 
 /// The ports for servers. Linux takes those of outgoing connections from 32768 on, and the demo's
 /// begin at 22379.
@@ -42,16 +36,6 @@ pub fn free_port() -> Result<u16> {
         });
         blocks.push(block.context("other tests have reserved all ports")?);
     }
-}
-
-/// Waits until `condition` holds.
-pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) -> Result<()> {
-    let deadline = Instant::now() + DEADLINE;
-    while !condition() {
-        ensure!(Instant::now() < deadline, "{what} did not come");
-        thread::sleep(Duration::from_millis(20));
-    }
-    Ok(())
 }
 
 /// A process that is killed when it is dropped.

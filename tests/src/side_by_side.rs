@@ -36,6 +36,14 @@ const MASKED: &[&str] = &[
 const LEFT_OUT: &[&str] =
     &["hash_revision", "storageVersion", "dbSizeQuota", "downgradeInfo", "error"];
 
+/// Runs a test that mostly waits, for etcd and for Coracle at the same time.
+pub fn for_both_at_once(test: fn(Kind)) {
+    std::thread::scope(|scope| {
+        scope.spawn(|| test(Kind::Etcd));
+        test(Kind::Coracle);
+    });
+}
+
 /// Starts etcd and Coracle, each with one member and `flags`.
 pub fn start_both(flags: &[&str]) -> Result<(Cluster, Cluster)> {
     let flags = [&FLAGS, flags].concat();

@@ -21,7 +21,7 @@
 //! | `$ …` | runs `etcdctl` with the endpoints of all members |
 //! | `3.5 $ …` | the same with this release only; the other one lacks the command |
 //! | `sort $ …` | the same with sorted lines, whose order depends on random ids |
-//! | `until-empty $ …` | repeats the command until it prints nothing, for at most a minute |
+//! | `until-empty $ …` | repeats the command until it prints nothing |
 //! | `watch w …` | starts `etcdctl watch …` in the background with the name w |
 //! | `show w 4` | waits for 4 lines of w, prints them and stops w |
 //! | `restart 1` | stops member 1 with SIGTERM and starts it again |
@@ -131,7 +131,7 @@ pub fn play_in_page(page: &mut Page, text: &str) -> Result<String> {
 /// If a step is invalid or takes too long.
 pub fn play_at_edge(store: EdgeStore, text: &str) -> Result<String> {
     let steps = parse(text)?;
-    play_ours(Processes::ours(store)?, &steps)
+    play_ours(Processes::ours(store), &steps)
 }
 
 /// Runs the steps with Coracle's commands; returns the transcript in the form of [`OURS`].

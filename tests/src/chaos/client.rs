@@ -16,17 +16,12 @@ use super::recorder::{Recorder, was_never_sent};
 use crate::check::{Answer, Operation, Outcome, Request, Write};
 use crate::grpc::KvClient;
 
-/// How long a client waits for a response.
-const CALL_DEADLINE: Duration = Duration::from_secs(1);
-/// How long a client waits for a connection.
-const CONNECT_DEADLINE: Duration = Duration::from_millis(500);
+/// After this time a client records the outcome as unknown, which the checker accepts.
+const GIVE_UP: Duration = Duration::from_secs(1);
 
 /// A channel that connects at its first use, and again after the connection broke.
 pub(super) fn channel(endpoint: &str) -> Result<Channel, tonic::transport::Error> {
-    Ok(Endpoint::from_shared(endpoint.to_owned())?
-        .connect_timeout(CONNECT_DEADLINE)
-        .tcp_nodelay(true)
-        .connect_lazy())
+    Ok(Endpoint::from_shared(endpoint.to_owned())?.tcp_nodelay(true).connect_lazy())
 }
 
 pub(super) struct Client {
@@ -123,7 +118,7 @@ impl Client {
 async fn within_deadline<T>(
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Status> {
-    match tokio::time::timeout(CALL_DEADLINE, call).await {
+    match tokio::time::timeout(GIVE_UP, call).await {
         Ok(response) => Ok(response?.into_inner()),
         Err(_) => Err(Status::new(Code::DeadlineExceeded, "no answer in time")),
     }

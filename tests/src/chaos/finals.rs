@@ -1,8 +1,6 @@
 //! Reads each member's whole history and all its keys after the load, to compare the members with
 //! each other and with the recorded operations.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 
@@ -11,16 +9,15 @@ use super::messages::range_request;
 use super::watcher::whole_history;
 use crate::check::Final;
 use crate::grpc::KvClient;
+use crate::wait::DEADLINE;
 
-/// How long a member may take to send its history.
-const DEADLINE: Duration = Duration::from_secs(60);
 /// These responses may exceed tonic's default limit of 4 MiB.
 const MAX_ANSWER_BYTES: usize = 1 << 30;
 
 /// Reads the history and the keys of the member at `endpoint`.
 ///
 /// # Errors
-/// If the member cannot be reached, or does not send everything within a minute.
+/// If the member cannot be reached, or does not send everything.
 pub(super) async fn final_of(name: String, endpoint: &str) -> Result<Final> {
     tokio::time::timeout(DEADLINE, read(&name, endpoint))
         .await

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -14,18 +14,16 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::POLL;
 use super::client::Client;
 use super::finals::final_of;
 use super::recorder::{Recorder, Statistics};
 use super::watcher::{WatchPlan, Watcher};
 use crate::check::{Answer, Guard, History, Outcome, Request, Write};
 use crate::cluster::{Cluster, Kind};
+use crate::wait::{DEADLINE, eventually};
 
 /// The keys are `k0` to `k15`: few, so that several clients write the same ones.
 const KEYS: u32 = 16;
-/// How long the last write may take, and after it the watchers.
-const FINISH_DEADLINE: Duration = Duration::from_secs(60);
 /// A client's pause after a failed call.
 const BACKOFF: Duration = Duration::from_millis(20);
 
@@ -142,7 +140,7 @@ impl Load {
                     plan,
                     self.until.subscribe(),
                 );
-                self.watchers.push(self.runtime.spawn(watcher.run(FINISH_DEADLINE)));
+                self.watchers.push(self.runtime.spawn(watcher.run(DEADLINE)));
             }
         }
     }
@@ -158,36 +156,17 @@ impl Load {
     }
 
     /// Waits until a write that began after this call is acknowledged; returns how long that took.
-    ///
-    /// # Errors
-    /// If it takes longer than `deadline`.
-    pub fn wait_for_write(&self, deadline: Duration) -> Result<Duration> {
+    pub fn wait_for_write(&self) -> Result<Duration> {
         let position = self.recorder.operations_recorded();
         let began = self.recorder.now();
-        let give_up = Instant::now() + deadline;
-        while Instant::now() < give_up {
-            if let Some(acknowledged) = self.recorder.first_write_after(began, position) {
-                return Ok(acknowledged - began);
-            }
-            std::thread::sleep(POLL);
-        }
-        bail!("no write was acknowledged within {deadline:?}")
+        let written = || Ok(self.recorder.first_write_after(began, position));
+        Ok(eventually("an acknowledged write", written)? - began)
     }
 
     /// Waits until `count` more operations are recorded.
-    ///
-    /// # Errors
-    /// If that takes longer than a minute.
     pub fn wait_for_operations(&self, count: usize) -> Result<()> {
         let target = self.recorder.operations_recorded() + count;
-        let give_up = Instant::now() + FINISH_DEADLINE;
-        while self.recorder.operations_recorded() < target {
-            if Instant::now() > give_up {
-                bail!("fewer than {count} operations within {FINISH_DEADLINE:?}");
-            }
-            std::thread::sleep(POLL);
-        }
-        Ok(())
+        eventually("more operations", || Ok(self.recorder.operations_recorded() >= target))
     }
 
     /// Ends the load, waits for the watchers, and reads each member's whole history. All members
@@ -217,21 +196,18 @@ impl Load {
     /// Writes a key that every watcher watches; its revision tells each watcher when it has
     /// received everything.
     fn last_write(&self) -> Result<i64> {
-        let give_up = Instant::now() + FINISH_DEADLINE;
-        for attempt in 0.. {
+        let mut attempt = 0;
+        eventually("the last write", || {
+            attempt += 1;
             let value = Bytes::from(format!("last {attempt}"));
             let put = Write::Put { key: Bytes::from_static(b"k1"), value };
             let request = Request::Write { guard: None, writes: vec![put] };
             let mut client = self.client("last", attempt % self.endpoints.len())?;
-            if let Outcome::Answered { revision, .. } = self.block_on(client.call(request)) {
-                return Ok(revision);
-            }
-            if Instant::now() > give_up {
-                break;
-            }
-            std::thread::sleep(BACKOFF);
-        }
-        bail!("the last write was not acknowledged within {FINISH_DEADLINE:?}")
+            Ok(match self.block_on(client.call(request)) {
+                Outcome::Answered { revision, .. } => Some(revision),
+                Outcome::Unknown | Outcome::Refused => None,
+            })
+        })
     }
 }
 

@@ -27,37 +27,22 @@ mod watcher;
 pub use load::{Load, LoadOptions};
 pub use recorder::Statistics;
 
-use std::time::{Duration, Instant};
-
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use coracle_core::api::etcdserverpb::StatusRequest;
 
 use crate::cluster::Cluster;
 use crate::grpc::MaintenanceClient;
-
-/// How long a cluster may be without a leader before the scenario fails.
-const LEADER_DEADLINE: Duration = Duration::from_secs(30);
-/// The interval in which conditions are polled.
-pub(crate) const POLL: Duration = Duration::from_millis(5);
+use crate::wait::{DEADLINE, eventually};
 
 /// Returns the leader, as the running members' `Status` names it.
 ///
 /// # Errors
-/// If no running member is named as the leader within half a minute.
+/// If no running member is named as the leader.
 pub fn wait_for_leader(load: &Load, cluster: &Cluster) -> Result<usize> {
-    let deadline = Instant::now() + LEADER_DEADLINE;
-    while Instant::now() < deadline {
-        for index in 0..cluster.size() {
-            if cluster.process_id(index).is_none() {
-                continue;
-            }
-            if load.block_on(leads(cluster.endpoint(index))).unwrap_or(false) {
-                return Ok(index);
-            }
-        }
-        std::thread::sleep(POLL);
-    }
-    bail!("no leader within {LEADER_DEADLINE:?}")
+    eventually("a leader", || {
+        let mut running = (0..cluster.size()).filter(|index| cluster.process_id(*index).is_some());
+        Ok(running.find(|index| load.block_on(leads(cluster.endpoint(*index))).unwrap_or(false)))
+    })
 }
 
 async fn leads(endpoint: String) -> Result<bool> {
@@ -65,7 +50,7 @@ async fn leads(endpoint: String) -> Result<bool> {
         let mut client = MaintenanceClient::connect(endpoint).await?;
         anyhow::Ok(client.status(StatusRequest {}).await?.into_inner())
     };
-    let status = tokio::time::timeout(Duration::from_secs(1), status).await??;
+    let status = tokio::time::timeout(DEADLINE, status).await??;
     let header = status.header.context("a status has a header")?;
     Ok(status.leader != 0 && status.leader == header.member_id)
 }

@@ -17,16 +17,16 @@ pub mod matrix;
 pub(crate) mod older;
 mod protobuf;
 
-use std::env;
 use std::ffi::OsString;
 use std::io::Write;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
 use crate::cluster::{Cluster, Kind, await_last_change};
+use crate::commands;
 use crate::programs::{self, EtcdctlRelease};
 use crate::transcript::masks::Masks;
 pub use protobuf::Reply;
@@ -169,21 +169,17 @@ impl Shell {
 
     fn output(&self, program: Program, line: &Line) -> Result<Output> {
         let mut command = match program {
-            Program::Etcdctl => Command::new(programs::etcdctl(EtcdctlRelease::V35)?),
+            Program::Etcdctl => commands::isolated(programs::etcdctl(EtcdctlRelease::V35)?),
             Program::Coracle => {
-                let mut command = Command::new(programs::coracle()?);
+                let mut command = commands::isolated(programs::coracle()?);
                 command.arg("ctl");
                 command
             }
         };
-        for (variable, _) in env::vars_os() {
-            if variable.to_string_lossy().starts_with("ETCD") {
-                command.env_remove(variable);
-            }
-        }
         let mut child = command
             .env("ETCDCTL_API", "3")
             .env("ETCDCTL_ENDPOINTS", &self.endpoint)
+            .envs(commands::timeout_variables())
             .envs(line.variables.iter().copied())
             .args(line.words.iter().map(|word| self.resolved(word)))
             .current_dir(&self.folder)

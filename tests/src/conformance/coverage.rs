@@ -8,7 +8,7 @@ use coracle_core::api::etcdserverpb::*;
 use super::operation::{Answer, Operation};
 
 /// The lowest TTL that a server grants with the sequences' election timeout, in seconds.
-const LEAST_TTL: i64 = 3;
+const LEAST_TTL: i64 = 8;
 /// Transactions with more operations test the limit; their options are not counted.
 const MANY_OPERATIONS: usize = 50;
 

@@ -43,6 +43,7 @@ use tokio::time::sleep;
 
 use crate::cli::Program;
 use crate::cluster::{Cluster, Kind};
+use crate::member::LONG_ELECTIONS;
 use coverage::Coverage;
 use dice::Dice;
 use everything::Everything;
@@ -54,12 +55,11 @@ use server::Server;
 use tape::Tape;
 
 /// Flags of the servers in a sequence. The long election timeout raises the minimum TTL of a lease
-/// to 3 s, so that no lease expires between two operations.
-const FLAGS: [&str; 6] = [
+/// to 8 s, so that no lease expires between two operations.
+const FLAGS: [&str; 5] = [
     "--unsafe-no-fsync",
-    "--bcrypt-cost=4",
     "--heartbeat-interval=100",
-    "--election-timeout=2000",
+    LONG_ELECTIONS,
     "--log-level=error",
     "--max-txn-ops=128",
 ];

@@ -1,12 +1,9 @@
 //! The clients for one server, which carry out the operations.
 
-use std::time::Duration;
-
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::api::mvccpb::Event;
-use tokio::time::{Instant, sleep, timeout};
 use tokio_stream::iter;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Response, Status};
@@ -18,20 +15,9 @@ use super::leases::LeaseNames;
 use super::operation::{Answer, OWN_PEER_URL, Operation, Received};
 use super::watch::{Due, WatchStream};
 use crate::cli::{Line, Program, Shell};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, await_last_change};
 use crate::grpc::{ClusterClient, KvClient, LeaseClient, MaintenanceClient};
-
-/// How long one call may take.
-const CALL_DEADLINE: Duration = Duration::from_secs(30);
-
-/// After this time, a membership change is assumed to have been dropped.
-const CHANGE_DEADLINE: Duration = Duration::from_secs(3);
-/// How often a dropped change is repeated before the test waits for the last attempt.
-const DROPPED_CHANGES: usize = 2;
-/// How long it may take until a key is deleted with its lease.
-const ABSENCE_DEADLINE: Duration = Duration::from_secs(30);
-/// The interval in which the key is read.
-const ABSENCE_POLL: Duration = Duration::from_millis(50);
+use crate::wait::{DEADLINE, eventually_async};
 
 /// A server and this test's connections to it.
 pub struct Server {
@@ -42,6 +28,7 @@ pub struct Server {
     lease: LeaseClient<Channel>,
     cluster: ClusterClient<Channel>,
     maintenance: MaintenanceClient<Channel>,
+    address: String,
     peer_url: String,
     member_id: u64,
     /// The ids of this server for the leases whose ids the servers chose.
@@ -59,7 +46,7 @@ impl Server {
     /// Connects to the first member of `cluster`, with `streams` watch streams.
     pub async fn connect(name: &'static str, cluster: &Cluster, streams: usize) -> Result<Server> {
         let channel = Endpoint::from_shared(cluster.endpoint(0))?
-            .timeout(CALL_DEADLINE)
+            .timeout(DEADLINE)
             .tcp_nodelay(true)
             .connect()
             .await
@@ -71,6 +58,7 @@ impl Server {
             lease: LeaseClient::new(channel.clone()),
             cluster: ClusterClient::new(channel.clone()),
             maintenance: MaintenanceClient::new(channel),
+            address: cluster.client_address(0),
             peer_url: format!("http://{}", cluster.peer_address(0)),
             member_id: 0,
             leases: LeaseNames::default(),
@@ -103,7 +91,7 @@ impl Server {
             Operation::Ask { asker, ask } => {
                 self.token_holders.answer(protocol, &asker, &ask).await?
             }
-            operation => self.call_patiently(operation, protocol).await?,
+            operation => self.call_in_turn(operation, protocol).await?,
         };
         // A lease whose id the server has just chosen has no name yet.
         if !picks_id {
@@ -147,12 +135,8 @@ impl Server {
         Ok((created, received))
     }
 
-    /// Makes a call, and repeats it if it is a membership change without a response.
-    ///
-    /// etcd's Raft silently drops a membership change that follows another one too soon, and the
-    /// caller waits in vain (DIFF-M2). The generator's changes are all invalid, so repeating them
-    /// changes nothing.
-    async fn call_patiently(&mut self, operation: Operation, protocol: Protocol) -> Result<Answer> {
+    /// Makes a call. A membership change first waits until etcd would not drop it (DIFF-M2).
+    async fn call_in_turn(&mut self, operation: Operation, protocol: Protocol) -> Result<Answer> {
         let may_be_dropped = matches!(
             operation,
             Operation::MemberAdd(_)
@@ -161,12 +145,7 @@ impl Server {
                 | Operation::MemberPromote(_)
         );
         if may_be_dropped {
-            for _ in 0..DROPPED_CHANGES {
-                let call = self.call(operation.clone(), protocol);
-                if let Ok(answer) = timeout(CHANGE_DEADLINE, call).await {
-                    return answer;
-                }
-            }
+            await_last_change(&self.address)?;
         }
         self.call(operation, protocol).await
     }
@@ -278,16 +257,12 @@ impl Server {
 
     /// Reads `key` until it does not exist.
     async fn await_absence(&mut self, key: Bytes) -> Result<Answer> {
-        let deadline = Instant::now() + ABSENCE_DEADLINE;
-        while Instant::now() < deadline {
+        eventually_async("the deletion of a key", async || {
             let request = RangeRequest { key: key.clone(), ..Default::default() };
             let reply = self.kv.range(request).await?.into_inner();
-            if reply.count == 0 {
-                return Ok(Answer::Range(reply));
-            }
-            sleep(ABSENCE_POLL).await;
-        }
-        bail!("the key {key:?} is still there after {ABSENCE_DEADLINE:?}");
+            Ok((reply.count == 0).then_some(Answer::Range(reply)))
+        })
+        .await
     }
 
     async fn execute_watch(&mut self, operation: Operation) -> Result<Answer> {

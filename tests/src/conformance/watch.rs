@@ -19,9 +19,8 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use crate::grpc::WatchClient;
+use crate::wait::DEADLINE;
 
-/// How long an expected response may take.
-const RESPONSE_DEADLINE: Duration = Duration::from_secs(10);
 /// The capacity of the queue of requests.
 const REQUEST_QUEUE: usize = 16;
 /// After this time, a progress request without a response is repeated, because a server may drop it
@@ -124,7 +123,7 @@ impl WatchStream {
         ignored_deletions: Option<i64>,
     ) -> Result<WatchResponse> {
         self.send(watch_request::RequestUnion::CreateRequest(request)).await?;
-        let deadline = Instant::now() + RESPONSE_DEADLINE;
+        let deadline = Instant::now() + DEADLINE;
         loop {
             if let Some(created) = self.created.pop_front() {
                 if let Some(inbox) = self.watchers.get_mut(&created.watch_id) {
@@ -144,7 +143,7 @@ impl WatchStream {
         if !self.watchers.contains_key(&watch_id) {
             return Ok(None);
         }
-        let deadline = Instant::now() + RESPONSE_DEADLINE;
+        let deadline = Instant::now() + DEADLINE;
         loop {
             if let Some(inbox) = self.watchers.get_mut(&watch_id)
                 && let Some(canceled) = inbox.canceled.take()
@@ -158,7 +157,7 @@ impl WatchStream {
 
     /// Requests progress until it is reported; returns the revision.
     pub async fn progress(&mut self) -> Result<i64> {
-        let deadline = Instant::now() + RESPONSE_DEADLINE;
+        let deadline = Instant::now() + DEADLINE;
         // A request that was repeated last time may have got a second answer.
         while !self.responses.is_empty() {
             self.receive(deadline).await?;
@@ -191,7 +190,7 @@ impl WatchStream {
         watch_id: i64,
         due: Due,
     ) -> Result<(Vec<Event>, Option<WatchResponse>)> {
-        let deadline = Instant::now() + RESPONSE_DEADLINE;
+        let deadline = Instant::now() + DEADLINE;
         loop {
             let inbox = self.watchers.entry(watch_id).or_default();
             if inbox.holds(due) || Instant::now() > deadline {

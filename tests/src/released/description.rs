@@ -1,7 +1,6 @@
 //! Describes a member's data as text that can be stored and compared.
 
 use std::fmt::Write as _;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -16,7 +15,7 @@ use super::member::Connection;
 use crate::grpc::{
     AuthClient, ClusterClient, KvClient, LeaseClient, MaintenanceClient, WatchClient,
 };
-use crate::running::DEADLINE;
+use crate::wait::eventually_async;
 
 /// Longer values are shortened; the hashes cover the whole values.
 const SHOWN_BYTES_MAX: usize = 40;
@@ -50,14 +49,7 @@ pub async fn keys(connection: &Connection, revision: i64) -> Result<String> {
 /// # Errors
 /// If it does not reach the revision within a minute.
 pub async fn keys_once_there(connection: &Connection, revision: i64) -> Result<String> {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        match keys(connection, revision).await {
-            Err(error) if Instant::now() > deadline => return Err(error),
-            Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-            found => return found,
-        }
-    }
+    eventually_async("the revision", async || Ok(keys(connection, revision).await)).await
 }
 
 /// The store's revision and its compacted revision.

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::fs;
 use std::io::Write;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -19,8 +19,9 @@ use super::archive::{pack, write};
 use super::description::{keys_once_there, revisions};
 use super::member::{Connection, Member, client_url, peer_url};
 use super::{ALONE, CLUSTER, KILLED, STOPPED, Stored, term, term_and_data};
+use crate::commands;
 use crate::grpc::{KvClient, MaintenanceClient};
-use crate::programs;
+use crate::wait::eventually;
 
 /// Commands that write several versions of keys, delete some, run a transaction, use leases and
 /// compact a part. `$LEASE` stands for the last granted lease.
@@ -117,6 +118,8 @@ async fn cluster(folder: &Path, format: &Path) -> Result<()> {
         members.pop_front().context("there are three")?.kill()?;
         members.push_back(member(folder, name, &["n1", "n2", "n3"], "new")?);
         connect_all(&mut members).await?;
+        // The members name a killed leader until they elect the next one.
+        eventually("a linearizable read", || Ok(ctl(folder, name, "get count")))?;
         ctl(folder, name, &format!("put term/{name} 1"))?;
     }
     let listed = ctl(folder, "n1", "member list")?;
@@ -203,8 +206,8 @@ async fn fill(connection: Connection, folder: &Path, member: &str) -> Result<()>
 /// standard input.
 pub fn ctl(folder: &Path, member: &str, text: &str) -> Result<String> {
     let (line, typed) = text.split_once('\n').unwrap_or((text, ""));
-    let mut command = Command::new(programs::coracle()?);
-    command.args(["ctl", "--endpoints", &client_url(member)]).args(line.split(' '));
+    let mut command = commands::coracle_ctl()?;
+    command.args(["--endpoints", &client_url(member)]).args(line.split(' '));
     command.current_dir(folder).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = command.stderr(Stdio::piped()).spawn()?;
     let mut input = child.stdin.take().context("it is piped")?;

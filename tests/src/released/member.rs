@@ -3,15 +3,12 @@
 //! The stored data contains the peer URLs, and a fixed port may be taken. All sockets are therefore
 //! unix sockets with relative paths, which are files in the folder where the member runs.
 
-use std::fs::{self, File};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::{AuthenticateRequest, StatusRequest};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -20,10 +17,7 @@ use tonic::{Request, Status};
 
 use crate::cluster::Kind;
 use crate::grpc::{AuthClient, MaintenanceClient};
-use crate::running::{DEADLINE, Running, eventually};
-
-/// The number of log lines in an error.
-const LOG_LINES_MAX: usize = 20;
+use crate::wait::eventually_async;
 
 /// Adds a user's token to each call.
 #[derive(Clone)]
@@ -43,57 +37,40 @@ pub type Connection = InterceptedService<Channel, Login>;
 
 /// A running member, which is killed when this value is dropped.
 pub struct Member {
-    name: String,
     folder: PathBuf,
-    process: Running,
+    process: crate::member::Member,
 }
 
 impl Member {
     /// Starts the member `name` on the data directory `<folder>/<name>`; does not wait until it is
     /// healthy.
     pub fn start(folder: &Path, name: &str, flags: &[&str]) -> Result<Member> {
-        let log = File::options().create(true).append(true).open(folder.join(log_name(name)))?;
-        let (client_url, peer_url) = (client_url(name), peer_url(name));
-        let process = Kind::Coracle
-            .command()?
-            .args(["--name", name, "--data-dir", name])
-            .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])
-            .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", &peer_url])
-            .args(flags)
-            .current_dir(folder)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()?;
-        Ok(Member { name: name.to_owned(), folder: folder.to_owned(), process: Running(process) })
+        let mut process = crate::member::Member::new(Kind::Coracle, folder, name, flags)?;
+        (process.client_url, process.peer_url) = (client_url(name), peer_url(name));
+        process.data_dir = folder.join(name);
+        process.start()?;
+        Ok(Member { folder: folder.to_owned(), process })
     }
 
     pub fn name(&self) -> &str {
-        &self.name
+        &self.process.name
     }
 
     /// Waits until the member has a leader, and connects to it; with `login`, as the user with this
     /// name and password.
     ///
     /// # Errors
-    /// If the member exits, or has no leader after a minute. The error contains its log.
+    /// If the member exits, or finds no leader. The error contains its log.
     pub async fn connect(&mut self, login: Option<(&str, &str)>) -> Result<Connection> {
-        let deadline = Instant::now() + DEADLINE;
-        loop {
-            let error = match self.try_connect(login).await {
-                Ok(connection) => return Ok(connection),
-                Err(error) => error,
-            };
-            if let Some(status) = self.process.0.try_wait()? {
-                bail!("member {} exited with {status}:\n{}", self.name, self.log());
-            }
-            ensure!(Instant::now() < deadline, "{}: {error:#}:\n{}", self.name, self.log());
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let connected = eventually_async("a leader", async || {
+            self.process.ensure_running()?;
+            Ok(self.try_connect(login).await)
+        });
+        connected.await.with_context(|| self.process.log_tail())
     }
 
     async fn try_connect(&self, login: Option<(&str, &str)>) -> Result<Connection> {
-        let socket = self.folder.join(format!("{}.client", self.name));
+        let socket = self.folder.join(format!("{}.client", self.process.name));
         let channel =
             Endpoint::from_shared(format!("unix:{}", socket.display()))?.connect().await?;
         let mut token = None;
@@ -110,33 +87,18 @@ impl Member {
 
     /// Stops the member with SIGTERM, and waits until it has exited.
     pub fn stop(mut self) -> Result<()> {
-        let process = &mut self.process.0;
-        kill_process(Pid::from_child(process), Signal::TERM)?;
-        eventually("the member's exit", || !matches!(process.try_wait(), Ok(None)))?;
-        let status = process.wait()?;
+        let status = self.process.stop()?;
         // Like etcd, a member raises the signal again after it has stopped.
         let is_clean = status.signal() == Some(Signal::TERM.as_raw());
-        ensure!(is_clean, "member {} exited with {status}:\n{}", self.name, self.log());
+        ensure!(is_clean, "it exited with {status}:\n{}", self.process.log_tail());
         Ok(())
     }
 
     /// Kills the member with SIGKILL.
     pub fn kill(mut self) -> Result<()> {
-        self.process.0.kill()?;
-        self.process.0.wait().context("waiting for a killed member")?;
+        self.process.kill();
         Ok(())
     }
-
-    /// The last lines of the member's log.
-    fn log(&self) -> String {
-        let log = fs::read_to_string(self.folder.join(log_name(&self.name))).unwrap_or_default();
-        let lines: Vec<_> = log.lines().collect();
-        lines[lines.len().saturating_sub(LOG_LINES_MAX)..].join("\n")
-    }
-}
-
-fn log_name(name: &str) -> String {
-    format!("{name}.log")
 }
 
 /// The client URL of the member `name`.

@@ -8,9 +8,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
-use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use tokio_rustls::rustls;
@@ -25,10 +23,9 @@ use rustls::{
     StreamOwned,
 };
 
-use crate::programs::{self, EtcdctlRelease};
-
-/// How long a call that must succeed may take. Calls that must fail get less time.
-const PATIENCE: Duration = Duration::from_secs(20);
+use crate::commands;
+use crate::programs::EtcdctlRelease;
+use crate::wait::DEADLINE;
 
 /// The client that connects to the server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,17 +45,12 @@ impl Client {
     pub fn ask(self, endpoint: &str, flags: &str, expected: bool) -> Result<()> {
         let mut command = match self {
             Client::Bare => return bare(endpoint, flags).map(drop),
-            Client::Etcdctl35 => Command::new(programs::etcdctl(EtcdctlRelease::V35)?),
-            Client::Etcdctl34 => Command::new(programs::etcdctl(EtcdctlRelease::V34)?),
-            Client::CoracleCtl => {
-                let mut command = Command::new(programs::coracle()?);
-                command.arg("ctl");
-                command
-            }
+            Client::Etcdctl35 => commands::etcdctl(EtcdctlRelease::V35)?,
+            Client::Etcdctl34 => commands::etcdctl(EtcdctlRelease::V34)?,
+            Client::CoracleCtl => commands::coracle_ctl()?,
         };
-        let patience = if expected { PATIENCE.as_secs() } else { 1 };
+        let patience = if expected { DEADLINE.as_secs() } else { 1 };
         let output = command
-            .env("ETCDCTL_API", "3")
             .args(["--endpoints", endpoint])
             .args([format!("--command-timeout={patience}s"), format!("--dial-timeout={patience}s")])
             .args(flags.split_whitespace().filter(|flag| !flag.starts_with("tls=")))
@@ -96,12 +88,12 @@ pub fn say(endpoint: &str, flags: &str, request: &str) -> Result<(String, Option
     let mut stream: Box<dyn Stream> = match scheme {
         "unix" | "unixs" => {
             let stream = UnixStream::connect(address)?;
-            stream.set_read_timeout(Some(PATIENCE))?;
+            stream.set_read_timeout(Some(DEADLINE))?;
             Box::new(stream)
         }
         _ => {
             let stream = TcpStream::connect(address)?;
-            stream.set_read_timeout(Some(PATIENCE))?;
+            stream.set_read_timeout(Some(DEADLINE))?;
             Box::new(stream)
         }
     };
@@ -133,7 +125,7 @@ pub fn post(
     body: &str,
 ) -> Result<(u16, String)> {
     let stream = TcpStream::connect(address)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(DEADLINE))?;
     let server = ServerName::try_from("127.0.0.1")?;
     let connection = ClientConnection::new(Arc::new(config(flags)?), server)?;
     let mut stream = StreamOwned::new(connection, stream);

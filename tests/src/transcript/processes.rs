@@ -2,19 +2,20 @@
 //! an edge store.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::io::{BufRead, BufReader, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
-use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
 
-use super::subject::{DEADLINE, Output, Subject, printable, words};
+use super::subject::{Output, Subject, printable, words};
 use crate::cluster::{Cluster, Kind};
-use crate::programs::{self, EtcdctlRelease};
+use crate::commands;
+use crate::member::DEFAULT_ELECTIONS;
+use crate::programs::EtcdctlRelease;
+use crate::wait::DEADLINE;
 
 /// The beginning of the note that `coracle ctl` prints when the server only offers the JSON
 /// gateway.
@@ -38,8 +39,8 @@ pub(super) trait Servers {
 /// Servers, and the program that connects to them.
 pub(super) struct Processes<S> {
     servers: S,
-    /// The program, and its first argument if it needs one to behave like `etcdctl`.
-    etcdctl: (PathBuf, Option<&'static str>),
+    /// `None` stands for `coracle ctl`.
+    etcdctl: Option<EtcdctlRelease>,
     watches: BTreeMap<String, Watch>,
 }
 
@@ -60,28 +61,22 @@ impl Drop for Watch {
 impl Processes<Cluster> {
     /// Starts a cluster of `size` members for the given `etcdctl`.
     pub(super) fn start(kind: Kind, size: usize, release: EtcdctlRelease) -> Result<Self> {
-        let etcdctl = (programs::etcdctl(release)?, None);
-        Ok(Processes { servers: Cluster::start(kind, size)?, etcdctl, watches: BTreeMap::new() })
+        // Transcripts with one member show the shortest TTL of a lease.
+        let flags: &[&str] = if size == 1 { &[DEFAULT_ELECTIONS] } else { &[] };
+        let servers = Cluster::start_with(kind, size, flags)?;
+        Ok(Processes { servers, etcdctl: Some(release), watches: BTreeMap::new() })
     }
 }
 
 impl<S: Servers> Processes<S> {
     /// Runs `coracle ctl` against `servers`.
-    pub(super) fn ours(servers: S) -> Result<Self> {
-        let etcdctl = (programs::coracle()?, Some("ctl"));
-        Ok(Processes { servers, etcdctl, watches: BTreeMap::new() })
+    pub(super) fn ours(servers: S) -> Self {
+        Processes { servers, etcdctl: None, watches: BTreeMap::new() }
     }
 
     fn command(&self, arguments: &str) -> Result<Command> {
-        let (program, first) = &self.etcdctl;
-        let mut command = Command::new(program);
-        command.args(first);
-        for (variable, _) in env::vars_os() {
-            if variable.to_string_lossy().starts_with("ETCD") {
-                command.env_remove(variable);
-            }
-        }
-        command.args(words(arguments)?).env("ETCDCTL_API", "3").current_dir(self.servers.folder());
+        let mut command = self.etcdctl.map_or_else(commands::coracle_ctl, commands::etcdctl)?;
+        command.args(words(arguments)?).current_dir(self.servers.folder());
         Ok(command)
     }
 }
@@ -171,11 +166,9 @@ impl<S: Servers> Subject for Processes<S> {
 
     fn show(&mut self, name: &str, count: usize) -> Result<Vec<String>> {
         let watch = self.watches.remove(name).context("no watch of this name")?;
-        let deadline = Instant::now() + DEADLINE;
         let mut lines = Vec::new();
         while lines.len() < count {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let Ok(line) = watch.lines.recv_timeout(left) else {
+            let Ok(line) = watch.lines.recv_timeout(DEADLINE) else {
                 bail!("it printed only {lines:#?}");
             };
             if !line.starts_with("{\"level\":") && !line.starts_with(NO_GRPC) {

@@ -1,16 +1,11 @@
 //! One run of a transcript with one cluster and one `etcdctl`.
 
-use std::thread;
-use std::time::{Duration, Instant};
-
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
 use super::masks::Masks;
-use super::subject::{DEADLINE, Subject, words};
-
-/// The pause between two runs of a repeated command.
-const REPEAT: Duration = Duration::from_millis(100);
+use super::subject::{Subject, words};
+use crate::wait::eventually;
 
 /// A running transcript.
 pub(super) struct Session<S> {
@@ -106,14 +101,8 @@ impl<S: Subject> Session<S> {
     }
 
     fn until_empty(&mut self, command: &str) -> Result<Vec<String>> {
-        let deadline = Instant::now() + DEADLINE;
-        while Instant::now() < deadline {
-            if self.etcdctl(command, &[])?.is_empty() {
-                return Ok(Vec::new());
-            }
-            thread::sleep(REPEAT);
-        }
-        bail!("it still prints something after {DEADLINE:?}");
+        eventually("an empty output", || Ok(self.etcdctl(command, &[])?.is_empty()))?;
+        Ok(Vec::new())
     }
 }
 

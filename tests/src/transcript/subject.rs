@@ -1,11 +1,6 @@
 //! The interface of a cluster on which transcripts run.
 
-use std::time::Duration;
-
 use anyhow::{Result, bail};
-
-/// How long a step may wait.
-pub(super) const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A cluster, and a program that runs etcdctl's commands against it.
 pub(super) trait Subject {

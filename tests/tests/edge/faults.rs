@@ -6,11 +6,11 @@ use std::env;
 use anyhow::{Context, Result, ensure};
 use coracle_tests::edge::EdgeStore;
 use coracle_tests::http::HttpClient;
+use coracle_tests::wait::eventually_async;
 use http::Method;
 use serde_json::json;
 
 use super::load::{KeptLease, Load, Watcher};
-use super::until;
 
 /// The number of faults in a store of one member.
 const REPETITIONS: usize = 20;
@@ -69,18 +69,16 @@ async fn nothing_is_lost_when_the_object_fails() -> Result<()> {
 
 /// Waits for a leader, and returns its number.
 async fn leader_of(store: &EdgeStore) -> Result<u8> {
-    let (mut client, mut leader) = (store.client(), None);
-    until("a leader", async || {
+    let mut client = store.client();
+    eventually_async("a leader", async || {
         let status = client.post("/v3/maintenance/status", "{}").await?.json();
         let members = client.post("/v3/cluster/member/list", "{}").await?.json();
         let mut members = members["members"].as_array().into_iter().flatten();
         let found = members.find(|member| member["ID"] == status["leader"]);
         let name = found.and_then(|leader| leader["name"].as_str()).unwrap_or_default();
-        leader = name.strip_prefix("member-").and_then(|number| number.parse().ok());
-        Ok(leader.is_some())
+        Ok(name.strip_prefix("member-").and_then(|number| number.parse().ok()))
     })
-    .await?;
-    leader.context("just found")
+    .await
 }
 
 #[tokio::test]
@@ -117,13 +115,16 @@ async fn a_leader_that_is_cut_off_answers_no_stale_read() -> Result<()> {
     ensure!(put(&mut client, leader, "MQ==").await?, "a put");
     store.treat("cut", leader).await?;
     let other = leader % 3 + 1;
-    until("a write without the old leader", async || put(&mut client, other, "Mg==").await).await?;
+    eventually_async("a write without the old leader", async || {
+        put(&mut client, other, "Mg==").await
+    })
+    .await?;
     let (read, range) = (format!("/v3/kv/range?member={leader}"), r#"{"key":"YQ=="}"#);
     let soon = [("grpc-timeout", "2S")];
     let refused = client.ask(Method::POST, &read, &soon, range).await?;
     ensure!(!refused.status.is_success(), "a read without a quorum: {}", refused.text());
     store.treat("mend", leader).await?;
-    until("an answer of the old leader", async || {
+    eventually_async("an answer of the old leader", async || {
         let reply = client.post(&read, range).await?;
         let value = reply.json()["kvs"][0]["value"].clone();
         ensure!(!reply.status.is_success() || value == "Mg==", "{}", reply.text());

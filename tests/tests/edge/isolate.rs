@@ -4,6 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use coracle_tests::edge::EdgeStore;
 use coracle_tests::http::Reply;
+use coracle_tests::wait::eventually_async;
 use futures_util::future::try_join_all;
 use futures_util::{SinkExt, StreamExt};
 use serde_json::json;
@@ -12,7 +13,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use super::memory::Shape;
-use super::{ok, socket, until};
+use super::{ok, socket};
 
 /// Long keys fill the memory with few requests.
 const SHAPE: Shape = Shape(4_000, 0);
@@ -36,7 +37,7 @@ async fn occupy(store: &EdgeStore, name: &str) -> Result<WebSocketStream<TcpStre
 /// The number of keys, as soon as the store has the memory to start.
 async fn count(store: &EdgeStore, name: &str) -> Result<usize> {
     let (path, mut count) = (format!("/store/{name}/v3/kv/range"), 0);
-    until("the number of keys", async || {
+    eventually_async("the number of keys", async || {
         let reply = store.client().post(&path, COUNT).await?;
         count = reply.json()["count"].as_str().unwrap_or("0").parse()?;
         Ok(reply.status.is_success())
@@ -101,7 +102,7 @@ async fn a_store_starts_only_when_the_others_leave_it_the_memory() -> Result<()>
 
     // So does one that sleeps with a watch, which continues afterwards.
     let _busy = occupy(&store, "a").await?;
-    until("the end of the sleeping member", async || {
+    eventually_async("the end of the sleeping member", async || {
         count(&store, "a").await?;
         Ok(store.usage(1).await?["hasModule"] == false)
     })

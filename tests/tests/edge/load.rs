@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use coracle_tests::edge::EdgeStore;
 use coracle_tests::http::HttpClient;
-use coracle_tests::running::DEADLINE;
+use coracle_tests::wait::{DEADLINE, eventually_async};
 use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
-use super::{socket, until};
+use super::socket;
 
 /// Clients that write.
 const WRITERS: usize = 8;
@@ -81,14 +81,9 @@ impl Load {
         let mut client = HttpClient::new(&self.address);
         for key in &self.keys {
             let last = key.acknowledged.load(Ordering::Relaxed);
-            let mut found = 0;
             // The first reads may fail while the member starts.
-            until("an answer", async || {
-                let read = key.read(&mut client, query).await;
-                found = read.unwrap_or_default();
-                Ok(read.is_some())
-            })
-            .await?;
+            let read = async || Ok(key.read(&mut client, query).await);
+            let found = eventually_async("an answer", read).await?;
             ensure!(found >= last, "{} is {found} after {last}", key.key);
         }
         match self.stale.lock().unwrap_or_else(PoisonError::into_inner).take() {
@@ -209,20 +204,25 @@ impl KeptLease {
     const KEY: &str = "bGVhc2U=";
 
     pub(crate) async fn grant(store: &EdgeStore) -> Result<KeptLease> {
-        let (mut client, renewed) = (store.client(), Instant::now());
-        let lease = json!({ "TTL": Self::TTL.as_secs(), "ID": 7 }).to_string();
-        let reply = client.post("/v3/lease/grant", &lease).await?;
-        ensure!(reply.status.is_success(), "{}", reply.text());
-        let put = json!({ "key": Self::KEY, "lease": 7 }).to_string();
-        let reply = client.post("/v3/kv/put", &put).await?;
-        ensure!(reply.status.is_success(), "{}", reply.text());
-        Ok(KeptLease { client, renewed })
+        // The lease may rightly expire before the key is attached.
+        eventually_async("a lease with a key", async || {
+            let (mut client, renewed) = (store.client(), Instant::now());
+            let lease = json!({ "TTL": Self::TTL.as_secs(), "ID": 7 }).to_string();
+            let reply = client.post("/v3/lease/grant", &lease).await?;
+            ensure!(reply.status.is_success(), "{}", reply.text());
+            let put = json!({ "key": Self::KEY, "lease": 7 }).to_string();
+            let reply = client.post("/v3/kv/put", &put).await?;
+            let is_attached = reply.status.is_success();
+            ensure!(is_attached || renewed.elapsed() >= Self::TTL, "{}", reply.text());
+            Ok(is_attached.then_some(KeptLease { client, renewed }))
+        })
+        .await
     }
 
     /// Renews the lease. It may have expired only if the last renewal is too old.
     pub(crate) async fn renew(&mut self, store: &EdgeStore) -> Result<()> {
         let (mut left, mut before) = (None, Instant::now());
-        until("an answer about the lease", async || {
+        eventually_async("an answer about the lease", async || {
             before = Instant::now();
             let Ok(reply) = self.client.post("/v3/lease/keepalive", r#"{"ID":7}"#).await else {
                 return Ok(false);
@@ -244,7 +244,7 @@ impl KeptLease {
     /// Waits until the lease expires.
     pub(crate) async fn ends(mut self) -> Result<()> {
         let range = json!({ "key": Self::KEY }).to_string();
-        until("the end of the lease", async || {
+        eventually_async("the end of the lease", async || {
             let reply = self.client.post("/v3/kv/range", &range).await?;
             Ok(reply.status.is_success() && reply.json()["count"].is_null())
         })

@@ -14,20 +14,20 @@ mod tls;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
 use std::{env, fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::commands;
 use coracle_tests::conformance::gateways;
 use coracle_tests::edge::EdgeStore;
 use coracle_tests::etcd3gw;
 use coracle_tests::http::HttpClient;
 use coracle_tests::programs::{self, EtcdctlRelease};
-use coracle_tests::running::DEADLINE;
 use coracle_tests::side_by_side::{FLAGS, comparable, differences};
 use coracle_tests::transcript::{self, expected_of_page, play_at_edge, without_outputs};
+use coracle_tests::wait::eventually_async;
 use futures_util::{SinkExt, StreamExt};
 use http::Method;
 use serde_json::{Value, json};
@@ -35,16 +35,6 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
-
-/// Waits until `condition` holds.
-async fn until(what: &str, mut condition: impl AsyncFnMut() -> Result<bool>) -> Result<()> {
-    let deadline = Instant::now() + DEADLINE;
-    while !condition().await? {
-        ensure!(Instant::now() < deadline, "{what} did not come");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-    Ok(())
-}
 
 fn base64(text: String) -> String {
     BASE64_STANDARD.encode(text)
@@ -214,7 +204,7 @@ async fn snapshots_go_in_and_out() -> Result<()> {
     }
     let expected = everything(&mut client).await?;
     let snapshot = store.folder().join("etcd.db");
-    let mut save = Command::new(programs::etcdctl(EtcdctlRelease::V35)?);
+    let mut save = commands::etcdctl(EtcdctlRelease::V35)?;
     save.args(["--endpoints", &etcd.endpoint(0), "snapshot", "save"]);
     run(save.arg(&snapshot))?;
     let restored = store.client().ask(Method::POST, "/restore", &[], fs::read(&snapshot)?).await?;
@@ -223,13 +213,13 @@ async fn snapshots_go_in_and_out() -> Result<()> {
 
     let snapshot = store.folder().join("edge.db");
     let endpoint = format!("--endpoints=http://{}", store.address());
-    let mut save = Command::new(programs::coracle()?);
-    run(save.args(["ctl", &endpoint, "snapshot", "save"]).arg(&snapshot))?;
+    let mut save = commands::coracle_ctl()?;
+    run(save.args([&endpoint, "snapshot", "save"]).arg(&snapshot))?;
     let native = Cluster::start_prepared(Kind::Coracle, 1, &[], |cluster, index| {
         let mut restore = Command::new(programs::coracle()?);
         restore.args(["utl", "snapshot", "restore"]).arg(&snapshot);
         restore.args(["--name", cluster.name(index), "--data-dir"]).arg(cluster.data_dir(index));
-        restore.args(["--initial-cluster", cluster.initial_cluster(index)]);
+        restore.args(["--initial-cluster", cluster.initial_cluster()]);
         let peer = format!("http://{}", cluster.peer_address(index));
         run(restore.args(["--initial-advertise-peer-urls", &peer]))
     })?;
@@ -245,8 +235,8 @@ async fn a_snapshot_moves_a_store_to_three_members() -> Result<()> {
     let (put, range) = (r#"{"key":"YQ==","value":"MQ=="}"#, r#"{"key":"YQ=="}"#);
     ensure!(store.client().post("/v3/kv/put", put).await?.status.is_success(), "a put");
     let file = store.folder().join("one.db");
-    let mut save = Command::new(programs::coracle()?);
-    save.args(["ctl", &format!("--endpoints=http://{}", store.address()), "snapshot", "save"]);
+    let mut save = commands::coracle_ctl()?;
+    save.args([&format!("--endpoints=http://{}", store.address()), "snapshot", "save"]);
     run(save.arg(&file))?;
     let snapshot = fs::read(&file)?;
 
@@ -263,7 +253,7 @@ async fn a_snapshot_moves_a_store_to_three_members() -> Result<()> {
     let restored = client.ask(Method::POST, "/restore", &[], snapshot).await?;
     ensure!(restored.status.is_success(), "{}\n{}", restored.text(), store.said());
     for member in 1..=3 {
-        until("what was restored", async || {
+        eventually_async("what was restored", async || {
             let reply = client.post(&format!("/v3/kv/range?member={member}"), range).await?;
             ensure!(!reply.status.is_success() || reply.json()["count"] == "1", "{}", reply.text());
             Ok(reply.status.is_success())
@@ -360,9 +350,9 @@ async fn a_disconnected_client_leaves_the_queue_of_a_lock() -> Result<()> {
         async || anyhow::Ok(other.post("/v3/kv/range", queue).await?.json()["count"].clone());
     let mut waiting = socket(&store, "/v3/lock/lock").await?;
     waiting.send(Message::text(lock)).await?;
-    until("the second in the queue", async || Ok(length().await? == "2")).await?;
+    eventually_async("the second in the queue", async || Ok(length().await? == "2")).await?;
     drop(waiting);
-    until("the end of its place", async || Ok(length().await? == "1")).await?;
+    eventually_async("the end of its place", async || Ok(length().await? == "1")).await?;
     let unlock = json!({ "key": first["key"] }).to_string();
     assert_eq!(client.post("/v3/lock/unlock", &unlock).await?.status.as_u16(), 200);
     Ok(())

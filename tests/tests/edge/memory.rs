@@ -3,14 +3,13 @@
 
 use std::fs;
 use std::ops::Range;
-use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::commands;
 use coracle_tests::edge::EdgeStore;
 use coracle_tests::http::{HttpClient, Reply};
-use coracle_tests::programs;
+use coracle_tests::wait::eventually_async;
 use futures_util::future::try_join_all;
 use futures_util::{SinkExt, StreamExt};
 use http::Method;
@@ -19,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
-use super::{base64, ok, run, socket, until};
+use super::{base64, ok, run, socket};
 
 const ALL: &str = r#"{"key":"AA==","range_end":"AA=="}"#;
 const PER_TXN: usize = 125;
@@ -113,7 +112,10 @@ async fn fill_and_empty(members: u8, shape: Shape) -> Result<()> {
     assert_eq!(count(&found), 0);
     let compaction = json!({ "revision": found["header"]["revision"], "physical": true });
     ok(&mut client, "/v3/kv/compaction", compaction).await?;
-    until("room for new keys", async || Ok(shape.fill(&mut client, 1_000).await? == 1_000)).await?;
+    eventually_async("room for new keys", async || {
+        Ok(shape.fill(&mut client, 1_000).await? == 1_000)
+    })
+    .await?;
     println!("{members} members took {keys} keys; {}", store.usage(1).await?);
     Ok(())
 }
@@ -155,7 +157,7 @@ async fn a_store_that_one_deletion_has_emptied_takes_keys_again() -> Result<()> 
     for _ in 0..2 {
         let compaction = json!({ "revision": revision, "physical": true });
         ok(&mut client, "/v3/kv/compaction", compaction).await?;
-        until("room for a key", async || {
+        eventually_async("room for a key", async || {
             let reply = shape.put(&mut client, 0..1).await?;
             revision = reply.json()["header"]["revision"].take();
             Ok(reply.status.is_success())
@@ -192,15 +194,15 @@ async fn a_snapshot_of_more_than_60_mb_goes_in_and_out() -> Result<()> {
         let store = EdgeStore::start(members, "").await?;
         let file = store.folder().join("snapshot.db");
         let save = |endpoint: &str| {
-            let mut save = Command::new(programs::coracle()?);
-            run(save.args(["ctl", "--endpoints", endpoint, "snapshot", "save"]).arg(&file))?;
+            let mut save = commands::coracle_ctl()?;
+            run(save.args(["--endpoints", endpoint, "snapshot", "save"]).arg(&file))?;
             let snapshot = fs::read(&file)?;
             ensure!(snapshot.len() > 62_000_000, "it has {} bytes", snapshot.len());
             Ok(snapshot)
         };
         let mut client = store.client();
         restore(&store, save(&native.endpoint(0))?).await?;
-        until("the restored keys", async || {
+        eventually_async("the restored keys", async || {
             let range = r#"{"key":"AA==","range_end":"AA==","count_only":true}"#;
             Ok(client.post("/v3/kv/range", range).await?.json()["count"] == "25000")
         })
@@ -228,12 +230,12 @@ async fn a_lease_with_too_many_keys_for_one_deletion_expires_in_parts() -> Resul
     }
     let store = EdgeStore::start(3, "").await?;
     let (file, mut client) = (store.folder().join("snapshot.db"), store.client());
-    let (mut save, endpoint) = (Command::new(programs::coracle()?), native.endpoint(0));
-    run(save.args(["ctl", "--endpoints", &endpoint, "snapshot", "save"]).arg(&file))?;
+    let (mut save, endpoint) = (commands::coracle_ctl()?, native.endpoint(0));
+    run(save.args(["--endpoints", &endpoint, "snapshot", "save"]).arg(&file))?;
     restore(&store, fs::read(&file)?).await?;
     let all = r#"{"key":"AA==","range_end":"AA==","count_only":true}"#;
     let count = async || anyhow::Ok(store.client().post("/v3/kv/range", all).await?.json());
-    until("the restored keys", async || Ok(count().await?["count"] == "40000")).await?;
+    eventually_async("the restored keys", async || Ok(count().await?["count"] == "40000")).await?;
 
     let refused = client.post("/v3/lease/revoke", r#"{"ID":7}"#).await?.text();
     ensure!(refused.contains("let it expire"), "{refused}");
@@ -246,7 +248,7 @@ async fn a_lease_with_too_many_keys_for_one_deletion_expires_in_parts() -> Resul
         let response: Value = serde_json::from_str(message.to_text()?)?;
         deleted += response["result"]["events"].as_array().context(response.to_string())?.len();
     }
-    until("the end of the lease", async || {
+    eventually_async("the end of the lease", async || {
         Ok(ok(&mut client, "/v3/lease/leases", json!({})).await?["leases"].is_null())
     })
     .await?;
@@ -254,10 +256,9 @@ async fn a_lease_with_too_many_keys_for_one_deletion_expires_in_parts() -> Resul
     Ok(())
 }
 
-/// Restores a large snapshot. The store answers only after it has written all of it, which can
-/// take longer than the client's usual deadline.
+/// Restores a large snapshot.
 async fn restore(store: &EdgeStore, snapshot: Vec<u8>) -> Result<()> {
-    let mut client = store.client().with_deadline(Duration::from_secs(180));
+    let mut client = store.client();
     let restored = client.ask(Method::POST, "/restore", &[], snapshot).await?;
     ensure!(restored.status.is_success(), "{}\n{}", restored.text(), store.said());
     Ok(())
@@ -332,7 +333,7 @@ async fn a_socket_carries_messages_of_the_documented_size() -> Result<()> {
 async fn the_harness_counts_the_memory_of_javascript() -> Result<()> {
     let mut store = EdgeStore::start(1, "").await?;
     store.treat("hoard", 1).await?;
-    until("the report", async || Ok(store.said().contains("JavaScript has "))).await?;
+    eventually_async("the report", async || Ok(store.said().contains("JavaScript has "))).await?;
     store.kill();
     // The report would fail this test.
     Ok(fs::remove_file(store.folder().join("log"))?)

@@ -9,11 +9,11 @@ use anyhow::{Context, Result, ensure};
 use coracle_tests::edge::EdgeStore;
 use coracle_tests::released::archive::{pack, unpack};
 use coracle_tests::released::{RELEASES, check_same, destination};
+use coracle_tests::wait::eventually_async;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::memory::Shape;
-use super::until;
 
 /// The revision up to which [`fill`] compacts, and the revision after its last write.
 const COMPACTED: usize = 4;
@@ -59,7 +59,10 @@ async fn fill(store: &EdgeStore) -> Result<()> {
 /// Describes a member's data: the keys at each available revision, the hash, leases and members.
 async fn describe(store: &EdgeStore, member: u8) -> Result<String> {
     let ask = async |path: &str, request: Value| call(store, member, path, request).await;
-    until("a read", async || Ok(ask("kv/range", json!({ "key": "YQ==" })).await.is_ok())).await?;
+    eventually_async("a read", async || {
+        Ok(ask("kv/range", json!({ "key": "YQ==" })).await.is_ok())
+    })
+    .await?;
     let hash = ask("maintenance/hashkv", json!({})).await?;
     let (newest, compacted) = (&hash["header"]["revision"], &hash["compact_revision"]);
     let mut text = format!("revision {newest}, compacted {compacted}, hash {}\n", hash["hash"]);
@@ -153,7 +156,7 @@ async fn a_released_store_with_too_many_keys_opens_whole_and_can_be_emptied() ->
     let all = json!({ "key": "AA==", "range_end": "AA==", "count_only": true });
     for member in 1..=3 {
         let count = async || call(&store, member, "kv/range", all.clone()).await;
-        until("a read", async || Ok(count().await.is_ok())).await?;
+        eventually_async("a read", async || Ok(count().await.is_ok())).await?;
         assert_eq!(count().await?["count"], KEYS.to_string());
     }
     let put = async || store.client().post("/v3/kv/put", r#"{"key":"YQ=="}"#).await;
@@ -170,5 +173,5 @@ async fn a_released_store_with_too_many_keys_opens_whole_and_can_be_emptied() ->
         let compaction = json!({ "revision": deleted["header"]["revision"], "physical": true });
         call(&store, 1, "kv/compaction", compaction).await?;
     }
-    until("room for a key", async || Ok(put().await?.status.is_success())).await
+    eventually_async("room for a key", async || Ok(put().await?.status.is_success())).await
 }

@@ -1,16 +1,15 @@
 //! The settings of a deployment, and the addresses of its stores and members.
 
-use std::process::Command;
-
 use anyhow::{Context, Result, ensure};
+use coracle_tests::commands;
 use coracle_tests::edge::EdgeStore;
-use coracle_tests::programs;
+use coracle_tests::wait::eventually_async;
 use futures_util::{SinkExt, StreamExt};
 use http::Method;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::Message;
 
-use super::{ok, run, socket, until};
+use super::{ok, run, socket};
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
@@ -40,9 +39,9 @@ async fn commands_reach_each_member_at_its_own_url() -> Result<()> {
     let store = EdgeStore::start(3, "").await?;
     let endpoint = format!("--endpoints=http://{}/store/tenant-7", store.address());
     let mut statuses = Value::Null;
-    until("the statuses of three members", async || {
-        let mut status = Command::new(programs::coracle()?);
-        status.args(["ctl", &endpoint, "endpoint", "status", "--cluster", "-w", "json"]);
+    eventually_async("the statuses of three members", async || {
+        let mut status = commands::coracle_ctl()?;
+        status.args([&endpoint, "endpoint", "status", "--cluster", "-w", "json"]);
         statuses = serde_json::from_slice(&status.output()?.stdout).unwrap_or_default();
         Ok(statuses[2]["Status"]["leader"].is_u64())
     })
@@ -52,8 +51,8 @@ async fn commands_reach_each_member_at_its_own_url() -> Result<()> {
     let leader = statuses[2]["Status"]["leader"].as_u64();
     let next = (0..3).map(id).find(|id| *id != leader).flatten().context("a follower")?;
     let urls: Vec<_> = (0..3).filter_map(|index| statuses[index]["Endpoint"].as_str()).collect();
-    let mut transfer = Command::new(programs::coracle()?);
-    run(transfer.args(["ctl", "--endpoints", &urls.join(","), "move-leader", &format!("{next:x}")]))
+    let mut transfer = commands::coracle_ctl()?;
+    run(transfer.args(["--endpoints", &urls.join(","), "move-leader", &format!("{next:x}")]))
 }
 
 /// Each renewal at a follower is a call to the leader and back.
@@ -102,7 +101,7 @@ async fn three_members_with_locations_compact_automatically() -> Result<()> {
     for _ in 0..3 {
         ok(&mut client, "/v3/kv/put", json!({ "key": "YQ==" })).await?;
     }
-    until("the compaction", async || {
+    eventually_async("the compaction", async || {
         let reply = client.post("/v3/kv/range", r#"{"key":"YQ==","revision":2}"#).await?;
         Ok(reply.text().contains("has been compacted"))
     })
@@ -114,8 +113,8 @@ async fn three_members_with_locations_compact_automatically() -> Result<()> {
 async fn a_restore_ends_watches_with_an_error() -> Result<()> {
     let store = EdgeStore::start(1, "").await?;
     let file = store.folder().join("snapshot.db");
-    let mut save = Command::new(programs::coracle()?);
-    save.args(["ctl", &format!("--endpoints=http://{}", store.address()), "snapshot", "save"]);
+    let mut save = commands::coracle_ctl()?;
+    save.args([&format!("--endpoints=http://{}", store.address()), "snapshot", "save"]);
     run(save.arg(&file))?;
     let create = r#"{"create_request":{"key":"YQ=="}}"#;
     let mut client = store.client();

@@ -3,13 +3,12 @@
 
 use std::convert::Infallible;
 use std::fs;
-use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
+use coracle_tests::commands;
 use coracle_tests::edge::EdgeStore;
-use coracle_tests::programs;
 use coracle_tests::tls::pki::Pki;
 use http::{Response, StatusCode};
 use http_body_util::Full;
@@ -73,8 +72,8 @@ async fn commands_reach_a_store_behind_tls() -> Result<()> {
     for protocols in [&[][..], &["http/1.1"], &["h2", "http/1.1"]] {
         let port = proxy(&pki, store.address(), protocols).await?;
         let run = |arguments: &[&str]| {
-            let mut command = Command::new(programs::coracle()?);
-            command.args(["ctl", &format!("--endpoints=https://127.0.0.1:{port}")]);
+            let mut command = commands::coracle_ctl()?;
+            command.args([&format!("--endpoints=https://127.0.0.1:{port}")]);
             command.args(["--auth-jwt-token=sesame"]).args(arguments);
             let output = command.output().context("our own command does not start")?;
             let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -89,7 +88,7 @@ async fn commands_reach_a_store_behind_tls() -> Result<()> {
             ensure!(printed == expected, "{protocols:?} {arguments:?}: {printed}{complaint}");
             assert_eq!(complaint, "The server speaks no gRPC: this uses its JSON gateway.\n");
         }
-        let (printed, complaint) = run(&["get", "greeting"])?;
+        let (printed, complaint) = run(&["get", "greeting", "--command-timeout=5s"])?;
         ensure!(printed.is_empty() && complaint.contains("certificate"), "{printed}{complaint}");
     }
     Ok(())

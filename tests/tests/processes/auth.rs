@@ -17,8 +17,7 @@ use coracle_tests::tls::{self, channel};
 use tonic::Code;
 use tonic::transport::Channel;
 
-const FLAGS: [&str; 4] =
-    ["--unsafe-no-fsync", "--log-level=error", "--bcrypt-cost=4", "--auth-token-ttl=300"];
+const FLAGS: [&str; 3] = ["--unsafe-no-fsync", "--log-level=error", "--auth-token-ttl=300"];
 #[tokio::test]
 async fn auth_06_every_rpc_checks_its_caller() {
     matrix(Kind::Coracle).await.unwrap_or_else(|error| panic!("{error:#}"));
@@ -63,10 +62,9 @@ async fn matrix(kind: Kind) -> Result<()> {
 }
 
 /// Three members; one was stopped and receives everything in a snapshot.
-const CLUSTER: [&str; 5] = [
+const CLUSTER: [&str; 4] = [
     "--unsafe-no-fsync",
     "--log-level=debug",
-    "--bcrypt-cost=4",
     "--snapshot-count=20",
     "--snapshot-catchup-entries=5",
 ];
@@ -78,7 +76,8 @@ async fn auth_03_auth_07_every_member_knows_users_tokens_and_permissions() {
 
 async fn every_member() -> Result<()> {
     let mut cluster = Cluster::start_with(Kind::Coracle, 3, &CLUSTER)?;
-    cluster.kill(2)?;
+    cluster.stop(2)?;
+    cluster.wait_healthy()?;
     let first = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     prepare(&first).await?;
     let root = token_of("root", &first).await?;
@@ -145,8 +144,8 @@ async fn signed_tokens() -> Result<()> {
     let keys = std::path::absolute("data/keys")?;
     let key = |name: &str| keys.join(name).display().to_string();
     let (private, public) = (key("jwt-P-256.pem"), key("jwt-P-256.pub.pem"));
-    let signing = format!("--auth-token=jwt,sign-method=ES256,priv-key={private},ttl=1m");
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &["--bcrypt-cost=4", &signing])?;
+    let signing = format!("--auth-token=jwt,sign-method=ES256,priv-key={private},ttl=1h");
+    let cluster = Cluster::start_with(Kind::Coracle, 1, &[&signing])?;
     let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     prepare(&channel).await?;
     let (alice, root) = (token_of("alice", &channel).await?, token_of("root", &channel).await?);
@@ -171,7 +170,7 @@ async fn signed_tokens() -> Result<()> {
 
     // With only the public key, a member verifies the tokens of others and issues none.
     let verifying = format!("--auth-token=jwt,sign-method=ES256,pub-key={public}");
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &["--bcrypt-cost=4", &verifying])?;
+    let cluster = Cluster::start_with(Kind::Coracle, 1, &[&verifying])?;
     let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     prepare(&channel).await?;
     let refused = token_of("alice", &channel).await.expect_err("there is no key to sign with");
@@ -196,7 +195,7 @@ async fn tokens_of_both() -> Result<()> {
         let (private, public) = (key(&format!("{name}.pem")), key(&format!("{name}.pub.pem")));
         let flag =
             format!("--auth-token=jwt,sign-method={method},priv-key={private},pub-key={public}");
-        let start = |kind| Cluster::start_with(kind, 1, &["--bcrypt-cost=4", &flag]);
+        let start = |kind| Cluster::start_with(kind, 1, &[&flag]);
         let (etcd, coracle) = (start(Kind::Etcd)?, start(Kind::Coracle)?);
         let etcd = Channel::from_shared(etcd.endpoint(0))?.connect().await.map(|c| (c, etcd))?;
         let coracle =
@@ -317,7 +316,7 @@ async fn signed_in(kind: Kind) -> Result<()> {
     let pki = Pki::new()?;
     // etcd's gateway is a client of its own server and uses this certificate.
     let flags = "--cert-file=$D/peer.pem --key-file=$D/peer.key --trusted-ca-file=$D/ca.pem \
-                 --client-cert-auth --bcrypt-cost=4 --unsafe-no-fsync --log-level=error";
+                 --client-cert-auth --unsafe-no-fsync --log-level=error";
     let server = Server::start(kind, "https", &pki.fill(flags))?;
     let shown = |name: &str| {
         pki.fill(&format!("--cacert=$D/ca.pem --cert=$D/{name}.pem --key=$D/{name}.key"))

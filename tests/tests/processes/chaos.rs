@@ -24,6 +24,8 @@ use coracle_tests::chaos::{Load, LoadOptions, wait_for_leader};
 use coracle_tests::check::check;
 use coracle_tests::cluster::{Cluster, Kind, copy_folder};
 use coracle_tests::grpc::ClusterClient;
+use coracle_tests::member::DEFAULT_ELECTIONS;
+use coracle_tests::wait::eventually;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tempfile::TempDir;
@@ -34,8 +36,6 @@ const RESUME_LIMIT: Duration = Duration::from_secs(3);
 /// A paused leader does not close its connections, so the others notice only its silence. Sometimes
 /// two members stand for election at the same time, and repeatedly.
 const PAUSE_LIMIT: Duration = Duration::from_secs(5);
-/// A scenario waits at most this long for writes; the limits above are checked afterwards.
-const RESUME_DEADLINE: Duration = Duration::from_secs(30);
 /// The number of operations between two rounds.
 const OPERATIONS_PER_ROUND: usize = 1000;
 /// Longer than etcd's default election timeout of 1 s, so that the others elect a new leader.
@@ -46,7 +46,7 @@ fn kill_leader_under_load() -> Result<()> {
     scenario("kill the leader", RESUME_LIMIT, |cluster, load, random| {
         let leader = wait_for_leader(load, cluster)?;
         cluster.kill(leader)?;
-        let resumed = load.wait_for_write(RESUME_DEADLINE)?;
+        let resumed = load.wait_for_write()?;
         load.process_ended(leader);
         std::thread::sleep(random.random_range(Duration::ZERO..Duration::from_millis(500)));
         cluster.restart(leader)?;
@@ -65,7 +65,7 @@ fn kill_all_members_at_once() -> Result<()> {
         for index in 0..cluster.size() {
             cluster.restart(index)?;
         }
-        let resumed = load.wait_for_write(RESUME_DEADLINE)?;
+        let resumed = load.wait_for_write()?;
         cluster.wait_healthy()?;
         Ok(resumed)
     })
@@ -78,7 +78,7 @@ fn pause_leader_under_load() -> Result<()> {
         let leader = wait_for_leader(load, cluster)?;
         cluster.pause(leader)?;
         let paused = Instant::now();
-        let resumed = load.wait_for_write(RESUME_DEADLINE);
+        let resumed = load.wait_for_write();
         std::thread::sleep(PAUSE.saturating_sub(paused.elapsed()));
         cluster.resume(leader)?;
         cluster.wait_healthy()?;
@@ -96,7 +96,7 @@ fn members_are_stopped_replaced_and_restored_from_old_copies() -> Result<()> {
         let copy = copies.path().join(cluster.name(index));
         cluster.kill(index)?;
         load.process_ended(index);
-        let resumed = load.wait_for_write(RESUME_DEADLINE)?;
+        let resumed = load.wait_for_write()?;
         match random.random_range(0..3) {
             0 => {
                 if !copy.exists() {
@@ -136,13 +136,9 @@ fn members_are_stopped_replaced_and_restored_from_old_copies() -> Result<()> {
 fn replace(cluster: &mut Cluster, load: &Load, index: usize) -> Result<()> {
     let endpoint = cluster.endpoint((index + 1) % cluster.size());
     let url = format!("http://{}", cluster.peer_address(index));
-    let deadline = Instant::now() + RESUME_DEADLINE;
     // Like etcd, Coracle rejects a change of the membership until the other members have been
     // connected for 5 s.
-    while let Err(error) = load.block_on(announce(&endpoint, &url)) {
-        ensure!(Instant::now() < deadline, "the member is not replaced: {error:#}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
+    eventually("the replacement", || Ok(load.block_on(announce(&endpoint, &url))))?;
     cluster.start_anew(index)
 }
 
@@ -182,7 +178,7 @@ fn scenario_with(
     let rounds = if is_long { 20 } else { 3 };
     println!("{name}: {rounds} rounds, seed {seed}");
     let kind = target()?;
-    let mut cluster = Cluster::start_with(kind, 3, flags)?;
+    let mut cluster = Cluster::start_with(kind, 3, &[&[DEFAULT_ELECTIONS], flags].concat())?;
     let load = Load::start(&cluster, LoadOptions::new(seed, kind))?;
     let mut random = StdRng::seed_from_u64(seed);
     let mut gaps = Vec::new();

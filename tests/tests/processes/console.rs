@@ -17,13 +17,14 @@ use coracle_tests::running::free_port;
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::tls::server::{Server, refusal};
 use coracle_tests::tls::{channel, client};
+use coracle_tests::wait::eventually;
 use http::Method;
 use tonic::transport::Channel;
 
 async fn start(flags: &[&str]) -> Result<(Cluster, Console, Channel)> {
     let address = format!("127.0.0.1:{}", free_port()?);
     let listen = format!("--listen-console-urls=http://{address}");
-    let flags = [&[&listen, "--unsafe-no-fsync", "--bcrypt-cost=4"], flags].concat();
+    let flags = [&[&listen, "--unsafe-no-fsync"], flags].concat();
     let cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
     let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     Ok((cluster, Console::new(&address), channel))
@@ -253,5 +254,5 @@ async fn readers_that_stop_reading_hold_a_bounded_amount() -> Result<()> {
     assert_eq!(held, 6);
     console.cluster_when(|_| true).await?;
     drop(readers);
-    coracle_tests::running::eventually("room", || stall().is_ok_and(|(_, is_refused)| !is_refused))
+    eventually("room", || Ok(stall().is_ok_and(|(_, is_refused)| !is_refused)))
 }

@@ -6,16 +6,15 @@ use std::ffi::OsStr;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::thread;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::commands;
 use coracle_tests::http::HttpClient;
-use coracle_tests::programs::{self, EtcdctlRelease};
+use coracle_tests::member::DEFAULT_ELECTIONS;
+use coracle_tests::programs::EtcdctlRelease;
+use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process};
-
-const DEADLINE: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug)]
 enum Program {
@@ -28,19 +27,10 @@ const BOTH: [Program; 2] = [Program::Etcdctl, Program::Coracle];
 impl Program {
     fn command(self, cluster: &Cluster) -> Result<Command> {
         let mut command = match self {
-            Program::Etcdctl => Command::new(programs::etcdctl(EtcdctlRelease::V35)?),
-            Program::Coracle => {
-                let mut command = Command::new(programs::coracle()?);
-                command.arg("ctl");
-                command
-            }
+            Program::Etcdctl => commands::etcdctl(EtcdctlRelease::V35)?,
+            Program::Coracle => commands::coracle_ctl()?,
         };
-        for (variable, _) in std::env::vars_os() {
-            if variable.to_string_lossy().starts_with("ETCD") {
-                command.env_remove(variable);
-            }
-        }
-        command.env("ETCDCTL_API", "3").env("ETCDCTL_ENDPOINTS", cluster.endpoints());
+        command.env("ETCDCTL_ENDPOINTS", cluster.endpoints());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         Ok(command)
     }
@@ -106,25 +96,19 @@ fn keys(cluster: &Cluster, prefix: &str) -> Result<Vec<String>> {
 }
 
 fn wait_for_keys(cluster: &Cluster, prefix: &str, count: usize) -> Result<()> {
-    let deadline = Instant::now() + DEADLINE;
-    while keys(cluster, prefix)?.len() != count {
-        ensure!(Instant::now() < deadline, "there are not {count} keys below {prefix}");
-        thread::sleep(POLL);
-    }
-    Ok(())
+    eventually(
+        &format!("{count} keys below {prefix}"),
+        || Ok(keys(cluster, prefix)?.len() == count),
+    )
 }
 
 /// Puts a key, repeatedly if necessary, because the remaining members may first have to elect a
 /// leader.
 fn put(program: Program, cluster: &Cluster, key: &str, value: &str) -> Result<()> {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
+    eventually("a put", || {
         let answer = program.run(cluster, &["put", key, value])?;
-        if answer.status.success() {
-            return Ok(());
-        }
-        ensure!(Instant::now() < deadline, "{}", text(&answer.stderr));
-    }
+        Ok(answer.status.success().then_some(()).context(text(&answer.stderr)))
+    })
 }
 
 fn with_both(test: impl Fn(Program, &Cluster) -> Result<()>) {
@@ -266,15 +250,18 @@ fn goes_on_watching(program: Program, kind: Kind) -> Result<()> {
 #[test]
 #[ignore = "needs etcd's tools"]
 fn ctl_06_a_watch_and_a_lease_continue_at_another_member() {
-    for program in BOTH {
-        let gone_on = goes_on_elsewhere(program);
-        gone_on.unwrap_or_else(|error| panic!("{program:?}: {error:#}"));
-    }
+    thread::scope(|scope| {
+        for program in BOTH {
+            scope.spawn(move || {
+                goes_on_elsewhere(program).unwrap_or_else(|error| panic!("{program:?}: {error:#}"));
+            });
+        }
+    });
 }
 
 fn goes_on_elsewhere(program: Program) -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Coracle, 3)?;
-    let granted = text(&program.run(&cluster, &["lease", "grant", "6"])?.stdout);
+    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
+    let granted = text(&program.run(&cluster, &["lease", "grant", "15"])?.stdout);
     let lease = granted.split(' ').nth(1).context("a lease")?.to_owned();
     let mut keeper = program.start(&cluster, &["lease", "keep-alive", &lease])?;
     keeper.line()?;
@@ -291,7 +278,7 @@ fn goes_on_elsewhere(program: Program) -> Result<()> {
     // time of three renewals.
     for _ in 0..5 {
         let line = keeper.line()?;
-        ensure!(line.contains("keepalived with TTL(6)"), "{line}");
+        ensure!(line.contains("keepalived with TTL(15)"), "{line}");
     }
     Ok(())
 }
@@ -299,7 +286,8 @@ fn goes_on_elsewhere(program: Program) -> Result<()> {
 #[test]
 #[ignore = "needs etcd's tools"]
 fn ctl_06_a_watch_ends_at_a_member_without_a_leader() {
-    let mut cluster = Cluster::start(Kind::Coracle, 3).expect("a cluster starts");
+    let mut cluster =
+        Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS]).expect("a cluster starts");
     for other in [1, 2] {
         cluster.kill(other).expect("it is killed");
     }
@@ -361,13 +349,9 @@ fn mnt_09_a_downgrade_is_validated_enabled_and_cancelled() {
     let done = |what: &str| (0, format!("Downgrade {what} success, cluster version 3.7\n"));
     let refused = |code, text: &str| (code, format!("Error: {text}\n"));
     let wait_for = |condition: &dyn Fn() -> bool, what: &str| {
-        let deadline = Instant::now() + DEADLINE;
-        while !condition() {
-            assert!(Instant::now() < deadline, "{what}");
-            thread::sleep(POLL);
-        }
+        eventually(what, || Ok(condition())).expect("the version changes");
     };
-    wait_for(&|| run(&["validate", "3.6"]) == done("validate"), "the cluster finds no version");
+    wait_for(&|| run(&["validate", "3.6"]) == done("validate"), "a version");
     assert_eq!(run(&["validate"]), refused(128, "TARGET_VERSION not provided"));
     assert_eq!(run(&["enable", "3.6", "3.5"]), refused(128, "too many arguments"));
     let invalid = "etcdserver: invalid downgrade target version";
@@ -375,11 +359,11 @@ fn mnt_09_a_downgrade_is_validated_enabled_and_cancelled() {
     assert_eq!(run(&["enable", "3.6"]), done("enable"));
     // The cluster's version is lowered at once, although its members still run a newer release.
     let busy = refused(1, "etcdserver: cluster has a downgrade job in progress");
-    wait_for(&|| run(&["validate", "3.5"]) == busy, "the cluster does not step down");
+    wait_for(&|| run(&["validate", "3.5"]) == busy, "the lower version");
     let (code, printed) = run(&["cancel", "-w", "json"]);
     assert!(code == 0 && printed.contains(",\"version\":\"3."), "{printed}");
     // The version is raised again, because all members run the newer release.
-    wait_for(&|| run(&["validate", "3.6"]) == done("validate"), "the cluster does not step up");
+    wait_for(&|| run(&["validate", "3.6"]) == done("validate"), "the higher version");
     assert_eq!(run(&["cancel"]), done("cancel"));
 }
 
@@ -387,7 +371,7 @@ fn mnt_09_a_downgrade_is_validated_enabled_and_cancelled() {
 fn auth_03_a_signed_token_replaces_a_password() {
     let key = std::path::absolute("data/keys/jwt-P-521.pem").expect("a current folder");
     let flag = format!("--auth-token=jwt,sign-method=ES512,priv-key={}", key.display());
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &["--bcrypt-cost=4", &flag]);
+    let cluster = Cluster::start_with(Kind::Coracle, 1, &[&flag]);
     let cluster = cluster.expect("a cluster starts");
     let run = |words: &str| {
         let words: Vec<_> = words.split_whitespace().collect();
@@ -456,7 +440,7 @@ fn ctl_11_shells_accept_their_completion_scripts() {
 #[test]
 #[ignore = "needs etcd's tools"]
 fn auth_03_an_expired_token_is_replaced() -> Result<()> {
-    let flags = ["--auth-token-ttl=1", "--bcrypt-cost=4"];
+    let flags = ["--auth-token-ttl=5"];
     let cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
     for line in ["user add root:pw", "user grant-role root root", "auth enable"] {
         let words: Vec<_> = line.split(' ').collect();
@@ -466,7 +450,8 @@ fn auth_03_an_expired_token_is_replaced() -> Result<()> {
     for program in BOTH {
         // The token expires while the command still holds the lock, so it needs a new one to
         // release it.
-        let output = program.run(&cluster, &["--user=root:pw", "lock", "name", "sleep", "2"])?;
+        let output = program
+            .run(&cluster, &["--user=root:pw", "lock", "name", "--ttl=600", "sleep", "6"])?;
         ensure!(output.status.success(), "{program:?}: {output:?}");
         let held = program.run(&cluster, &["--user=root:pw", "get", "--prefix", "name"])?;
         ensure!(held.status.success() && held.stdout.is_empty(), "{program:?}: {held:?}");

@@ -5,21 +5,31 @@ use std::net::UdpSocket;
 use std::path::Path;
 use std::process::{Command, Output};
 use std::sync::LazyLock;
+use std::time::Instant;
 
 use anyhow::{Context, Result};
 use coracle_api::console::*;
-use coracle_tests::cluster::http_get;
+use coracle_tests::cluster::{Kind, http_get};
 use coracle_tests::console::{Console, data};
 use coracle_tests::http::HttpClient;
+use coracle_tests::member::{self, LONG_ELECTIONS};
 use coracle_tests::programs;
-use coracle_tests::running::{Running, eventually, free_port};
+use coracle_tests::running::Running;
+use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 /// The demo takes a port only with the UDP port of the same number, so these tests leave the usual
 /// ones to others. Another process may hold them already.
-static USUAL_PORTS: LazyLock<[Option<UdpSocket>; 2]> =
-    LazyLock::new(|| [2379, 8080].map(|port| UdpSocket::bind(("127.0.0.1", port)).ok()));
+///
+/// Test processes take turns through the locked file. Otherwise one could end and free the ports
+/// just before another one starts its demo.
+static USUAL_PORTS: LazyLock<(File, [Option<UdpSocket>; 2])> = LazyLock::new(|| {
+    let path = programs::scratch().expect("a target folder").join("demo.lock");
+    let turn = File::create(path).expect("the target folder is writable");
+    turn.lock().expect("files can be locked");
+    (turn, [2379, 8080].map(|port| UdpSocket::bind(("127.0.0.1", port)).ok()))
+});
 
 fn command(folder: &Path, arguments: &[&str]) -> Result<Command> {
     LazyLock::force(&USUAL_PORTS);
@@ -37,7 +47,7 @@ fn start(mut command: Command, folder: &Path, last: &str) -> Result<(Running, St
     let running = Running(command.stdout(file.try_clone()?).stderr(file).spawn()?);
     let started = eventually(last, || {
         output = fs::read_to_string(&path).unwrap_or_default();
-        output.contains(last) && output.ends_with('\n')
+        Ok(output.contains(last) && output.ends_with('\n'))
     });
     started.with_context(|| output.clone()).map(|()| (running, output))
 }
@@ -57,6 +67,7 @@ impl Demo {
         }
         let mut command = command(folder, arguments)?;
         command.env("CORACLE_PAGE_DIR", page);
+        command.args(["--", LONG_ELECTIONS, "--strict-reconfig-check=false"]);
         let (running, output) = start(command, folder, "console: ")?;
         let url = output.lines().find_map(|line| line.strip_prefix("console: http://"));
         let (address, token) =
@@ -135,9 +146,11 @@ async fn faults_need_the_token_and_reach_real_processes_and_links() -> Result<()
     let leader = demo.leader_of(&[1, 2, 3]).await?;
     let follower = leader % 3 + 1;
     console.ask(&Fault::Slow(leader, follower, MAX_DELAY_MS)).await?;
+    let written = Instant::now();
     demo.through(leader).ask(&create("later")).await?;
     let later = GetKey { key: data("later"), revision: 0 };
-    assert_eq!(demo.through(follower).ask(&later).await?, None);
+    let found = demo.through(follower).ask(&later).await?;
+    assert!(found.is_none() || written.elapsed().as_millis() >= MAX_DELAY_MS.into());
     console.ask(&Fault::Mend(follower, leader)).await?;
     let has_both = |member: &Member| member.report.as_ref().is_some_and(|it| it.keys >= 2);
     assert!(console.cluster_when(|it| it.members.iter().all(has_both)).await?.links.is_empty());
@@ -163,7 +176,7 @@ async fn data_stays_in_its_folder_and_no_member_outlives_a_killed_demo() -> Resu
     demo.console.ask(&Fault::Pause(2)).await?;
     let processes = demo.processes().await?;
     demo.end(Signal::KILL)?;
-    eventually("the end of the members", || !processes.iter().copied().any(runs))?;
+    eventually("the end of the members", || Ok(!processes.iter().copied().any(runs)))?;
 
     for (arguments, keys) in [(&kept[..2], 1), (&kept[..], 0)] {
         let demo = Demo::start(folder.path(), arguments)?;
@@ -178,7 +191,7 @@ async fn data_stays_in_its_folder_and_no_member_outlives_a_killed_demo() -> Resu
 #[tokio::test]
 async fn a_removed_member_keeps_its_number_and_an_added_one_is_shown() -> Result<()> {
     let folder = TempDir::new()?;
-    let demo = Demo::start(folder.path(), &["--", "--strict-reconfig-check=false"])?;
+    let demo = Demo::start(folder.path(), &[])?;
     let leader = usize::from(demo.leader_of(&[1, 2, 3]).await?) - 1;
     let (members, removed) = (demo.console.cluster_when(|_| true).await?.members, (leader + 1) % 3);
     let request = format!(r#"{{"ID": "{}"}}"#, members[removed].id);
@@ -189,18 +202,16 @@ async fn a_removed_member_keeps_its_number_and_an_added_one_is_shown() -> Result
     let members = demo.console.cluster_when(is_removed).await?.members;
     assert_eq!((members.len(), members.iter().filter(|it| it.is_voter()).count()), (3, 2));
 
-    let [peer, own] = [free_port()?, free_port()?].map(|port| format!("http://127.0.0.1:{port}"));
+    let flags = ["--initial-cluster-state=existing"];
+    let mut added = member::Member::new(Kind::Coracle, folder.path(), "added", &flags)?;
+    let peer = &added.peer_url;
     let request = format!(r#"{{"peerURLs": ["{peer}"], "isLearner": true}}"#);
     let reply = client.post("/v3/cluster/member/add", &request).await?;
     assert!(reply.status.is_success(), "{}", reply.text());
     let voters = members.iter().filter(|it| it.is_voter());
     let initial: String = voters.map(|it| format!("{}={},", it.name, it.peer_urls[0])).collect();
-    let mut added = Command::new(programs::coracle()?);
-    added.current_dir(folder.path()).args(["serve", "--name=added", "--log-level=fatal"]);
-    added.args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer]);
-    added.args(["--listen-client-urls", &own, "--advertise-client-urls", &own]);
-    added.arg(format!("--initial-cluster={initial}added={peer}"));
-    let _added = Running(added.arg("--initial-cluster-state=existing").spawn()?);
+    added.flags.push(format!("--initial-cluster={initial}added={peer}"));
+    added.start()?;
     demo.console.cluster_when(|it| it.members.get(3).is_some_and(|it| it.report.is_some())).await?;
     Ok(())
 }

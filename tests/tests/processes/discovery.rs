@@ -1,22 +1,24 @@
 //! Tests the ways to find a cluster: a discovery service and DNS records, for new members, for
 //! clients and for the gateway.
 
-use std::fs;
 use std::net::UdpSocket;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::thread;
 
-use anyhow::{Result, bail, ensure};
-use coracle_tests::cluster::{Cluster, Kind, http_get};
+use anyhow::{Result, ensure};
+use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::commands;
+use coracle_tests::member::Member;
 use coracle_tests::programs::{self, EtcdctlRelease};
-use coracle_tests::running::{Running, coracle_as_etcd, eventually, free_port};
+use coracle_tests::running::{Running, free_port};
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::tls::server::Server;
+use coracle_tests::wait::eventually;
 
 /// Writes the size of the new cluster under `token` at the discovery service.
 fn announce(service: &Cluster, token: &str, size: usize) -> Result<()> {
-    let put = Command::new(programs::etcdctl(EtcdctlRelease::V35)?)
+    let put = commands::etcdctl(EtcdctlRelease::V35)?
         .args(["--endpoints", &service.endpoint(0), "put"])
         .args([format!("/_etcd/registry/{token}/_config/size"), size.to_string()])
         .output()?;
@@ -24,44 +26,12 @@ fn announce(service: &Cluster, token: &str, size: usize) -> Result<()> {
     Ok(())
 }
 
-struct Newcomer {
-    process: Running,
-    client: u16,
-}
-
 /// Starts a member that does not know its cluster.
-fn start_newcomer(folder: &Path, name: &str, flags: &[String]) -> Result<Newcomer> {
-    let (client, peer) = (free_port()?, free_port()?);
-    start_on(folder, name, client, peer, flags)
-}
-
-fn start_on(
-    folder: &Path,
-    name: &str,
-    client: u16,
-    peer: u16,
-    flags: &[String],
-) -> Result<Newcomer> {
-    let log = fs::File::create(folder.join(format!("{name}.log")))?;
-    let child = coracle_as_etcd(folder)?
-        .arg(format!("--name={name}"))
-        .arg(format!("--data-dir={}", folder.join(name).display()))
-        .arg(format!("--listen-client-urls=http://127.0.0.1:{client}"))
-        .arg(format!("--advertise-client-urls=http://127.0.0.1:{client}"))
-        .arg(format!("--listen-peer-urls=http://127.0.0.1:{peer}"))
-        .args(flags)
-        .args(
-            (!flags.iter().any(|flag| flag.starts_with("--initial-advertise")))
-                .then(|| format!("--initial-advertise-peer-urls=http://127.0.0.1:{peer}")),
-        )
-        .stderr(log)
-        .spawn()?;
-    Ok(Newcomer { process: Running(child), client })
-}
-
-fn healthy(member: &Newcomer) -> bool {
-    http_get(&format!("127.0.0.1:{}", member.client), "/health")
-        .is_ok_and(|answer| answer.contains("\"health\":\"true\""))
+fn start_newcomer(folder: &Path, name: &str, flags: &[String]) -> Result<Member> {
+    let mut member = Member::new(Kind::Coracle, folder, name, &[])?;
+    member.flags = flags.to_vec();
+    member.start()?;
+    Ok(member)
 }
 
 fn discover_at(kind: Kind) -> Result<()> {
@@ -73,11 +43,11 @@ fn discover_at(kind: Kind) -> Result<()> {
         "--discovery-token=token".to_owned(),
     ];
     let members = ["a", "b", "c"].map(|name| start_newcomer(folder.path(), name, &flags));
-    let members = members.into_iter().collect::<Result<Vec<_>>>()?;
-    eventually("a healthy cluster of three", || members.iter().all(healthy))?;
+    let mut members = members.into_iter().collect::<Result<Vec<_>>>()?;
+    members.iter_mut().try_for_each(Member::wait_healthy)?;
     let mut late = start_newcomer(folder.path(), "d", &flags)?;
-    assert_eq!(late.process.0.wait()?.code(), Some(1));
-    let log = fs::read_to_string(folder.path().join("d.log"))?;
+    assert_eq!(late.wait_for_exit()?.code(), Some(1));
+    let log = late.log();
     ensure!(log.contains("discovery: cluster is full"), "{log}");
     let mut lost = start_newcomer(
         folder.path(),
@@ -87,8 +57,8 @@ fn discover_at(kind: Kind) -> Result<()> {
             "--discovery-token=another".to_owned(),
         ],
     )?;
-    assert_eq!(lost.process.0.wait()?.code(), Some(1));
-    let log = fs::read_to_string(folder.path().join("e.log"))?;
+    assert_eq!(lost.wait_for_exit()?.code(), Some(1));
+    let log = lost.log();
     ensure!(log.contains("discovery: size key not found"), "{log}");
     Ok(())
 }
@@ -147,14 +117,12 @@ fn cl_boot_members_find_each_other_by_dns() -> Result<()> {
         let flags = [
             "--discovery-srv=example.com".to_owned(),
             format!("--nameserver={nameserver}"),
+            format!("--listen-peer-urls=http://127.0.0.1:{peer}"),
             format!("--initial-advertise-peer-urls=http://localhost:{peer}"),
         ];
-        members.push(start_on(folder.path(), name, free_port()?, peer, &flags)?);
+        members.push(start_newcomer(folder.path(), name, &flags)?);
     }
-    let formed = eventually("a healthy cluster of three", || members.iter().all(healthy));
-    if formed.is_err() {
-        bail!("{}", fs::read_to_string(folder.path().join("a.log"))?);
-    }
+    members.iter_mut().try_for_each(Member::wait_healthy)?;
     Ok(())
 }
 
@@ -169,7 +137,7 @@ fn cl_boot_members_find_each_other_through_a_service_with_tls_and_users() -> Res
     let endpoint = format!("https://{}", service.address);
     let etcdctl = |words: &str| -> Result<()> {
         let tls = pki.fill("--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key");
-        let ran = Command::new(programs::etcdctl(EtcdctlRelease::V35)?)
+        let ran = commands::etcdctl(EtcdctlRelease::V35)?
             .args(["--endpoints", &endpoint])
             .args(tls.split_whitespace())
             .args(words.split_whitespace())
@@ -197,20 +165,20 @@ fn cl_boot_members_find_each_other_through_a_service_with_tls_and_users() -> Res
     for (name, credentials) in ["a", "b", "c"].into_iter().zip(known.into_iter().cycle()) {
         members.push(start_newcomer(folder.path(), name, &flags(credentials))?);
     }
-    let formed = eventually("a healthy cluster of three", || members.iter().all(healthy));
-    if formed.is_err() {
-        bail!("{}", fs::read_to_string(folder.path().join("a.log"))?);
-    }
+    members.iter_mut().try_for_each(Member::wait_healthy)?;
     let mut stranger = start_newcomer(folder.path(), "d", &flags("--discovery-user=root:wrong"))?;
-    assert_eq!(stranger.process.0.wait()?.code(), Some(1));
-    let log = fs::read_to_string(folder.path().join("d.log"))?;
+    assert_eq!(stranger.wait_for_exit()?.code(), Some(1));
+    let log = stranger.log();
     ensure!(log.contains("authentication failed, invalid user ID or password"), "{log}");
     Ok(())
 }
 
 /// Runs `coracle` with these arguments and this DNS server.
 fn coracle(words: &str, nameserver: &str) -> Result<Output> {
-    let mut command = Command::new(programs::coracle()?);
+    let (mut command, words) = match words.strip_prefix("ctl ") {
+        Some(words) => (commands::coracle_ctl()?, words),
+        None => (Command::new(programs::coracle()?), words),
+    };
     command.args(words.split_whitespace()).env("CORACLE_NAMESERVER", nameserver);
     Ok(command.stdin(Stdio::null()).output()?)
 }
@@ -242,7 +210,7 @@ fn ctl_01_endpoints_are_found_by_dns() -> Result<()> {
     let put = said(&coracle(&pki.fill(words), &secure)?);
     assert_eq!((put.0, put.1.as_str()), (Some(0), "OK\n"), "{}", put.2);
     // The certificate must be valid for the domain.
-    let words = words.replace("localhost", "example.com --command-timeout=1s");
+    let words = words.replace("localhost", "example.com --dial-timeout=1s --command-timeout=1s");
     let put = said(&coracle(&pki.fill(&words), &secure)?);
     ensure!(put.0 != Some(0), "{put:?}");
     Ok(())
@@ -267,6 +235,6 @@ fn the_gateway_finds_members_by_dns_and_checks_their_certificates() -> Result<()
     let words = format!("ctl --endpoints=https://127.0.0.1:{port} --cacert=$D/ca.pem put a 1");
     eventually("a put through the gateway", || {
         let put = coracle(&pki.fill(&words), &nameserver);
-        put.is_ok_and(|put| said(&put).1 == "OK\n")
+        Ok(put.is_ok_and(|put| said(&put).1 == "OK\n"))
     })
 }

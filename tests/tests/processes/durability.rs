@@ -2,26 +2,20 @@
 //! entry at the end, and rejects a damaged log. `power_loss` tests faults of the disk; these tests
 //! observe a real member from outside, through its system calls and files.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::{PutRequest, PutResponse, RangeRequest};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::grpc::KvClient;
-use coracle_tests::programs;
-use coracle_tests::running::free_port;
+use coracle_tests::member::Member;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-/// How long a member may take to start, or to reject its data.
-const DEADLINE: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(20);
 /// The number of puts before the log is damaged. Each is synced before the next one is sent.
 const PUTS: usize = 10;
 
@@ -32,8 +26,8 @@ fn the_log_is_synced_before_the_response() -> Result<()> {
     let member = Traced::start()?;
     let (before, after) = ("value before", "value after");
     runtime.block_on(async {
-        put_when_ready(&member.endpoint, "key", before).await?;
-        let previous = put(&member.endpoint, "key", after).await?.prev_kv;
+        put(&member.strace.client_url, "key", before).await?;
+        let previous = put(&member.strace.client_url, "key", after).await?.prev_kv;
         let previous = previous.context("the put asked for the previous value")?;
         ensure!(previous.value == before, "the previous value is {:?}", previous.value);
         anyhow::Ok(())
@@ -128,17 +122,6 @@ async fn put(endpoint: &str, key: &str, value: &str) -> Result<PutResponse> {
     Ok(client.put(request).await?.into_inner())
 }
 
-async fn put_when_ready(endpoint: &str, key: &str, value: &str) -> Result<PutResponse> {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        match put(endpoint, key, value).await {
-            Ok(response) => return Ok(response),
-            Err(error) if Instant::now() > deadline => return Err(error),
-            Err(_) => tokio::time::sleep(POLL).await,
-        }
-    }
-}
-
 async fn get(endpoint: &str, key: &str) -> Result<Option<Bytes>> {
     let mut client = KvClient::connect(endpoint.to_owned()).await?;
     let request = RangeRequest { key: Bytes::from(key.to_owned()), ..Default::default() };
@@ -196,42 +179,29 @@ fn flip_bit(path: &Path, position: u64) -> Result<()> {
 
 /// A cluster of one member that runs under `strace`.
 struct Traced {
-    strace: Child,
+    strace: Member,
     folder: TempDir,
-    endpoint: String,
 }
 
 impl Traced {
     fn start() -> Result<Traced> {
         let folder = TempDir::with_prefix("coracle-strace-")?;
-        let [client_port, peer_port] = [free_port()?, free_port()?];
-        let endpoint = format!("http://127.0.0.1:{client_port}");
-        let peer = format!("http://127.0.0.1:{peer_port}");
         let calls = "trace=execve,pwrite64,fdatasync,write,writev,sendto,sendmsg,\
                      read,readv,recvfrom,recvmsg";
-        let log = File::create(folder.path().join("log"))?;
-        let strace = Command::new("strace")
-            // With `-yy`, strace prints the file or the connection of each descriptor.
-            .args(["-f", "-tt", "-yy", "-s", "4096", "-e", calls, "-o"])
-            .arg(folder.path().join("trace"))
-            .arg(programs::coracle()?)
-            .args(["serve", "--name", "n1", "--data-dir"])
-            .arg(folder.path().join("data"))
-            .args(["--listen-client-urls", &endpoint, "--advertise-client-urls", &endpoint])
-            .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
-            .args(["--initial-cluster", &format!("n1={peer}")])
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .context("strace must be installed: `cargo xtask test` does it")?;
-        Ok(Traced { strace, folder, endpoint })
+        let mut strace = Member::new(Kind::Coracle, folder.path(), "n1", &[])?;
+        // With `-yy`, strace prints the file or the connection of each descriptor.
+        let words = ["strace", "-f", "-tt", "-yy", "-s", "4096", "-e", calls, "-o", "trace"];
+        strace.wrapper = words.map(str::to_owned).to_vec();
+        strace.start()?;
+        let mut traced = Traced { strace, folder };
+        traced.strace.wait_healthy()?;
+        Ok(traced)
     }
 
     /// Kills the member, which also ends strace; returns the trace.
     fn stop(mut self) -> Result<String> {
         self.kill_member()?;
-        self.strace.wait()?;
+        self.strace.wait_for_exit()?;
         let trace = fs::read(self.folder.path().join("trace"))?;
         Ok(String::from_utf8_lossy(&trace).into_owned())
     }
@@ -248,13 +218,10 @@ impl Traced {
 
 impl Drop for Traced {
     fn drop(&mut self) {
-        if matches!(self.strace.try_wait(), Ok(None)) {
+        if matches!(self.strace.has_exited(), Ok(false)) {
             // The test has already failed; this only cleans up.
             let _ = self.kill_member();
-            let _ = self.strace.kill();
-            let _ = self.strace.wait();
-            let log = fs::read(self.folder.path().join("log")).unwrap_or_default();
-            eprintln!("{}", String::from_utf8_lossy(&log));
+            eprintln!("{}", self.strace.log());
         }
     }
 }

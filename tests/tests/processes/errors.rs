@@ -10,8 +10,6 @@
 //!
 //! `docs/results/errors.md` names a test for each error.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::alarm_request::AlarmAction;
 use coracle_core::api::etcdserverpb::request_op::Request as OpRequest;
@@ -19,10 +17,9 @@ use coracle_core::api::etcdserverpb::*;
 use coracle_tests::cluster::{Cluster, Kind, await_last_change};
 use coracle_tests::grpc::{KvClient, MaintenanceClient};
 use coracle_tests::raw::{RawClient, leader_of};
+use coracle_tests::side_by_side::for_both_at_once;
 use prost::Message;
 use tonic::Code;
-
-const DEADLINE: Duration = Duration::from_secs(30);
 
 /// A call, and the error that it must cause.
 struct Case {
@@ -219,21 +216,22 @@ async fn check(kind: Kind, client: &RawClient, cases: Vec<Case>) -> Result<()> {
         if kind == Kind::Etcd && !case.etcd {
             continue;
         }
-        // etcd's Raft drops a membership change that follows another one too soon, so it is
-        // repeated.
-        let patience = if case.path.contains("Cluster") { 3 } else { 1 };
-        let mut told = (Code::Ok, String::new());
-        for _ in 0..patience {
-            let call = client.call(case.path, case.request.clone().into());
-            told = match tokio::time::timeout(DEADLINE / 4, call).await {
-                Ok(Ok(_)) => (Code::Ok, String::new()),
-                Ok(Err(status)) => (status.code(), status.message().to_owned()),
-                Err(_) => continue,
-            };
-            break;
-        }
+        let told = match client.call(case.path, case.request.into()).await {
+            Ok(_) => (Code::Ok, String::new()),
+            Err(status) => (status.code(), status.message().to_owned()),
+        };
         let expected = (case.code, case.message.to_owned());
         ensure!(told == expected, "{kind:?} {}: {told:?} is not {expected:?}", case.path);
+    }
+    Ok(())
+}
+
+/// Like [`check`], for changes of the membership that reach Raft.
+async fn check_changes(kind: Kind, cluster: &Cluster, cases: Vec<Case>) -> Result<()> {
+    let client = RawClient::connect(cluster.endpoint(0)).await?;
+    for case in cases {
+        await_last_change(&cluster.client_address(0))?;
+        check(kind, &client, vec![case]).await?;
     }
     Ok(())
 }
@@ -263,7 +261,7 @@ fn every_error_of_one_member_has_etcd_s_code_and_text() {
             let mut maintenance = MaintenanceClient::new(client.channel());
             let status = maintenance.status(StatusRequest {}).await?.into_inner();
             let member = status.header.context("a header")?.member_id;
-            check(kind, &client, of_leases_and_members(member)).await?;
+            check_changes(kind, &cluster, of_leases_and_members(member)).await?;
 
             let url = format!("http://{}", cluster.peer_address(0));
             let peer_ur_ls = vec!["http://127.0.0.1:1".to_owned()];
@@ -271,7 +269,7 @@ fn every_error_of_one_member_has_etcd_s_code_and_text() {
             await_last_change(&cluster.client_address(0))?;
             let added = client.call("/etcdserverpb.Cluster/MemberAdd", add.into()).await?;
             let learner = MemberAddResponse::decode(added)?.member.context("a member")?.id;
-            check(kind, &client, with_a_learner(learner, &url)).await
+            check_changes(kind, &cluster, with_a_learner(learner, &url)).await
         });
     }
 }
@@ -309,7 +307,7 @@ fn mnt_02_mnt_03_an_alarm_has_etcd_s_code_and_text() {
 #[ignore = "needs etcd"]
 fn errors_of_a_cluster_without_its_quorum_have_etcd_s_code_and_text() {
     use Code::{DeadlineExceeded, FailedPrecondition, Unavailable, Unknown};
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for_both_at_once(|kind| {
         let mut cluster = Cluster::start(kind, 3).expect("a cluster starts");
         block_on(async {
             let mut clients = Vec::new();
@@ -347,7 +345,7 @@ fn errors_of_a_cluster_without_its_quorum_have_etcd_s_code_and_text() {
             ensure!(told == expected, "{kind:?} {told:?}");
             Ok(())
         });
-    }
+    });
 }
 
 #[test]
@@ -372,7 +370,7 @@ fn cl_01_peer_urls_are_trimmed_and_sorted_and_have_no_path() {
             ensure!(added.peer_ur_ls == ["http://127.0.0.1:1", "http://127.0.0.1:2"], "{added:?}");
             let again = add(&["http://127.0.0.1:2 "]);
             let again = case(ADD, again, Code::FailedPrecondition, taken);
-            check(kind, &client, vec![again]).await
+            check_changes(kind, &cluster, vec![again]).await
         });
     }
 }

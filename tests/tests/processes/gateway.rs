@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::http::HttpClient;
 use coracle_tests::side_by_side::{FLAGS, clients, comparable, differences, start_both};
+use coracle_tests::wait::eventually_async;
 use futures_util::{SinkExt, StreamExt};
 use http::Method;
 use serde_json::{Value, json};
@@ -314,14 +315,11 @@ async fn gw_07_unary_calls_over_websocket() -> Result<()> {
     text(&mut watch).await?;
     drop(watch);
     let mut client = HttpClient::new(&cluster.client_address(0));
-    for _ in 0..500 {
+    eventually_async("the end of the watcher", async || {
         let metrics = client.get("/metrics").await?.text();
-        if metrics.contains("\netcd_debugging_mvcc_watcher_total 0\n") {
-            return Ok(());
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
-    anyhow::bail!("the watcher is still there");
+        Ok(metrics.contains("\netcd_debugging_mvcc_watcher_total 0\n"))
+    })
+    .await
 }
 
 #[tokio::test]

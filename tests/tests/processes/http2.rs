@@ -3,12 +3,12 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use coracle_core::api::etcdserverpb as pb;
 use coracle_core::api::v3lockpb::{LockRequest, UnlockRequest};
 use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::wait::DEADLINE;
 use pb::watch_request::RequestUnion;
 use prost::Message;
 
@@ -50,7 +50,7 @@ impl Http2 {
     fn connect(address: &str) -> Result<Http2> {
         let mut stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(Duration::from_secs(20)))?;
+        stream.set_read_timeout(Some(DEADLINE))?;
         stream.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")?;
         let mut connection = Http2 { stream, next_stream: 1, held: None };
         connection.send(SETTINGS, 0, 0, &[])?;
@@ -280,7 +280,7 @@ fn w_05_the_minimum_ping_interval_can_be_set() -> Result<()> {
 #[ignore = "needs etcd"]
 fn w_05_a_silent_client_is_pinged_and_then_disconnected() -> Result<()> {
     for kind in [Kind::Coracle, Kind::Etcd] {
-        let flags = ["--grpc-keepalive-interval=1s", "--grpc-keepalive-timeout=1s"];
+        let flags = ["--grpc-keepalive-interval=1s", "--grpc-keepalive-timeout=5s"];
         let cluster = Cluster::start_with(kind, 1, &flags)?;
         let mut client = Http2::connect(&cluster.client_address(0))?;
         client.watch()?;

@@ -2,24 +2,21 @@
 //! `etcdctl`) waiting in the same queues.
 
 use std::io::Read;
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::process::{Child, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, RangeRequest};
 use coracle_core::api::v3electionpb::*;
 use coracle_core::api::v3lockpb::*;
 use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::commands;
 use coracle_tests::grpc::{ElectionClient, KvClient, LeaseClient, LockClient};
-use coracle_tests::programs::{self, EtcdctlRelease};
+use coracle_tests::programs::EtcdctlRelease;
 use coracle_tests::raw::RawClient;
+use coracle_tests::wait::eventually_async;
 use rustix::process::{Pid, Signal, kill_process};
-use tokio::time::{Instant, sleep};
 use tonic::Code;
 use tonic::transport::Channel;
-
-const DEADLINE: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(20);
 
 /// Runs `test` against one member of each kind.
 fn on_both(test: impl AsyncFn(&Cluster, RawClient) -> Result<()>) {
@@ -55,15 +52,11 @@ async fn wait_for_keys(
     end: &'static str,
     count: usize,
 ) -> Result<Vec<String>> {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
+    eventually_async(&format!("{count} keys below {prefix}"), async || {
         let found = keys(channel, prefix, end).await?;
-        if found.len() == count {
-            return Ok(found);
-        }
-        ensure!(Instant::now() < deadline, "{found:?} is not {count} keys");
-        sleep(POLL).await;
-    }
+        Ok((found.len() == count).then_some(found))
+    })
+    .await
 }
 
 fn lock_request(lease: i64) -> LockRequest {
@@ -291,10 +284,7 @@ struct Etcdctl(Child);
 
 impl Etcdctl {
     fn start(cluster: &Cluster, arguments: &[&str]) -> Result<Etcdctl> {
-        let child = Command::new(programs::etcdctl(EtcdctlRelease::V35)?)
-            .env("ETCDCTL_API", "3")
-            .env_remove("ETCDCTL35_BIN")
-            .env_remove("ETCDCTL34_BIN")
+        let child = commands::etcdctl(EtcdctlRelease::V35)?
             .args(["--endpoints", &cluster.endpoint(0)])
             .args(arguments)
             .stdout(Stdio::piped())

@@ -4,17 +4,15 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::commands;
 use coracle_tests::programs::{self, EtcdctlRelease};
-
-/// How long a member may take to notice.
-const DEADLINE: Duration = Duration::from_secs(30);
+use coracle_tests::wait::eventually;
 
 fn etcdctl(cluster: &Cluster, member: usize, words: &[&str]) -> Result<String> {
-    let mut command = Command::new(programs::etcdctl(EtcdctlRelease::V35)?);
+    let mut command = commands::etcdctl(EtcdctlRelease::V35)?;
     let output = command.args(["--endpoints", &cluster.endpoint(member)]).args(words).output()?;
     let error = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{words:?}: {error}");
@@ -25,19 +23,6 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
     let copied = Command::new("cp").arg("-a").arg(from).arg(to).status()?;
     ensure!(copied.success(), "cannot copy {}", from.display());
     Ok(())
-}
-
-fn wait_for_exit(cluster: &mut Cluster, members: &[usize]) -> Result<usize> {
-    let deadline = Instant::now() + DEADLINE;
-    loop {
-        for member in members {
-            if cluster.has_exited(*member)? {
-                return Ok(*member);
-            }
-        }
-        ensure!(Instant::now() < deadline, "no member has stopped");
-        std::thread::sleep(Duration::from_millis(20));
-    }
 }
 
 #[test]
@@ -59,7 +44,7 @@ fn a_member_with_an_old_copy_of_its_data_stops_as_etcds_does() -> Result<()> {
         fs::remove_dir_all(&data)?;
         fs::rename(&old, &data)?;
         cluster.restart(1)?;
-        wait_for_exit(&mut cluster, &[1])?;
+        cluster.wait_for_exit(1)?;
         let logs = cluster.logs();
         let said = logs.lines().find(|line| line.contains("corrupted, truncated, or lost?"));
         println!("{kind:?}: {}", said.with_context(|| format!("it does not say why:\n{logs}"))?);
@@ -81,7 +66,7 @@ fn a_member_whose_log_folder_is_not_mounted_does_not_start() -> Result<()> {
     fs::rename(&wal, &elsewhere)?;
     fs::create_dir(&wal)?;
     cluster.restart(0)?;
-    wait_for_exit(&mut cluster, &[0])?;
+    cluster.wait_for_exit(0)?;
     let logs = cluster.logs();
     let text = format!("there is no log in {}", wal.display());
     ensure!(logs.contains(&text), "it does not say why:\n{logs}");
@@ -99,8 +84,8 @@ fn a_member_whose_log_folder_is_not_mounted_does_not_start() -> Result<()> {
 fn two_members_do_not_share_a_log_folder() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let flag = format!("--wal-dir={}", folder.path().display());
-    let mut cluster = Cluster::spawn_with_peer_scheme(Kind::Coracle, 2, "http", &[&flag])?;
-    wait_for_exit(&mut cluster, &[0, 1])?;
+    let mut cluster = Cluster::new(Kind::Coracle, 2, "http", &[&flag])?.spawned()?;
+    eventually("the exit of a member", || Ok(cluster.has_exited(0)? || cluster.has_exited(1)?))?;
     let logs = cluster.logs();
     let text = format!("the log folder {} is in use by another process", folder.path().display());
     ensure!(logs.contains(&text), "it does not say why:\n{logs}");
@@ -125,7 +110,7 @@ fn the_remedy_in_the_error_saves_the_rest_of_a_damaged_database() -> Result<()> 
     }
     fs::write(&database, bytes)?;
     cluster.restart(0)?;
-    wait_for_exit(&mut cluster, &[0])?;
+    cluster.wait_for_exit(0)?;
     cluster.kill(0)?;
     let logs = cluster.logs();
     let command = logs.split('`').find(|text| text.starts_with("coracle utl snapshot restore"));

@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::http::HttpClient;
+use coracle_tests::member::Member;
 use coracle_tests::running::free_port;
 use coracle_tests::side_by_side::FLAGS;
+use coracle_tests::wait::eventually_async;
 
 /// The families that Coracle must have.
 #[rustfmt::skip] // A list.
@@ -216,16 +218,11 @@ async fn met_01_every_family_exists_and_changes() -> Result<()> {
             load(&mut client).await?;
         }
         // The backend commits a moment later.
-        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
-        let page = loop {
-            ensure!(std::time::Instant::now() < deadline, "the backend does not commit");
+        let page = eventually_async("a commit of the backend", async || {
             let page = parse(&client.get("/metrics").await?.text())?;
-            if page["etcd_disk_backend_commit_duration_seconds"].total > 0.0 {
-                break page;
-            }
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        };
-        pages.push(page);
+            Ok((page["etcd_disk_backend_commit_duration_seconds"].total > 0.0).then_some(page))
+        });
+        pages.push(page.await?);
     }
     let names = FAMILIES
         .iter()
@@ -379,8 +376,7 @@ async fn counted(kind: Kind) -> Result<Vec<Vec<f64>>> {
 
 /// The [`COUNTED`] metrics of every member, once all have applied `revision`.
 async fn totals(clients: &mut [HttpClient], revision: f64) -> Result<Vec<Vec<f64>>> {
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
-    loop {
+    eventually_async("the revision on all members", async || {
         let mut members = Vec::new();
         for client in &mut *clients {
             let page = parse(&client.get("/metrics").await?.text())?;
@@ -394,12 +390,9 @@ async fn totals(clients: &mut [HttpClient], revision: f64) -> Result<Vec<Vec<f64
                 members.push(COUNTED.iter().map(|name| total(name)).collect());
             }
         }
-        if members.len() == clients.len() {
-            return Ok(members);
-        }
-        ensure!(std::time::Instant::now() < deadline, "a member stays behind");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+        Ok((members.len() == clients.len()).then_some(members))
+    })
+    .await
 }
 
 #[tokio::test]
@@ -454,39 +447,15 @@ async fn h_01_metrics_urls_serve_health_and_metrics_alone() -> Result<()> {
     Ok(())
 }
 
-/// A process that is killed when this value is dropped.
-struct Process(std::process::Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // The process may have ended by itself.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[tokio::test]
 async fn w_01_http_can_have_its_own_listener() -> Result<()> {
-    let ports = [free_port()?, free_port()?, free_port()?];
-    let [grpc, http, peer] = &ports.map(|port| format!("127.0.0.1:{port}"));
-    let folder = tempfile::tempdir()?;
-    let process = std::process::Command::new(coracle_tests::programs::coracle()?)
-        .args(["serve", "--unsafe-no-fsync", "--log-level=error", "--data-dir"])
-        .arg(folder.path().join("data"))
-        .arg(format!("--listen-client-urls=http://{grpc}"))
-        .arg(format!("--advertise-client-urls=http://{grpc}"))
-        .arg(format!("--listen-client-http-urls=http://{http}"))
-        .arg(format!("--listen-peer-urls=http://{peer}"))
-        .arg(format!("--initial-advertise-peer-urls=http://{peer}"))
-        .arg(format!("--initial-cluster=default=http://{peer}"))
-        .spawn()?;
-    let _process = Process(process);
-    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
-    let mut client = HttpClient::new(http);
-    while client.get("/health").await.is_err() {
-        ensure!(std::time::Instant::now() < deadline, "it does not serve HTTP");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+    let (folder, http) = (tempfile::tempdir()?, format!("127.0.0.1:{}", free_port()?));
+    let mut member = Member::new(Kind::Coracle, folder.path(), "n1", &FLAGS)?;
+    member.flags.push(format!("--listen-client-http-urls=http://{http}"));
+    member.health_address.clone_from(&http);
+    member.start()?;
+    member.wait_healthy()?;
+    let (mut client, grpc) = (HttpClient::new(&http), &member.client_address());
     assert!(client.post("/v3/kv/put", r#"{"key":"YQ=="}"#).await?.status.is_success());
     assert_eq!(client.get("/version").await?.status.as_u16(), 200);
     assert!(HttpClient::new(grpc).get("/version").await.is_err(), "the connection is closed");

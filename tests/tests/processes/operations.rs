@@ -9,20 +9,19 @@ use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Stdio;
 
 use anyhow::{Context, Result, bail, ensure};
+use coracle_tests::commands;
 use coracle_tests::programs::{self, EtcdctlRelease};
 use coracle_tests::running::free_port;
+use coracle_tests::wait::eventually;
 use regex::Regex;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 const PAGE: &str = "../docs/operations.md";
 /// The section whose commands need a cluster without space.
 const NO_SPACE: &str = "Make room when there is no space";
-/// The commands need about half a minute; this limit only ends a test that hangs.
-const DEADLINE: Duration = Duration::from_secs(180);
 
 /// Ends the members with the script, and ignores the exit codes of stopped ones, as a user does.
 const BEFORE: &str = "\
@@ -84,29 +83,18 @@ fn link_programs(folder: &Path) -> Result<()> {
 fn run(script: &str, folder: &Path, programs: &Path) -> Result<()> {
     let log = folder.join("output");
     let output = File::create(&log)?;
-    let mut bash = Command::new("bash");
+    let mut bash = commands::isolated("bash");
+    bash.envs(commands::timeout_variables());
     bash.args(["-x", "-c", script]).current_dir(folder).stdin(Stdio::null());
-    for (variable, _) in std::env::vars_os() {
-        if variable.to_string_lossy().starts_with("ETCD") {
-            bash.env_remove(variable);
-        }
-    }
     let path = std::env::var("PATH").unwrap_or_default();
     bash.env("PATH", format!("{}:{path}", programs.display())).env("ETCDCTL_API", "3");
     // A group of its own, so that no member outlives the test.
     let mut bash = bash.stdout(output.try_clone()?).stderr(output).process_group(0).spawn()?;
-    let deadline = Instant::now() + DEADLINE;
-    let status = loop {
-        match bash.try_wait()? {
-            Some(status) => break Some(status),
-            None if Instant::now() > deadline => break None,
-            None => std::thread::sleep(Duration::from_millis(50)),
-        }
-    };
+    let status = eventually("the end of the script", || Ok(bash.try_wait()?));
     let group = Pid::from_raw(i32::try_from(bash.id())?).context("a process id")?;
     // Fails if all processes of the group have ended.
     let _ = kill_process_group(group, Signal::KILL);
-    if !status.is_some_and(|status| status.success()) {
+    if !status.as_ref().is_ok_and(|status| status.success()) {
         let output = fs::read(&log)?;
         let output = String::from_utf8_lossy(&output);
         let lines: Vec<_> = output.lines().collect();

@@ -10,11 +10,13 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::http_get;
+use coracle_tests::cluster::{Kind, http_get};
+use coracle_tests::member::Member;
 use coracle_tests::programs;
-use coracle_tests::running::{DEADLINE, Running, coracle_as_etcd, eventually, free_port};
+use coracle_tests::running::{Running, coracle_as_etcd, free_port};
 use coracle_tests::tls::client::Client;
 use coracle_tests::tls::pki::Pki;
+use coracle_tests::wait::{DEADLINE, eventually};
 use rustix::process::{Pid, Signal, kill_process};
 
 fn output(mut command: Command, arguments: &[&str], variables: &[(&str, &str)]) -> Result<Output> {
@@ -164,11 +166,11 @@ fn cfg_05_tls_01_a_static_pods_command_line_starts() -> Result<()> {
     ensure!(without.is_err(), "a client without a certificate is served");
     eventually("the log", || {
         let text = fs::read_to_string(&log).unwrap_or_default();
-        ["ready to serve client requests", "published local member to cluster through raft"]
+        Ok(["ready to serve client requests", "published local member to cluster through raft"]
             .iter()
             .all(|line| text.contains(&format!("\"msg\":\"{line}\"")))
             && text.contains("elected leader")
-            && text.contains("--experimental-initial-corrupt-check is deprecated")
+            && text.contains("--experimental-initial-corrupt-check is deprecated"))
     })?;
     ensure!(data.join("member/snap").is_dir() && data.join("member/wal").is_dir());
     let id = Pid::from_child(&child.0);
@@ -177,37 +179,27 @@ fn cfg_05_tls_01_a_static_pods_command_line_starts() -> Result<()> {
     Ok(())
 }
 
-/// A server with a limit of `files` open files.
-fn with_files(files: u32, folder: &Path, client: u16) -> Result<Command> {
-    coracle_as_etcd(folder)?;
-    let (url, peer) = (format!("http://127.0.0.1:{client}"), free_port()?);
-    let mut command = Command::new("sh");
-    command
-        .args(["-c", &format!("ulimit -n {files} && exec \"$0\" \"$@\"")])
-        .arg(folder.join("etcd"))
-        .arg(format!("--data-dir={}", folder.join("data").display()))
-        .args([format!("--listen-client-urls={url}"), format!("--advertise-client-urls={url}")])
-        .arg(format!("--listen-peer-urls=http://127.0.0.1:{peer}"))
-        .arg(format!("--initial-advertise-peer-urls=http://127.0.0.1:{peer}"))
-        .arg(format!("--initial-cluster=default=http://127.0.0.1:{peer}"));
-    Ok(command)
+/// Starts a member with a limit of `files` open files.
+fn with_files(files: u32, folder: &Path, flags: &[&str]) -> Result<Member> {
+    let mut member = Member::new(Kind::Coracle, folder, "n1", flags)?;
+    let script = format!("ulimit -n {files} && exec \"$0\" \"$@\"");
+    member.wrapper = vec!["sh".to_owned(), "-c".to_owned(), script];
+    member.start()?;
+    Ok(member)
 }
 
 /// However many clients connect, the member must still be able to open its own files.
 #[test]
 fn w_04_connections_do_not_use_up_a_members_files() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let client = free_port()?;
-    let few = with_files(150, folder.path(), client)?.output()?;
-    let text = String::from_utf8_lossy(&few.stderr);
+    let mut few = with_files(150, folder.path(), &[])?;
+    let (status, text) = (few.wait_for_exit()?, few.log());
     ensure!(text.contains("file descriptor limit of etcd process is too low"), "{text}");
-    ensure!(few.status.code() == Some(1), "{}", few.status);
+    ensure!(status.code() == Some(1), "{status}");
 
-    let _member = Running(with_files(200, folder.path(), client)?.stderr(Stdio::null()).spawn()?);
-    let address = format!("127.0.0.1:{client}");
-    eventually("the member", || {
-        http_get(&address, "/health").is_ok_and(|page| page.contains("\"health\":\"true\""))
-    })?;
+    let mut member = with_files(200, folder.path(), &[])?;
+    member.wait_healthy()?;
+    let address = member.client_address();
     let mut first = TcpStream::connect(&address)?;
     let others = (0..250).map(|_| TcpStream::connect(&address));
     let _others = others.collect::<Result<Vec<_>, _>>()?;
@@ -226,13 +218,13 @@ fn idle_connections_to_all_ports_leave_room_for_files_and_peers() -> Result<()> 
     let folder = tempfile::tempdir()?;
     let ports = [free_port()?, free_port()?, free_port()?, free_port()?];
     let [client, second, metrics, peer] = ports.map(|port| format!("127.0.0.1:{port}"));
-    let mut command = with_files(200, folder.path(), ports[0])?;
-    command
-        .arg(format!("--listen-client-urls=http://{client},http://{second}"))
-        .arg(format!("--listen-metrics-urls=http://{metrics}"))
-        .arg(format!("--listen-peer-urls=http://{peer}"));
-    let _member = Running(command.stderr(Stdio::null()).spawn()?);
-    eventually("the member", || http_get(&client, "/version").is_ok())?;
+    let flags: [&str; 3] = [
+        &format!("--listen-client-urls=http://{client},http://{second}"),
+        &format!("--listen-metrics-urls=http://{metrics}"),
+        &format!("--listen-peer-urls=http://{peer}"),
+    ];
+    let _member = with_files(200, folder.path(), &flags)?;
+    eventually("the member", || Ok(http_get(&client, "/version").is_ok()))?;
     let mut first = TcpStream::connect(&client)?;
     // Connections are accepted in order, so the first one has its place after this.
     http_get(&client, "/version")?;
@@ -258,20 +250,20 @@ fn idle_connections_to_all_ports_leave_room_for_files_and_peers() -> Result<()> 
 
 #[test]
 fn a_json_call_that_is_given_up_counts_as_cancelled() -> Result<()> {
-    let (folder, port) = (tempfile::tempdir()?, free_port()?);
-    let _member = Running(with_files(200, folder.path(), port)?.stderr(Stdio::null()).spawn()?);
-    let address = format!("127.0.0.1:{port}");
+    let folder = tempfile::tempdir()?;
+    let member = with_files(200, folder.path(), &[])?;
+    let address = member.client_address();
     let has = |text: &str| http_get(&address, "/metrics").is_ok_and(|page| page.contains(text));
-    eventually("the member", || has("etcd_server_has_leader 1"))?;
+    eventually("the member", || Ok(has("etcd_server_has_leader 1")))?;
     let mut clients = [TcpStream::connect(&address)?, TcpStream::connect(&address)?];
     for client in &mut clients {
         client.write_all(b"POST /v3/lock/lock HTTP/1.1\r\nHost: a\r\n")?;
         client.write_all(b"Content-Length: 2\r\n\r\n{}")?;
     }
-    eventually("a call that waits for the lock", || has("mvcc_watch_stream_total 1"))?;
+    eventually("a call that waits for the lock", || Ok(has("mvcc_watch_stream_total 1")))?;
     drop(clients);
     let labels = r#"grpc_method="Lock",grpc_service="v3lockpb.Lock",grpc_type="unary""#;
-    eventually("the count", || has(&format!("{{grpc_code=\"Canceled\",{labels}}} 1")))
+    eventually("the count", || Ok(has(&format!("{{grpc_code=\"Canceled\",{labels}}} 1"))))
 }
 
 /// The error for a missing command must name an alternative.

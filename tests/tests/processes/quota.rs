@@ -7,6 +7,7 @@ use coracle_core::api::etcdserverpb::*;
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::grpc::{KvClient, MaintenanceClient};
 use coracle_tests::http::HttpClient;
+use coracle_tests::wait::eventually_async;
 use tonic::transport::Channel;
 
 const QUOTA: i64 = 2 << 20;
@@ -51,10 +52,10 @@ impl Member {
             }
             step += value * puts;
             if step >= STEP {
-                let former = in_use;
-                while in_use == former {
-                    in_use = self.sizes().await?.1;
-                }
+                in_use = eventually_async("a new size", async || {
+                    Ok(Some(self.sizes().await?.1).filter(|size| *size != in_use))
+                })
+                .await?;
                 step = 0;
             }
         }

@@ -34,7 +34,7 @@ fn restore(cluster: &Cluster, index: usize) -> Result<()> {
     let flags = [
         format!("--name={}", cluster.name(index)),
         format!("--data-dir={}", cluster.data_dir(index).display()),
-        format!("--initial-cluster={}", cluster.initial_cluster(index)),
+        format!("--initial-cluster={}", cluster.initial_cluster()),
         format!("--initial-advertise-peer-urls=http://{}", cluster.peer_address(index)),
     ];
     utl("restore", &flags.each_ref().map(String::as_str)).map(drop)

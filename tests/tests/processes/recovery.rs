@@ -5,18 +5,15 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind, copy_folder};
+use coracle_tests::commands;
 use coracle_tests::programs;
-use coracle_tests::running::{eventually, free_port};
+use coracle_tests::running::free_port;
+use coracle_tests::wait::eventually;
 
-/// The output of `coracle` with the arguments `words`.
-fn coracle(words: &[&str]) -> Result<String> {
-    let output = Command::new(programs::coracle()?).args(words).output()?;
-    ensure!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?)
-}
+use crate::snapshots::{coracle_utl, run};
 
 fn ctl(cluster: &Cluster, member: usize, words: &[&str]) -> Result<String> {
-    coracle(&[&["ctl", "--endpoints", &cluster.endpoint(member)], words].concat())
+    run(commands::coracle_ctl()?.args(["--endpoints", &cluster.endpoint(member)]).args(words))
 }
 
 #[test]
@@ -51,16 +48,15 @@ fn changed_after_backup() -> Result<Cluster> {
 fn restore(cluster: &mut Cluster, member: usize) -> Result<()> {
     cluster.kill(member)?;
     fs::remove_dir_all(cluster.data_dir(member))?;
-    coracle(&[
-        "utl",
+    run(coracle_utl()?.args([
         "snapshot",
         "restore",
         &backup(cluster),
         &format!("--name={}", cluster.name(member)),
         &format!("--data-dir={}", cluster.data_dir(member).display()),
-        &format!("--initial-cluster={}", cluster.initial_cluster(member)),
+        &format!("--initial-cluster={}", cluster.initial_cluster()),
         &format!("--initial-advertise-peer-urls=http://{}", cluster.peer_address(member)),
-    ])?;
+    ]))?;
     cluster.restart(member)
 }
 
@@ -91,7 +87,7 @@ fn a_member_that_was_left_out_of_a_restore_stops_and_names_the_way_out() -> Resu
 fn members_that_still_run_do_not_undo_a_restore() -> Result<()> {
     let mut cluster = changed_after_backup()?;
     restore(&mut cluster, 0)?;
-    eventually("a refusal", || cluster.log(0).contains("restore the same snapshot"))?;
+    eventually("a refusal", || Ok(cluster.log(0).contains("restore the same snapshot")))?;
     restore(&mut cluster, 1)?;
     cluster.wait_for_exit(2)?;
     cluster.wait_healthy()?;
@@ -121,7 +117,7 @@ fn the_last_copy_continues_alone_under_another_name_and_address() -> Result<()> 
         let listed = format!(", {name}, http://{}, ", rescued.peer_address(0));
         eventually("a list with the new name and address alone", || {
             let list = ctl(&rescued, 0, &["member", "list"]).unwrap_or_default();
-            list.lines().count() == 1 && list.contains(&listed)
+            Ok(list.lines().count() == 1 && list.contains(&listed))
         })?;
         check_all_have_the_saved_value(&mut rescued)?;
     }

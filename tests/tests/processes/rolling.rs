@@ -2,10 +2,8 @@
 //! while clients write. `cargo xtask test upgrade` builds the other release, and passes its path
 //! in `CORACLE_RELEASED_BIN`.
 
-use std::fs::{self, File};
+use std::fs::{self};
 use std::path::Path;
-use std::process::Command;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use coracle_core::api::etcdserverpb::{
@@ -21,8 +19,7 @@ use coracle_tests::console::Console;
 use coracle_tests::grpc::{AuthClient, ClusterClient, KvClient, MaintenanceClient};
 use coracle_tests::local_cluster::{self, LocalCluster};
 use coracle_tests::picture::{Member, Picture};
-use coracle_tests::programs;
-use coracle_tests::running::{Running, eventually, free_port};
+use coracle_tests::wait::{eventually, eventually_async};
 use tokio::runtime::Runtime;
 
 /// The log keeps so few entries that a member which misses [`AWAY`] writes needs a Raft snapshot.
@@ -39,7 +36,6 @@ const STEPS: [(usize, Kind); 5] = [
     (1, Kind::Released),
     (1, Kind::Coracle),
 ];
-const RESUME_DEADLINE: Duration = Duration::from_secs(30);
 
 #[tokio::test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
@@ -64,7 +60,7 @@ fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
         load.wait_for_operations(AWAY).with_context(step)?;
         cluster.stop(index)?;
         load.process_ended(index);
-        load.wait_for_write(RESUME_DEADLINE).with_context(step)?;
+        load.wait_for_write().with_context(step)?;
         load.wait_for_operations(AWAY).with_context(step)?;
         cluster.replace_program(index, kind);
         cluster.restart(index)?;
@@ -227,18 +223,11 @@ fn copy_files(cluster: &LocalCluster, prefix: &str, folder: &Path) -> Result<()>
 
 /// Runs the released version on `data_dir` until it exits; returns its log.
 fn log_of_released(data_dir: &Path) -> Result<String> {
-    let path = data_dir.join("log");
-    let [client, peer] =
-        [free_port()?, free_port()?].map(|port| format!("http://127.0.0.1:{port}"));
-    let mut member = Command::new(programs::released()?);
-    member.args(["serve", "--data-dir"]).arg(data_dir).args([
-        format!("--listen-client-urls={client}"),
-        format!("--advertise-client-urls={client}"),
-        format!("--listen-peer-urls={peer}"),
-    ]);
-    let mut member = Running(member.stderr(File::create(&path)?).spawn()?);
-    eventually("the end of the member", || matches!(member.0.try_wait(), Ok(Some(_))))?;
-    Ok(fs::read_to_string(path)?)
+    let mut member = coracle_tests::member::Member::new(Kind::Released, data_dir, "n1", &[])?;
+    member.data_dir = data_dir.to_owned();
+    member.start()?;
+    member.wait_for_exit()?;
+    Ok(member.log())
 }
 
 /// A cluster whose state contains keys, leases, users and other data.
@@ -277,13 +266,11 @@ impl Mixed {
     fn make_leader(&self, index: usize) -> Result<()> {
         self.runtime.block_on(async {
             let mut target = MaintenanceClient::connect(self.cluster.endpoint(index)).await?;
-            let deadline = Instant::now() + RESUME_DEADLINE;
-            loop {
-                ensure!(Instant::now() < deadline, "member {index} does not become the leader");
+            eventually_async("the transfer of the leadership", async || {
                 let status = target.status(StatusRequest {}).await?.into_inner();
                 let target_id = status.header.context("a status has a header")?.member_id;
                 if status.leader == target_id {
-                    return Ok(());
+                    return Ok(true);
                 }
                 for other in
                     (0..3).filter(|it| *it != index && self.cluster.process_id(*it).is_some())
@@ -294,7 +281,9 @@ impl Mixed {
                     // again.
                     let _ = other.move_leader(MoveLeaderRequest { target_id }).await;
                 }
-            }
+                Ok(false)
+            })
+            .await
         })
     }
 
@@ -310,9 +299,7 @@ impl Mixed {
             client.member_remove(MemberRemoveRequest { id }).await?;
             anyhow::Ok(())
         })?;
-        let cluster = &mut self.cluster;
-        eventually("the end of the removed member", || cluster.has_exited(index).unwrap_or(false))?;
-        cluster.kill(index)
+        self.cluster.wait_for_exit(index)
     }
 
     fn join(&mut self) -> Result<usize> {
@@ -336,7 +323,7 @@ impl Mixed {
             let mut received = metrics
                 .lines()
                 .filter(|line| line.starts_with("etcd_network_snapshot_receive_success{"));
-            received.any(|line| !line.ends_with(" 0"))
+            Ok(received.any(|line| !line.ends_with(" 0")))
         })?;
         self.expect_agreement()
     }

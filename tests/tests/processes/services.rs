@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::downgrade_request::DowngradeAction;
 use coracle_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -13,15 +13,15 @@ use coracle_tests::grpc::reflection::server_reflection_request::MessageRequest;
 use coracle_tests::grpc::reflection::server_reflection_response::MessageResponse;
 use coracle_tests::grpc::reflection::{ServerReflectionRequest, ServerReflectionResponse};
 use coracle_tests::grpc::{ClusterClient, KvClient, MaintenanceClient};
+use coracle_tests::member::{DEFAULT_ELECTIONS, LONG_ELECTIONS};
 use coracle_tests::raw::{RawClient, leader_of, metadata};
+use coracle_tests::side_by_side::for_both_at_once;
+use coracle_tests::wait::eventually_async;
 use prost::Message;
 use prost_reflect::DescriptorPool;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::sleep;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
-
-const DEADLINE: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(20);
 
 fn block_on(test: impl Future<Output = Result<()>>) {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
@@ -158,26 +158,22 @@ async fn downgrade_info(client: &RawClient) -> Result<DowngradeInfo> {
 
 /// Waits until every member reports the downgrade `expected`.
 async fn wait_for_downgrade(cluster: &Cluster, expected: &DowngradeInfo) -> Result<()> {
-    let deadline = Instant::now() + DEADLINE;
     for index in 0..cluster.size() {
         let client = RawClient::connect(cluster.endpoint(index)).await?;
-        while downgrade_info(&client).await? != *expected {
-            ensure!(Instant::now() < deadline, "member {index} does not tell of {expected:?}");
-            sleep(POLL).await;
-        }
+        let is_reported = async || Ok(downgrade_info(&client).await? == *expected);
+        eventually_async(&format!("{expected:?} at member {index}"), is_reported).await?;
     }
     Ok(())
 }
 
 /// Waits until every member reports the storage version `version`.
 async fn wait_for_version(cluster: &Cluster, version: &str) -> Result<()> {
-    let deadline = Instant::now() + DEADLINE;
     for index in 0..cluster.size() {
         let mut maintenance = MaintenanceClient::connect(cluster.endpoint(index)).await?;
-        while maintenance.status(StatusRequest {}).await?.into_inner().storage_version != version {
-            ensure!(Instant::now() < deadline, "member {index} does not go to {version}");
-            sleep(POLL).await;
-        }
+        eventually_async(&format!("version {version} at member {index}"), async || {
+            Ok(maintenance.status(StatusRequest {}).await?.into_inner().storage_version == version)
+        })
+        .await?;
     }
     Ok(())
 }
@@ -191,17 +187,17 @@ fn mnt_09_a_downgrade_is_checked_replicated_and_kept() {
     block_on(async {
         let client = RawClient::connect(cluster.endpoint(0)).await?;
         // The first leader may not have determined the cluster's version yet.
-        let deadline = Instant::now() + DEADLINE;
-        while let Err(status) = downgrade(&client, Validate, "3.6").await {
+        eventually_async("the version of the cluster", async || {
+            let Err(status) = downgrade(&client, Validate, "3.6").await else { return Ok(true) };
             // Until all members have responded, the cluster uses the oldest version.
             let passing = [
                 "etcdserver: cluster version not found during downgrade",
                 "etcdserver: invalid downgrade target version",
             ];
             ensure!(passing.contains(&status.message()), "{status:?}");
-            ensure!(Instant::now() < deadline, "the cluster does not find its version");
-            sleep(POLL).await;
-        }
+            Ok(false)
+        })
+        .await?;
         wait_for_downgrade(&cluster, &none).await?;
         for (version, message) in [
             ("", "etcdserver: wrong downgrade target version format"),
@@ -252,7 +248,7 @@ fn mnt_09_a_downgrade_is_checked_replicated_and_kept() {
 #[test]
 #[ignore = "needs etcd"]
 fn w_06_metadata_names_the_api_version_and_can_require_a_leader() {
-    for kind in [Kind::Etcd, Kind::Coracle] {
+    for_both_at_once(|kind| {
         let mut cluster = Cluster::start(kind, 3).expect("a cluster starts");
         block_on(async {
             let client = RawClient::connect(cluster.endpoint(0)).await?;
@@ -276,15 +272,12 @@ fn w_06_metadata_names_the_api_version_and_can_require_a_leader() {
             cluster.kill(1)?;
             cluster.kill(2)?;
             let lost = (Code::Unavailable, "etcdserver: no leader".to_owned());
-            let deadline = Instant::now() + DEADLINE;
-            loop {
+            eventually_async("the loss of the leader", async || {
                 let answer = call(metadata("hasleader", b"true")?).await;
-                if answer == lost {
-                    break;
-                }
-                ensure!(answer == ok && Instant::now() < deadline, "{kind:?}: {answer:?}");
-                sleep(POLL).await;
-            }
+                ensure!(answer == ok || answer == lost, "{kind:?}: {answer:?}");
+                Ok(answer == lost)
+            })
+            .await?;
             ensure!(call(metadata("hasleader", b"maybe")?).await == ok);
             let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
             let union = watch_request::RequestUnion::CreateRequest(create);
@@ -300,7 +293,7 @@ fn w_06_metadata_names_the_api_version_and_can_require_a_leader() {
             ensure!(answer == lost, "{kind:?}: {answer:?}");
             Ok(())
         });
-    }
+    });
 }
 
 /// The methods that etcd 3.5.1 does not have.
@@ -370,8 +363,9 @@ const METHODS: [(&str, &[(&str, bool)]); 8] = [
 #[test]
 #[ignore = "needs etcd"]
 fn a_put_waits_for_the_next_leader() {
-    for kind in [Kind::Etcd, Kind::Coracle] {
-        let mut cluster = Cluster::start(kind, 3).expect("a cluster starts");
+    for_both_at_once(|kind| {
+        let mut cluster =
+            Cluster::start_with(kind, 3, &[DEFAULT_ELECTIONS]).expect("a cluster starts");
         block_on(async {
             let mut members = Vec::new();
             for index in 0..3 {
@@ -382,30 +376,30 @@ fn a_put_waits_for_the_next_leader() {
             cluster.pause(leader)?;
             cluster.pause(other)?;
             let mut maintenance = MaintenanceClient::new(members[asked].channel());
-            let deadline = Instant::now() + DEADLINE;
-            while maintenance.status(StatusRequest {}).await?.into_inner().leader != 0 {
-                ensure!(Instant::now() < deadline, "{kind:?} goes on naming a leader");
-                sleep(POLL).await;
-            }
+            eventually_async("the loss of the leader", async || {
+                Ok(maintenance.status(StatusRequest {}).await?.into_inner().leader == 0)
+            })
+            .await?;
             let put = PutRequest { key: "a".into(), value: "1".into(), ..Default::default() };
             let mut kv = KvClient::new(members[asked].channel());
             let waiting = tokio::spawn(async move { kv.put(put).await });
             // This is long enough to forward a put; there is no event that shows that the member
             // did not.
-            sleep(POLL * 10).await;
+            sleep(Duration::from_millis(200)).await;
             cluster.kill(leader)?;
             cluster.resume(other)?;
             waiting.await?.with_context(|| format!("{kind:?}: a put without a leader"))?;
             Ok(())
         });
-    }
+    });
 }
 
 #[test]
 #[ignore = "needs etcd"]
 fn w_07_a_learner_answers_status_snapshots_and_serializable_ranges() {
     for kind in [Kind::Etcd, Kind::Coracle] {
-        let mut cluster = Cluster::start(kind, 1).expect("a cluster starts");
+        let mut cluster =
+            Cluster::start_with(kind, 1, &[LONG_ELECTIONS]).expect("a cluster starts");
         let endpoint = cluster.endpoint(0);
         let announce = |peer_url: &str| {
             let peer_ur_ls = vec![peer_url.to_owned()];
@@ -452,20 +446,13 @@ fn w_07_a_learner_answers_status_snapshots_and_serializable_ranges() {
 
 /// Connects to the learner, once it knows that it is a learner.
 async fn connect_learner(cluster: &Cluster, index: usize) -> Result<RawClient> {
-    let deadline = Instant::now() + DEADLINE;
-    while Instant::now() < deadline {
-        if let Ok(client) = RawClient::connect(cluster.endpoint(index)).await {
-            let mut maintenance = MaintenanceClient::new(client.channel());
-            let status = timeout(DEADLINE, maintenance.status(StatusRequest {})).await?;
-            if status
-                .is_ok_and(|status| status.get_ref().is_learner && status.get_ref().leader != 0)
-            {
-                return Ok(client);
-            }
-        }
-        sleep(POLL).await;
-    }
-    bail!("the learner does not answer")
+    eventually_async("a learner with a leader", async || {
+        let Ok(client) = RawClient::connect(cluster.endpoint(index)).await else { return Ok(None) };
+        let status = MaintenanceClient::new(client.channel()).status(StatusRequest {}).await;
+        let is_ready = status.is_ok_and(|it| it.get_ref().is_learner && it.get_ref().leader != 0);
+        Ok(is_ready.then_some(client))
+    })
+    .await
 }
 
 /// Like grpcurl, the client requests the list of services and the file of each, until it knows the

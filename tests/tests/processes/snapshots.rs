@@ -5,17 +5,16 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use coracle_tests::cluster::{Cluster, Kind, await_last_change};
+use coracle_tests::commands;
+use coracle_tests::member::LONG_ELECTIONS;
 use coracle_tests::picture::{Member, Picture};
 use coracle_tests::programs::{self, EtcdctlRelease};
+use coracle_tests::wait::eventually;
 use regex::Regex;
 use tempfile::TempDir;
-
-/// How long it may take until a cluster accepts new members.
-const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The program that restores a snapshot.
 #[derive(Clone, Copy, Debug)]
@@ -29,13 +28,11 @@ enum Restorer {
 
 impl Restorer {
     fn command(self) -> Result<Command> {
-        let mut command = match self {
+        Ok(match self {
             Restorer::Coracle => coracle_utl()?,
             Restorer::Etcdutl => Command::new(programs::etcdutl()?),
-            Restorer::Etcdctl34 => Command::new(programs::etcdctl(EtcdctlRelease::V34)?),
-        };
-        command.env("ETCDCTL_API", "3");
-        Ok(command)
+            Restorer::Etcdctl34 => commands::etcdctl(EtcdctlRelease::V34)?,
+        })
     }
 }
 
@@ -55,8 +52,8 @@ pub(crate) fn run(command: &mut Command) -> Result<String> {
 
 /// Saves a snapshot of the first member with etcdctl.
 fn save(cluster: &Cluster, release: EtcdctlRelease, path: &Path) -> Result<()> {
-    let mut command = Command::new(programs::etcdctl(release)?);
-    command.env("ETCDCTL_API", "3").args(["--endpoints", &cluster.endpoint(0)]);
+    let mut command = commands::etcdctl(release)?;
+    command.args(["--endpoints", &cluster.endpoint(0)]);
     run(command.args(["snapshot", "save"]).arg(path)).map(drop)
 }
 
@@ -72,7 +69,7 @@ fn restored(
         let mut command = restorer.command()?;
         command.args(["snapshot", "restore"]).arg(snapshot).args(flags);
         command.args(["--name", cluster.name(index), "--data-dir"]).arg(cluster.data_dir(index));
-        command.args(["--initial-cluster", cluster.initial_cluster(index)]);
+        command.args(["--initial-cluster", cluster.initial_cluster()]);
         let peer = format!("http://{}", cluster.peer_address(index));
         run(command.args(["--initial-advertise-peer-urls", &peer])).map(drop)
     })
@@ -80,7 +77,7 @@ fn restored(
 
 /// Runs etcdctl against the first member.
 pub(crate) fn etcdctl(cluster: &Cluster, line: &str) -> Result<String> {
-    let mut command = Command::new(programs::etcdctl(EtcdctlRelease::V35)?);
+    let mut command = commands::etcdctl(EtcdctlRelease::V35)?;
     command.args(["--endpoints", &cluster.endpoint(0)]);
     run(command.args(line.split_whitespace()))
 }
@@ -177,19 +174,14 @@ async fn from_etcd(kind: Kind, release: EtcdctlRelease) -> Result<()> {
     ensure!(revision == expected.revision + 1, "the next revision is {revision}");
     let announced = cluster.endpoint(0);
     cluster.join(|peer_url| {
-        let mut command = Command::new(programs::etcdctl(EtcdctlRelease::V35)?);
+        let mut command = commands::etcdctl(EtcdctlRelease::V35)?;
         command.args(["--endpoints", &announced, "member", "add", "n4"]);
         command.args(["--peer-urls", peer_url]);
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            match run(&mut command) {
-                // The members have been connected for less than five seconds.
-                Err(error) if error.to_string().contains("unhealthy cluster") => {
-                    ensure!(Instant::now() < deadline, "{error}");
-                }
-                added => return added.map(drop),
-            }
-        }
+        eventually("the addition of a member", || match run(&mut command) {
+            // The members have been connected for less than five seconds.
+            Err(error) if error.to_string().contains("unhealthy cluster") => Ok(false),
+            added => added.map(|_| true),
+        })
     })?;
     cluster.wait_healthy()?;
     let expected = member(&cluster, 0).await?.picture(&expected.revisions()).await?;
@@ -221,8 +213,8 @@ async fn mnt_07_a_snapshot_of_coracle_becomes_a_cluster_of_etcd() -> Result<()> 
     save(&coracle, EtcdctlRelease::V34, &path)?;
     save(&coracle, EtcdctlRelease::V35, &path)?;
     let saved = std::fs::read(&path)?;
-    let mut command = Command::new(programs::coracle()?);
-    command.args(["ctl", "--endpoints", &coracle.endpoint(0), "snapshot", "save"]);
+    let mut command = commands::coracle_ctl()?;
+    command.args(["--endpoints", &coracle.endpoint(0), "snapshot", "save"]);
     run(command.arg(&path))?;
     ensure!(std::fs::read(&path)? == saved, "one state, two different snapshots");
     drop(coracle);
@@ -260,14 +252,11 @@ async fn mnt_07_a_member_is_restored_with_a_folder_for_its_log() -> Result<()> {
         let mut command = coracle_utl()?;
         command.args(["snapshot", "restore"]).arg(&path).args([&flag, "--name"]);
         command.arg(cluster.name(0)).arg("--data-dir").arg(cluster.data_dir(0));
-        command.args(["--initial-cluster", cluster.initial_cluster(0)]);
+        command.args(["--initial-cluster", cluster.initial_cluster()]);
         let peer = format!("http://{}", cluster.peer_address(0));
         run(command.args(["--initial-advertise-peer-urls", &peer]))
     };
     let cluster = Cluster::start_prepared(Kind::Coracle, 1, &[&flag], |cluster, _| {
-        // Each attempt to start the cluster uses other ports and therefore restores another
-        // cluster.
-        _ = std::fs::remove_dir_all(&wal);
         restore(cluster).map(drop)
     })?;
     check(&cluster, &expected).await?;
@@ -299,7 +288,7 @@ async fn mnt_07_a_bumped_revision_ends_old_watches() -> Result<()> {
     ensure!(found.ranges[&0] == before.ranges[&0] && found.leases == before.leases);
     let error = client.all(before.revision).await.err().context("history is gone")?;
     ensure!(error.to_string().contains("has been compacted"), "{error}");
-    let mut command = Command::new(programs::etcdctl(EtcdctlRelease::V35)?);
+    let mut command = commands::etcdctl(EtcdctlRelease::V35)?;
     command.args(["--endpoints", &cluster.endpoint(0), "watch", "/", "--prefix", "--rev"]);
     let watch = command.arg(before.revision.to_string()).output()?;
     let said = String::from_utf8_lossy(&watch.stderr).into_owned();
@@ -403,10 +392,11 @@ async fn fs_01_a_server_continues_with_the_data_of_a_stopped_etcd() -> Result<()
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_a_voter_that_was_once_a_learner_remains_a_voter() -> Result<()> {
-    let mut etcd = Cluster::start_with(Kind::Etcd, 1, &["--strict-reconfig-check=false"])?;
+    let mut etcd =
+        Cluster::start_with(Kind::Etcd, 1, &["--strict-reconfig-check=false", LONG_ELECTIONS])?;
     let first = etcd.endpoint(0);
     let ask = |endpoint: &str, words: &str| {
-        let mut command = Command::new(programs::etcdctl(EtcdctlRelease::V35)?);
+        let mut command = commands::etcdctl(EtcdctlRelease::V35)?;
         run(command.args(["--endpoints", endpoint]).args(words.split_whitespace()))
     };
     let ids = |words: &str| -> Result<Vec<String>> {
@@ -418,12 +408,8 @@ async fn fs_01_a_voter_that_was_once_a_learner_remains_a_voter() -> Result<()> {
         .join(|url| ask(&first, &format!("member add n2 --learner --peer-urls={url}")).map(drop))?;
     ask(&first, "put a before")?;
     let promoted = ids("member list")?.into_iter().find(|id| *id != removed).context("two")?;
-    let deadline = Instant::now() + PATIENCE;
     // The promotion is rejected until the learner has caught up.
-    while let Err(error) = ask(&first, &format!("member promote {promoted}")) {
-        ensure!(Instant::now() < deadline, "{error}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    eventually("the promotion", || Ok(ask(&first, &format!("member promote {promoted}"))))?;
     let second = etcd.endpoint(learner);
     ask(&first, &format!("move-leader {promoted}"))?;
     await_last_change(&etcd.client_address(learner))?;
@@ -445,15 +431,10 @@ async fn fs_01_entries_that_only_etcds_log_contains_are_not_ignored() -> Result<
     let mut etcd = Cluster::start_with(Kind::Etcd, 1, &flags)?;
     member(&etcd, 0).await?.put("a", b"1", 0).await?;
     etcd.kill(0)?;
-    let output = Command::new(programs::coracle()?)
-        .args(["serve", "--data-dir"])
-        .arg(etcd.data_dir(0))
-        .args(["--listen-client-urls", "http://127.0.0.1:0"])
-        .args(["--advertise-client-urls", "http://127.0.0.1:0"])
-        .args(["--listen-peer-urls", "http://127.0.0.1:0"])
-        .output()?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(!output.status.success(), "{said}");
+    etcd.replace_program(0, Kind::Coracle);
+    etcd.restart(0)?;
+    let said = format!("{:#}", etcd.wait_healthy().err().context("it starts")?);
+    ensure!(said.contains("exit status: 1"), "{said}");
     let expected = " entries of its log are not in its database; start etcd and stop it";
     ensure!(said.contains(expected) && said.contains("--skip-hash-check"), "{said}");
     Ok(())

@@ -1,20 +1,18 @@
 //! Tests what a member writes to its log and reports about itself when it starts.
 
 use std::fs;
-use std::process::Command;
 use std::thread;
-use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::MemberListRequest;
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::grpc::ClusterClient;
 use coracle_tests::http::HttpClient;
+use coracle_tests::member::Member;
+use coracle_tests::wait::eventually;
 
 /// Each start is a new chance for the race that the test looks for.
 const STARTS: usize = 8;
-const PATIENCE: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(50);
 
 /// Log lines that other programs' scripts, images and log analyses search for, and without which
 /// some wait for ever: when the member has started, when another one is lost, and when the member
@@ -70,11 +68,7 @@ fn cl_03_a_member_without_its_data_does_not_start_again() -> Result<()> {
         cluster.kill(0)?;
         fs::remove_dir_all(cluster.data_dir(0))?;
         cluster.restart(0)?;
-        let deadline = Instant::now() + PATIENCE;
-        while !cluster.has_exited(0)? {
-            ensure!(Instant::now() < deadline, "{kind:?}: it came back\n{}", cluster.log_tails());
-            thread::sleep(POLL);
-        }
+        cluster.wait_for_exit(0)?;
         let logs = cluster.logs();
         ensure!(logs.contains("has already been bootstrapped"), "{kind:?}: {logs}");
     }
@@ -101,16 +95,11 @@ fn tells(kind: Kind) -> Result<()> {
 
 /// Waits until the log of member `index` has all `lines` from `start` on.
 fn wait_for_lines(cluster: &Cluster, index: usize, start: usize, lines: &[&str]) -> Result<()> {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        let log = cluster.log(index);
-        let missing: Vec<_> = lines.iter().filter(|line| !log[start..].contains(**line)).collect();
-        if missing.is_empty() {
-            return Ok(());
-        }
-        ensure!(Instant::now() < deadline, "member {index} does not log {missing:?}:\n{log}");
-        thread::sleep(POLL);
+    for line in lines {
+        eventually(line, || Ok(cluster.log(index)[start..].contains(line)))
+            .with_context(|| cluster.log(index))?;
     }
+    Ok(())
 }
 
 /// To find the requests that overload a member, operators need the client and the keys. Log
@@ -152,14 +141,12 @@ fn fs_01_the_error_of_a_failed_start_names_the_folder_and_a_remedy() -> Result<(
         (&in_use, "http://127.0.0.1:0", ["in use by another process", "--data-dir"]),
         (&free, &taken[..], ["cannot listen on", "choose another port"]),
     ] {
-        let output = Command::new(coracle_tests::programs::coracle()?)
-            .args(["serve", "--data-dir", data_dir])
-            .args(["--listen-client-urls", client, "--advertise-client-urls", client])
-            .args(["--listen-peer-urls", "http://127.0.0.1:0"])
-            .output()?;
-        let log = String::from_utf8_lossy(&output.stderr);
+        let mut second = Member::new(Kind::Coracle, cluster.folder(), "second", &[])?;
+        (second.data_dir, second.client_url) = (data_dir.into(), client.to_owned());
+        second.start()?;
+        let (status, log) = (second.wait_for_exit()?, second.log());
         let last = log.lines().last().unwrap_or_default();
-        ensure!(!output.status.success() && last.contains("\"level\":\"fatal\""), "{log}");
+        ensure!(!status.success() && last.contains("\"level\":\"fatal\""), "{log}");
         for words in [wrong, remedy, data_dir] {
             ensure!(last.contains(words), "{words} is not in {last}");
         }

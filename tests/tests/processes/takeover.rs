@@ -3,25 +3,22 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use coracle_core::api::etcdserverpb::StatusRequest;
 use coracle_tests::cluster::{Cluster, Kind, http_get};
+use coracle_tests::commands;
 use coracle_tests::http::HttpClient;
-use coracle_tests::programs::{self, EtcdctlRelease};
+use coracle_tests::programs::EtcdctlRelease;
 use coracle_tests::raw::{RawClient, leader_of};
-use coracle_tests::running::eventually;
+use coracle_tests::wait::{eventually, eventually_async};
 use futures_util::future::try_join_all;
 use http::Method;
 use serde_json::json;
 
 use crate::snapshots::{add_users, check, check_users, coracle_utl, etcdctl, member, run};
-
-/// A single etcd elects itself after an election timeout.
-const QUICK: [&str; 2] = ["--heartbeat-interval=10", "--election-timeout=50"];
 
 /// Copies the content of a folder. Most of etcd's log is zeros.
 fn copy(from: &Path, to: &Path) -> Result<()> {
@@ -98,7 +95,7 @@ fn explore(cluster: &mut Cluster, history: &History) -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn fs_01_in_any_order_of_four_starts_each_has_all_writes_or_refuses() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Coracle, 1, &QUICK)?;
+    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
     cluster.kill(0)?;
     fs::remove_dir_all(cluster.data_dir(0))?;
     fs::create_dir(cluster.data_dir(0))?;
@@ -120,7 +117,7 @@ async fn fs_01_one_member_moves_there_and_back_and_nothing_decreases() -> Result
     for etcd in [Kind::Etcd, Kind::Etcd34] {
         let folder = tempfile::tempdir()?;
         let wal_dir = format!("--wal-dir={}/wal", folder.path().display());
-        let mut cluster = Cluster::start_with(etcd, 1, &[QUICK[0], QUICK[1], &wal_dir])?;
+        let mut cluster = Cluster::start_with(etcd, 1, &[&wal_dir])?;
         let expected = member(&cluster, 0).await?.fill().await?;
         add_users(&cluster)?;
         for kind in [etcd, etcd, Kind::Coracle, etcd, Kind::Coracle, etcd, etcd] {
@@ -155,9 +152,7 @@ async fn fs_01_members_that_were_killed_under_load_go_back_with_all_writes() -> 
             }));
         }
         let mut reader = member(&cluster, 0).await?;
-        while reader.all(0).await?.count < 300 {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        eventually_async("300 keys", async || Ok(reader.all(0).await?.count >= 300)).await?;
         (0..size).try_for_each(|index| cluster.kill(index))?;
         let mut acknowledged = Vec::new();
         for writer in writers {
@@ -182,7 +177,7 @@ async fn fs_01_members_that_were_killed_under_load_go_back_with_all_writes() -> 
 #[ignore = "needs etcd"]
 async fn fs_01_etcd_commits_the_last_entries_with_coracles_outcome() -> Result<()> {
     // A leader without a quorum accepts requests for about one election timeout.
-    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &["--election-timeout=4000"])?;
+    let mut cluster = Cluster::start(Kind::Coracle, 3)?;
     add_users(&cluster)?;
     etcdctl(&cluster, "put /own before")?;
     let clients = (0..3).map(|index| RawClient::connect(cluster.endpoint(index)));
@@ -216,7 +211,7 @@ async fn fs_01_etcd_commits_the_last_entries_with_coracles_outcome() -> Result<(
         });
     }
     let is_pending = |metrics: String| metrics.contains("etcd_server_proposals_pending 3\n");
-    eventually("three proposals", || http_get(&address, "/metrics").is_ok_and(is_pending))?;
+    eventually("three proposals", || Ok(http_get(&address, "/metrics").is_ok_and(is_pending)))?;
     cluster.stop(leader)?;
 
     let mut check = coracle_utl()?;
@@ -233,7 +228,7 @@ async fn fs_01_etcd_commits_the_last_entries_with_coracles_outcome() -> Result<(
         cluster.restart(index)?;
     }
     cluster.wait_healthy().with_context(|| cluster.log_tails())?;
-    let mut get = Command::new(programs::etcdctl(EtcdctlRelease::V35)?);
+    let mut get = commands::etcdctl(EtcdctlRelease::V35)?;
     get.args(["--endpoints", &address, "--user=root:secret", "get", "/", "--prefix"]);
     let found = run(&mut get)?;
     ensure!(found == "/own\nafter\n", "{found}");
@@ -248,7 +243,7 @@ fn restore_own_snapshot(cluster: &mut Cluster) -> Result<()> {
     fs::remove_dir_all(&data)?;
     let mut restore = coracle_utl()?;
     restore.args(["snapshot", "restore"]).arg(file).arg("--data-dir").arg(data);
-    restore.args(["--name=n1", "--initial-cluster", cluster.initial_cluster(0)]);
+    restore.args(["--name=n1", "--initial-cluster", cluster.initial_cluster()]);
     restore.arg(format!("--initial-advertise-peer-urls=http://{}", cluster.peer_address(0)));
     run(&mut restore).map(drop)
 }
@@ -257,7 +252,7 @@ fn restore_own_snapshot(cluster: &mut Cluster) -> Result<()> {
 #[ignore = "needs etcd"]
 async fn mnt_07_unchanged_data_gets_a_new_cluster_id_at_each_move_by_snapshot() -> Result<()> {
     for etcd in [Kind::Etcd, Kind::Etcd34] {
-        let mut cluster = Cluster::start_with(etcd, 1, &QUICK)?;
+        let mut cluster = Cluster::start(etcd, 1)?;
         let mut ids = vec![remembered(&cluster).await?.0[0]];
         for _ in 0..2 {
             restore_own_snapshot(&mut cluster)?;
@@ -274,7 +269,7 @@ async fn mnt_07_unchanged_data_gets_a_new_cluster_id_at_each_move_by_snapshot() 
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn mnt_07_the_term_continues_after_a_move_by_snapshot() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &QUICK)?;
+    let mut cluster = Cluster::start(Kind::Etcd, 1)?;
     (0..3).try_for_each(|_| cluster.move_to(Kind::Etcd))?;
     etcdctl(&cluster, "put a 1")?;
     let term = remembered(&cluster).await?.1[0];
@@ -333,7 +328,7 @@ async fn fs_01_a_member_that_etcd_has_removed_stays_removed() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn fs_01_an_outdated_log_of_etcd_is_refused() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &QUICK)?;
+    let mut cluster = Cluster::start(Kind::Etcd, 1)?;
     cluster.stop(0)?;
     let (wal, old) = (cluster.data_dir(0).join("member/wal"), cluster.folder().join("old"));
     copy(&wal, &old)?;
@@ -350,7 +345,7 @@ fn fs_01_an_outdated_log_of_etcd_is_refused() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn fs_01_a_directory_with_two_histories_is_refused_until_one_is_chosen() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &QUICK)?;
+    let mut cluster = Cluster::start(Kind::Etcd, 1)?;
     etcdctl(&cluster, "put a common")?;
     cluster.stop(0)?;
     let (data, etcds) = (cluster.data_dir(0), cluster.folder().join("etcd"));
@@ -379,7 +374,7 @@ fn fs_01_a_directory_with_two_histories_is_refused_until_one_is_chosen() -> Resu
 #[test]
 #[ignore = "needs etcd"]
 fn fs_01_an_interrupted_conversion_is_refused_by_both_and_can_be_finished() -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Coracle, 1, &QUICK)?;
+    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
     etcdctl(&cluster, "put a 1")?;
     cluster.stop(0)?;
     let (data, own) = (cluster.data_dir(0), cluster.folder().join("own"));

@@ -10,17 +10,18 @@ use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb as pb;
 use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::commands;
 use coracle_tests::grpc::{KvClient, WatchClient};
-use coracle_tests::programs::{self, EtcdctlRelease};
+use coracle_tests::programs::EtcdctlRelease;
 use coracle_tests::tls::channel;
 use coracle_tests::tls::client::{Client, bare, say};
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::tls::server::{Server, refusal};
+use coracle_tests::wait::{DEADLINE, eventually};
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -339,9 +340,8 @@ fn ctl_01_files_that_cannot_be_used_are_bad_arguments() -> Result<()> {
             let output = program.args(flags).args(["get", "key"]).output()?;
             Ok((output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned()))
         };
-        let mut coracle = Command::new(programs::coracle()?);
-        coracle.arg("ctl");
-        let etcdctl = Command::new(programs::etcdctl(EtcdctlRelease::V35)?);
+        let coracle = commands::coracle_ctl()?;
+        let etcdctl = commands::etcdctl(EtcdctlRelease::V35)?;
         let (coracle, etcdctl) = (run(coracle)?, run(etcdctl)?);
         ensure!(coracle == etcdctl, "{flags:?}: {coracle:?} instead of {etcdctl:?}");
     }
@@ -356,8 +356,8 @@ fn ctl_09_metrics_are_read_over_tls() -> Result<()> {
                  --cert-file=$D/server.pem --key-file=$D/server.key";
     let server = Server::start(Kind::Coracle, "https", &pki.fill(flags))?;
     let client = pki.fill("--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key");
-    let output = Command::new(programs::coracle()?)
-        .args(["ctl", "check", "datascale", "--load=s", "--command-timeout=60s"])
+    let output = commands::coracle_ctl()?
+        .args(["check", "datascale", "--load=s"])
         .arg(format!("--endpoints=https://{}", server.address))
         .args(client.split_whitespace())
         .output()?;
@@ -433,8 +433,8 @@ fn auth_11_gw_08_a_certificate_logs_in_except_at_the_gateway() -> Result<()> {
             "user grant-role client root",
             "auth enable",
         ] {
-            let mut ctl = Command::new(programs::coracle()?);
-            ctl.args(["ctl", "--endpoints", &endpoint]).args(client.split_whitespace());
+            let mut ctl = commands::coracle_ctl()?;
+            ctl.args(["--endpoints", &endpoint]).args(client.split_whitespace());
             let output = ctl.args(words.split_whitespace()).output()?;
             ensure!(output.status.success(), "{kind:?}: {words}: {output:?}");
         }
@@ -474,9 +474,10 @@ fn w_02_a_socket_file_of_a_killed_server_is_replaced() -> Result<()> {
     let mut server = Server::start(Kind::Coracle, "unix", "")?;
     let endpoint = format!("unix://{}", server.address);
     Client::CoracleCtl.ask(&endpoint, "", true)?;
-    server.kill()?;
+    server.member.kill();
     ensure!(fs::exists(&server.address)?, "a killed server leaves its socket behind");
-    server.restart()?;
+    server.member.start()?;
+    server.member.wait_healthy()?;
     Client::CoracleCtl.ask(&endpoint, "", true)?;
     Ok(())
 }
@@ -488,19 +489,12 @@ const PEERS: &str = "--peer-cert-file=$D/peer.pem --peer-key-file=$D/peer.key \
 fn cluster(pki: &Pki, peer_scheme: &'static str, flags: &str) -> Result<Cluster> {
     let flags = pki.fill(flags);
     let flags: Vec<_> = flags.split_whitespace().collect();
-    Cluster::start_with_peer_scheme(Kind::Coracle, 3, peer_scheme, &flags)
+    Cluster::new(Kind::Coracle, 3, peer_scheme, &flags)?.started()
 }
 
 /// Puts a key through a member, and repeats it while the member has no leader after its start.
 fn put_through(cluster: &Cluster, index: usize) -> Result<()> {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    loop {
-        match Client::CoracleCtl.ask(&cluster.endpoint(index), "", true) {
-            Ok(()) => return Ok(()),
-            Err(error) if Instant::now() > deadline => return Err(error),
-            Err(_) => {}
-        }
-    }
+    eventually("a put", || Ok(Client::CoracleCtl.ask(&cluster.endpoint(index), "", true)))
 }
 
 #[test]
@@ -558,18 +552,13 @@ fn tls_01_peers_without_a_valid_certificate_are_rejected() -> Result<()> {
     ] {
         let flags = pki.fill(flags);
         let flags: Vec<_> = flags.split_whitespace().collect();
-        let cluster = Cluster::spawn_with_peer_scheme(Kind::Coracle, 3, "https", &flags)?;
-        let deadline = Instant::now() + Duration::from_secs(30);
+        let cluster = Cluster::new(Kind::Coracle, 3, "https", &flags)?.spawned()?;
         let told = |logs: &str| {
             logs.contains("rejected connection on peer endpoint")
                 && logs.contains("peer became inactive (message send to peer failed)")
         };
-        while !told(&cluster.logs()) {
-            if Instant::now() > deadline {
-                bail!("no peer was rejected with {flags:?}:\n{}", cluster.log_tails());
-            }
-            thread::sleep(Duration::from_millis(20));
-        }
+        eventually("a rejected peer", || Ok(told(&cluster.logs())))
+            .with_context(|| format!("{flags:?}:\n{}", cluster.log_tails()))?;
         ensure!(Client::CoracleCtl.ask(&cluster.endpoint(0), "", false).is_err(), "{flags:?}");
     }
     Ok(())
@@ -623,7 +612,7 @@ async fn watch_21_large_ranges_on_one_tls_connection_do_not_starve_a_watch() -> 
     for _ in 0..EVENTS {
         writer.put(put("event", 1)).await?;
         let before = answered.load(Ordering::Relaxed);
-        let event = tokio::time::timeout(Duration::from_secs(20), events.message()).await??;
+        let event = tokio::time::timeout(DEADLINE, events.message()).await??;
         ensure!(event.is_some_and(|event| event.events.len() == 1));
         slowest = slowest.max(answered.load(Ordering::Relaxed) - before);
     }

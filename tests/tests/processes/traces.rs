@@ -1,7 +1,6 @@
 //! Tests the traces of calls that an OpenTelemetry collector receives from etcd and from Coracle.
 
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
@@ -12,6 +11,7 @@ use coracle_core::api::etcdserverpb::*;
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::raw::{RawClient, metadata};
 use coracle_tests::running::free_port;
+use coracle_tests::wait::eventually_async;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };
@@ -24,14 +24,10 @@ use opentelemetry_proto::tonic::trace::v1::Span;
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use prost::Message;
 use tokio::net::TcpListener;
-use tokio::time::{Instant, sleep};
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
-/// Spans are sent some seconds after their calls.
-const DEADLINE: Duration = Duration::from_secs(30);
-const POLL: Duration = Duration::from_millis(50);
 const TRACE_ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const PARENT_ID: &str = "00f067aa0ba902b7";
 
@@ -72,15 +68,7 @@ impl Collector {
 
     /// Waits for the first span with this name.
     async fn span(&self, name: &str) -> Result<Told> {
-        let deadline = Instant::now() + DEADLINE;
-        loop {
-            let found = self.named(name).into_iter().next();
-            if let Some(found) = found {
-                return Ok(found);
-            }
-            ensure!(Instant::now() < deadline, "no span {name} has come");
-            sleep(POLL).await;
-        }
+        eventually_async(name, async || Ok(self.named(name).into_iter().next())).await
     }
 
     fn named(&self, name: &str) -> Vec<Told> {

@@ -1,7 +1,5 @@
 //! Tests requests that are valid but that client libraries seldom send.
 
-use std::time::Duration;
-
 use anyhow::{Context, Result};
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::{
@@ -9,12 +7,11 @@ use coracle_core::api::etcdserverpb::{
 };
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::grpc::{KvClient, WatchClient};
+use coracle_tests::wait::DEADLINE;
 use prost::Message;
 use tokio::time::timeout;
 use tokio_stream::StreamExt;
 use tonic::Streaming;
-
-const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Unknown fields of newer clients are ignored. The number of an unknown sort order is kept, so
 /// that the server can reject it.

@@ -3,13 +3,14 @@
 use std::fs;
 use std::process::Stdio;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Result;
 use coracle_tests::cluster::{Cluster, Kind};
-use coracle_tests::programs::{self, EtcdctlRelease};
+use coracle_tests::commands;
+use coracle_tests::programs::EtcdctlRelease;
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::tls::server::Server;
+use coracle_tests::wait::DEADLINE;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
@@ -21,7 +22,6 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::issue::Chain;
 
-const PATIENCE: Duration = Duration::from_secs(60);
 /// A member sends the names of its authorities in each handshake, where at most 64 KiB fit.
 const CHAINS_PER_MEMBER: usize = 400;
 
@@ -72,7 +72,7 @@ impl Member {
         }
         let flags = pki.fill(&format!("{flags} --crl-file=$D/crl.der").replace("--", "--peer-"));
         let flags: Vec<_> = flags.split_whitespace().collect();
-        Ok(Member::ForPeers(Cluster::start_with_peer_scheme(kind, 1, "https", &flags)?))
+        Ok(Member::ForPeers(Cluster::new(kind, 1, "https", &flags)?.started()?))
     }
 
     /// Whether the member answers a request from the owner of `chain`.
@@ -93,7 +93,7 @@ impl Member {
             stream.write_all(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n").await?;
             anyhow::Ok(stream.read_u8().await?)
         };
-        Ok(timeout(PATIENCE, request).await?.is_ok())
+        Ok(timeout(DEADLINE, request).await?.is_ok())
     }
 }
 
@@ -105,20 +105,19 @@ async fn client_accepts(kind: Kind, pki: &Pki, chain: &Chain) -> Result<bool> {
         ServerConfig::builder().with_no_client_auth().with_cert_resolver(chain.identity.clone());
     config.alpn_protocols.push(b"h2".to_vec());
     let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let (program, subcommand) = match kind {
-        Kind::Coracle => (programs::coracle()?, Some("ctl")),
-        _ => (programs::etcdctl(EtcdctlRelease::V35)?, None),
+    let command = match kind {
+        Kind::Coracle => commands::coracle_ctl()?,
+        _ => commands::etcdctl(EtcdctlRelease::V35)?,
     };
-    let mut client = Command::new(program)
-        .args(subcommand)
-        .args(["get", "key", "--dial-timeout=60s", "--command-timeout=60s"])
+    let mut client = Command::from(command)
+        .args(["get", "key"])
         .arg(format!("--endpoints=https://{}", listener.local_addr()?))
         .arg(pki.fill("--cacert=$D/trusted.pem"))
         .stderr(Stdio::null())
         .kill_on_drop(true)
         .spawn()?;
-    let (stream, _) = timeout(PATIENCE, listener.accept()).await??;
-    let handshake = timeout(PATIENCE, TlsAcceptor::from(Arc::new(config)).accept(stream)).await?;
+    let (stream, _) = timeout(DEADLINE, listener.accept()).await??;
+    let handshake = timeout(DEADLINE, TlsAcceptor::from(Arc::new(config)).accept(stream)).await?;
     client.kill().await?;
     Ok(handshake.is_ok())
 }

@@ -8,7 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::programs;
-use coracle_tests::running::{Running, eventually, free_port};
+use coracle_tests::running::{Running, free_port};
+use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use serde_json::{Value, json};
 
@@ -46,7 +47,7 @@ impl Drop for Patroni {
 }
 
 #[test]
-#[ignore = "needs Patroni and PostgreSQL; runs with --long"]
+#[ignore = "needs --long, Patroni and PostgreSQL"]
 fn postgresql_under_patroni_stays_writable() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Etcd, 1)?;
     // Each start raises the term, which Patroni remembers.
@@ -87,7 +88,7 @@ fn postgresql_under_patroni_stays_writable() -> Result<()> {
     let url = format!("postgresql://postgres@127.0.0.1:{port}/postgres");
     let sql = |text: &str| run(Command::new(bin.join("psql")).args([&url, "-c", text]));
     let leads = || read(&log).matches("the leader with the lock").count();
-    eventually("Patroni leads", || leads() > 0).with_context(|| read(&log))?;
+    eventually("Patroni leads", || Ok(leads() > 0)).with_context(|| read(&log))?;
     sql("create table t (n int)")?;
     for kind in [Kind::Coracle, Kind::Etcd] {
         cluster.move_to(kind)?;
@@ -102,7 +103,7 @@ fn postgresql_under_patroni_stays_writable() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs Kubernetes' API server; runs with --long"]
+#[ignore = "needs --long and Kubernetes' API server"]
 fn kubernetes_keeps_its_objects_and_watches() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Etcd, 1)?;
     let (folder, port) = (cluster.folder().to_owned(), free_port()?);
@@ -129,8 +130,9 @@ fn kubernetes_keeps_its_objects_and_watches() -> Result<()> {
         curl.arg(format!("https://127.0.0.1:{port}/{path}"));
         curl
     };
-    let wait =
-        |path: &str| eventually(path, || run(&mut curl(path)).is_ok()).with_context(|| read(&log));
+    let wait = |path: &str| {
+        eventually(path, || Ok(run(&mut curl(path)).is_ok())).with_context(|| read(&log))
+    };
     wait("api/v1/namespaces/default")?;
     wait("readyz")?;
     let maps = "api/v1/namespaces/default/configmaps";
@@ -155,7 +157,7 @@ fn kubernetes_keeps_its_objects_and_watches() -> Result<()> {
             let text = read(&events);
             let seen = serde_json::Deserializer::from_str(&text).into_iter::<Value>();
             let seen = seen.map_while(Result::ok).map(|event| event["object"].clone());
-            seen.eq(created.iter().cloned())
+            Ok(seen.eq(created.iter().cloned()))
         })
         .with_context(|| format!("{kind:?}: {}", read(&events)))?;
     }

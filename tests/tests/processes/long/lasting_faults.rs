@@ -3,7 +3,7 @@
 
 use std::cell::RefCell;
 use std::fs::{self, File};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -11,9 +11,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::Kind;
 use coracle_tests::http::HttpClient;
-use coracle_tests::running::{DEADLINE, Running, free_port};
+use coracle_tests::member::{DEFAULT_ELECTIONS, Member};
+use coracle_tests::running::{Running, free_port};
+use coracle_tests::wait::eventually_async;
 use futures_util::future::join_all;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
@@ -48,7 +50,7 @@ const FAULTS: [(&str, Fault); 8] = [
 ];
 
 #[test]
-#[ignore = "needs etcd, strace and minutes: cargo xtask test lasting"]
+#[ignore = "needs --long, etcd and strace"]
 fn the_majority_serves_under_every_lasting_fault() -> Result<()> {
     println!("\n| fault | leader: Coracle | leader: etcd | follower: Coracle | follower: etcd |");
     println!("|---|--:|--:|--:|--:|");
@@ -84,58 +86,48 @@ async fn measure(kind: Kind, on_leader: bool, fault: Fault) -> Result<Option<Dur
     let (folder, network) = (TempDir::new()?, Arc::new(Network::default()));
     let members = start(kind, &folder, &network).await?;
     let mut faulty = None;
-    for (index, (_, address)) in members.iter().enumerate() {
-        let status = HttpClient::new(address).post("/v3/maintenance/status", "{}").await?.json();
+    for (index, member) in members.iter().enumerate() {
+        let mut client = HttpClient::new(&member.client_address());
+        let status = client.post("/v3/maintenance/status", "{}").await?.json();
         if (status["leader"] == status["header"]["member_id"]) == on_leader {
             faulty = Some(index);
         }
     }
     let faulty = faulty.context("no member leads")?;
-    let process = &members[faulty].0.0;
+    let process = members[faulty].process_id().context("the member runs")?;
     let mut _tracer = None;
     match fault {
-        Fault::Signal(signal) => kill_process(Pid::from_child(process), signal)?,
+        Fault::Signal(signal) => members[faulty].signal(signal)?,
         Fault::Link(fault) => _ = network.fault.set((faulty, fault)),
-        Fault::Disk(effect) => _tracer = Some(break_disk(process.id(), effect, &folder).await?),
+        Fault::Disk(effect) => _tracer = Some(break_disk(process, effect, &folder).await?),
     }
     let healthy = members.iter().enumerate().filter(|(index, _)| *index != faulty);
-    let gaps = join_all(healthy.map(|(_, (_, address))| longest_gap(address))).await;
+    let gaps = join_all(healthy.map(|(_, member)| longest_gap(member.client_address()))).await;
     Ok(gaps.into_iter().try_fold(Duration::ZERO, |longest, gap| Some(longest.max(gap?))))
 }
 
-/// Starts three members behind relays, and waits until each confirms a write. Returns them with
-/// their client addresses.
-async fn start(
-    kind: Kind,
-    folder: &TempDir,
-    network: &Arc<Network>,
-) -> Result<Vec<(Running, String)>> {
+/// Starts three members behind relays, and waits until each confirms a write.
+async fn start(kind: Kind, folder: &TempDir, network: &Arc<Network>) -> Result<Vec<Member>> {
     let url = |port: u16| format!("http://127.0.0.1:{port}");
     let relays = [free_port()?, free_port()?, free_port()?];
     let initial = [0, 1, 2].map(|index| format!("n{index}={}", url(relays[index]))).join(",");
     let mut members = Vec::new();
     for (index, relay) in relays.into_iter().enumerate() {
-        let (client, peer) = (free_port()?, free_port()?);
+        let peer = free_port()?;
         let listener = TcpListener::bind(("127.0.0.1", relay)).await?;
         tokio::spawn(network.clone().relay(listener, index, peer));
-        let mut command = kind.command()?;
-        command.current_dir(folder.path()).stdout(Stdio::null()).stderr(Stdio::null()).args([
-            format!("--name=n{index}"),
-            format!("--listen-client-urls={}", url(client)),
-            format!("--advertise-client-urls={}", url(client)),
-            format!("--listen-peer-urls={}", url(peer)),
-            format!("--initial-advertise-peer-urls={}", url(relay)),
-            format!("--initial-cluster={initial}"),
-        ]);
-        members.push((Running(command.spawn()?), format!("127.0.0.1:{client}")));
+        let mut member =
+            Member::new(kind, folder.path(), &format!("n{index}"), &[DEFAULT_ELECTIONS])?;
+        (member.peer_url, member.is_alone) = (url(relay), false);
+        member.flags.push(format!("--listen-peer-urls={}", url(peer)));
+        member.flags.push(format!("--initial-cluster={initial}"));
+        member.start()?;
+        members.push(member);
     }
-    network.processes.get_or_init(|| members.iter().map(|(member, _)| member.0.id()).collect());
-    let deadline = Instant::now() + DEADLINE;
-    for (_, address) in &members {
-        while !put(&mut HttpClient::new(address)).await {
-            ensure!(Instant::now() < deadline, "the cluster does not start");
-            sleep(INTERVAL).await;
-        }
+    network.processes.get_or_init(|| members.iter().filter_map(Member::process_id).collect());
+    for member in &members {
+        let address = member.client_address();
+        eventually_async("a write", async || Ok(put(&mut HttpClient::new(&address)).await)).await?;
     }
     Ok(members)
 }
@@ -148,24 +140,26 @@ async fn break_disk(process: u32, effect: &str, folder: &TempDir) -> Result<Runn
     strace.args(["-f", "-o", "/dev/null", "-p", &process.to_string()]);
     strace.args([format!("--trace={CALLS}"), format!("--inject={CALLS}:{effect}")]);
     let mut tracer = Running(strace.stderr(File::create(&log)?).spawn()?);
-    loop {
+    eventually_async("strace", async || {
         let has_ended = tracer.0.try_wait()?.is_some();
         let said = fs::read_to_string(&log)?;
         if said.contains("attached") {
-            return Ok(tracer);
+            return Ok(true);
         }
         ensure!(!has_ended, "strace cannot attach; root or kernel.yama.ptrace_scope=0 may: {said}");
-        sleep(INTERVAL / 10).await;
-    }
+        Ok(false)
+    })
+    .await?;
+    Ok(tracer)
 }
 
-async fn longest_gap(address: &str) -> Option<Duration> {
+async fn longest_gap(address: String) -> Option<Duration> {
     let begun = Instant::now();
     // Closed connections would fill the table of sockets that the relays search.
     let idle = RefCell::new(Vec::new());
     let confirmed = join_all((0..PUTS).map(async |number| {
         sleep(INTERVAL * number).await;
-        let mut client = idle.borrow_mut().pop().unwrap_or_else(|| HttpClient::new(address));
+        let mut client = idle.borrow_mut().pop().unwrap_or_else(|| HttpClient::new(&address));
         put(&mut client).await.then(|| {
             idle.borrow_mut().push(client);
             begun.elapsed()

@@ -21,7 +21,7 @@ fn cargo(verb: &str, project: &Path) -> Result<Command> {
 }
 
 #[test]
-#[ignore = "needs protoc and a build: cargo xtask test --long native"]
+#[ignore = "needs --long and protoc"]
 fn rust_etcd_client() -> Result<()> {
     let cluster = start()?;
     let mut command = cargo("run", Path::new("clients/rust"))?;
@@ -32,7 +32,7 @@ fn rust_etcd_client() -> Result<()> {
 /// Runs the tests of the crate `concurrency`, together with etcdctl in the same queues
 /// (`crates/concurrency/tests/recipes.rs`).
 #[test]
-#[ignore = "needs protoc and a build: cargo xtask test --long native"]
+#[ignore = "needs --long and protoc"]
 fn rust_concurrency() -> Result<()> {
     let etcdctl = from_environment("ETCDCTL35_BIN", "a real etcdctl")?;
     let cluster = start()?;

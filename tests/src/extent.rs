@@ -1,0 +1,27 @@
+//! The sizes and seeds of tests, which differ between the default run and the long one.
+
+use std::env;
+
+use anyhow::{Context, Result};
+
+/// The seed of the default run, so that one commit always gets the same requests.
+pub const FIXED_SEED: u64 = 20_260_801;
+
+/// Whether `CORACLE_LONG` asks for the long run.
+pub fn is_long() -> bool {
+    env::var("CORACLE_LONG").is_ok_and(|value| value != "0")
+}
+
+/// The number in the environment variable `name`, if it is set.
+pub fn number(name: &str) -> Result<Option<u64>> {
+    let parsed = env::var(name).ok().map(|text| text.parse());
+    parsed.transpose().with_context(|| format!("{name} must be a number"))
+}
+
+/// `CORACLE_SEED`, or else a new seed in the long run and [`FIXED_SEED`] in the default run.
+pub fn seed() -> Result<u64> {
+    let usual = if is_long() { rand::random::<u32>().into() } else { FIXED_SEED };
+    let seed = number("CORACLE_SEED")?.unwrap_or(usual);
+    println!("CORACLE_SEED={seed}");
+    Ok(seed)
+}

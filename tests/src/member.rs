@@ -1,0 +1,190 @@
+//! Starts and stops one process of etcd or Coracle. Both programs take the same flags.
+//!
+//! Members have a long election timeout, so that a busy machine causes no election. This does not
+//! delay a single Coracle, which elects itself at once. A single etcd waits for up to one timeout,
+//! so it gets a short one: it has no peer that could depose it.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::{ExitStatus, Stdio};
+
+use anyhow::{Context, Result, bail, ensure};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::cluster::{Kind, http_get};
+use crate::running::{Running, free_port};
+use crate::wait::eventually;
+use crate::{commands, programs};
+
+/// The election timeout of members, unless a test sets another one.
+pub const LONG_ELECTIONS: &str = "--election-timeout=5000";
+/// The default of both programs, for tests of elections and of the shortest TTL of a lease, which
+/// is 1.5 election timeouts.
+pub const DEFAULT_ELECTIONS: &str = "--election-timeout=1000";
+const SINGLE_ETCD: [&str; 2] = ["--heartbeat-interval=20", "--election-timeout=100"];
+/// How many lines of a log a failing test prints.
+const LOG_TAIL_LINES: usize = 60;
+
+/// A member, which may be stopped. Changes of its fields apply from the next start on. Dropping it
+/// kills the process.
+pub struct Member {
+    pub kind: Kind,
+    pub name: String,
+    pub data_dir: PathBuf,
+    pub client_url: String,
+    pub peer_url: String,
+    /// Further flags. They come last, so they override all others.
+    pub flags: Vec<String>,
+    /// A program with its arguments that runs the member's command line, such as `strace`.
+    pub wrapper: Vec<String>,
+    /// `host:port` where `/health` is served without TLS.
+    pub health_address: String,
+    /// Whether its cluster has no other member.
+    pub is_alone: bool,
+    folder: PathBuf,
+    process: Option<Running>,
+}
+
+impl Member {
+    /// A member on free ports that does not run yet. Its data, its log and its unix sockets are in
+    /// `folder`.
+    pub fn new(kind: Kind, folder: &Path, name: &str, flags: &[&str]) -> Result<Member> {
+        let client = format!("127.0.0.1:{}", free_port()?);
+        Ok(Member {
+            kind,
+            name: name.to_owned(),
+            data_dir: folder.join(format!("{name}.data")),
+            client_url: format!("http://{client}"),
+            peer_url: format!("http://127.0.0.1:{}", free_port()?),
+            flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
+            wrapper: Vec::new(),
+            health_address: client,
+            is_alone: true,
+            folder: folder.to_owned(),
+            process: None,
+        })
+    }
+
+    /// Starts the process; does not wait until it is healthy.
+    pub fn start(&mut self) -> Result<()> {
+        ensure!(self.process.is_none(), "member {} is running", self.name);
+        let mut words: Vec<OsString> = self.wrapper.iter().map(OsString::from).collect();
+        match self.kind {
+            Kind::Etcd => words.push(programs::etcd()?.into()),
+            Kind::Etcd34 => words.push(programs::etcd34()?.into()),
+            Kind::Coracle => words.extend([programs::coracle()?.into(), "serve".into()]),
+            Kind::Released => words.extend([programs::released()?.into(), "serve".into()]),
+        }
+        let timing: &[&str] = match self.kind {
+            Kind::Etcd | Kind::Etcd34 if self.is_alone => &SINGLE_ETCD,
+            _ => &[LONG_ELECTIONS],
+        };
+        let log = File::options().create(true).append(true).open(self.log_path())?;
+        let (client, peer) = (&self.client_url, &self.peer_url);
+        let child = commands::isolated(&words[0])
+            .args(&words[1..])
+            .args(["--name", &self.name, "--data-dir"])
+            .arg(&self.data_dir)
+            .args(["--listen-client-urls", client, "--advertise-client-urls", client])
+            .args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer])
+            .args(timing)
+            // The default cost takes 64 times as long for each login.
+            .arg("--bcrypt-cost=4")
+            .args(&self.flags)
+            .current_dir(&self.folder)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            .spawn()
+            .with_context(|| format!("cannot start {words:?}"))?;
+        self.process = Some(Running(child));
+        Ok(())
+    }
+
+    /// Waits until `/health` reports true; fails if the member exits.
+    pub fn wait_healthy(&mut self) -> Result<()> {
+        eventually("a healthy member", || {
+            self.ensure_running()?;
+            let page = http_get(&self.health_address, "/health");
+            Ok(page.is_ok_and(|page| page.contains("\"health\":\"true\"")))
+        })
+        .with_context(|| self.log_tail())
+    }
+
+    /// Fails with the exit status if the process has ended.
+    pub fn ensure_running(&mut self) -> Result<()> {
+        match self.take_exit()? {
+            Some(status) => bail!("member {} exited with {status}", self.name),
+            None => Ok(()),
+        }
+    }
+
+    /// Waits until the process ends.
+    pub fn wait_for_exit(&mut self) -> Result<ExitStatus> {
+        eventually("the member's exit", || self.take_exit()).with_context(|| self.log_tail())
+    }
+
+    fn take_exit(&mut self) -> Result<Option<ExitStatus>> {
+        let status = self.process.as_mut().context("the member is not running")?.0.try_wait()?;
+        self.process.take_if(|_| status.is_some());
+        Ok(status)
+    }
+
+    /// Whether the process has ended or was never started.
+    pub fn has_exited(&mut self) -> Result<bool> {
+        Ok(self.process.is_none() || self.take_exit()?.is_some())
+    }
+
+    /// Sends SIGTERM, and waits for the exit.
+    pub fn stop(&mut self) -> Result<ExitStatus> {
+        self.signal(Signal::TERM)?;
+        self.wait_for_exit()
+    }
+
+    /// Sends SIGKILL if the process runs, and waits for the exit.
+    pub fn kill(&mut self) {
+        self.process = None;
+    }
+
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        let process = self.process.as_ref().context("the member is not running")?;
+        Ok(kill_process(Pid::from_child(&process.0), signal)?)
+    }
+
+    /// `None` if the member does not run.
+    pub fn process_id(&self) -> Option<u32> {
+        self.process.as_ref().map(|process| process.0.id())
+    }
+
+    /// The client URL without its scheme.
+    pub fn client_address(&self) -> String {
+        without_scheme(&self.client_url)
+    }
+
+    /// The peer URL without its scheme.
+    pub fn peer_address(&self) -> String {
+        without_scheme(&self.peer_url)
+    }
+
+    /// The output of all starts.
+    pub fn log(&self) -> String {
+        String::from_utf8_lossy(&fs::read(self.log_path()).unwrap_or_default()).into_owned()
+    }
+
+    /// The last lines of the log, below the member's name.
+    pub fn log_tail(&self) -> String {
+        let log = self.log();
+        let lines: Vec<&str> = log.lines().collect();
+        let tail = lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n");
+        format!("--- {:?} {}, last lines:\n{tail}\n", self.kind, self.name)
+    }
+
+    fn log_path(&self) -> PathBuf {
+        self.folder.join(format!("{}.log", self.name))
+    }
+}
+
+fn without_scheme(url: &str) -> String {
+    url.rsplit_once("://").map_or(url, |(_, address)| address).to_owned()
+}
