@@ -3,6 +3,7 @@
 //! The step `edge` of `cargo xtask test` says where both are: `CORACLE_EDGE_APP` is the folder that
 //! is deployed, `CORACLE_WORKERD` the program.
 
+mod clock;
 mod heap;
 
 use std::fs;
@@ -26,6 +27,7 @@ const SCRIPT: &str = include_str!("edge/js/breakable.js");
 /// The limits that it enforces, and the words with which it reports that one was passed.
 const LIMITS: &str = include_str!("edge/js/hosted.js");
 const EXCEEDED: &str = "hosted limit exceeded";
+const CLOCK: &str = include_str!("edge/js/clock.js");
 const CONFIGURATION: &str = "wrangler.json";
 
 /// Puts into `folder` what is deployed from `app`, and the script around it.
@@ -35,6 +37,7 @@ fn prepare(app: &Path, folder: &Path) -> Result<()> {
     }
     fs::write(folder.join("breakable.js"), SCRIPT)?;
     fs::write(folder.join("hosted.js"), LIMITS)?;
+    fs::write(folder.join("clock.js"), CLOCK)?;
     let text = fs::read_to_string(app.join(CONFIGURATION))?;
     let mut configuration: Value = serde_json::from_str(&text)?;
     configuration["main"] = "breakable.js".into();
@@ -54,7 +57,9 @@ pub struct EdgeStore {
     /// Further variables, one in each line.
     variables: String,
     process: Option<Running>,
-    heap_watch: Option<Arc<()>>,
+    is_in_real_time: bool,
+    /// The threads that watch the heap and move the clock run until these are dropped.
+    guards: Vec<Arc<()>>,
 }
 
 impl Drop for EdgeStore {
@@ -67,12 +72,21 @@ impl Drop for EdgeStore {
 }
 
 impl EdgeStore {
-    /// Starts a store of one member or three.
+    /// Starts a store of one member or three. Its clock nearly stops while it works.
     ///
     /// # Errors
     /// If it does not answer.
     pub async fn start(members: u8, secret: &str) -> Result<EdgeStore> {
         let mut store = EdgeStore::new(members, secret)?;
+        store.restart().await?;
+        Ok(store)
+    }
+
+    /// Like [`EdgeStore::start`] with the platform's clock, for tests of alarms, of clients that
+    /// measure time, and of elections under continuous load.
+    pub async fn start_in_real_time(members: u8, secret: &str) -> Result<EdgeStore> {
+        let mut store = EdgeStore::new(members, secret)?;
+        store.is_in_real_time = true;
         store.restart().await?;
         Ok(store)
     }
@@ -99,7 +113,8 @@ impl EdgeStore {
             secret: secret.to_owned(),
             variables: String::new(),
             process: None,
-            heap_watch: None,
+            is_in_real_time: false,
+            guards: Vec::new(),
         })
     }
 
@@ -129,7 +144,8 @@ impl EdgeStore {
 
     /// Ends the process as a power switch would, as far as a process can tell.
     pub fn kill(&mut self) {
-        (self.heap_watch, self.process) = (None, None);
+        self.guards.clear();
+        self.process = None;
     }
 
     /// Like [`EdgeStore::restart`], but does not wait until the store is healthy.
@@ -162,7 +178,10 @@ impl EdgeStore {
         for address in [&self.address(), &inspector] {
             eventually("workerd's port", || Ok(TcpStream::connect(address).is_ok()))?;
         }
-        self.heap_watch = Some(heap::watch(inspector, self.address(), log)?);
+        self.guards.push(heap::watch(inspector, self.address(), log)?);
+        if !self.is_in_real_time {
+            self.guards.push(clock::drive(self.address())?);
+        }
         Ok(())
     }
 

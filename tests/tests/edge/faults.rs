@@ -23,7 +23,7 @@ fn lost_leaders() -> usize {
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn nothing_is_lost_when_the_process_is_killed() -> Result<()> {
-    let mut store = EdgeStore::start(1, "").await?;
+    let mut store = EdgeStore::start_in_real_time(1, "").await?;
     let mut lease = KeptLease::grant(&store).await?;
     let (load, mut watcher) = (Load::start(&store), Watcher::new());
     for _ in 0..REPETITIONS {
@@ -39,7 +39,7 @@ async fn nothing_is_lost_when_the_process_is_killed() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn nothing_is_lost_when_the_platform_evicts_the_object() -> Result<()> {
-    let store = EdgeStore::start(1, "").await?;
+    let store = EdgeStore::start_in_real_time(1, "").await?;
     let mut lease = KeptLease::grant(&store).await?;
     let (load, mut watcher) = (Load::start(&store), Watcher::new());
     for _ in 0..REPETITIONS {
@@ -57,7 +57,7 @@ async fn nothing_is_lost_when_the_platform_evicts_the_object() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn nothing_is_lost_when_the_object_fails() -> Result<()> {
-    let store = EdgeStore::start(1, "").await?;
+    let store = EdgeStore::start_in_real_time(1, "").await?;
     let (load, mut watcher) = (Load::start(&store), Watcher::new());
     for _ in 0..REPETITIONS {
         watcher.read_on(&store).await?;
@@ -84,7 +84,7 @@ async fn leader_of(store: &EdgeStore) -> Result<u8> {
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn three_members_go_on_without_their_leader() -> Result<()> {
-    let store = EdgeStore::start(3, "").await?;
+    let store = EdgeStore::start_in_real_time(3, "").await?;
     let (load, mut watcher) = (Load::start(&store), Watcher::new());
     for round in 0..lost_leaders() {
         watcher.read_on(&store).await?;

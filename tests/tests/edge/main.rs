@@ -304,7 +304,7 @@ async fn elections_are_held_as_by_the_native_server() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn etcd3gw_passes_its_own_tests() -> Result<()> {
-    let store = EdgeStore::start(1, "").await?;
+    let store = EdgeStore::start_in_real_time(1, "").await?;
     etcd3gw::passes_its_own_tests(&store.address()).with_context(|| store.said())
 }
 

@@ -219,6 +219,7 @@ async fn a_snapshot_of_more_than_60_mb_goes_in_and_out() -> Result<()> {
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn a_lease_with_too_many_keys_for_one_deletion_expires_in_parts() -> Result<()> {
     const KEYS: usize = 40_000;
+    let store = EdgeStore::start(3, "").await?;
     let (native, shape) = (Cluster::start(Kind::Coracle, 1)?, Shape(30, 0));
     let mut source = HttpClient::new(&native.client_address(0));
     ok(&mut source, "/v3/lease/grant", json!({ "ID": 7, "TTL": 15 })).await?;
@@ -228,7 +229,6 @@ async fn a_lease_with_too_many_keys_for_one_deletion_expires_in_parts() -> Resul
         ok(&mut source, "/v3/kv/txn", json!({ "success": puts })).await?;
         ok(&mut source, "/v3/lease/keepalive", json!({ "ID": 7 })).await?;
     }
-    let store = EdgeStore::start(3, "").await?;
     let (file, mut client) = (store.folder().join("snapshot.db"), store.client());
     let (mut save, endpoint) = (commands::coracle_ctl()?, native.endpoint(0));
     run(save.args(["--endpoints", &endpoint, "snapshot", "save"]).arg(&file))?;

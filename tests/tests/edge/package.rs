@@ -17,7 +17,7 @@ const SECRET: &str = "open/sesame==";
 #[tokio::test]
 #[ignore = "needs workerd, Chromium and etcd: cargo xtask test edge"]
 async fn the_packed_client_passes_its_tests_in_each_runtime_with_each_store() -> Result<()> {
-    let edge = EdgeStore::start(1, SECRET).await?;
+    let edge = EdgeStore::start_in_real_time(1, SECRET).await?;
     let native = Cluster::start(Kind::Coracle, 1)?;
     let etcd = Cluster::start(Kind::Etcd, 1)?;
     let stores = [

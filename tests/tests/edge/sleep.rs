@@ -19,7 +19,7 @@ async fn next(socket: &mut WebSocketStream<TcpStream>) -> Result<Value> {
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn a_watch_and_a_lease_continue_after_hibernation() -> Result<()> {
-    let store = EdgeStore::start(1, "").await?;
+    let store = EdgeStore::start_in_real_time(1, "").await?;
     let mut client = store.client();
     let mut watch = socket(&store, "/v3/watch").await?;
     watch.send(Message::text(r#"{"create_request":{"key":"YQ==","watch_id":9}}"#)).await?;

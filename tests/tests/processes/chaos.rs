@@ -23,6 +23,7 @@ use coracle_core::api::etcdserverpb::{MemberAddRequest, MemberListRequest, Membe
 use coracle_tests::chaos::{Load, LoadOptions, wait_for_leader};
 use coracle_tests::check::check;
 use coracle_tests::cluster::{Cluster, Kind, copy_folder};
+use coracle_tests::extent::is_long;
 use coracle_tests::grpc::ClusterClient;
 use coracle_tests::member::DEFAULT_ELECTIONS;
 use coracle_tests::wait::eventually;

@@ -8,6 +8,7 @@
 use std::env;
 
 use coracle_tests::cli::{compare, generate, matrix};
+use coracle_tests::extent::FIXED_SEED;
 
 /// The seed that is part of every run.
 const FIXED_SEED: u64 = 20_260_801;

@@ -18,6 +18,7 @@ use coracle_tests::cluster::Kind;
 use coracle_tests::conformance::coverage::Coverage;
 use coracle_tests::conformance::operation::Operation;
 use coracle_tests::conformance::{run_scenario, run_sequence, scenarios};
+use coracle_tests::extent::FIXED_SEED;
 
 /// The seed that is part of every run.
 const FIXED_SEED: u64 = 20_260_801;

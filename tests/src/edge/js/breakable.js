@@ -8,6 +8,8 @@
 //   mend       ends `cut`
 //   hoard      keeps so many bytes in JavaScript that the isolate passes its limit
 //   usage      answers with the object's starts and rows, and the memory of all modules
+//   tick       moves the clock by NUMBER milliseconds; see clock.js
+import { convertAlarms, tick } from "./clock.js";
 import { CallDepth, memory, meterStorage, recordOf, runningRecord } from "./hosted.js";
 import worker, { Member as Deployed } from "./worker.js";
 import unsafe from "workerd:unsafe";
@@ -18,11 +20,11 @@ let unanswered = 0;
 const hoarded = [];
 
 // Only a step sets timers with a delay, so they belong to the object that has last used its storage.
-const realSetTimeout = setTimeout;
+const setClockTimer = setTimeout;
 globalThis.setTimeout = (work, millis) => {
   const record = millis > 0 ? runningRecord() : undefined;
   if (record?.isStopped) return undefined;
-  const timer = realSetTimeout(work, millis);
+  const timer = setClockTimer(work, millis);
   if (record) record.timers = [...record.timers.slice(-3), timer];
   return timer;
 };
@@ -47,6 +49,7 @@ export class Member extends Deployed {
     };
     super(ctx, { ...env, MEMBER });
     this.#depth = new CallDepth(ctx);
+    convertAlarms(ctx.storage);
     meterStorage(ctx, () => this.moduleBytes !== 0);
     Object.assign(recordOf(ctx.id), { timers: [], isStopped: false });
   }
@@ -149,7 +152,7 @@ const actions = {
 export default {
   async fetch(request, env) {
     const path = new URL(request.url).pathname;
-    const [, action, number] = path.match(/^\/test\/(\w+)\/(\d)$/) ?? [];
+    const [, action, number] = path.match(/^\/test\/(\w+)\/(\d+)$/) ?? [];
     if (action === undefined) {
       while (evicted.size > 0) await scheduler.wait(1);
       unanswered += 1;
@@ -157,6 +160,7 @@ export default {
         unanswered -= 1;
       });
     }
+    if (action === "tick") return new Response(tick(Number(number)) ?? "ok");
     const ofThree = [1, 2, 3].map((it) => `member-${it}-of-3`);
     const names = env.CORACLE_MEMBERS === "3" ? ofThree : ["member-1"];
     const all = names.map((name) => env.MEMBER.getByName(name));

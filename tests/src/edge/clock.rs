@@ -1,0 +1,27 @@
+//! Moves the clock of a store; see `tests/src/edge/js/clock.js`.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use crate::cluster::http_get;
+
+const TICK: Duration = Duration::from_millis(50);
+
+/// Takes over the clock of the store at `address`, and sends ticks until the result is dropped.
+pub(super) fn drive(address: String) -> Result<Arc<()>> {
+    let tick = move || http_get(&address, &format!("/test/tick/{}", TICK.as_millis()));
+    tick()?;
+    let guard = Arc::new(());
+    let is_wanted = Arc::downgrade(&guard);
+    thread::spawn(move || {
+        while is_wanted.strong_count() > 0 {
+            // Fails after the process has ended.
+            let _ = tick();
+            thread::sleep(TICK);
+        }
+    });
+    Ok(guard)
+}
