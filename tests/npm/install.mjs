@@ -3,10 +3,9 @@ import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createRequire } from "node:module";
-import net from "node:net";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
-import { setTimeout as sleep } from "node:timers/promises";
+import { createInterface } from "node:readline";
 import { promisify } from "node:util";
 
 export const execute = promisify(execFile);
@@ -45,19 +44,11 @@ export const bundle = (entry, outfile) =>
     external: ["cloudflare:*", "*.wasm"],
   });
 
-async function freePort() {
-  const server = net.createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address();
-  await once(server.close(), "close");
-  return port;
-}
-
-/** Runs `workerd serve` in the folder `app`, and calls `work` with its URL until it connects. */
+/** Runs `workerd serve` in the folder `app`, and calls `work` with its URL. */
 export async function withWorkerd(app, words, work) {
-  const address = `127.0.0.1:${await freePort()}`;
-  const all = ["serve", `--socket-addr=http=${address}`, ...words];
-  const child = spawn(variable("CORACLE_WORKERD"), all, { cwd: app, stdio: "pipe" });
+  // workerd chooses a free port, and reports it on the fourth pipe.
+  const all = ["serve", "--socket-addr=http=127.0.0.1:0", "--control-fd=3", ...words];
+  const child = spawn(variable("CORACLE_WORKERD"), all, { cwd: app, stdio: Array(4).fill("pipe") });
   const ended = once(child, "close");
   let said = "";
   for (const output of [child.stdout, child.stderr]) {
@@ -66,15 +57,13 @@ export async function withWorkerd(app, words, work) {
     });
   }
   try {
-    for (;;) {
-      try {
-        return await work(`http://${address}`);
-      } catch (error) {
-        const isStarting = error.cause?.code === "ECONNREFUSED" && child.exitCode === null;
-        if (!isStarting) throw new Error(`${error}\n${said}`);
-        await sleep(50);
-      }
+    for await (const line of createInterface(child.stdio[3])) {
+      const { event, port } = JSON.parse(line);
+      if (event === "listen") return await work(`http://127.0.0.1:${port}`);
     }
+    throw new Error("workerd has ended");
+  } catch (error) {
+    throw new Error(`${error}\n${said}`);
   } finally {
     child.kill("SIGKILL");
     await ended;

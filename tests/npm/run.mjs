@@ -12,7 +12,8 @@ import { bundle, execute, require, variable, withPackage, withWorkerd } from "./
 import { startLinks } from "./links.mjs";
 
 /** The time after which a runtime counts as stuck. */
-const RUN_MS = 150_000;
+const RUN_MS = 400_000;
+const isLong = (process.env.CORACLE_LONG ?? "0") !== "0";
 const IMPORTS = 'import { connect } from "coracle"; import { run } from "./suite.js";';
 
 /** The process must end by itself and without a warning, which tests `close`. */
@@ -56,15 +57,15 @@ async function inChromium(folder, target) {
   }
 }
 
-const RUNTIMES = Object.entries({ Node: inNode, workerd: inWorkerd, Chromium: inChromium });
+const RUNTIMES = Object.entries({ workerd: inWorkerd, Node: inNode, Chromium: inChromium });
 
-/** Tests one store in one runtime after the other. Each store begins with another runtime. */
+/** Tests each store in another runtime, and in the long run also in the remaining ones. */
 async function testStore(folder, argument, index) {
   const [, url, secret] = /^([^,]*)(?:,(.*))?$/s.exec(argument);
-  for (const offset of RUNTIMES.keys()) {
+  for (const offset of isLong ? RUNTIMES.keys() : [0]) {
     const [runtime, runIn] = RUNTIMES[(index + offset) % RUNTIMES.length];
     const [{ control, close }, start] = [await startLinks(url), Date.now()];
-    const results = await runIn(folder, { url, secret, control })
+    const results = await runIn(folder, { url, secret, control, isLong })
       .catch((error) => [{ name: "the runtime", error: error.stack }])
       .finally(close);
     const failures = results.filter(({ error }) => error);

@@ -1,11 +1,9 @@
 // The tests of the JavaScript client. They use only what Node, workerd and browsers have in common.
 
-/** Tests that run at the same time. Most of them wait for leases. */
+/** Tests that run at the same time. */
 const PARALLEL = 5;
-const TEST_MS = 40_000;
-/** The seconds of a lease whose end a test waits for. Each renewal has a third of them, which must
- * be enough on a busy machine. */
-const SHORT_TTL = 4;
+/** The limit of a test and of a request. It only ends a test that hangs. */
+const TEST_MS = 180_000;
 
 const show = (value) =>
   JSON.stringify(value, (_, each) => (each instanceof Uint8Array ? [...each] : each));
@@ -83,6 +81,50 @@ function virtualClock() {
   };
 }
 
+/** A virtual clock that also moves by itself until it is closed, so that pauses between attempts
+ * end. */
+function runningClock() {
+  const clock = virtualClock();
+  const interval = setInterval(() => clock.advance(25), 25);
+  return { ...clock, close: () => clearInterval(interval) };
+}
+
+/** Time for tests of leases: the client's clock jumps, and the store never reaches the TTL. */
+function skippedTime(store, clock) {
+  const ttl = 3000;
+  const toRenewal = () => clock.advance((ttl * 1000) / 3);
+  const isRenewed = () => [...clock.timers].some(({ at }) => at > clock.now() + ttl * 900);
+  return {
+    ttl,
+    clock,
+    toRenewal,
+    async outliveTtl() {
+      for (let renewals = 0; renewals < 4; renewals++) {
+        toRenewal();
+        await until(isRenewed);
+      }
+    },
+    async expire(lease) {
+      clock.advance(ttl * 1000);
+      await store.revoke(lease);
+    },
+  };
+}
+
+/** The same in real time, which also shows that the client and the store count alike. */
+function realTime(store, p) {
+  const ttl = 10;
+  return {
+    ttl,
+    toRenewal() {},
+    async outliveTtl() {
+      await store.put(`${p}expiring`, "", { lease: await store.grant(ttl + 1) });
+      await until(async () => !(await store.get(`${p}expiring`)));
+    },
+    expire() {},
+  };
+}
+
 /** The silence after which a watch tests its connection. */
 const SILENCE_MS = 4 * 60_000;
 /** Whether a watch has received a message since the clock last moved. */
@@ -113,13 +155,13 @@ const change = (key, revision) => ({ kv: { key: btoa(`/${key}`), mod_revision: r
 
 // Each test gets `store`, a client; `p`, a prefix of its own; `open`, which makes further clients;
 // `link`, which makes a connection that the test can break; and `relay`, which makes a target that
-// passes each request to a function.
+// passes each request to a function. `time` returns `skippedTime`, or `realTime` in the long run.
 const TESTS = {
-  async "a lease outlives its TTL, and its keys end with it"({ store, p }) {
-    const lease = await store.lease({ ttl: SHORT_TTL });
+  async "a lease outlives its TTL, and its keys end with it"({ store, p, open, time }) {
+    const { ttl, clock, outliveTtl } = time();
+    const lease = await open(undefined, { clock }).lease({ ttl });
     await store.put(`${p}kept`, "", { lease });
-    await store.put(`${p}expiring`, "", { lease: await store.grant(lease.ttl + 1) });
-    await until(async () => !(await store.get(`${p}expiring`)));
+    await outliveTtl();
     lease.signal.throwIfAborted();
     same((await store.get(`${p}kept`)).lease, lease.id);
     await lease.revoke();
@@ -129,38 +171,44 @@ const TESTS = {
 
   async "a holder that is cut off knows it before the next one has the lock"(t) {
     const link = await t.link();
-    const first = await t.open(link.url).lock(`${t.p}l`, { ttl: SHORT_TTL });
+    const { ttl, clock, expire } = t.time();
+    const first = await t.open(link.url, { clock }).lock(`${t.p}l`, { ttl });
     await link.set("silent");
+    await expire(first.lease);
     const second = await t.store.lock(`${t.p}l`);
     same([first.signal.reason?.name, second.token > first.token], ["LostError", true]);
     const write = ({ guard }) => t.store.txn({ compare: [guard], success: [{ delete: t.p }] });
     same([(await write(first)).succeeded, (await write(second)).succeeded], [false, true]);
   },
 
-  async "a waiter that is cut off never gets the lock"({ store, p, open, link: makeLink }) {
+  async "a waiter that is cut off never gets the lock"({ store, p, open, link: makeLink, time }) {
+    const { ttl, clock, expire } = time();
     const link = await makeLink();
     const holder = await store.lock(`${p}l`);
-    const waiter = fails(open(link.url).lock(`${p}l`, { ttl: SHORT_TTL }), { name: "LostError" });
+    const waiter = fails(open(link.url, { clock }).lock(`${p}l`, { ttl }), { name: "LostError" });
     await queued(store, `${p}l`, 2);
     await link.set("refusing");
     await holder.release();
+    await expire((await store.leader(`${p}l`))?.lease);
     await waiter;
     await queued(store, `${p}l`, 0);
   },
 
-  async "a lease that another client revokes aborts its signal"({ store, open }) {
-    const lease = await store.lease({ ttl: SHORT_TTL });
-    await open().revoke(lease.id);
+  async "a lease that another client revokes aborts its signal"({ store, open, time }) {
+    const { ttl, clock, toRenewal } = time();
+    const lease = await open(undefined, { clock }).lease({ ttl });
+    await store.revoke(lease.id);
+    toRenewal();
     holds(/was revoked/.test(await aborted(lease.signal)), "the reason is the revocation");
   },
 
   async "a lock survives dropped connections and the loss of an endpoint"(t) {
     const [one, two] = [await t.link(), await t.link()];
-    const lock = await t.open([one.url, two.url]).lock(`${t.p}l`, { ttl: SHORT_TTL });
+    const { ttl, clock, outliveTtl } = t.time();
+    const lock = await t.open([one.url, two.url], { clock }).lock(`${t.p}l`, { ttl });
     await one.set("refusing");
-    await t.store.put(`${t.p}expiring`, "", { lease: await t.store.grant(SHORT_TTL) });
     await two.set("open");
-    await until(async () => !(await t.store.get(`${t.p}expiring`)));
+    await outliveTtl();
     same(lock.signal.aborted, false);
     await t.store.delete(lock.key);
     holds(/was deleted/.test(await aborted(lock.signal)), "the reason is the deletion");
@@ -261,8 +309,12 @@ const TESTS = {
   async "requests find the endpoint that answers, below its path"({ p, open, link, target }) {
     const [refusing, silent] = [await link(), await link()];
     await Promise.all([refusing.set("refusing"), silent.set("silent")]);
-    const store = open([refusing.url, silent.url, `${target.url}/`], { timeoutMs: 2000 });
-    await store.put(p, "v");
+    const clock = virtualClock();
+    const store = open([refusing.url, silent.url, `${target.url}/`], { clock });
+    const put = store.put(p, "v");
+    await until(async () => (await silent.count()) > 0);
+    clock.advance(TEST_MS);
+    await put;
     same((await store.get(p)).version, 1);
     await fails(open(`${target.url}/no/such/path`).get(p), { code: 5 });
   },
@@ -325,7 +377,7 @@ const TESTS = {
     take(watch, 1).then((taken) => {
       events = taken;
     });
-    await until(() => events ?? clock.advance(5000));
+    await until(() => events ?? clock.advance(20_000));
     same(events, ["a=1"]);
   },
 
@@ -623,10 +675,10 @@ const SOCKET_TESTS = {
   },
 };
 
-/** What a test gets. `clients` collects the clients that it makes. */
-function toolsFor(connect, target, clients) {
+/** What a test gets. `clients` and `clocks` collect those that it makes. */
+function toolsFor(connect, target, clients, clocks) {
   const open = (to = target.url, options = {}) => {
-    clients.push(connect(to, { secret: target.secret, ...options }));
+    clients.push(connect(to, { secret: target.secret, timeoutMs: TEST_MS, ...options }));
     return clients.at(-1);
   };
   const control = async (path) => (await fetch(target.control + path, { method: "POST" })).json();
@@ -648,32 +700,39 @@ function toolsFor(connect, target, clients) {
     },
   });
   const p = `test-${Math.random().toString(36).slice(2)}/`;
-  return { store: open(), p, open, link, relay, target };
+  const store = open();
+  const time = () => {
+    if (target.isLong) return realTime(store, p);
+    clocks.push(runningClock());
+    return skippedTime(store, clocks.at(-1));
+  };
+  return { store, p, open, link, relay, target, time };
 }
 
 /**
  * Runs all tests, and returns `{ name, error }` for each.
  *
  * `target` has the store's `url` and `secret`, the address `control` of links.mjs, and in workerd
- * `stub`, which makes a Durable Object's stub for a URL.
+ * `stub`, which makes a Durable Object's stub for a URL. `isLong` is set in the long run.
  */
 export async function run(connect, target) {
   const results = [];
   const work = async (queue) => {
     while (queue.length > 0) {
-      const [[name, test], clients] = [queue.shift(), []];
+      const [[name, test], clients, clocks] = [queue.shift(), [], []];
       let timer;
       const late = new Promise((_, reject) => {
         timer = setTimeout(() => reject(new Error("the test did not end")), TEST_MS);
       });
       try {
-        await Promise.race([test(toolsFor(connect, target, clients)), late]);
+        await Promise.race([test(toolsFor(connect, target, clients, clocks)), late]);
         results.push({ name });
       } catch (error) {
         results.push({ name, error: `${error}\n${error?.stack}` });
       }
       clearTimeout(timer);
       await Promise.all(clients.map((client) => client.close()));
+      for (const clock of clocks) clock.close();
     }
   };
   const queue = Object.entries({
