@@ -15,10 +15,12 @@ use coracle_core::platform::Disk;
 use coracle_tests::chaos::{Load, LoadOptions};
 use coracle_tests::check::check;
 use coracle_tests::cluster::{Cluster, Kind, http_get};
+use coracle_tests::commands;
 use coracle_tests::console::Console;
 use coracle_tests::grpc::{AuthClient, ClusterClient, KvClient, MaintenanceClient};
 use coracle_tests::local_cluster::{self, LocalCluster};
 use coracle_tests::picture::{Member, Picture};
+use coracle_tests::programs;
 use coracle_tests::wait::{eventually, eventually_async};
 use tokio::runtime::Runtime;
 
@@ -37,15 +39,25 @@ const STEPS: [(usize, Kind); 5] = [
     (1, Kind::Coracle),
 ];
 
+/// Whether the released version lacks the console and the file for large values. Both came between
+/// the commits 0387762 and 3637d15.
+fn is_early_release() -> Result<bool> {
+    let help = commands::isolated(programs::released()?).args(["serve", "--help"]).output()?;
+    let help = String::from_utf8([help.stdout, help.stderr].concat())?;
+    ensure!(help.contains("listen-client-urls"), "{help}");
+    Ok(!help.contains("listen-console-urls"))
+}
+
 #[tokio::test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
-async fn the_console_shows_members_of_a_release_without_one() -> Result<()> {
+async fn the_console_shows_members_of_the_released_version() -> Result<()> {
     let mut cluster = Cluster::start(Kind::Released, 3)?;
     cluster.replace_program(0, Kind::Coracle);
     let console = Console::add_to(&mut cluster, 0, &[])?;
     let shown = console.cluster_when(|it| it.members.iter().all(|it| it.error.is_none())).await?;
     let reports: Vec<_> = shown.members.iter().map(|member| member.report.is_some()).collect();
-    assert_eq!(reports, [true, false, false]);
+    let has_reports = !is_early_release()?;
+    assert_eq!(reports, [true, has_reports, has_reports]);
     cluster.wait_healthy()
 }
 
@@ -152,7 +164,7 @@ fn the_released_version_does_not_misread_a_newer_protocol() -> Result<()> {
         copy_files(&cluster, "db-", &after.join("member/snap"))
     })?;
     // The texts of commit 0040950, and of later releases.
-    let newer = |format| format!("newer release of Coracle (format {format}; this one knows 1)");
+    let newer = |format| format!("newer release of Coracle (format {format}; this one knows ");
     for (folder, expected) in [
         (before, ["a committed command of unknown kind", &newer(2)]),
         (after, ["its format is 3, this program knows 1", &newer(3)]),
@@ -164,7 +176,8 @@ fn the_released_version_does_not_misread_a_newer_protocol() -> Result<()> {
 }
 
 /// A member can return to the release that created its database, also after large values, until it
-/// is defragmented. That release then refuses the database, and leaves it intact.
+/// is defragmented. An early release then refuses the database and leaves it intact; a later one
+/// reads it.
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn large_values_change_the_format_only_with_a_defragmentation() -> Result<()> {
@@ -199,11 +212,17 @@ fn large_values_change_the_format_only_with_a_defragmentation() -> Result<()> {
         add_value(&cluster, defragments)?;
     }
     cluster.stop(0)?;
-    let log = log_of_released(&cluster.data_dir(0))?;
-    ensure!(
-        log.contains("its format is 2") || log.contains("(format 2; this one knows 1)"),
-        "{log}"
-    );
+    if is_early_release()? {
+        let log = log_of_released(&cluster.data_dir(0))?;
+        ensure!(
+            log.contains("its format is 2") || log.contains("(format 2; this one knows 1)"),
+            "{log}"
+        );
+    } else {
+        restart_as(&mut cluster, Kind::Released)?;
+        add_value(&cluster, false)?;
+        cluster.stop(0)?;
+    }
     restart_as(&mut cluster, Kind::Coracle)?;
     add_value(&cluster, false)
 }
