@@ -201,7 +201,7 @@ impl Host {
                 }
             }
         }
-        self.tell_page();
+        self.tell_page(idle);
         self.rest(idle).await;
         true
     }
@@ -237,19 +237,20 @@ impl Host {
         }
     }
 
-    fn tell_page(&mut self) {
+    fn tell_page(&mut self, idle: bool) {
         let now = scope::now();
         let races = self.conductor.is_racing() || self.conductor.is_repeating();
         let frame_ms = if races { RACING_FRAME_MS } else { FRAME_MS };
         let is_time = !self.settled && now - self.framed >= frame_ms;
-        let due = self.visible && (is_time || self.conductor.needs_frame());
+        let due = (self.visible && is_time) || self.conductor.needs_frame();
         let reports = self.conductor.reports(due);
         self.answered = reports.iter().any(|report| matches!(report, Report::Exit { .. }));
         if due {
             self.framed = now;
             let still =
                 |report: &Report| matches!(report, Report::Frame(frame) if frame.lab.is_paused());
-            self.settled = reports.iter().any(still);
+            // After its last tasks, a run still advances time to its end, which needs a frame too.
+            self.settled = idle && reports.iter().any(still);
         }
         tell(reports);
     }

@@ -149,6 +149,10 @@ pub struct Conductor {
     looks: Looks,
     checker: Checker,
     reports: Vec<Report>,
+    /// Whether the experiment has begun, or a speed was chosen, since the last frame.
+    owes_frame: bool,
+    /// The open [`Request::Frame`]s, each with the limit of time when it was carried out.
+    frame_requests: Vec<(u64, Nanos)>,
     sent: VecDeque<Flight>,
     lost: Vec<(PacketId, Nanos)>,
     delayed: Vec<(PacketId, Nanos)>,
@@ -221,6 +225,8 @@ impl Conductor {
             looks: Looks::default(),
             checker: Checker::default(),
             reports: Vec::new(),
+            owes_frame: true,
+            frame_requests: Vec::new(),
             sent: VecDeque::new(),
             lost: Vec::new(),
             delayed: Vec::new(),
@@ -342,7 +348,10 @@ impl Conductor {
             }
             Request::Interrupt { id } => self.act_on_command(id, |id| Action::Interrupt { id }),
             Request::Run { id, millis } => self.run(id, millis),
-            Request::Speed(speed) => self.pace.set_speed(speed, self.now),
+            Request::Speed(speed) => {
+                self.pace.set_speed(speed, self.now);
+                self.owes_frame = true;
+            }
             Request::SlowMotion(mode) => self.pace.slow = Slowdown::new(mode),
             Request::Lesson(mode) => self.pace.lesson = mode,
             // `next_request` has held it back until the messages arrived.
@@ -352,6 +361,7 @@ impl Conductor {
                 self.pace.step = Some(step);
             }
             Request::Visible(visible) => self.pace.set_visible(visible, self.now),
+            Request::Frame { id } => self.frame_requests.push((id, self.limit())),
             Request::State { id } => self.ask_hashes(id),
             Request::Look { id, look } => self.look_for_page(id, look),
             Request::Holds { id, condition } => self.holds(id, &condition),
@@ -484,6 +494,7 @@ impl Conductor {
         next.tasks = kill.chain(unwanted.map(|node| Task::Discard { node })).chain(begin).collect();
         next.requests = std::mem::take(&mut self.requests);
         next.reports = std::mem::take(&mut self.reports);
+        next.frame_requests = self.frame_requests.iter().map(|(id, _)| (*id, 0)).collect();
         // Requests to the ended experiment get an error.
         let over = || Err("another experiment began".to_owned());
         let waiting =

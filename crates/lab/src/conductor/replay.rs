@@ -52,6 +52,7 @@ fn goes_before_the_end(request: &Request) -> bool {
             | Request::Until { .. }
             | Request::Show { .. }
             | Request::Step(_)
+            | Request::Frame { .. }
     )
 }
 

@@ -174,7 +174,13 @@ impl Conductor {
         self.later.insert((at + self.links.lookahead().max(1), self.next_later), what);
     }
 
-    fn limit(&self) -> Nanos {
+    /// Whether all events up to `time` are handled, or all before an earlier limit.
+    pub(super) fn has_reached(&self, time: Nanos) -> bool {
+        let is_quiet = self.round.is_none() && self.due().is_none_or(|due| due > self.now);
+        is_quiet && self.tasks.is_empty() && self.now >= time.min(self.limit())
+    }
+
+    pub(super) fn limit(&self) -> Nanos {
         let replay = self.replay.as_ref().map(Replay::limit);
         let paced = || self.pace.limit(self.now).min(self.standstill().unwrap_or(Nanos::MAX));
         let limit = replay.unwrap_or_else(paced);

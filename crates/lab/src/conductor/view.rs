@@ -26,15 +26,25 @@ impl Conductor {
                 omitted,
             };
             reports.push(Report::Frame(Box::new(frame)));
+            self.owes_frame = false;
+            for (id, time) in std::mem::take(&mut self.frame_requests) {
+                match self.has_reached(time) {
+                    true => reports.push(Report::Done { id, result: Ok(Answer::Nothing) }),
+                    false => self.frame_requests.push((id, time)),
+                }
+            }
         }
         reports
     }
 
-    /// Whether the next reports must include a frame. A lesson judges a command by the state that
-    /// the page has when it learns of the command's end, so that state must not be older.
+    /// Whether the next reports must include a frame, however recent the last one is.
     pub fn needs_frame(&self) -> bool {
-        self.pace.lesson != LessonMode::Off
-            && self.reports.iter().any(|report| matches!(report, Report::Exit { .. }))
+        // A lesson judges a command by the state that the page has when it learns of the command's
+        // end, so that state must not be older.
+        let is_judged = self.pace.lesson != LessonMode::Off
+            && self.reports.iter().any(|report| matches!(report, Report::Exit { .. }));
+        let is_asked = self.frame_requests.iter().any(|(_, time)| self.has_reached(*time));
+        self.owes_frame || is_judged || is_asked
     }
 
     /// The current state of the laboratory, without the hashes of the stores.

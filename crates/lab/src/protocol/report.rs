@@ -7,8 +7,8 @@ use crate::looks::Seen;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Report {
-    /// The changes since the last frame. The conductor sends at most one per animation frame, and
-    /// in a lesson also one with the end of each command.
+    /// The changes since the last frame. The conductor sends one per animation frame while the
+    /// cluster changes, and whenever [`crate::conductor::Conductor::needs_frame`] says so.
     Frame(Box<Frame>),
     /// A repeated run has started a command.
     Began {

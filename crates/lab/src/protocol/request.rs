@@ -51,6 +51,11 @@ pub enum Request {
     Step(Step),
     /// The tab was shown or hidden. The time of a hidden tab is paused.
     Visible(bool),
+    /// Asks for a frame that shows the effects of all earlier requests, including the time that
+    /// they advance. The answer follows that frame. It does not advance time itself.
+    Frame {
+        id: u64,
+    },
     State {
         id: u64,
     },
