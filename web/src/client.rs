@@ -10,9 +10,9 @@ use futures_channel::oneshot;
 use js_sys::{Array, Reflect, Uint8Array};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::spawn_local;
-use web_sys::{ErrorEvent, Event, MessageEvent, VisibilityState, Window, Worker};
+use web_sys::{ErrorEvent, Event, MessageEvent, Window, Worker};
 
-use crate::dom::address;
+use crate::dom::{self, address};
 use crate::state::moment;
 use crate::words::engine;
 
@@ -35,6 +35,7 @@ struct Inner {
     outbox: RefCell<Vec<Request>>,
     is_leaving: Cell<bool>,
     last_id: Cell<u64>,
+    sent: Cell<u64>,
     answers: RefCell<BTreeMap<u64, oneshot::Sender<Result<Answer, String>>>>,
     /// The same for requests whose callers handle errors themselves.
     looks: RefCell<BTreeMap<u64, oneshot::Sender<Result<Answer, String>>>>,
@@ -73,6 +74,7 @@ impl Engine {
             outbox: RefCell::default(),
             is_leaving: Cell::new(false),
             last_id: Cell::new(0),
+            sent: Cell::new(0),
             answers: RefCell::default(),
             looks: RefCell::default(),
             commands: RefCell::default(),
@@ -100,18 +102,23 @@ impl Engine {
     }
 
     pub(crate) fn send(&self, request: Request) {
-        let mut confirmation = None;
+        self.0.sent.update(|sent| sent + 1);
         match request {
             Request::Start { .. } | Request::Load { .. } => self.0.has_typed.set(false),
             // The conductor is replaced, and answers no earlier request.
             Request::TakeOver => self.0.pending_speed.set(None),
-            Request::Speed(speed) => {
-                let id = self.next_id();
-                self.0.pending_speed.set(Some((id, speed)));
-                confirmation = Some(Request::Look { id, look: Look::Clients });
-            }
             _ => {}
         }
+        let speed = match request {
+            Request::Speed(speed) => Some(speed),
+            Request::Load { .. } => Some(Speed::Paused),
+            _ => None,
+        };
+        let confirmation = speed.map(|speed| {
+            let id = self.next_id();
+            self.0.pending_speed.set(Some((id, speed)));
+            Request::Look { id, look: Look::Clients }
+        });
         self.0.outbox.borrow_mut().extend([request].into_iter().chain(confirmation));
         if !self.0.is_leaving.replace(true) {
             let engine = self.clone();
@@ -129,6 +136,11 @@ impl Engine {
             let array = Uint8Array::from(bytes.as_slice());
             let _ = worker.post_message_with_transfer(&array, &Array::of1(&array.buffer()));
         }
+    }
+
+    /// The number of requests so far.
+    pub(crate) fn sent(&self) -> u64 {
+        self.0.sent.get()
     }
 
     /// A fresh id for a request.
@@ -191,8 +203,7 @@ impl Engine {
     /// Makes the next frame count for [`Engine::ready`].
     pub(crate) fn end_replay(&self) {
         if self.0.awaits_replay.replace(false) {
-            // Any request causes a frame, even while time is paused.
-            self.send(Request::Look { id: self.next_id(), look: Look::Clients });
+            self.send(Request::Frame { id: self.next_id() });
         }
     }
 
@@ -336,15 +347,8 @@ impl Engine {
             return;
         };
         let engine = self.clone();
-        let watched = document.clone();
-        let tell = move || {
-            // `www/frame.js` reports in the same way that the page's frame is not visible.
-            let root = watched.document_element();
-            let is_away = root.is_some_and(|root| root.has_attribute("data-out-of-sight"));
-            let visible = watched.visibility_state() != VisibilityState::Hidden && !is_away;
-            engine.send(Request::Visible(visible));
-        };
-        if document.visibility_state() == VisibilityState::Hidden {
+        let tell = move || engine.send(Request::Visible(!dom::is_out_of_sight()));
+        if dom::is_hidden() {
             tell();
         }
         let on_change = Closure::<dyn FnMut()>::new(tell);

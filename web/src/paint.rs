@@ -29,6 +29,15 @@ pub(crate) fn arc_id(node: NodeNumber) -> String {
     format!("arc-{node}")
 }
 
+/// A message on the canvas.
+#[derive(PartialEq)]
+struct Mark {
+    placed: Placed,
+    kind: MessageKind,
+    is_answer: bool,
+    is_picked: bool,
+}
+
 struct Painter {
     canvas: Option<Canvas>,
     /// In the order of [`shapes::KINDS`], like the colours.
@@ -38,7 +47,8 @@ struct Painter {
     paper: String,
     lost: String,
     is_dark: Option<bool>,
-    last: Option<(u64, usize)>,
+    /// What the canvas shows, unless it must be drawn again.
+    last: Option<Vec<Mark>>,
     /// The number of visible tags.
     tags: usize,
     placer: Placer,
@@ -62,10 +72,7 @@ pub(crate) fn start(visitor: Visitor) {
         painted: 0.0,
     };
     dom::each_animation_frame(move |_| {
-        visitor.advance_preset();
-        visitor.look_for_goals();
-        visitor.advance_tour();
-        visitor.resume_after_message();
+        visitor.react();
         let (state, now) = (visitor.store.read(), dom::now());
         if state.lab.speed != Speed::Full || now - painter.painted >= RACING_MS {
             painter.painted = now;
@@ -101,19 +108,11 @@ impl Painter {
     }
 
     fn dots(&mut self, state: &State, now: Moment, ring: &Geometry) {
-        let Some(canvas) = &mut self.canvas else { return };
-        let count = state.flights.dots(state.heartbeats).count();
-        // A picture without dots, and a second picture of the same moment, do not change.
-        if count == 0 && self.last == Some((0, 0)) {
-            return;
-        }
-        self.last = Some((if count == 0 { 0 } else { now.time }, count));
-        canvas.begin((ring.width, ring.height), ring.zoom);
         let picked = match &state.selection {
             Some(Selection::Message(flight)) => Some(flight.id),
             _ => None,
         };
-        let size = (ring.radius / 7.5).clamp(4.0, 7.5);
+        let mut marks = Vec::new();
         let mut tagged: Vec<(&Dot, Placed, String)> = Vec::new();
         for dot in state.flights.dots(state.heartbeats).rev() {
             let Some(placed) = dot.place(now, ring) else { continue };
@@ -127,14 +126,32 @@ impl Painter {
                 tagged.push((dot, placed, label));
                 continue;
             }
-            let message = &dot.flight.message;
-            let kind = shapes::KINDS.iter().position(|kind| *kind == message.kind);
+            let (message, is_picked) = (&dot.flight.message, picked == Some(dot.flight.id));
+            marks.push(Mark { placed, kind: message.kind, is_answer: message.answer, is_picked });
+        }
+        tags(&tagged, self.tags, ring);
+        self.tags = tagged.len();
+        self.draw(marks, ring);
+    }
+
+    fn draw(&mut self, marks: Vec<Mark>, ring: &Geometry) {
+        let Some(canvas) = &mut self.canvas else { return };
+        let is_resized = canvas.resize((ring.width, ring.height), ring.zoom);
+        // Any drawing makes the browser compose the whole stage again.
+        if !is_resized && self.last.as_ref() == Some(&marks) {
+            return;
+        }
+        canvas.clear();
+        let size = (ring.radius / 7.5).clamp(4.0, 7.5);
+        for mark in self.last.insert(marks) {
+            let placed = mark.placed;
+            let kind = shapes::KINDS.iter().position(|kind| *kind == mark.kind);
             let drawn = kind.and_then(|kind| self.shapes.get(kind).zip(self.colors.get(kind)));
             let Some((Some(shape), color)) = drawn else { continue };
-            let is_heartbeat = message.kind == MessageKind::Heartbeat;
+            let is_heartbeat = mark.kind == MessageKind::Heartbeat;
             let size = if is_heartbeat { size * 0.8 } else { size };
             let alpha = placed.alpha * if is_heartbeat { 0.75 } else { 1.0 };
-            let ink = Ink { color, paper: &self.paper, is_filled: !message.answer, alpha };
+            let ink = Ink { color, paper: &self.paper, is_filled: !mark.is_answer, alpha };
             if placed.is_lost {
                 let ink = Ink { color: &self.lost, ..ink };
                 if let Some(cross) = &self.cross {
@@ -142,11 +159,9 @@ impl Painter {
                 }
                 continue;
             }
-            let size = if picked == Some(dot.flight.id) { size * 1.7 } else { size };
+            let size = if mark.is_picked { size * 1.7 } else { size };
             canvas.draw(shape, placed.at, size, &ink);
         }
-        tags(&tagged, self.tags, ring);
-        self.tags = tagged.len();
     }
 }
 

@@ -10,7 +10,10 @@ interface Window {
   workerMaker?: MessagePort;
   spares?: Worker[];
   /** The laboratory's API (docs/laboratory-api.md). */
-  coracle: Record<string, any>;
+  coracle: Record<string, any> & {
+    /** Fulfilled when the page shows the effects of all calls, clicks and commands so far. */
+    settled(): Promise<void>;
+  };
   /** Reads a lesson that is written in Markdown. */
   readLesson: (markdown: string) => Promise<unknown>;
   /** Tells the page around this one that a step of a lesson was done. */

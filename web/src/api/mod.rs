@@ -23,13 +23,15 @@ use wasm_bindgen_futures::future_to_promise;
 
 use self::values::{options, read, to_js};
 use crate::client::Engine;
+use crate::hooks::Visitor;
 
 type Reply = Result<JsValue, String>;
 
 /// Makes the engine available to scripts of this page.
-pub(crate) fn install(engine: &Engine) {
-    let api = Object::new();
+pub(crate) fn install(visitor: &Visitor) {
+    let (api, engine, visitor) = (Object::new(), visitor.engine(), visitor.clone());
     set_ready(&api, engine);
+    method(&api, "settled", engine, move |_, _, _| settled(visitor.clone()));
     method(&api, "state", engine, |engine, _, _| state(engine));
     for name in looks::CALLS {
         method(&api, name, engine, move |engine, of, _| looks::look(engine, name, of));
@@ -85,7 +87,7 @@ fn method<F: Future<Output = Reply> + 'static>(
     call: impl Fn(Engine, JsValue, JsValue) -> F + 'static,
 ) {
     let engine = engine.clone();
-    let only_reads = ["state", "holds"].contains(&name) || looks::CALLS.contains(&name);
+    let only_reads = ["state", "holds", "settled"].contains(&name) || looks::CALLS.contains(&name);
     let function = Closure::<dyn Fn(JsValue, JsValue) -> Promise>::new(move |first, second| {
         if !only_reads {
             engine.mark_scripted();
@@ -93,6 +95,10 @@ fn method<F: Future<Output = Reply> + 'static>(
         promise(Box::pin(call(engine.clone(), first, second)))
     });
     set(api, name, function.into_js_value().unchecked_ref::<Function>());
+}
+
+async fn settled(visitor: Visitor) -> Reply {
+    visitor.settled().await.map(|()| JsValue::UNDEFINED)
 }
 
 async fn state(engine: Engine) -> Reply {

@@ -20,8 +20,6 @@ use crate::hooks::Visitor;
 use crate::state::{Msg, moment};
 use crate::words::moments;
 
-/// How long to wait until the browser has drawn a change, in milliseconds.
-const DRAWN_MS: u32 = 30;
 /// The lesson whose introduction compares etcd with other stores.
 pub(super) const COMPARED: &str = "others";
 pub(super) const HEADING: &str = "classroom-heading";
@@ -73,7 +71,7 @@ impl Visitor {
             Place::Comparison => self.fetch_lesson(COMPARED.to_owned(), None),
             Place::Server => {
                 self.change(Change::View(View::Server));
-                dom::after(DRAWN_MS, || dom::focus(HEADING));
+                dom::after_rendering(|| dom::focus(HEADING));
             }
             Place::Lesson { name, step } if name.is_empty() => {
                 let file = self.store.read().classroom.file.clone();
@@ -154,7 +152,7 @@ impl Visitor {
 
     fn introduce(&self, name: String, lesson: Rc<coracle_lessons::Lesson>) {
         self.change(Change::View(View::Comparison(Open::new(name, lesson, 0).into())));
-        dom::after(DRAWN_MS, || dom::focus(HEADING));
+        dom::after_rendering(|| dom::focus(HEADING));
     }
 
     /// Opens a lesson from a file. It gets an address of its own, so that links and the browser's
@@ -203,7 +201,7 @@ impl Visitor {
             };
             (state.classroom.attempt, task)
         };
-        dom::after(DRAWN_MS, || {
+        dom::after_rendering(|| {
             dom::focus(HEADING);
             // A lesson's introduction stands before the heading of its first step.
             dom::element(PANE).inspect(|pane| pane.set_scroll_top(0));
@@ -219,12 +217,6 @@ impl Visitor {
             if let (Some(experiment), Ok(engine)) = (run, cluster.engine()) {
                 let loaded = engine.ask(|id| Request::Load { id, experiment }).await;
                 result = loaded.and(result);
-            }
-            if !is_linked && let Ok(engine) = cluster.engine() {
-                // A frame of the preparation that arrived later would show the step as paused.
-                // The answer arrives after all such frames.
-                engine.send(Request::Speed(Speed::Rate(1.0)));
-                let _ = cluster.state().await;
             }
             if !cluster.is_current() {
                 return;

@@ -179,7 +179,7 @@ impl Queue {
             }
             let is_due = code.is_some() || next == Next::AtOnce && time >= since + HEAD_START;
             if !is_due || self.visitor.store.read().is_looking_back() {
-                dom::rest(POLL_MS).await;
+                self.visitor.rest(POLL_MS).await;
                 continue;
             }
             let Some(first) = self.shared.borrow_mut().waiting.pop_front() else { return };

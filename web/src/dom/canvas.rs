@@ -44,16 +44,21 @@ impl Canvas {
         self.element.is_connected()
     }
 
-    /// Clears the canvas and sets its size, in units of `zoom` CSS pixels.
-    pub(crate) fn begin(&mut self, size: (f64, f64), zoom: f64) {
+    /// Sets the size, in units of `zoom` CSS pixels. Returns whether it has changed.
+    pub(crate) fn resize(&mut self, size: (f64, f64), zoom: f64) -> bool {
         let scale = super::window().device_pixel_ratio().clamp(1.0, 2.0) * zoom;
-        if size != self.size || scale != self.scale {
+        let has_changed = size != self.size || scale != self.scale;
+        if has_changed {
             self.element.set_width((size.0 * scale) as u32);
             self.element.set_height((size.1 * scale) as u32);
             (self.size, self.scale) = (size, scale);
         }
+        has_changed
+    }
+
+    pub(crate) fn clear(&self) {
         self.place(Point::default(), 1.0);
-        self.context.clear_rect(0.0, 0.0, size.0, size.1);
+        self.context.clear_rect(0.0, 0.0, self.size.0, self.size.1);
     }
 
     fn place(&self, at: Point, size: f64) {

@@ -5,6 +5,7 @@
 //! | [`address`] | the page's address and the browser's history |
 //! | [`bubble`] | the selected marked element |
 //! | [`canvas`] | drawing shapes |
+//! | [`drawing`] | waiting until a change is drawn |
 //! | [`layout`] | measuring elements |
 //! | [`post`] | requests to the console's server |
 //! | [`site`] | files, what the browser remembers, the page around this one |
@@ -13,17 +14,22 @@
 pub(crate) mod address;
 pub(crate) mod bubble;
 pub(crate) mod canvas;
+mod drawing;
 pub(crate) mod layout;
 pub(crate) mod post;
 mod site;
 
+pub(crate) use self::drawing::{after_rendering, painted, rendered};
 pub(crate) use self::site::*;
 
 use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
+use std::pin::pin;
 use std::rc::Rc;
+use std::task::Poll;
 
 use gloo_timers::future::TimeoutFuture;
-use js_sys::{Array, Math, Promise, Uint8Array};
+use js_sys::{Array, Math, Uint8Array};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::{JsFuture, spawn_local};
 use web_sys::{
@@ -213,6 +219,11 @@ pub(crate) fn is_hidden() -> bool {
     document().hidden()
 }
 
+/// Whether the tab is hidden, or the page's frame is not visible according to `www/frame.js`.
+pub(crate) fn is_out_of_sight() -> bool {
+    is_hidden() || root().has_attribute("data-out-of-sight")
+}
+
 pub(crate) fn prefers_reduced_motion() -> bool {
     matches_media("(prefers-reduced-motion: reduce)")
 }
@@ -320,6 +331,16 @@ pub(crate) async fn rest(millis: u32) {
     TimeoutFuture::new(millis).await;
 }
 
+/// Waits for `work`, but at most for this number of milliseconds. Returns whether it has ended.
+pub(crate) async fn ends_within(millis: u32, work: impl Future) -> bool {
+    let (mut work, mut timer) = (pin!(work), pin!(rest(millis)));
+    poll_fn(|context| match work.as_mut().poll(context) {
+        Poll::Ready(_) => Poll::Ready(true),
+        Poll::Pending => timer.as_mut().poll(context).map(|()| false),
+    })
+    .await
+}
+
 /// Calls back before each repaint, for as long as the page lives.
 pub(crate) fn each_animation_frame(mut callback: impl FnMut(f64) + 'static) {
     type Slot = Rc<RefCell<Option<Closure<dyn FnMut(f64)>>>>;
@@ -342,8 +363,7 @@ impl Frames {
         spawn_local(async move {
             while is_wanted.get() {
                 callback();
-                let mut ask = |resolve, _| _ = window().request_animation_frame(&resolve);
-                let _ = JsFuture::from(Promise::new(&mut ask)).await;
+                let _ = drawing::animation_frame().await;
             }
         });
         frames

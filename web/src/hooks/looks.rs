@@ -8,7 +8,6 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use super::{Visitor, use_visitor};
-use crate::dom;
 
 /// The real milliseconds between two rounds of looks.
 const PAUSE_MS: u32 = 200;
@@ -55,7 +54,7 @@ impl Asking {
             if !is_live {
                 return;
             }
-            dom::rest(PAUSE_MS).await;
+            self.visitor.rest(PAUSE_MS).await;
         }
     }
 }

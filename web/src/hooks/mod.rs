@@ -3,6 +3,7 @@
 
 mod guide;
 mod looks;
+mod settled;
 mod store;
 mod visitor;
 

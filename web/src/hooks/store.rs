@@ -4,7 +4,7 @@
 //! slow. Each component therefore selects a slice of the state, and is rendered only when that has
 //! changed.
 
-use std::cell::{Ref, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 
 use yew::prelude::*;
@@ -21,6 +21,7 @@ struct Inner {
     state: RefCell<State>,
     watchers: RefCell<Vec<(u64, Watcher)>>,
     next: RefCell<u64>,
+    dispatched: Cell<u64>,
 }
 
 #[derive(Clone, Default)]
@@ -33,7 +34,13 @@ impl Store {
 
     /// Changes the state, and calls all subscribers.
     pub(crate) fn dispatch(&self, msg: Msg) {
+        self.0.dispatched.update(|count| count + 1);
         self.dispatch_all([msg]);
+    }
+
+    /// The number of calls of [`Store::dispatch`]. The engine's reports are not among them.
+    pub(super) fn dispatched(&self) -> u64 {
+        self.0.dispatched.get()
     }
 
     /// Makes several changes, and then calls all subscribers once.
@@ -51,8 +58,10 @@ impl Store {
         }
     }
 
-    /// Calls `watcher` after each change, until the subscription is dropped.
+    /// Calls `watcher` now and after each change, until the subscription is dropped.
     fn watch(&self, watcher: impl Fn(&State) + 'static) -> Subscription {
+        // On a busy page, the state can change between a rendering and its effects.
+        watcher(&self.read());
         let number = *self.0.next.borrow();
         *self.0.next.borrow_mut() += 1;
         self.0.watchers.borrow_mut().push((number, Rc::new(watcher)));

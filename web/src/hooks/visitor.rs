@@ -8,6 +8,7 @@ use coracle_lab::protocol::{
     Action, Answer, Nanos, Network, NodeNumber, Report, Request, Settings, SlowMotion, Speed, Step,
     StorageKind,
 };
+use futures_channel::oneshot;
 use yew::Callback;
 use yew::platform::spawn_local;
 
@@ -37,6 +38,8 @@ pub(crate) struct Visitor {
     engine: Engine,
     /// The scenario that stands at a stop; none while it is on the way to one.
     pub(super) scenario: Rc<RefCell<Option<Play>>>,
+    /// Dropping a sender ends its [`Visitor::rest`].
+    pub(super) rests: Rc<RefCell<Vec<oneshot::Sender<()>>>>,
     /// In the console, it receives the actions instead of the engine.
     on_action: Option<Callback<(Visitor, Action)>>,
 }
@@ -70,8 +73,10 @@ impl Visitor {
             reported.dispatch_all(messages);
             expire_notice(&reported, before);
         });
-        crate::api::install(&engine);
-        Visitor { store, engine, scenario: Rc::default(), on_action: None }
+        let (scenario, rests) = Default::default();
+        let visitor = Visitor { store, engine, scenario, rests, on_action: None };
+        crate::api::install(&visitor);
+        visitor
     }
 
     /// A visitor of the console, which has no engine and no `window.coracle`.
@@ -79,7 +84,8 @@ impl Visitor {
         let store = Store::default();
         store.dispatch(Msg::Theme(dom::stored_theme()));
         let engine = Engine::new(drop);
-        Visitor { store, engine, scenario: Rc::default(), on_action: Some(on_action) }
+        let (scenario, rests) = Default::default();
+        Visitor { store, engine, scenario, rests, on_action: Some(on_action) }
     }
 
     pub(crate) fn engine(&self) -> &Engine {
@@ -420,7 +426,7 @@ impl Visitor {
     /// Selects an element for a visitor who uses the keyboard, whose next Tab reaches its actions.
     pub(crate) fn open_actions(&self, selection: Selection) {
         self.dispatch(Msg::SelectByKey(selection));
-        dom::after(30, || dom::focus("panel-inspect"));
+        dom::after_rendering(|| dom::focus("panel-inspect"));
     }
 
     /// Selects a message, and pauses time.
@@ -491,12 +497,12 @@ impl Visitor {
                 if self.store.read().popover == Popover::Closed {
                     self.dispatch(Msg::Popover(Popover::Actions));
                 }
-                dom::after(30, || dom::focus("panel-inspect"));
+                dom::after_rendering(|| dom::focus("panel-inspect"));
             }
             Command::Terminal | Command::Type => self.focus_terminal(),
             Command::Client => {
                 self.dispatch(Msg::Tab(Tab::Client));
-                dom::after(30, || dom::focus("put-key"));
+                dom::after_rendering(|| dom::focus("put-key"));
             }
             Command::SelectNode(node) => {
                 if self.store.read().node(node).is_some() {

@@ -10,7 +10,6 @@ use coracle_lessons::lesson::Picture;
 use yew::platform::spawn_local;
 
 use super::scene::written_keys;
-use crate::dom;
 use crate::hooks::Visitor;
 use crate::state::{Msg, State};
 
@@ -85,7 +84,7 @@ pub(crate) fn follow(visitor: Visitor) {
     spawn_local(async move {
         let mut known: Option<Version> = None;
         loop {
-            dom::rest(INTERVAL_MS).await;
+            visitor.rest(INTERVAL_MS).await;
             let (wanted, attempt, before) = {
                 let state = visitor.store.read();
                 (version(&state), state.attempt, state.contents.clone())

@@ -68,8 +68,6 @@ use crate::words::labels::tabs as text;
 
 /// How far the page may draw ahead of the last frame, in real milliseconds.
 const AHEAD_MS: f64 = 17.0;
-/// After this many frames with another speed, the page uses the engine's speed.
-const DISAGREEMENTS_MAX: u32 = 20;
 const NOTICES_MAX: usize = 3;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -189,7 +187,6 @@ pub(crate) struct State {
     pub(crate) resume: Speed,
     /// Whether time ran until the visitor selected a message, in a lesson or the tour.
     is_paused_for_message: bool,
-    disagreements: u32,
     /// The rate of time while slow motion replaces `speed`.
     pub(crate) slow_rate: Option<f64>,
     /// Whether time stands still, because a lesson waits for the learner.
@@ -250,7 +247,6 @@ impl Default for State {
             speed: Speed::Rate(1.0),
             resume: Speed::Rate(1.0),
             is_paused_for_message: false,
-            disagreements: 0,
             slow_rate: None,
             is_waiting: false,
             wants_slow_motion: true,
@@ -499,12 +495,10 @@ impl State {
             *present = frame.lab;
             return;
         }
-        let agrees = frame.lab.speed == self.speed;
-        self.disagreements = if agrees { 0 } else { self.disagreements + 1 };
-        // The frame that reports the pause may be the last one.
+        // A scenario pauses time between the parts of the way to its next stop.
         let is_guided = self.guide.as_ref().is_some_and(|guide| guide.phase == Phase::Moving);
-        let is_over = !agrees && frame.lab.is_paused() && !is_guided;
-        if is_over || self.disagreements > DISAGREEMENTS_MAX {
+        // No frame has a speed from before the page's latest choice: `Engine` replaces it.
+        if frame.lab.speed != self.speed && !(is_guided && frame.lab.is_paused()) {
             self.choose_speed(frame.lab.speed);
         }
         (self.lab, self.slow_rate) = (frame.lab, frame.slow_rate);
@@ -517,7 +511,7 @@ impl State {
     }
 
     fn choose_speed(&mut self, speed: Speed) {
-        (self.disagreements, self.is_paused_for_message) = (0, false);
+        self.is_paused_for_message = false;
         self.speed = speed;
         if speed != Speed::Paused {
             self.resume = speed;
@@ -737,10 +731,7 @@ mod tests {
     #[test]
     fn the_page_adopts_the_engines_speed() {
         let mut state = State::default();
-        for time in 0..=u64::from(DISAGREEMENTS_MAX) {
-            assert_eq!(state.speed, Speed::Rate(1.0));
-            state.reduce(frame(time, Speed::Full));
-        }
+        state.reduce(frame(0, Speed::Full));
         assert_eq!(state.speed, Speed::Full);
         state.reduce(frame(100, Speed::Paused));
         assert_eq!((state.speed, state.resume), (Speed::Paused, Speed::Full));
