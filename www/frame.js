@@ -16,8 +16,11 @@ let want;
 export const wanted = new Promise((resolve) => (want = resolve));
 wanted.then(() => root.toggleAttribute("data-wanted", true));
 
+const begin = document.getElementById("begin");
 // A click on the picture starts it, too.
-document.getElementById("begin").parentElement.addEventListener("click", want);
+begin.parentElement.addEventListener("click", want);
+// A click before this script has loaded would have no effect.
+begin.removeAttribute("disabled");
 
 /** The laboratory, when it is there. */
 const laboratory = async () => {
@@ -57,7 +60,7 @@ addEventListener("message", async ({ data, origin, source }) => {
 });
 
 // The program handles this event like that of a hidden tab (web/src/client.rs).
-new IntersectionObserver(([{ isIntersecting }]) => {
-  root.toggleAttribute("data-out-of-sight", !isIntersecting);
+new IntersectionObserver((changes) => {
+  root.toggleAttribute("data-out-of-sight", !changes.at(-1).isIntersecting);
   document.dispatchEvent(new Event("visibilitychange"));
 }).observe(document.body);
