@@ -4,7 +4,7 @@
 //! recorded `etcdctl` sessions, and [`conformance`] sends the same random requests to etcd and to
 //! Coracle and compares the responses. [`chaos`] puts load on a cluster while members are killed
 //! and paused, and [`check`] verifies that the recorded history is consistent with etcd's
-//! guarantees. [`local_cluster`] runs nodes within the test's process, [`running`] ends other
+//! guarantees. [`next_release`] writes the data of a newer protocol, [`running`] ends other
 //! processes, and [`picture`] compares the visible state of two clusters. [`grpc`] contains the
 //! generated clients, [`raw`] makes calls that they cannot make, [`http`] is a simple HTTP client,
 //! and [`side_by_side`] uses it to compare etcd and Coracle. [`edge`] runs a store in Durable
@@ -29,6 +29,7 @@ pub mod extent;
 pub mod grpc;
 pub mod http;
 pub mod member;
+pub mod next_release;
 pub mod picture;
 pub mod programs;
 pub mod raw;

@@ -11,14 +11,14 @@ use coracle_core::api::etcdserverpb::{
     MemberListRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest, RangeRequest,
     StatusRequest,
 };
-use coracle_core::platform::Disk;
+use coracle_core::platform::{Disk, MemoryDisk};
 use coracle_tests::chaos::{Load, LoadOptions};
 use coracle_tests::check::check;
 use coracle_tests::cluster::{Cluster, Kind, http_get};
 use coracle_tests::commands;
 use coracle_tests::console::Console;
 use coracle_tests::grpc::{AuthClient, ClusterClient, KvClient, MaintenanceClient};
-use coracle_tests::local_cluster::{self, LocalCluster};
+use coracle_tests::next_release::run_with_protocol;
 use coracle_tests::picture::{Member, Picture};
 use coracle_tests::programs;
 use coracle_tests::wait::{eventually, eventually_async};
@@ -149,20 +149,13 @@ fn a_member_is_replaced_in_the_middle_of_an_upgrade() -> Result<()> {
 fn the_released_version_does_not_misread_a_newer_protocol() -> Result<()> {
     let folders = [tempfile::tempdir()?, tempfile::tempdir()?];
     let [before, after] = folders.each_ref().map(|folder| folder.path());
-    Runtime::new()?.block_on(async {
-        let mut cluster = LocalCluster::start(1).await;
-        cluster.stop_node(1).await;
-        copy_files(&cluster, "db-", &before.join("member/snap"))?;
-        cluster.adjust = Some(|config| config.newest_protocol = 2);
-        cluster.start_node(1).await?;
-        let node = cluster.nodes[&1].clone();
-        local_cluster::eventually("protocol 2", || (node.protocol() == 2).then_some(())).await;
-        drop(node);
-        cluster.stop_node(1).await;
-        copy_files(&cluster, "wal-", &before.join("member/wal"))?;
-        copy_files(&cluster, "wal-", &after.join("member/wal"))?;
-        copy_files(&cluster, "db-", &after.join("member/snap"))
-    })?;
+    let disk = MemoryDisk::default();
+    run_with_protocol(&disk, 1)?;
+    copy_files(&disk, "db-", &before.join("member/snap"))?;
+    run_with_protocol(&disk, 2)?;
+    copy_files(&disk, "wal-", &before.join("member/wal"))?;
+    copy_files(&disk, "wal-", &after.join("member/wal"))?;
+    copy_files(&disk, "db-", &after.join("member/snap"))?;
     // The texts of commit 0040950, and of later releases.
     let newer = |format| format!("newer release of Coracle (format {format}; this one knows ");
     for (folder, expected) in [
@@ -228,9 +221,8 @@ fn large_values_change_the_format_only_with_a_defragmentation() -> Result<()> {
 }
 
 /// Copies the files of node 1 whose names begin with `prefix` into `folder`.
-fn copy_files(cluster: &LocalCluster, prefix: &str, folder: &Path) -> Result<()> {
+fn copy_files(disk: &MemoryDisk, prefix: &str, folder: &Path) -> Result<()> {
     fs::create_dir_all(folder)?;
-    let disk = &cluster.disks[&1];
     for name in disk.list()?.into_iter().filter(|name| name.starts_with(prefix)) {
         let file = disk.open(&name, false)?;
         let mut bytes = vec![0; usize::try_from(file.len()?)?];

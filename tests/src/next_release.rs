@@ -1,0 +1,69 @@
+//! Writes the data of a release that does not exist yet: a node in this process pretends to know a
+//! newer protocol.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
+use coracle_core::node::NodeConfig;
+use coracle_core::platform::step::{Executor, StepRuntime, StepWorker};
+use coracle_core::platform::{
+    Disk, MemoryDisk, PeerTarget, Platform, Transport, TransportError, Worker,
+};
+use coracle_core::raft::types::AsyncRuntime;
+use futures_util::future::BoxFuture;
+
+/// Runs the only member of a cluster, `n1`, on `disk` until it uses `protocol`, and stops it.
+pub fn run_with_protocol(disk: &MemoryDisk, protocol: u32) -> Result<()> {
+    let single = NodeConfig::single("n1", "http://127.0.0.1:10001");
+    let config = NodeConfig { newest_protocol: protocol, ..single };
+    StepRuntime::new(1).block_on(async {
+        let node = coracle_step_node::start(config, Arc::new(Alone(disk.clone()))).await?;
+        StepRuntime::sleep(Duration::from_secs(20)).await;
+        ensure!(node.protocol() == protocol, "the member uses protocol {}", node.protocol());
+        node.shutdown().await;
+        Ok(())
+    })
+}
+
+/// The platform of a member without peers, in virtual time.
+#[derive(Clone)]
+struct Alone(MemoryDisk);
+
+impl Platform for Alone {
+    fn disk(&self) -> Arc<dyn Disk> {
+        Arc::new(self.0.clone())
+    }
+
+    fn transport(&self) -> Arc<dyn Transport> {
+        Arc::new(self.clone())
+    }
+
+    fn monotonic(&self) -> Duration {
+        Executor::current().now()
+    }
+
+    fn unix_millis(&self) -> u64 {
+        0
+    }
+
+    fn random(&self) -> u64 {
+        Executor::current().random()
+    }
+
+    fn worker(&self, _: &str) -> Arc<dyn Worker> {
+        Arc::new(StepWorker::new(&Executor::current(), 0, Arc::new(|| Duration::ZERO)))
+    }
+}
+
+impl Transport for Alone {
+    fn call(
+        &self,
+        _: PeerTarget,
+        _: PeerRequest,
+        _: Duration,
+    ) -> BoxFuture<'static, Result<PeerResponse, TransportError>> {
+        Box::pin(async { Err(TransportError::Unreachable("there are no peers".to_owned())) })
+    }
+}
