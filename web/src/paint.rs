@@ -3,8 +3,9 @@
 //! page sixty times a second.
 
 use coracle_lab::protocol::{MessageKind, NodeNumber, Speed};
+use yew::platform::spawn_local;
 
-use crate::components::popover::Placer;
+use crate::components::popover::{POPOVER, Placer};
 use crate::dom::canvas::{Canvas, Ink, Shape};
 use crate::hooks::Visitor;
 use crate::state::flights::{Dot, Moment, Placed};
@@ -21,6 +22,9 @@ pub(crate) const CLOCK: &str = "clock";
 /// The minimum interval between two pictures at full speed, in milliseconds. Movements cannot be
 /// followed then, and the cluster needs the processor.
 const RACING_MS: f64 = 95.0;
+/// The interval between two pictures while nothing moves, in milliseconds. They follow the system's
+/// colours and the screen's resolution, which are not part of the state.
+const STILL_MS: u32 = 500;
 /// The length of a complete arc, in its own units.
 pub(crate) const ARC_LENGTH: f64 = 1000.0;
 
@@ -71,18 +75,37 @@ pub(crate) fn start(visitor: Visitor) {
         placer: Placer::default(),
         painted: 0.0,
     };
-    dom::each_animation_frame(move |_| {
-        visitor.react();
-        let (state, now) = (visitor.store.read(), dom::now());
-        if state.lab.speed != Speed::Full || now - painter.painted >= RACING_MS {
-            painter.painted = now;
-            painter.paint(&state, now);
+    spawn_local(async move {
+        loop {
+            let _ = dom::animation_frame().await;
+            let change = visitor.store.next_change();
+            visitor.react();
+            let is_moving = painter.repaint(&visitor.store.read());
+            // Each animation frame costs processor time, even if it draws nothing.
+            if !is_moving {
+                dom::ends_within(STILL_MS, change).await;
+            }
         }
-        painter.placer.place(&state);
     });
 }
 
 impl Painter {
+    /// Returns whether the next picture may differ even if the state does not change.
+    fn repaint(&mut self, state: &State) -> bool {
+        let (now, is_racing) = (dom::now(), state.lab.speed == Speed::Full);
+        if !is_racing || now - self.painted >= RACING_MS {
+            self.painted = now;
+            self.paint(state, now);
+        }
+        self.placer.place(state);
+        let (now, soon) = (state.now(now), state.now(now + 1.0));
+        let moves = |dot: &Dot| dot.place(now, &state.geometry) != dot.place(soon, &state.geometry);
+        // A popover follows its element when the page scrolls.
+        let has_popover = dom::element(POPOVER).is_some();
+        let is_advancing = is_racing || now.time != soon.time;
+        is_advancing || has_popover || state.flights.dots(state.heartbeats).any(moves)
+    }
+
     fn paint(&mut self, state: &State, real: f64) {
         let now = state.now(real);
         dom::set_text(CLOCK, &format_clock(now.time / 1000));

@@ -49,7 +49,7 @@ pub(crate) fn after_rendering(callback: impl FnOnce() + 'static) {
 }
 
 /// Ends before the next repaint.
-pub(super) fn animation_frame() -> JsFuture {
+pub(crate) fn animation_frame() -> JsFuture {
     JsFuture::from(Promise::new(&mut |resolve, _| _ = window().request_animation_frame(&resolve)))
 }
 

@@ -19,10 +19,10 @@ pub(crate) mod layout;
 pub(crate) mod post;
 mod site;
 
-pub(crate) use self::drawing::{after_rendering, painted, rendered};
+pub(crate) use self::drawing::{after_rendering, animation_frame, painted, rendered};
 pub(crate) use self::site::*;
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
@@ -341,18 +341,6 @@ pub(crate) async fn ends_within(millis: u32, work: impl Future) -> bool {
     .await
 }
 
-/// Calls back before each repaint, for as long as the page lives.
-pub(crate) fn each_animation_frame(mut callback: impl FnMut(f64) + 'static) {
-    type Slot = Rc<RefCell<Option<Closure<dyn FnMut(f64)>>>>;
-    let slot: Slot = Rc::default();
-    let again = slot.clone();
-    *slot.borrow_mut() = Some(Closure::new(move |real| {
-        callback(real);
-        request_frame(again.borrow().as_ref());
-    }));
-    request_frame(slot.borrow().as_ref());
-}
-
 /// Calls back before each repaint, until this value is dropped.
 pub(crate) struct Frames(Rc<Cell<bool>>);
 
@@ -363,7 +351,7 @@ impl Frames {
         spawn_local(async move {
             while is_wanted.get() {
                 callback();
-                let _ = drawing::animation_frame().await;
+                let _ = animation_frame().await;
             }
         });
         frames
@@ -373,12 +361,6 @@ impl Frames {
 impl Drop for Frames {
     fn drop(&mut self) {
         self.0.set(false);
-    }
-}
-
-fn request_frame(callback: Option<&Closure<dyn FnMut(f64)>>) {
-    if let Some(callback) = callback {
-        let _ = window().request_animation_frame(callback.as_ref().unchecked_ref());
     }
 }
 

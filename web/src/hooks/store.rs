@@ -7,6 +7,7 @@
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 
+use futures_channel::oneshot;
 use yew::prelude::*;
 
 use super::use_visitor;
@@ -22,6 +23,8 @@ struct Inner {
     watchers: RefCell<Vec<(u64, Watcher)>>,
     next: RefCell<u64>,
     dispatched: Cell<u64>,
+    /// The next change drops them.
+    waiting: RefCell<Vec<oneshot::Sender<()>>>,
 }
 
 #[derive(Clone, Default)]
@@ -49,6 +52,7 @@ impl Store {
             let mut state = self.0.state.borrow_mut();
             msgs.into_iter().for_each(|msg| state.reduce(msg));
         }
+        self.0.waiting.take();
         // Subscribers may be added or removed during the calls.
         let watchers: Vec<_> =
             self.0.watchers.borrow().iter().map(|(_, watcher)| watcher.clone()).collect();
@@ -56,6 +60,15 @@ impl Store {
         for watcher in watchers {
             watcher(&state);
         }
+    }
+
+    /// Ends with the first change after this call.
+    pub(crate) fn next_change(&self) -> oneshot::Receiver<()> {
+        let (sender, change) = oneshot::channel();
+        let mut waiting = self.0.waiting.borrow_mut();
+        waiting.retain(|sender| !sender.is_canceled());
+        waiting.push(sender);
+        change
     }
 
     /// Calls `watcher` now and after each change, until the subscription is dropped.
