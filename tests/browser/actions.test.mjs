@@ -1,28 +1,24 @@
 // Tests the actions beside nodes, links, clients and messages, in each layout.
 import { test } from "node:test";
-import { assert, browser, eventually, lab, leader, open, violations } from "./harness.mjs";
-import { LATER, LAYOUTS, arrange, drawn, hidden } from "./layouts.mjs";
+import { assert, browser, lab, leader, open, violations } from "./harness.mjs";
+import { LATER, LAYOUTS, arrange, hidden } from "./layouts.mjs";
 import { begin } from "./learner.mjs";
-import { PATIENCE, id, node, visitor } from "./visitor.mjs";
+import { comes, eventually, sees, settled, tick, withoutEngine } from "./time.mjs";
+import { id, node, visitor } from "./visitor.mjs";
 
 /// The maximum distance between an element and its actions, in pixels.
 const NEAR = 60;
 
-/// The box of an element. It has none in the moment in which a picture replaces it.
 async function boxOf(page, element) {
-  for (let tries = 0; tries < 10; tries += 1) {
-    const box = await element.boundingBox();
-    if (box) return box;
-    await drawn(page);
-  }
-  assert.fail(`${element} is not shown`);
+  await settled(page);
+  return element.boundingBox();
 }
 
 /// Clicks the middle of an element, and returns its box.
 async function clickMiddle(page, element) {
   const box = await boxOf(page, element);
   await page.mouse.click(box.x + box.width / 2, box.y + box.height / 2);
-  await drawn(page);
+  await settled(page);
   return box;
 }
 
@@ -59,7 +55,7 @@ test("in each layout, actions open beside nodes, links, clients and messages", a
     await arrange(page, layout);
     await begin(page, "operations", "learner");
     await (await action(page, body(page, 1), "Crash")).click();
-    await node(page, 1).and(page.locator("[data-condition=down]")).waitFor();
+    await sees(node(page, 1).and(page.locator("[data-condition=down]")));
     await (await action(page, body(page, 1), restart)).click();
     await uncover(page, id(page, "link-2-3"));
     await (await action(page, id(page, "link-2-3"), "Cut")).first().click();
@@ -68,7 +64,7 @@ test("in each layout, actions open beside nodes, links, clients and messages", a
     await coracle.run(2_000);
     await coracle.act({ add_learner: true });
     await coracle.until({ state: { nodes: [{ role: "learner", revision: "3" }] } });
-    await node(page, 4).and(page.locator("[data-role=learner]")).waitFor();
+    await sees(node(page, 4).and(page.locator("[data-role=learner]")));
     await action(page, body(page, 4), promote);
     await page.keyboard.press("Escape");
 
@@ -76,17 +72,17 @@ test("in each layout, actions open beside nodes, links, clients and messages", a
     await page.keyboard.type("put a 1\n");
     await coracle.run(5);
     await (await action(page, page.locator(".tag", { hasText: "put a=1" }), "Drop it")).click();
-    await id(page, "message-panel").getByText("no longer on the way").waitFor();
+    await sees(id(page, "message-panel").getByText("no longer on the way"));
 
     await begin(page, "locks", "paused-holder");
     await id(page, "run-button").click();
     await coracle.run(100);
-    await id(page, "picture-stop").waitFor();
+    await sees(id(page, "picture-stop"));
     assert.deepEqual(await hidden(page, [[".pictures button", stop]]), [], name);
     await (await action(page, id(page, "client-11"), "Pause")).click();
     await coracle.until({ clients: [{ id: 11, condition: "paused" }] });
     await (await action(page, body(page, 2), "More")).click();
-    await id(page, "popover").getByTestId("action-lose-disk").waitFor();
+    await sees(id(page, "popover").getByTestId("action-lose-disk"));
     assert.deepEqual(await violations(page), [], name);
   }
 });
@@ -97,11 +93,11 @@ test("the keyboard opens the actions of a node, and returns to it", async (t) =>
   const first = leader(await lab(page).state()).id;
   await node(page, first).focus();
   await page.keyboard.press("Enter");
-  await page.locator("#panel-inspect:focus").waitFor({ state: "attached" });
+  await sees(page.locator("#panel-inspect:focus"), "attached");
   await page.keyboard.press("Tab");
   await page.keyboard.press("Enter");
-  await node(page, first).and(page.locator("[data-condition=down]:focus")).waitFor();
-  await id(page, "popover").waitFor({ state: "detached" });
+  await sees(node(page, first).and(page.locator("[data-condition=down]:focus")));
+  await sees(id(page, "popover"), "detached");
 });
 
 test("a command that is typed after a click on a node goes to the terminal", async (t) => {
@@ -112,7 +108,7 @@ test("a command that is typed after a click on a node goes to the terminal", asy
     if (number === 3) await page.setViewportSize(LAYOUTS.phone);
     await body(page, first).click();
     await page.keyboard.type(`${line}\n`);
-    await page.locator("[data-testid=run][data-code='0']").nth(number).waitFor(PATIENCE);
+    await comes(page.locator("[data-testid=run][data-code='0']").nth(number));
   }
   const { actions } = JSON.parse(await lab(page).save());
   assert.deepEqual(
@@ -132,7 +128,7 @@ const phone = (t) => browser(t, { viewport: LAYOUTS.phone, hasTouch: true, isMob
 async function tapMiddle(page, element) {
   const box = await boxOf(page, element);
   await page.touchscreen.tap(box.x + box.width / 2, box.y + box.height / 2);
-  await drawn(page);
+  await settled(page);
 }
 
 test("while time runs, a tap on a leader's link opens the link and no heartbeat", async (t) => {
@@ -141,6 +137,7 @@ test("while time runs, a tap on a leader's link opens the link and no heartbeat"
   const first = leader(await lab(page).state()).id;
   const link = id(page, `link-${first === 1 ? "1-2" : `1-${first}`}`).locator(".link-hit");
   for (let turn = 0; turn < 10; turn += 1) {
+    await tick(page);
     await tapMiddle(page, link);
     assert.ok(await id(page, "link-panel").isVisible(), `tap ${turn}`);
     await id(page, "popover-close").tap();
@@ -153,15 +150,14 @@ test("in a lesson, time continues after the card of a message that has paused it
   // A message then stays under the pointer until the click.
   await lab(page).act({ network: { delay_ms: 200 } });
   await lab(page).speed(0.01);
-  // The page adopts the speed of a script after some frames. An earlier pause would end at 1×.
-  await id(page, "speed-1").and(page.locator("[aria-pressed=false]")).waitFor(PATIENCE);
+  await sees(id(page, "speed-1").and(page.locator("[aria-pressed=false]")));
   await id(page, "hint").focus();
   await page.keyboard.type("put a 1\n");
   const tag = page.locator(".tag", { hasText: "put a=1" });
-  await tag.waitFor();
+  await comes(tag);
   const pauses = async () => {
     await clickMiddle(page, tag);
-    await id(page, "message-panel").waitFor();
+    await sees(id(page, "message-panel"));
     await eventually(page, "a pause", ({ paused }) => paused);
   };
   const closings = [
@@ -180,7 +176,7 @@ test("in a lesson, time continues after the card of a message that has paused it
   await id(page, "pause").click();
   await pauses();
   await id(page, "popover-close").click();
-  await drawn(page);
+  await settled(page);
   assert.equal((await lab(page).state()).paused, true);
 });
 
@@ -188,23 +184,24 @@ test("a late report of a pause does not undo the click that has ended it", async
   const page = await open(await browser(t), "#course");
   await begin(page, "operations", "learner", { pause: false });
   await eventually(page, "time", ({ paused }) => !paused);
-  const shown = await page.evaluate(async () => {
-    const button = () => document.querySelector("[data-testid=pause]");
-    const frame = () => new Promise(requestAnimationFrame);
-    button().click();
-    // The request leaves in a microtask, and its report waits while the page is busy.
-    for (let turn = 0; turn < 100; turn += 1) await Promise.resolve();
-    for (const end = Date.now() + 300; Date.now() < end; );
-    button().click();
-    await frame();
-    const states = new Set();
-    for (let count = 0; count < 10; count += 1) {
-      await frame();
-      states.add(button().dataset.paused);
-    }
-    return [...states];
+  await page.evaluate(async () => {
+    const { worker } = window.engine;
+    const deliver = worker.onmessage;
+    const report = await new Promise((resolve) => {
+      worker.onmessage = resolve;
+      document.querySelector("[data-testid=pause]").click();
+    });
+    worker.onmessage = deliver;
+    window.deliverReport = () => deliver(report);
   });
-  assert.deepEqual(shown, ["false"]);
+  const playing = id(page, "pause").and(page.locator("[data-paused=false]"));
+  await withoutEngine(page, async () => {
+    await id(page, "pause").click();
+    await playing.waitFor();
+    await page.evaluate(() => window.deliverReport());
+    assert.ok(await playing.isVisible());
+  });
+  await sees(playing);
 });
 
 test("above a phone's keyboard, a tap opens the actions of a node or a client", async (t) => {
@@ -216,12 +213,11 @@ test("above a phone's keyboard, a tap opens the actions of a node or a client", 
   ]) {
     await begin(page, lesson, step);
     // A client moves to its place when the picture has loaded.
-    await page.locator(".ideas[aria-busy=false]").waitFor();
+    await sees(page.locator(".ideas[aria-busy=false]"));
     await id(page, "terminal-input").focus();
-    await id(page, "next").waitFor({ state: "hidden" });
-    await drawn(page);
+    await sees(id(page, "next"), "hidden");
     await tapMiddle(page, id(page, name));
-    await id(page, "next").waitFor();
+    await sees(id(page, "next"));
     assert.deepEqual(await hidden(page, [[".popover"], [".popover button", "Crash"]]), [], name);
   }
 });
@@ -229,5 +225,5 @@ test("above a phone's keyboard, a tap opens the actions of a node or a client", 
 test("a click on the terminal in the picture gives it the focus", async (t) => {
   const page = await open(await browser(t));
   await clickMiddle(page, id(page, "you").locator("rect"));
-  await page.locator("#terminal-input:focus").waitFor();
+  await sees(page.locator("#terminal-input:focus"));
 });

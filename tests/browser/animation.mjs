@@ -2,7 +2,7 @@
 import { writeFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { browser, open } from "./harness.mjs";
-import { PATIENCE, id, node } from "./visitor.mjs";
+import { id, node } from "./visitor.mjs";
 
 const require = createRequire(`${process.env.CORACLE_NODE_MODULES}/`);
 const { GIFEncoder, applyPalette, quantize } = require("gifenc");
@@ -24,7 +24,8 @@ const SAME = 127;
 async function record() {
   /** @type {(() => Promise<void>)[]} */
   const endings = [];
-  const page = await open(await browser({ after: (end) => endings.push(end) }, { viewport: SIZE }));
+  const options = { viewport: SIZE, realTime: true };
+  const page = await open(await browser({ after: (end) => endings.push(end) }, options));
   // The dots of heartbeats would triple the size of the file.
   await page.keyboard.press("b");
   /** @type {Frame[]} */
@@ -37,18 +38,18 @@ async function record() {
     session.send("Page.screencastFrameAck", { sessionId }).catch(() => {});
   });
   await session.send("Page.startScreencast", { format: "png" });
-  const leader = () => id(page, "leader-hint").getAttribute("data-node", PATIENCE);
+  const leader = () => id(page, "leader-hint").getAttribute("data-node");
   for (const next of [
     async () => id(page, "tour-write"),
     async () => node(page, await leader()),
     async () => id(page, "action-crash"),
   ]) {
     const element = await next();
-    await element.hover(PATIENCE);
+    await element.hover();
     await page.waitForTimeout(1_200);
     await element.click();
   }
-  await id(page, "tour-again").waitFor(PATIENCE);
+  await id(page, "tour-again").waitFor();
   await page.waitForTimeout(1_500);
   for (const end of endings) await end();
   return frames;

@@ -33,7 +33,7 @@ function quantiles(values) {
 /// Runs `work` in a new browser with an empty cache.
 async function fresh(work) {
   const closing = [];
-  const context = await browser({ after: (close) => closing.push(close) });
+  const context = await browser({ after: (close) => closing.push(close) }, { realTime: true });
   try {
     return await work(context);
   } finally {

@@ -1,15 +1,21 @@
 // Tests faults of the cluster through `window.coracle`. Time is paused and advanced by the tests,
 // so that they do not depend on the speed of the machine.
 import { readFile } from "node:fs/promises";
-import { test } from "node:test";
-import { ELECTION_MS, assert, browser, eventually, lab, leader, open, ready } from "./harness.mjs";
+import { after, test } from "node:test";
+import { EFFECT_MS, LONG, assert, browser, lab, leader, open, ready, until } from "./harness.mjs";
+import { advance, sees, settled } from "./time.mjs";
 
-/// A paused cluster with a leader, on a disk of its own kind.
-async function cluster(t, settings = {}) {
-  const page = await open(await browser(t));
+const closings = [];
+after(() => Promise.all(closings.map((close) => close())));
+let sharedPage;
+
+/// A new paused cluster with a leader. All are in one page, whose start costs more than most tests.
+async function cluster(settings = {}) {
+  sharedPage ??= await open(await browser({ after: (close) => closings.push(close) }));
+  const page = sharedPage;
   const coracle = lab(page);
   await coracle.start({ storage: "memory", ...settings });
-  await coracle.run(ELECTION_MS);
+  await coracle.run(EFFECT_MS);
   const first = leader(await coracle.state());
   assert.ok(first, "no leader");
   return { page, coracle, first: first.id };
@@ -36,35 +42,69 @@ async function agree(coracle) {
   assert.equal(new Set(nodes.map((node) => node.revision)).size, 1, JSON.stringify(nodes));
 }
 
-test("a leader appears by itself", async (t) => {
-  const page = await open(await browser(t));
-  const state = await eventually(page, "a leader", leader);
+test("in real time, a leader appears by itself, and the page follows the cluster", async (t) => {
+  const page = await open(await browser(t, { realTime: true }), "#laboratory");
+  await page.locator("[data-testid^=node-][data-role=leader]").waitFor();
+  const state = await until("a leader", async () => {
+    const state = await lab(page).state();
+    return leader(state) && state;
+  });
   assert.equal(state.nodes.length, 3);
   assert.equal(state.paused, false);
+  await page.getByTestId("slow-motion").uncheck();
+  await page.getByTestId("show-keys").click();
+  await page.getByTestId("terminal-input").fill("put a 1\nput b 2");
+  await page.locator(".key-row", { hasText: "b 2" }).waitFor();
+  await lab(page).act({ crash: 1 });
+  await sees(page.locator("[data-testid=node-1][data-condition=down]"));
+
+  // While time is paused, frames also arrive without `settled`.
+  await lab(page).pause();
+  await lab(page).start({ storage: "memory" });
+  await lab(page).run(1_234);
+  await page.getByTestId("clock").getByText("0:01.234 000").waitFor();
 });
 
-test("when the leader is killed, another one takes writes", async (t) => {
-  const { coracle, first } = await cluster(t);
+test("`settled` waits for a run and its pictures, and changes no trace", async (t) => {
+  const page = await open(await browser(t), "#laboratory");
+  await page.getByTestId("show-keys").click();
+  const [clock, row] = await page.evaluate(async () => {
+    window.coracle.run(3_000);
+    await window.coracle.settled();
+    const clock = document.getElementById("clock").textContent;
+    window.coracle.exec("put a 1");
+    await window.coracle.settled();
+    return [clock, document.querySelector(".key-row").textContent.trim()];
+  });
+  assert.deepEqual([clock, row], ["0:03.000 000", "a 1"]);
+  const coracle = lab(page);
+  const hash = await coracle.trace_hash();
+  await coracle.load(await coracle.save());
+  assert.equal(await coracle.trace_hash(), hash);
+});
+
+test("when the leader is killed, another one takes writes", async () => {
+  const { coracle, first } = await cluster();
   await ok(coracle, "put before 1");
   await coracle.act({ crash: first });
-  await coracle.run(ELECTION_MS);
+  await coracle.run(EFFECT_MS);
   const state = await coracle.state();
   assert.equal(state.nodes.find((node) => node.id === first).up, false);
   const second = leader(state);
   assert.ok(second && second.id !== first, JSON.stringify(state));
   assert.equal(await ok(coracle, "put after 2"), "OK\n");
   await coracle.act({ restart: first });
-  await coracle.run(ELECTION_MS);
+  await coracle.run(EFFECT_MS);
   await agree(coracle);
 });
 
-test("a minority serves the past and confirms nothing", async (t) => {
-  const { coracle, first } = await cluster(t);
+test("a minority serves the past and confirms nothing", async () => {
+  const { coracle, first } = await cluster();
   await ok(coracle, "put a old");
   await coracle.run(1000);
   const majority = others(await coracle.state(), first);
   await coracle.act({ partition: [[first], majority] });
-  await coracle.run(ELECTION_MS);
+  await coracle.run(EFFECT_MS);
   await ok(coracle, "put a new", { node: majority[0] });
 
   const linearizable = await coracle.exec("get a --command-timeout=3s", { node: first });
@@ -75,39 +115,39 @@ test("a minority serves the past and confirms nothing", async (t) => {
   assert.equal(stale, "a\nold\n");
 
   await coracle.act({ heal: true });
-  await coracle.run(ELECTION_MS);
+  await coracle.run(EFFECT_MS);
   assert.equal(await ok(coracle, "get a", { node: first }), "a\nnew\n");
   await agree(coracle);
 });
 
-test("a leader that stood still finds out that it leads no more", async (t) => {
-  const { coracle, first } = await cluster(t);
+test("a leader that stood still finds out that it leads no more", async () => {
+  const { coracle, first } = await cluster();
   await coracle.act({ pause: first });
-  await coracle.run(ELECTION_MS);
+  await coracle.run(EFFECT_MS);
   assert.notEqual(leader(await coracle.state())?.id, first);
   await ok(coracle, "put a 1", { node: others(await coracle.state(), first)[0] });
   await coracle.act({ resume: first });
-  await coracle.run(ELECTION_MS);
+  await coracle.run(EFFECT_MS);
   const state = await coracle.state();
   assert.notEqual(leader(state).id, first);
   assert.equal(state.nodes.find((node) => node.id === first).role, "follower");
   await agree(coracle);
 });
 
-test("a node that lost its disk comes back as a new member", async (t) => {
-  const { coracle, first } = await cluster(t);
+test("a node that lost its disk comes back as a new member", async () => {
+  const { coracle, first } = await cluster();
   await ok(coracle, "put a 1");
   const [lost] = others(await coracle.state(), first);
   const before = await ok(coracle, "member list");
   await coracle.act({ lose_disk: lost });
-  await coracle.run(3 * ELECTION_MS);
+  await coracle.run(3 * EFFECT_MS);
   await agree(coracle);
   assert.equal(await ok(coracle, "get a --consistency=s", { node: lost }), "a\n1\n");
   assert.notEqual(await ok(coracle, "member list"), before);
 });
 
-test("a lease that ends takes its keys along, everywhere", async (t) => {
-  const { coracle } = await cluster(t);
+test("a lease that ends takes its keys along, everywhere", async () => {
+  const { coracle } = await cluster();
   const [, lease] = /lease ([0-9a-f]+) granted/.exec(await ok(coracle, "lease grant 5"));
   await ok(coracle, `put --lease=${lease} a 1`);
   await coracle.run(1000);
@@ -121,16 +161,16 @@ test("a lease that ends takes its keys along, everywhere", async (t) => {
   await agree(coracle);
 });
 
-test("a watch begins in the past and goes on", async (t) => {
-  const { coracle } = await cluster(t);
+test("a watch begins in the past and goes on", async () => {
+  const { coracle } = await cluster();
   await ok(coracle, "put a 1");
   await ok(coracle, "put a 2");
   const { stdout } = await coracle.exec("watch a --rev=2", { lines: 6 });
   assert.equal(stdout, "PUT\na\n1\nPUT\na\n2\n");
 });
 
-test("a compacted revision is refused with etcd's words", async (t) => {
-  const { coracle } = await cluster(t);
+test("a compacted revision is refused with etcd's words", async () => {
+  const { coracle } = await cluster();
   await ok(coracle, "put a 1");
   await ok(coracle, "put a 2");
   assert.equal(await ok(coracle, "compaction 3"), "compacted revision 3\n");
@@ -139,36 +179,36 @@ test("a compacted revision is refused with etcd's words", async (t) => {
   assert.equal(past.stderr, "Error: etcdserver: mvcc: required revision has been compacted\n");
 });
 
-test("a transaction whose condition fails does the other thing", async (t) => {
-  const { coracle } = await cluster(t);
+test("a transaction whose condition fails does the other thing", async () => {
+  const { coracle } = await cluster();
   await ok(coracle, "put k old");
   const input = 'value("k") = "new"\n\nput k never\n\nget k\n\n';
   assert.equal(await ok(coracle, "txn", { input }), "FAILURE\n\nk\nold\n");
 });
 
-test("a learner joins, is promoted, and a voter leaves", async (t) => {
-  const { coracle, first } = await cluster(t);
+test("a learner joins, is promoted, and a voter leaves", async () => {
+  const { coracle, first } = await cluster();
   await ok(coracle, "put a 1");
   await coracle.act({ add_learner: true });
-  await coracle.run(ELECTION_MS);
+  await coracle.run(EFFECT_MS);
   let state = await coracle.state();
   assert.equal(state.nodes.length, 4);
   assert.equal(state.nodes[3].role, "learner");
   await coracle.act({ promote: 4 });
-  await coracle.run(ELECTION_MS);
+  await coracle.run(EFFECT_MS);
   state = await coracle.state();
   assert.equal(state.nodes[3].role, "follower");
   const [leaving] = others(state, first, 4);
   await coracle.act({ remove_node: leaving });
-  await coracle.run(ELECTION_MS);
+  await coracle.run(EFFECT_MS);
   state = await coracle.state();
   assert.ok(!state.nodes.some((node) => node.id === leaving && node.up), JSON.stringify(state));
   assert.equal((await ok(coracle, "member list")).trim().split("\n").length, 3);
   await ok(coracle, "put a 2");
 });
 
-test("every action of act does what is written of it", async (t) => {
-  const { page, coracle, first } = await cluster(t);
+test("every action of act does what is written of it", async () => {
+  const { page, coracle, first } = await cluster();
   const [one, other] = others(await coracle.state(), first);
   const state = async (number) => {
     const { nodes } = await coracle.state();
@@ -180,7 +220,7 @@ test("every action of act does what is written of it", async (t) => {
   };
   const done = async (action) => {
     await coracle.act(action);
-    await coracle.run(ELECTION_MS);
+    await coracle.run(EFFECT_MS);
   };
   const ways = (...pairs) =>
     pairs.flatMap(([a, b]) => [`${a}${b}`, `${b}${a}`]).sort().join(" ");
@@ -239,17 +279,18 @@ test("every action of act does what is written of it", async (t) => {
   await coracle.act({ network: { delay_ms: 80 } });
   await page.getByTestId("all-tools").click();
   const under = page.getByTestId("message");
-  for (let step = 0; step < 40 && (await under.count()) < 2; step += 1) await coracle.run(10);
+  await settled(page);
+  for (let step = 0; step < 40 && (await under.count()) < 2; step += 1) await advance(page, 10);
   const numbers = await under.evaluateAll((all) => all.map((one) => one.dataset.id));
   await coracle.act({ delay_message: [numbers[0], 5000], drop_message: numbers[1] });
-  await coracle.run(1000);
+  await advance(page, 1000);
   assert.ok(await page.locator(`[data-testid=message][data-id="${numbers[0]}"]`).count());
   await assert.rejects(coracle.act({ drop_message: numbers[1] }), /is not under way/);
   assert.deepEqual((await coracle.state()).violations, []);
 });
 
-test("two runs of one seed are one", async (t) => {
-  const { coracle, first } = await cluster(t, { seed: "7" });
+test("two runs of one seed are one", async () => {
+  const { coracle, first } = await cluster({ seed: "7" });
   const experiment = async () => {
     await coracle.start({ storage: "memory", seed: "7" });
     await coracle.run(5000);
@@ -264,8 +305,8 @@ test("two runs of one seed are one", async (t) => {
   assert.notEqual(await coracle.trace_hash(), hash);
 });
 
-test("a saved experiment is the same in another browser", async (t) => {
-  const { coracle, first } = await cluster(t, { seed: "9" });
+test("a saved experiment is the same in another browser", LONG, async (t) => {
+  const { coracle, first } = await cluster({ seed: "9" });
   await ok(coracle, "put a 1");
   await coracle.act({ crash: first });
   await coracle.run(5000);
@@ -287,8 +328,8 @@ test("an experiment that ran natively takes the same course in wasm", async (t) 
   assert.equal(await coracle.trace_hash(), JSON.parse(saved).trace_hash);
 });
 
-test("a nonsensical argument is told what is right", async (t) => {
-  const { coracle } = await cluster(t);
+test("a nonsensical argument is told what is right", async () => {
+  const { coracle } = await cluster();
   const unknown = coracle.act({ explode: 2 });
   await assert.rejects(unknown, /no action explode: act takes .* crash, restart/);
   const wrong = coracle.act({ cut: 3 });
@@ -300,15 +341,15 @@ test("a nonsensical argument is told what is right", async (t) => {
   await assert.rejects(coracle.load("nonsense"));
 });
 
-test("what was written is there after the page is loaded again", async (t) => {
+test("what was written is there after the page is loaded again", LONG, async (t) => {
   const page = await open(await browser(t));
   const coracle = lab(page);
-  await coracle.run(ELECTION_MS);
+  await coracle.run(EFFECT_MS);
   await ok(coracle, "put a 1");
   await coracle.act({ crash: 2 });
   await page.reload();
   await ready(page);
-  await coracle.run(ELECTION_MS);
+  await coracle.run(EFFECT_MS);
   assert.equal(await ok(coracle, "get a"), "a\n1\n");
   await agree(coracle);
 });
@@ -316,14 +357,14 @@ test("what was written is there after the page is loaded again", async (t) => {
 test("a second tab runs in memory, and can take the disks over", async (t) => {
   const context = await browser(t);
   const [first, second] = [await open(context), await open(context)];
-  await lab(first).run(ELECTION_MS);
+  await lab(first).run(EFFECT_MS);
   await ok(lab(first), "put where first");
-  await lab(second).run(ELECTION_MS);
+  await lab(second).run(EFFECT_MS);
   assert.equal(await ok(lab(second), "get where"), "");
   await ok(lab(second), "put where second");
 
   await lab(second).take_over();
-  await lab(second).run(ELECTION_MS);
+  await lab(second).run(EFFECT_MS);
   assert.equal(await ok(lab(second), "get where"), "where\nfirst\n");
   await assert.rejects(lab(first).state(), /Another tab now uses the data/);
 });

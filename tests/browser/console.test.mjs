@@ -3,17 +3,15 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
 
-import { assert, browser, open, ready, violations } from "./harness.mjs";
-import { cluster, demo, exists, until } from "./members.mjs";
+import { assert, browser, newTab, open, ready, until, violations } from "./harness.mjs";
+import { cluster, demo, exists } from "./members.mjs";
 
 /// The browser reports each request that a member refuses or does not answer.
 const FAILED_REQUEST = /Failed to load resource/;
 const LEADER = ".node[data-role=leader][data-condition=up]";
 
 async function newPage(t, options = {}, expected = FAILED_REQUEST) {
-  const context = await browser(t, options, expected);
-  context.setDefaultTimeout(60_000);
-  return context.newPage();
+  return newTab(await browser(t, options, expected));
 }
 
 async function openConsole(t, url, options = {}) {
@@ -28,12 +26,7 @@ const click = (page, id) => page.getByTestId(id).click();
 const select = (page, node) => page.getByTestId(`node-${node}`).locator(".node-number").click();
 const leader = (page) => page.locator(LEADER).first().getAttribute("data-node");
 
-/// Waits until axe-core finds nothing. A report that changes the page during a run can mislead it.
-const isAccessible = (page) =>
-  until("axe-core finds nothing", async () => {
-    assert.deepEqual(await violations(page), []);
-    return true;
-  });
+const isAccessible = async (page) => assert.deepEqual(await violations(page), []);
 
 /// Tries a write through a node. Returns its outcome and its sentence.
 async function tryWrite(page, node) {
@@ -74,9 +67,8 @@ test("in the console, a write fails in the minority, and the caption says why", 
   const [outcome, sentence] = await tryWrite(page, alone);
   assert.equal(outcome, "failed");
   assert.match(sentence, /etcdserver: /);
-  // On a busy machine, the majority may be electing a leader.
-  const other = (Number(alone) % 3) + 1;
-  await until("the majority writes", async () => (await tryWrite(page, other))[0] === "done");
+  const next = page.locator(`${LEADER}:not([data-node="${alone}"])`).first();
+  assert.equal((await tryWrite(page, await next.getAttribute("data-node")))[0], "done");
 });
 
 test("the demo links its console and its laboratory, and keeps its token in the tab", async (t) => {

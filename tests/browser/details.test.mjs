@@ -1,10 +1,10 @@
 // Tests details: scrolling of lists, consent before data is deleted, lost disks, touch, small
 // windows, the system's colours, and accessibility according to axe-core.
 import { test } from "node:test";
-import { assert, browser, eventually, lab, leader, open, ready, violations } from "./harness.mjs";
+import { assert, lab, ready, violations } from "./harness.mjs";
+import { comes, eventually, passUntil, sees } from "./time.mjs";
 import {
-  PATIENCE, agree, id, node, numbersBut, openPanel, pausedCluster, place, shown, succeeds, swipe,
-  type, untilTwoLeaders, visitor,
+  agree, id, node, numbersBut, openPanel, place, succeeds, swipe, type, untilTwoLeaders, visitor,
 } from "./visitor.mjs";
 
 /// Fails if axe-core reports a problem in this state of the page.
@@ -26,8 +26,6 @@ test("events are followed, long values cut, and data is deleted after a question
   }
   await page.keyboard.press("Escape");
   await eventually(page, "all are written", ({ nodes }) => nodes[0].revision === "8");
-  await page.keyboard.press(" ");
-  await eventually(page, "a pause", (state) => state.paused);
   await follows(page);
   assert.ok(!(await id(page, "feed-newest").isVisible()));
 
@@ -36,9 +34,8 @@ test("events are followed, long values cut, and data is deleted after a question
   await page.mouse.wheel(0, -300);
   await id(page, "feed-newest").waitFor();
   await id(page, "feed-filter-messages").click();
-  await id(page, "feed").locator("[data-topic=messages]").first().waitFor({ state: "detached" });
+  await sees(id(page, "feed").locator("[data-topic=messages]").first(), "detached");
   await follows(page);
-  await page.keyboard.press(" ");
 
   await succeeds(page, `put long ${"v".repeat(200_000)}`);
   const { text } = await type(page, "get long");
@@ -46,11 +43,11 @@ test("events are followed, long values cut, and data is deleted after a question
   assert.match(text, /… \(\d+ more characters\)/);
   await succeeds(page, "endpoint health --cluster");
   await id(page, "feed-filter-log").click();
-  await id(page, "feed").getByText("a client asks which alarms there are").first().waitFor();
+  await sees(id(page, "feed").getByText("a client asks which alarms there are").first());
 
   await id(page, "experiment").click();
   await id(page, "restart-new").click();
-  await id(page, "consent").waitFor();
+  await sees(id(page, "consent"));
   await isAccessible(page, "a question");
   await id(page, "consent-close").click();
   assert.match(await succeeds(page, "get a"), /a\n6/);
@@ -72,40 +69,36 @@ test("disks that are lost stay lost, and a watch goes on at another node", async
   await id(page, "terminal-input").fill("watch a --rev=2");
   await id(page, "terminal-input").press("Enter");
   const watch = id(page, "run").nth(1);
-  await watch.getByText("PUT").waitFor(PATIENCE);
+  await comes(watch.getByText("PUT"));
   await page.keyboard.press("Escape");
   // The first node is asked.
   await page.keyboard.press("1");
   await page.keyboard.press("d");
-  await eventually(page, "it is back with all data", agree, 60);
+  await eventually(page, "it is back with all data and a vote", (state) =>
+    agree(state) && state.nodes.every(({ role }) => role !== "learner"));
   await succeeds(page, "put a 2");
-  await page.waitForFunction(
-    () => document.querySelectorAll("[data-testid=run]")[1].innerText.includes("PUT\na\n2"),
-  );
+  await passUntil(page, "the event", async () => (await watch.innerText()).includes("PUT\na\n2"));
   assert.equal(await watch.getAttribute("data-state"), "running");
 
   const [one, other] = numbersBut(await lab(page).state(), 1);
-  await lab(page).pause();
   await lab(page).act({ lose_disk: one });
   await lab(page).act({ lose_disk: other });
-  await node(page, one).getByText("disk lost").waitFor();
-  await id(page, "situation").getByText("The disks of 2 of 3 voting nodes are lost.").waitFor();
+  await sees(node(page, one).getByText("disk lost"));
+  await sees(id(page, "situation").getByText("The disks of 2 of 3 voting nodes are lost."));
   await page.keyboard.press("Escape");
   await page.keyboard.press("h");
-  await id(page, "notice").getByText("it can only start over").waitFor();
+  await sees(id(page, "notice").getByText("it can only start over"));
   await page.reload();
   await ready(page);
-  await id(page, "situation").getByText("The disks of 2 of 3").waitFor(PATIENCE);
+  await comes(id(page, "situation").getByText("The disks of 2 of 3"));
   const { nodes } = await lab(page).state();
   assert.deepEqual(nodes.map((node) => node.up), [true, false, false]);
 });
 
 test("fingers cut links, and nothing overlaps in small windows", async (t) => {
-  const context = await browser(t, {
+  const { page } = await visitor(t, {
     viewport: { width: 320, height: 640 }, hasTouch: true, isMobile: true,
   });
-  const page = await open(context, "#laboratory");
-  await shown(page, "leader").waitFor(PATIENCE);
   const overflow = () =>
     page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth);
   assert.equal(await overflow(), 0, "the page scrolls sideways");
@@ -140,8 +133,7 @@ test("fingers cut links, and nothing overlaps in small windows", async (t) => {
 });
 
 test("what is chosen shows in the system's colours, and axe-core finds nothing", async (t) => {
-  const page = await open(await browser(t, { forcedColors: "active" }), "#laboratory");
-  await shown(page, "leader").waitFor(PATIENCE);
+  const { page, first } = await visitor(t, { forcedColors: "active" });
   const color = (name) =>
     id(page, name).evaluate((button) => getComputedStyle(button).backgroundColor);
   assert.notEqual(await color("speed-1"), await color("speed-2"));
@@ -153,14 +145,13 @@ test("what is chosen shows in the system's colours, and axe-core finds nothing",
     await id(page, `tab-${tab}`).click();
     await isAccessible(page, tab);
   }
-  const first = leader(await pausedCluster(page)).id;
   await page.locator("h1").click();
   await page.keyboard.press(String(first));
   await page.keyboard.press("i");
   await eventually(page, "it is cut off", (state) => state.links.length === 4);
   await untilTwoLeaders(page);
-  await id(page, "situation").getByText("still thinks it leads").waitFor(PATIENCE);
-  await page.locator("[data-testid=group]").nth(1).waitFor({ state: "attached" });
+  await comes(id(page, "situation").getByText("still thinks it leads"));
+  await sees(page.locator("[data-testid=group]").nth(1), "attached");
   await isAccessible(page, "a divided cluster");
   await page.emulateMedia({ colorScheme: "dark" });
   await isAccessible(page, "in the dark");

@@ -1,8 +1,9 @@
 // Tests the laboratory in a frame of another page, which controls it with messages.
 import { createServer } from "node:http";
 import { test } from "node:test";
-import { assert, browser } from "./harness.mjs";
-import { PATIENCE, id } from "./visitor.mjs";
+import { assert, browser, newTab, ready } from "./harness.mjs";
+import { passUntil, tick } from "./time.mjs";
+import { id } from "./visitor.mjs";
 
 const { CORACLE_URL } = process.env;
 
@@ -39,18 +40,20 @@ const allow = (context, address) =>
 
 test("a frame starts on a click, rests out of sight, and obeys allowed pages", async (t) => {
   const context = await browser(t);
-  const page = await context.newPage();
+  const page = await newTab(context);
   const address = await serve(t);
   await allow(context, address);
   let downloads = 0;
   page.on("request", (request) => (downloads += request.url().endsWith(".wasm") ? 1 : 0));
 
   await page.goto(address);
-  const frame = page.frameLocator("iframe");
+  const [, frame] = page.frames();
   await frame.locator("#begin").waitFor();
   assert.equal(downloads, 0, "the program is downloaded before it is wanted");
   await frame.locator("#begin").click();
-  await frame.locator("[data-testid^=node-][data-role=leader]").waitFor(PATIENCE);
+  await ready(frame);
+  const leads = () => frame.locator("[data-testid^=node-][data-role=leader]").isVisible();
+  await passUntil(frame, "a leader", leads);
   assert.equal(await id(frame, "storage").getAttribute("data-kind"), "memory");
 
   const result = await page.evaluate(async () => {
@@ -70,36 +73,40 @@ test("a frame starts on a click, rests out of sight, and obeys allowed pages", a
   await page.evaluate(() => scrollTo(0, 3000));
   await frame.locator("[data-out-of-sight]").waitFor({ state: "attached" });
   const still = await time();
-  for (let look = 0; look < 20; look += 1) assert.equal(await time(), still);
+  for (let ticks = 0; ticks < 3; ticks += 1) await tick(frame);
+  assert.equal(await time(), still);
   await page.evaluate(() => scrollTo(0, 0));
-  const end = Date.now() + PATIENCE.timeout;
-  while ((await time()) === still) assert.ok(Date.now() < end, "time does not go on");
+  await frame.locator("[data-out-of-sight]").waitFor({ state: "detached" });
+  await passUntil(frame, "time goes on", async () => (await time()) > still);
 });
 
 test("a page of an origin that is not allowed is told so", async (t) => {
   const context = await browser(t);
-  const page = await context.newPage();
+  const page = await newTab(context);
   await page.goto(await serve(t));
   const refused = await page.evaluate(() => window.coracle.state().catch((error) => error.message));
   assert.match(refused, /^http:.* may not control this laboratory$/);
 });
 
 /// Does the first step of the first lesson in a frame.
-async function learn(frame) {
-  await frame.locator("#begin").click();
-  await frame.locator("[data-testid=lesson][data-state=ready]").waitFor(PATIENCE);
+async function learn(inner) {
+  const begin = await inner.locator("#begin").elementHandle();
+  const frame = await begin.ownerFrame();
+  await begin.click();
+  await frame.locator("[data-testid=lesson][data-state=ready]").waitFor();
   for (const button of [0, 1]) {
     await id(frame, "run-button").nth(button).click();
-    const run = id(frame, "run").nth(button);
-    await run.and(frame.locator("[data-state=ended]")).waitFor({ ...PATIENCE, state: "attached" });
+    const ended = id(frame, "run").nth(button).and(frame.locator("[data-state=ended]"));
+    await passUntil(frame, "the command's end", () => ended.count());
   }
-  await frame.locator("[data-testid=lesson][data-state=done]").waitFor(PATIENCE);
+  const done = frame.locator("[data-testid=lesson][data-state=done]");
+  await passUntil(frame, "the step's end", () => done.isVisible());
 }
 
 test("a course on another site learns that a step was done, if it is allowed", async (t) => {
   const context = await browser(t);
   const address = await serve(t, "#lesson=keys&step=first-key");
-  const page = await context.newPage();
+  const page = await newTab(context);
   // Messages arrive in order, so this answer arrives after all earlier reports.
   const told = () =>
     page.evaluate(() => window.coracle.state().catch(() => {}).then(() => window.done));
@@ -131,7 +138,7 @@ test("a learning platform hears how much of a lesson is done", async (t) => {
   const manifest = await (await fetch(`${CORACLE_URL}imsmanifest.xml`)).text();
   assert.match(manifest, /href="scorm.html"/);
   assert.match(manifest, /parameters="\?lesson=keys"/);
-  const page = await context.newPage();
+  const page = await newTab(context);
   await page.goto(`${CORACLE_URL}platform`);
   await learn(page.frameLocator("iframe").frameLocator("iframe"));
   await page.waitForFunction(() => window.values["cmi.core.lesson_status"]);

@@ -1,26 +1,25 @@
 // Tests every fault that a visitor can click, and every key: their effects on the page and on the
 // cluster.
 import { test } from "node:test";
-import { assert, eventually, lab, leader, violations } from "./harness.mjs";
+import { assert, lab, leader, violations } from "./harness.mjs";
+import { advance, comes, eventually, sees, settled } from "./time.mjs";
 import {
-  PATIENCE, agree, id, node, numbersBut, openPanel, pausedCluster, shown, succeeds, type,
-  untilTwoLeaders, visitor,
+  agree, id, node, numbersBut, openPanel, press, shown, succeeds, type, untilTwoLeaders, visitor,
 } from "./visitor.mjs";
 
 const is = (page, number, condition) =>
-  node(page, number).and(page.locator(`[data-condition=${condition}]`)).waitFor(PATIENCE);
+  comes(node(page, number).and(page.locator(`[data-condition=${condition}]`)));
 const link = (page, a, b) => id(page, `link-${Math.min(a, b)}-${Math.max(a, b)}`);
 /// Playwright considers a horizontal line hidden, because its height is 0.
 const isLink = (page, a, b, condition) =>
-  link(page, a, b).and(page.locator(`[data-condition=${condition}]`))
-    .waitFor({ ...PATIENCE, state: "attached" });
+  comes(link(page, a, b).and(page.locator(`[data-condition=${condition}]`)), "attached");
 const of = (state, number) => state.nodes.find((node) => node.id === number);
 const healed = (state) => state.links.length === 0 && agree(state);
 
 test("a node's log, disk and clock by its buttons", async (t) => {
   const { page, rest: [victim] } = await visitor(t);
   const act = (name) => id(page, `action-${name}`).click();
-  const troubles = (text) => node(page, victim).getByText(text).waitFor(PATIENCE);
+  const troubles = (text) => comes(node(page, victim).getByText(text));
   await page.keyboard.press("t");
   await succeeds(page, "put a 1");
   await openPanel(page, victim);
@@ -47,7 +46,7 @@ test("a node's log, disk and clock by its buttons", async (t) => {
   await is(page, victim, "down");
   await act("restart");
   await is(page, victim, "stopped");
-  await id(page, "node-panel").getByText(/It stopped by itself: .*(corrupt|damaged)/).waitFor();
+  await sees(id(page, "node-panel").getByText(/It stopped by itself: .*(corrupt|damaged)/));
   assert.equal(of(await lab(page).state(), victim).condition, "stopped");
   await act("lose-disk");
   // A learner cannot answer commands of the terminal.
@@ -72,7 +71,7 @@ test("a node's log, disk and clock by its buttons", async (t) => {
 test("leadership and links of a node by its buttons", async (t) => {
   const { page, rest: [one, other] } = await visitor(t);
   const leads = async (number) => {
-    await node(page, number).and(page.locator("[data-role=leader]")).waitFor(PATIENCE);
+    await comes(node(page, number).and(page.locator("[data-role=leader]")));
     return eventually(page, `node ${number} leads`, (state) => leader(state)?.id === number);
   };
   const { term } = of(await lab(page).state(), one);
@@ -105,56 +104,47 @@ test("a client in the picture by its buttons, and its name is text", async (t) =
   const does = { register: { key: "/web", ttl: 3 } };
   await lab(page).act({ add_client: { name, node: served, does } });
   const shape = id(page, "client-11");
-  const says = (text) => shape.getByText(text).waitFor(PATIENCE);
+  const says = (text) => comes(shape.getByText(text));
   await says(`11 ${name}`);
   await says("registered");
   assert.deepEqual(await violations(page), []);
   const panel = id(page, "client-details");
   await shape.locator("rect").click();
-  await panel.waitFor();
+  await sees(panel);
   await page.keyboard.press("Escape");
-  await panel.waitFor({ state: "detached" });
+  await sees(panel, "detached");
   await shape.focus();
   await page.keyboard.press("Enter");
-  const press = (label) => panel.getByRole("button", { name: `${label} ${name}` }).click();
-  // `waitForFunction` cannot do this: it takes a promise for true, whatever its result is.
+  const click = (label) => panel.getByRole("button", { name: `${label} ${name}` }).click();
   const holds = async (count) => {
-    const end = Date.now() + PATIENCE.timeout;
-    while (!(await lab(page).holds({ keys: { key: "/web", count } }))) {
-      assert.ok(Date.now() < end, `the count of /web does not become ${count}`);
-      await page.waitForTimeout(50);
-    }
+    await lab(page).until({ keys: { key: "/web", count } }, 60_000);
+    await settled(page);
   };
-  await press("Pause");
+  await click("Pause");
   await says("paused");
   await holds(0);
-  await press("Continue");
+  await click("Continue");
   await holds(1);
-  await press("Isolate");
+  await click("Isolate");
   await holds(0);
-  await press("Mend its links");
+  await click("Mend its links");
   await holds(1);
-  await press("Crash");
+  await click("Crash");
   await says("crashed");
-  await press("Start again");
+  await click("Start again");
   await says("registered");
-  await press("Remove");
-  await shape.waitFor({ ...PATIENCE, state: "detached" });
-  await id(page, "overview").waitFor();
+  await click("Remove");
+  await comes(shape, "detached");
+  await sees(id(page, "overview"));
 });
 
 test("a link by its buttons: cut, one way, slow, lossy, whole", async (t) => {
   const { page } = await visitor(t);
   await page.keyboard.press("b");
+  await settled(page);
   const box = await link(page, 2, 3).locator(".link-hit").boundingBox();
-  const isOpen = () => id(page, "link-panel").isVisible();
-  // A message that is under the pointer is selected instead of the link.
-  while (!(await isOpen())) {
-    await page.mouse.click(box.x + box.width * 0.5, box.y + box.height * 0.5);
-    await id(page, "link-panel").or(id(page, "message-panel")).waitFor();
-    const { paused } = await lab(page).state();
-    if (paused) await page.keyboard.press(" ");
-  }
+  await page.mouse.click(box.x + box.width * 0.5, box.y + box.height * 0.5);
+  await sees(id(page, "link-panel"));
   const act = async (name, condition, wanted) => {
     await id(page, `action-${name}`).click();
     await isLink(page, 2, 3, condition);
@@ -164,14 +154,14 @@ test("a link by its buttons: cut, one way, slow, lossy, whole", async (t) => {
   await act("cut", "cut", (links) => ways(links).join() === "2>3,3>2");
   await act("mend", "whole", (links) => links.length === 0);
   await act("cut-there", "one-way", (links) => ways(links).join() === "2>3");
-  await id(page, "link-panel").getByText("From 2 to 3: no message gets through.").waitFor();
+  await sees(id(page, "link-panel").getByText("From 2 to 3: no message gets through."));
   await act("mend", "whole", (links) => links.length === 0);
   await act("cut-back", "one-way", (links) => ways(links).join() === "3>2");
   await act("mend", "whole", (links) => links.length === 0);
   const all = (links, what) => links.length === 2 && links.every(({ network }) => what(network));
   await act("slow-link", "whole", (links) => all(links, (own) => own?.delay_ms === 200));
   await act("lossy-link", "whole", (links) => all(links, (own) => own?.loss === 0.3));
-  await id(page, "link-panel").getByText("From 2 to 3: 200 ms delay").waitFor();
+  await sees(id(page, "link-panel").getByText("From 2 to 3: 200 ms delay"));
   await act("mend", "whole", (links) => links.length === 0);
 });
 
@@ -179,10 +169,10 @@ test("presets and sliders of the network", async (t) => {
   const { page } = await visitor(t);
   await id(page, "tab-faults").click();
   await id(page, "network-loss").fill("20");
-  await id(page, "feed").getByText("The network now has 20 % lost messages.").waitFor(PATIENCE);
+  await comes(id(page, "feed").getByText("The network now has 20 % lost messages."));
   await id(page, "network-loss").fill("0");
 
-  const { id: first, term } = leader(await pausedCluster(page));
+  const { id: first, term } = leader(await lab(page).state());
   await id(page, "preset-minority").click();
   const cut = await eventually(page, "the leader is alone", (state) => state.links.length === 4);
   assert.ok(cut.links.every((way) => way.cut && [way.from, way.to].includes(first)));
@@ -190,11 +180,10 @@ test("presets and sliders of the network", async (t) => {
   await untilTwoLeaders(page);
   await eventually(page, "two leaders, in two terms", (state) =>
     state.nodes.some(newer) && of(state, first).role === "leader");
-  await shown(page, "leader").nth(1).waitFor(PATIENCE);
+  await comes(shown(page, "leader").nth(1));
   assert.equal(await shown(page, "leader").count(), 2);
   const caption = `Node ${first} still thinks it leads`;
-  await id(page, "situation").getByText(caption).waitFor(PATIENCE);
-  await lab(page).play();
+  await comes(id(page, "situation").getByText(caption));
   await id(page, "heal").click();
   await eventually(page, "one cluster again", (state) => healed(state) && leader(state));
 
@@ -204,12 +193,11 @@ test("presets and sliders of the network", async (t) => {
   await id(page, "heal").click();
   await eventually(page, "one cluster again", (state) => healed(state) && leader(state));
 
-  await id(page, "speed-full").click();
   for (const [preset, words] of [["flapping", "You cut all links"], ["rolling", "You crash"]]) {
     await id(page, `preset-${preset}`).click();
-    await id(page, "feed").getByText(words).first().waitFor(PATIENCE);
+    await comes(id(page, "feed").getByText(words).first());
     const over = page.locator(`[data-testid=preset-${preset}][aria-pressed=false]`);
-    await over.waitFor(PATIENCE);
+    await comes(over);
     await eventually(page, `${preset} is over`, (state) => healed(state) && leader(state));
   }
   assert.deepEqual((await lab(page).state()).violations, []);
@@ -217,60 +205,58 @@ test("presets and sliders of the network", async (t) => {
 
 test("every key does what the list of keys says", async (t) => {
   const { page, rest: [one] } = await visitor(t);
-  const press = (key) => page.keyboard.press(key);
   const chosen = (name) =>
-    page.locator(`[data-testid="speed-${name}"][aria-pressed=true]`).waitFor(PATIENCE);
-  await press("-");
+    comes(page.locator(`[data-testid="speed-${name}"][aria-pressed=true]`));
+  await lab(page).play();
+  await press(page, "-");
   await chosen("0.25");
-  await press("+");
+  await press(page, "+");
   await chosen("1");
-  await press("b");
-  await page.locator("[data-testid=heartbeats]:not(:checked)").waitFor(PATIENCE);
+  await press(page, " ");
+  await sees(page.locator("[data-testid=pause][data-paused=true]"));
+  await press(page, "b");
+  await comes(page.locator("[data-testid=heartbeats]:not(:checked)"));
 
-  await press("Delete");
-  await id(page, "notice").getByText("Select a node first").waitFor();
-  await press(String(one));
+  await press(page, "Delete");
+  await sees(id(page, "notice").getByText("Select a node first"));
+  await press(page, one);
   const { term } = of(await lab(page).state(), one);
-  await press("e");
+  await press(page, "e");
   const stood = await eventually(page, "it stood", (state) =>
     Number(leader(state)?.term) > Number(term));
   const [next] = numbersBut(stood, leader(stood).id);
-  await press(String(next));
-  await press("l");
+  await press(page, next);
+  await press(page, "l");
   await eventually(page, "it takes over", (state) => leader(state)?.id === next);
-  await press("i");
+  await press(page, "i");
   await eventually(page, "it is isolated", (state) => state.links.length === 4);
-  await press("h");
+  await press(page, "h");
   await eventually(page, "it is back", (state) => healed(state) && leader(state));
-  await press("f");
+  await press(page, "f");
   await eventually(page, "its disk is full", (state) => of(state, next).disk_full);
-  await press("h");
-  const roomy = await eventually(page, "it has room", (state) =>
-    !of(state, next).disk_full && (healed(state) || of(state, next).condition === "stopped"));
-  // A write that failed just before can still stop the node, which then must be healed again.
-  if (!healed(roomy)) await press("h");
-  await eventually(page, "it runs", healed);
-  await press("n");
+  await press(page, "h");
+  await eventually(page, "it has room", (state) => !of(state, next).disk_full && healed(state));
+  await press(page, "n");
   await is(page, 4, "up");
   await eventually(page, "a voter more", (state) => of(state, 4)?.role === "follower");
 
-  await press("Enter");
+  await press(page, "Enter");
   await page.waitForFunction(() => document.activeElement.id === "panel-inspect");
-  await press("Tab");
+  await press(page, "Tab");
   // The panel's first button. Which one it is depends on the node's role.
   await page.waitForFunction(() => document.activeElement.matches("#panel-inspect button"));
-  await press("Escape");
-  await id(page, "overview").waitFor();
-  await press("w");
+  await press(page, "Escape");
+  await sees(id(page, "overview"));
+  await press(page, "w");
   await page.waitForFunction(() => document.activeElement.id === "put-key");
-  await press("Escape");
-  await press("t");
+  await press(page, "Escape");
+  await press(page, "t");
   await page.waitForFunction(() => document.activeElement.id === "terminal-input");
-  await press("Escape");
-  await press(" ");
-  const still = await eventually(page, "a pause", (state) => state.paused);
-  await press(".");
-  await eventually(page, "an event later", (state) => state.time_ms > still.time_ms);
+  await press(page, "Escape");
+  const still = await lab(page).state();
+  assert.ok(still.paused);
+  await press(page, ".");
+  assert.ok((await lab(page).state()).time_ms > still.time_ms, "no event later");
 });
 
 test("the client's forms write, read, watch, lease and compare", async (t) => {
@@ -282,8 +268,9 @@ test("the client's forms write, read, watch, lease and compare", async (t) => {
     }
     await id(page, `${form}-run`).click();
     const output = id(page, `${form}-output`);
+    await advance(page, 100);
     if (!ended) return output;
-    await output.and(page.locator("[data-state=ended]")).waitFor(PATIENCE);
+    await comes(output.and(page.locator("[data-state=ended]")));
     return output.innerText();
   };
   await page.keyboard.press("w");
@@ -291,7 +278,7 @@ test("the client's forms write, read, watch, lease and compare", async (t) => {
   assert.match(await run("put", { key: "k", value: "1" }), /OK/);
   await run("put", { key: "k", value: "2" });
   await id(page, "form-watch").click();
-  await watch.getByText("PUT\nk\n1\nPUT\nk\n2").waitFor(PATIENCE);
+  await comes(watch.getByText("PUT\nk\n1\nPUT\nk\n2"));
   assert.equal(await run("get", { key: "k" }), "k\n2\n");
   assert.equal(await run("get", { key: "k", rev: "2" }), "k\n1\n");
   await id(page, "client-node").selectOption(String(follower));
@@ -312,9 +299,9 @@ test("the client's forms write, read, watch, lease and compare", async (t) => {
   assert.equal(await run("get", { key: "leased" }), "");
   assert.equal(await run("delete", { key: "k" }), "1\n");
   await id(page, "form-watch").click();
-  await watch.getByText("DELETE").waitFor(PATIENCE);
+  await comes(watch.getByText("DELETE"));
   await id(page, "watch-stop").click();
-  await watch.and(page.locator("[data-state=ended]")).waitFor(PATIENCE);
+  await comes(watch.and(page.locator("[data-state=ended]")));
   await eventually(page, "three stores alike", agree);
 });
 

@@ -8,7 +8,7 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { assert } from "./harness.mjs";
+import { DEADLINE_MS, assert } from "./harness.mjs";
 
 /// Nothing but the page is to be fetched: no name is looked up, and no other program is asked for a
 /// proxy. What needs a name fails at once.
@@ -24,7 +24,6 @@ const PREFERENCES = {
   "network.proxy.type": 0,
 };
 const LISTENING = /WebDriver BiDi listening on (ws:\S+)/;
-const PATIENCE_MS = 60_000;
 const GLANCE_MS = 50;
 const ANSWER_MS = 10_000;
 const LATE = { error: "timeout", message: "Firefox has not answered" };
@@ -90,7 +89,7 @@ export async function firefox(t) {
     last += 1;
     const answer = new Promise((answered) => waiting.set(last, answered));
     socket.send(JSON.stringify({ id: last, method, params }));
-    const { error, message, result } = await within(PATIENCE_MS, answer, LATE);
+    const { error, message, result } = await within(DEADLINE_MS, answer, LATE);
     if (error) throw new Error(`${method}: ${message}`);
     return result;
   };
@@ -129,7 +128,7 @@ class Tab {
 
   /// Waits until the expression is true; gives its value.
   async until(expression) {
-    const end = Date.now() + PATIENCE_MS;
+    const end = Date.now() + DEADLINE_MS;
     for (;;) {
       // A promise of a document that is replaced meanwhile is never answered.
       const value = await within(ANSWER_MS, this.evaluate(expression), undefined);

@@ -3,15 +3,17 @@
 // xtask sets the variables: CORACLE_URL is the address of the site, CORACLE_CHROMIUM the browser,
 // and CORACLE_NODE_MODULES the folder with playwright-core.
 import assert from "node:assert/strict";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout as rest } from "node:timers/promises";
 
 const { CORACLE_URL, CORACLE_CHROMIUM, CORACLE_NODE_MODULES } = process.env;
 const require = createRequire(`${CORACLE_NODE_MODULES}/`);
 const { chromium } = require("playwright-core");
 
+const STILL = await readFile(new URL("still.js", import.meta.url), "utf8");
 const FLAGS = [
   "--no-sandbox",
   "--disable-gpu",
@@ -21,23 +23,63 @@ const FLAGS = [
   "--disable-component-update",
   "--disable-sync",
 ];
+/// These save processor time in a browser that lives for a few seconds, in which optimising the
+/// program costs more than it saves.
+const SHORT_LIFE_FLAGS = [
+  "--js-flags=--liftoff-only --wasm-lazy-validation",
+  "--disable-software-rasterizer",
+  "--in-process-gpu",
+];
 
-/// The virtual milliseconds in which every cluster of these tests elects a leader.
+/// The virtual milliseconds in which a cluster with any seed elects a leader.
 export const ELECTION_MS = 10_000;
+/// The virtual milliseconds in which an election or an action ends with the seeds of the tests.
+export const EFFECT_MS = 3_000;
+/// The real milliseconds after which any wait counts as a hang.
+export const DEADLINE_MS = 120_000;
+/// The options of a test that repeats what quicker ones show.
+export const LONG = { skip: !process.env.CORACLE_LONG && "runs with --long" };
+
+/// The result of a promise, or a failure at the deadline.
+export function inTime(what, promise) {
+  const error = new Error(`this does not end: ${what}`);
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(reject, DEADLINE_MS, error);
+    promise.then(resolve, reject).finally(() => clearTimeout(timer));
+  });
+}
+
+/// Waits in real time until `look` returns something true, and returns that. An error counts as
+/// false. It is for processes and the browser; `time.mjs` waits for the laboratory.
+export async function until(what, look) {
+  let last;
+  for (const end = Date.now() + DEADLINE_MS; Date.now() < end; await rest(50)) {
+    try {
+      last = await look();
+      if (last) return last;
+    } catch (error) {
+      last = error;
+    }
+  }
+  throw new Error(`not in time: ${what}; the last result was ${last}`);
+}
 
 /// Starts a browser with a new profile, which is closed and deleted when the test ends. The test
-/// fails if a page reports an uncaught error, unless it is `expected`.
-export async function browser(t, options = {}, expected = undefined) {
+/// fails if a page reports an uncaught error, unless it is `expected`. Time passes by itself only
+/// with `realTime`; the other options are Playwright's.
+export async function browser(t, { realTime, ...options } = {}, expected = undefined) {
   const profile = await mkdtemp(join(tmpdir(), "coracle-browser-"));
   const context = await chromium.launchPersistentContext(profile, {
     executablePath: CORACLE_CHROMIUM,
     headless: true,
-    args: FLAGS,
+    args: realTime ? FLAGS : [...FLAGS, ...SHORT_LIFE_FLAGS],
     viewport: { width: 1440, height: 900 },
     // The service worker would answer requests from its cache, and not with a test's answers.
     serviceWorkers: "block",
     ...options,
   });
+  context.setDefaultTimeout(DEADLINE_MS);
+  if (!realTime) await context.addInitScript(STILL);
   const errors = [];
   const note = (error) => expected?.test(error) || errors.push(error);
   context.on("weberror", (error) => note(String(error.error())));
@@ -53,9 +95,13 @@ export async function browser(t, options = {}, expected = undefined) {
   return context;
 }
 
+/// An empty tab. That of a new browser comes first, which saves starting another process.
+export const newTab = async (context) =>
+  context.pages().find((page) => page.url() === "about:blank") ?? context.newPage();
+
 /// Opens the laboratory in a new tab, and waits until its cluster has started.
 export async function open(context, path = "") {
-  const page = await context.newPage();
+  const page = await newTab(context);
   await visit(page, path);
   return page;
 }
@@ -68,30 +114,17 @@ export async function visit(page, path = "") {
 /// Waits until the page's cluster has started.
 export async function ready(page) {
   await page.waitForFunction(() => window.coracle !== undefined);
-  await page.evaluate(() => window.coracle.ready);
+  await inTime("the start", page.evaluate(() => window.coracle.ready));
 }
 
 /// The calls of `window.coracle` for tests.
 export function lab(page) {
   const call = (name) => (...given) =>
-    page.evaluate(([name, given]) => window.coracle[name](...given), [name, given]);
+    inTime(name, page.evaluate(([name, given]) => window.coracle[name](...given), [name, given]));
   const names = ["state", "act", "exec", "run", "trace_hash", "save", "load", "start", "speed",
     "pause", "play", "take_over", "keys", "leases", "watches", "log", "messages", "events",
-    "clients", "requests", "holds", "until", "link"];
+    "clients", "requests", "holds", "until", "link", "settled"];
   return Object.fromEntries(names.map((name) => [name, call(name)]));
-}
-
-/// Waits until the state matches `wanted`, for at most `seconds` of real time, and returns it.
-export async function eventually(page, what, wanted, seconds = 30) {
-  const end = Date.now() + seconds * 1000;
-  for (;;) {
-    const state = await lab(page).state();
-    if (wanted(state)) return state;
-    if (Date.now() > end) {
-      assert.fail(`not within ${seconds} s: ${what}; the state is ${JSON.stringify(state)}`);
-    }
-    await new Promise((resolve) => setTimeout(resolve, 50));
-  }
 }
 
 /// The node that a majority follows, or undefined.
@@ -106,17 +139,17 @@ export function leader(state) {
 /// The problems that axe-core finds in the current page or in parts of it: the rule and the element.
 export async function violations(page, parts = ["html"]) {
   if (!(await page.evaluate(() => "axe" in window))) {
-    await page.addScriptTag({ path: require.resolve("axe-core/axe.min.js") });
+    const source = await readFile(require.resolve("axe-core/axe.min.js"), "utf8");
+    // axe-core yields between its rules. With microtasks instead, the page cannot change meanwhile.
+    const atOnce = (work, millis) => (millis ? setTimeout(work, millis) : queueMicrotask(work));
+    await page.evaluate(`((setTimeout) => {${source}\n})(${atOnce})`);
   }
   return page.evaluate(async (parts) => {
-    // An element that is just appearing has too little contrast for a moment.
-    const still = document.createElement("style");
-    still.textContent = "* { animation-duration: 0s !important; transition: none !important; }";
-    document.head.append(still);
+    await window.coracle?.settled();
     // Rules that are still experimental are switched off by default.
     const rules = { "label-content-name-mismatch": { enabled: true } };
-    const { violations } = await window.axe.run({ include: parts }, { rules });
-    still.remove();
+    const options = { rules, resultTypes: ["violations"] };
+    const { violations } = await window.axe.run({ include: parts }, options);
     return violations.flatMap(({ id, nodes }) => nodes.map(({ target }) => `${id}: ${target}`));
   }, parts);
 }

@@ -3,16 +3,16 @@ import { test } from "node:test";
 import { assert, browser, lab, open, violations } from "./harness.mjs";
 import { LAYOUTS, arrange, hidden } from "./layouts.mjs";
 import { prepared, state } from "./learner.mjs";
-import { PATIENCE, id } from "./visitor.mjs";
+import { advance, comes, sees } from "./time.mjs";
+import { id } from "./visitor.mjs";
 
 /// Types a command, lets time pass, and returns its output.
 async function type(page, line, millis = 300) {
   await id(page, "terminal-input").fill(line);
   await id(page, "terminal-input").press("Enter");
   const run = id(page, "run").filter({ hasText: line }).last();
-  await run.waitFor(PATIENCE);
-  await lab(page).run(millis);
-  await run.and(page.locator("[data-state=ended]")).waitFor(PATIENCE);
+  await advance(page, millis);
+  await comes(run.and(page.locator("[data-state=ended]")));
   return run.locator("pre").innerText();
 }
 
@@ -21,7 +21,7 @@ test("an incident hides its cause, is solved by typing, and then shows the cause
   const page = await open(context, "#lesson=outages&step=sixth&seed=7");
   await prepared(page, "sixth");
   assert.equal(await id(page, "variant").innerText(), "Variant 7");
-  await id(page, "application").getByText("gets errors").waitFor(PATIENCE);
+  await comes(id(page, "application").getByText("gets errors"));
   const telling = "[data-testid=all-tools], [data-testid=situation], [data-testid=heal], .node-body";
   assert.equal(await page.locator(telling).count(), 0);
   await page.keyboard.press("h");
@@ -37,27 +37,27 @@ test("an incident hides its cause, is solved by typing, and then shows the cause
   assert.match(await type(page, `metrics ${node} has_leader`), /has_leader 0/);
   const [, leader] = /from node(\d)/.exec(await type(page, `firewall ${node}`));
   await type(page, `firewall ${node} --flush`, 15_000);
-  await state(page, "done").waitFor(PATIENCE);
+  await comes(state(page, "done"));
   assert.match(await id(page, "lesson-after").innerText(), new RegExp(`leader, node ${leader}`));
-  await id(page, "reveal").getByText("as you found it").waitFor();
-  await id(page, "situation").waitFor();
+  await sees(id(page, "reveal").getByText("as you found it"));
+  await sees(id(page, "situation"));
   await type(page, "ls");
-  await id(page, "reveal").getByText("The cluster now").waitFor();
+  await sees(id(page, "reveal").getByText("The cluster now"));
 
   // A link contains the seed, and so leads to the same details.
   const other = await open(await browser(t), "#course");
   await other.evaluate((hash) => (location.hash = hash), new URL(await lab(page).link()).hash);
-  await id(other, "variant").getByText("Variant 7").waitFor(PATIENCE);
+  await id(other, "variant").getByText("Variant 7").waitFor();
 });
 
 test("a repair that loses orders is named, and the backup is not downloaded", async (t) => {
   const page = await open(await browser(t), "#course");
   page.on("download", () => assert.fail("the preparation has saved a file"));
-  await page.evaluate(() => (location.hash = "lesson=outages&step=fifth"));
+  await page.evaluate(() => (location.hash = "lesson=outages&step=fifth&seed=1"));
   await prepared(page, "fifth");
   for (const verb of ["stop", "wipe"]) await type(page, `${verb} node1 node2 node3`);
   await type(page, "etcdutl snapshot restore nightly.db");
   await type(page, "start node1 node2 node3", 10_000);
-  await id(page, "advice").getByText("had confirmed are gone").waitFor(PATIENCE);
+  await comes(id(page, "advice").getByText("had confirmed are gone"));
   assert.equal(await state(page, "done").count(), 0);
 });

@@ -1,29 +1,32 @@
 // How the page answers a learner's attempts, and how time waits. `crates/lessons/tests/course` judges
-// many more answers, without a page. Time runs here as it does for a learner.
+// many more answers, without a page. Time plays as it does for a learner, by ticks of its clock.
 import { test } from "node:test";
-import { assert, browser, eventually, lab, open, violations } from "./harness.mjs";
+import { assert, browser, lab, open, violations } from "./harness.mjs";
 import { begin, state } from "./learner.mjs";
-import { PATIENCE, id } from "./visitor.mjs";
+import { advance, comes, eventually, passUntil, sees, tick } from "./time.mjs";
+import { id } from "./visitor.mjs";
 
 async function type(page, line) {
   const count = await id(page, "run").count();
   await id(page, "terminal-input").fill(line);
   await id(page, "terminal-input").press("Enter");
-  await id(page, "run").nth(count).waitFor(PATIENCE);
+  await comes(id(page, "run").nth(count));
 }
 
-const says = (page, text) => id(page, "advice").filter({ hasText: text }).waitFor(PATIENCE);
+const says = (page, text) => comes(id(page, "advice").filter({ hasText: text }));
 
 /// Waits until time stands still for the learner, and checks that it stays there.
 async function waits(page) {
-  await id(page, "time-waits").waitFor(PATIENCE);
+  await comes(id(page, "time-waits"));
   const now = async () => (await lab(page).state()).time_ms;
-  let [before, after] = [undefined, await now()];
-  for (let turn = 0; turn < 60 && before !== after; turn += 1) {
-    await page.waitForTimeout(500);
-    [before, after] = [after, await now()];
-  }
-  assert.equal(after, before, "time does not stop");
+  let before;
+  await passUntil(page, "time stops", async () => {
+    const last = before;
+    before = await now();
+    return before === last;
+  });
+  for (let ticks = 0; ticks < 5; ticks += 1) await tick(page);
+  assert.equal(await now(), before, "time does not stop");
   assert.equal((await lab(page).state()).paused, false);
 }
 
@@ -37,9 +40,10 @@ test("an attempt that misses gets a sentence, and another spelling passes", asyn
   await type(page, "gte /config/limit");
   await says(page, "did not accept the command");
   await type(page, "get --rev 4 -w json --prefix /config");
-  await state(page, "done").waitFor(PATIENCE);
+  await comes(state(page, "done"));
 
   await begin(page, "elections", "old-leader", { pause: false });
+  await tick(page);
   await lab(page).act({ crash: 2 });
   await says(page, /Node 2 has crashed\. This goal needs node \d to be cut off/);
 });
@@ -51,10 +55,10 @@ test("a step that can no longer be solved says so, and leads back", async (t) =>
   await says(page, "can no longer be solved. Revision 2 is compacted");
   assert.deepEqual(await violations(page, [".classroom"]), []);
   await id(page, "go-back").click();
-  await id(page, "advice").waitFor({ state: "detached" });
-  await state(page, "ready").waitFor(PATIENCE);
+  await sees(id(page, "advice"), "detached");
+  await state(page, "ready").waitFor();
   await type(page, "get /account/ --prefix --rev=2");
-  await state(page, "done").waitFor(PATIENCE);
+  await comes(state(page, "done"));
 });
 
 test("time waits while the learner types a lease's number, unless told to run", async (t) => {
@@ -64,7 +68,7 @@ test("time waits while the learner types a lease's number, unless told to run", 
   await waits(page);
   const [{ id: lease }] = (await lab(page).leases()).leases;
   await type(page, `put /services/web-1 up --lease=${lease}`);
-  await page.locator(".goals .is-reached").waitFor(PATIENCE);
+  await comes(page.locator(".goals .is-reached"));
   await waits(page);
   assert.equal((await lab(page).keys({ prefix: "/services/" })).count, 1);
   await id(page, "let-time-run").click();
@@ -79,14 +83,14 @@ test("time waits between the buttons of a write whose leader hears nothing", asy
   await press(0);
   await waits(page);
   await press(1);
-  await page.locator(".goals .is-reached").waitFor(PATIENCE);
+  await comes(page.locator(".goals .is-reached"));
   await waits(page);
   await press(2);
-  await id(page, "time-waits").waitFor({ state: "detached" });
-  await lab(page).run(20_000);
+  await comes(id(page, "time-waits"), "detached");
+  await advance(page, 20_000);
   await id(page, "speed-1").click();
   await press(3);
-  await state(page, "done").waitFor(PATIENCE);
+  await comes(state(page, "done"));
 });
 
 test("a write that follows a mistyped condition does not run alone", async (t) => {
@@ -96,9 +100,9 @@ test("a write that follows a mistyped condition does not run alone", async (t) =
   await id(page, "terminal-input").fill('value("/seats") == "2"');
   await id(page, "terminal-input").press("Enter");
   await id(page, "terminal-input").press("Enter");
-  await page.locator("[data-testid=run][data-state=ended]").waitFor(PATIENCE);
+  await comes(page.locator("[data-testid=run][data-state=ended]"));
   await type(page, "put /seats 1");
-  await id(page, "run").filter({ hasText: "would run without its conditions" }).waitFor(PATIENCE);
+  await comes(id(page, "run").filter({ hasText: "would run without its conditions" }));
   assert.equal((await lab(page).keys({ key: "/seats" })).keys[0].value, "2");
 });
 
@@ -107,14 +111,14 @@ test("a write that the crash of its node ends has failed", async (t) => {
   await begin(page, "writes", "unknown");
   const press = async (number, millis) => {
     await id(page, "run-button").nth(number).click();
-    await lab(page).run(millis);
+    await advance(page, millis);
   };
   await press(0, 100);
   await press(1, 300);
   await press(2, 100);
-  await id(page, "run").getByText("EOF").waitFor();
-  await id(page, "goal").first().and(page.locator(".is-reached")).waitFor({ state: "attached" });
-  await lab(page).run(20_000);
+  await sees(id(page, "run").getByText("EOF"));
+  await sees(id(page, "goal").first().and(page.locator(".is-reached")), "attached");
+  await advance(page, 20_000);
   await press(3, 1_000);
-  await state(page, "done").waitFor(PATIENCE);
+  await comes(state(page, "done"));
 });

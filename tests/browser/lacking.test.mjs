@@ -1,15 +1,16 @@
 // Tests browsers without a required feature. The page explains each missing feature in a sentence,
 // and says what still works.
 import { test } from "node:test";
-import { assert, browser, eventually, lab, leader } from "./harness.mjs";
-import { PATIENCE, id, node, shown, succeeds } from "./visitor.mjs";
+import { assert, browser, lab, leader, newTab, ready } from "./harness.mjs";
+import { comes, eventually, sees, settled } from "./time.mjs";
+import { elected, id, node, succeeds } from "./visitor.mjs";
 
 const { CORACLE_URL } = process.env;
 
 /// Opens a page whose workers run `script` first, which removes a feature.
 async function visit(t, { page: onPage, workers }) {
   const context = await browser(t, {}, /SyntaxError|does not start/);
-  const page = await context.newPage();
+  const page = await newTab(context);
   if (onPage) await page.addInitScript(onPage);
   if (workers) {
     await context.route("**/worker.js", async (route) => {
@@ -24,7 +25,7 @@ async function visit(t, { page: onPage, workers }) {
 test("without WebAssembly there is a sentence", async (t) => {
   const page = await visit(t, { page: "delete window.WebAssembly" });
   const problem = page.locator("#problem");
-  await problem.waitFor(PATIENCE);
+  await problem.waitFor();
   assert.match(await problem.innerText(), /needs WebAssembly.*documentation work without\./);
 });
 
@@ -34,10 +35,10 @@ test("where the program is cut short there is a sentence", async (t) => {
     const response = await route.fetch();
     await route.fulfill({ response, body: (await response.body()).subarray(0, 1000) });
   });
-  const page = await context.newPage();
+  const page = await newTab(context);
   await page.goto(CORACLE_URL);
   const problem = page.locator("#problem");
-  await problem.waitFor(PATIENCE);
+  await problem.waitFor();
   assert.match(await problem.innerText(), /The page does not start\..*CompileError/);
 });
 
@@ -48,15 +49,16 @@ test("a server that does not know the media type of wasm will do", async (t) => 
     const headers = { ...response.headers(), "content-type": "application/octet-stream" };
     await route.fulfill({ response, headers });
   });
-  const page = await context.newPage();
+  const page = await newTab(context);
   await page.goto(CORACLE_URL);
-  await shown(page, "leader").waitFor(PATIENCE);
+  await ready(page);
+  await elected(page);
 });
 
 test("without workers there is a sentence, and the page stays", async (t) => {
   const page = await visit(t, { page: "delete window.Worker" });
   const fatal = id(page, "fatal");
-  await fatal.waitFor(PATIENCE);
+  await fatal.waitFor();
   assert.match(await fatal.innerText(), /does not start .*Web Workers of type module/s);
   await page.keyboard.press("?");
   await id(page, "help").waitFor();
@@ -67,7 +69,7 @@ test("where workers cannot be modules there is a sentence", async (t) => {
   // Such a browser runs the module as a plain script, which fails at its first line.
   const page = await visit(t, { workers: "this is no script" });
   const fatal = id(page, "fatal");
-  await fatal.waitFor(PATIENCE);
+  await fatal.waitFor();
   assert.match(await fatal.innerText(), /Web Workers of type module/);
 });
 
@@ -81,18 +83,19 @@ for (const [what, workers] of [
   test(`without ${what} the cluster runs in memory, and says so`, async (t) => {
     const page = await visit(t, { workers });
     const storage = page.locator("[data-testid=storage][data-kind=memory]");
-    await storage.waitFor(PATIENCE);
+    await storage.waitFor();
     await storage.locator("summary").click();
     const sentence = await storage.locator("p").innerText();
     assert.match(sentence, /disks are in memory and end with this page\. Everything else works\./);
-    await shown(page, "leader").waitFor(PATIENCE);
+    await ready(page);
+    await elected(page);
     await page.keyboard.press("t");
     await succeeds(page, "put a 1");
     const state = await eventually(page, "a leader", leader);
     await page.locator("h1").click();
     await page.keyboard.press(String(leader(state).id));
     await page.keyboard.press("c");
-    await node(page, leader(state).id).and(page.locator("[data-condition=down]")).waitFor(PATIENCE);
+    await comes(node(page, leader(state).id).and(page.locator("[data-condition=down]")));
   });
 }
 
@@ -101,13 +104,13 @@ test("a tab waits while the page before it still holds the data", async (t) => {
   const empty = '<!doctype html><link rel="icon" href="data:,">';
   await context.route("**/before", (route) =>
     route.fulfill({ contentType: "text/html", body: empty }));
-  const before = await context.newPage();
+  const before = await newTab(context);
   await before.goto(`${CORACLE_URL}before`);
   await before.evaluate(() => {
     const held = new Promise((release) => (window.release = release));
     navigator.locks.request("coracle", () => held);
   });
-  const page = await context.newPage();
+  const page = await newTab(context);
   await page.goto(CORACLE_URL);
   await before.evaluate(() => new Promise((resolve) => {
     let questions = 0;
@@ -117,23 +120,25 @@ test("a tab waits while the page before it still holds the data", async (t) => {
     };
   }));
   await before.evaluate(() => window.release());
-  await page.locator("[data-testid=storage][data-kind=browser]").waitFor(PATIENCE);
+  await page.locator("[data-testid=storage][data-kind=browser]").waitFor();
 });
 
 test("a browser that gives no more room stops the node that wanted it, in its words", async (t) => {
   const page = await visit(t, {});
-  await shown(page, "leader").waitFor(PATIENCE);
+  await ready(page);
+  await elected(page);
   const session = await page.context().newCDPSession(page);
   const { origin } = new URL(CORACLE_URL);
   await session.send("Storage.overrideQuotaForOrigin", { origin, quotaSize: 1 });
   const stopped = page.locator("[data-condition=stopped]").first();
   for (let put = 0; put < 400 && !(await stopped.count()); put += 1) {
     await lab(page).exec(`put key${put} ${"v".repeat(20_000)} --command-timeout=1s`);
+    await settled(page);
   }
-  await stopped.waitFor(PATIENCE);
+  await comes(stopped);
   await page.keyboard.press(await stopped.getAttribute("data-node"));
-  await id(page, "popover").getByText(/It stopped by itself: .*(quota|space|room)/i).waitFor();
+  await sees(id(page, "popover").getByText(/It stopped by itself: .*(quota|space|room)/i));
   await session.send("Storage.overrideQuotaForOrigin", { origin });
   await page.keyboard.press("h");
-  await eventually(page, "all run again", ({ nodes }) => nodes.every((node) => node.up), 60);
+  await eventually(page, "all run again", ({ nodes }) => nodes.every((node) => node.up));
 });

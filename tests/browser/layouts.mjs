@@ -1,5 +1,6 @@
 // The layouts of a lesson, and the check that a step is visible in each without scrolling.
 import { lab } from "./harness.mjs";
+import { sees, settled } from "./time.mjs";
 import { id } from "./visitor.mjs";
 
 export const LAYOUTS = {
@@ -14,14 +15,6 @@ export const LATER = ["Start again", "Give it a vote", "stop"];
 
 const POD = /^(\/registry\/pods\/[^/]+\/)(.+)$/;
 
-export const drawn = (page) =>
-  page.evaluate(
-    () =>
-      new Promise((done) => {
-        requestAnimationFrame(() => requestAnimationFrame(() => requestAnimationFrame(done)));
-      }),
-  );
-
 /// Gives an open page another layout, which is much faster than preparing its step again.
 export async function arrange(page, { width, height, isTouch, attribute, isProjected }) {
   page.cdp ??= await page.context().newCDPSession(page);
@@ -33,7 +26,7 @@ export async function arrange(page, { width, height, isTouch, attribute, isProje
     return document.documentElement.hasAttribute("data-projector");
   }, attribute);
   if (wasProjected !== Boolean(isProjected)) await page.keyboard.press("x");
-  await drawn(page);
+  await settled(page);
 }
 
 /// In the page: those of the wanted `[selector, text]` that are not wholly in view. With a text,
@@ -119,7 +112,7 @@ async function missingLabels(page, { labels, actors }) {
     // Playwright regards a horizontal link as invisible, because its box has no height.
     if (actor.startsWith("link")) await id(page, actor).press("Enter");
     else await id(page, actor).click();
-    await drawn(page);
+    await settled(page);
     missing = await hidden(
       page,
       missing.map(([, label]) => [".popover", label]),
@@ -163,15 +156,16 @@ async function problems(page, step, layout, names) {
   return [...sizes, ...(await hidden(page, wanted)), ...labels].map((it) => `${layout}: ${it}`);
 }
 
-/// What the open step names and does not show, in all layouts. It leaves the laptop's layout.
+/// What the open step names and does not show, in all layouts.
 export async function invisible(page, step) {
+  await sees(page.locator(".ideas[aria-busy=true]"), "detached");
   const [names, found] = [await named(page, step), []];
-  // The pictures follow the cluster ten times a second.
-  await page.waitForFunction(() => !document.querySelector(".ideas[aria-busy=true]"));
-  for (const [layout, settings] of Object.entries(LAYOUTS)) {
+  // The present layout comes first, because each change repaints the whole page.
+  const isPresent = ([, { width }]) => Number(width === page.viewportSize().width);
+  const layouts = Object.entries(LAYOUTS).sort((one, other) => isPresent(other) - isPresent(one));
+  for (const [layout, settings] of layouts) {
     await arrange(page, settings);
     found.push(...(await problems(page, step, layout, names)));
   }
-  await arrange(page, LAYOUTS.laptop);
   return found;
 }

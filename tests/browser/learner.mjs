@@ -1,6 +1,7 @@
 // A learner who uses no mouse: what the tests of the lessons press and type with.
-import { assert, eventually, lab, leader } from "./harness.mjs";
-import { PATIENCE, id } from "./visitor.mjs";
+import { assert, lab, leader } from "./harness.mjs";
+import { advance, comes, sees, settled } from "./time.mjs";
+import { id, press } from "./visitor.mjs";
 
 const { CORACLE_URL } = process.env;
 
@@ -32,11 +33,13 @@ export async function begin(page, lesson, step, options) {
   await prepared(page, step, options);
 }
 
-/// Waits for the cluster of a step, whose time stands still then unless `pause` is false.
+/// Waits for the cluster of a step, and pauses it unless `pause` is false.
 export async function prepared(page, step, { pause = true } = {}) {
   const here = page.locator(`[data-testid=lesson][data-step="${step}"]`);
-  await here.and(page.locator("[data-state=ready]")).waitFor(PATIENCE);
-  if (pause) await lab(page).pause();
+  await here.and(page.locator("[data-state=ready]")).waitFor();
+  // The page judges a step from the first moment after its preparation.
+  if (pause) await lab(page).run(1);
+  await settled(page);
 }
 
 /// Presses Tab until an element of this name has the focus.
@@ -55,8 +58,8 @@ const focused = (page) => page.evaluate(() => document.activeElement.dataset.tes
 export async function solve(page, { task }) {
   const begun = leader(await lab(page).state())?.id;
   await reach(page, "hint");
-  for (let hint = 0; hint <= task.hints.length; hint += 1) await page.keyboard.press("Enter");
-  await page.locator("[data-testid=solution]:focus").waitFor();
+  for (let hint = 0; hint <= task.hints.length; hint += 1) await press(page, "Enter");
+  await sees(page.locator("[data-testid=solution]:focus"));
   for (const instruction of task.solution) {
     const { time_ms: before } = await lab(page).state();
     if (!instruction.until) {
@@ -68,7 +71,7 @@ export async function solve(page, { task }) {
   }
   // What is left is the cluster's own doing, such as an election.
   for (let turn = 0; turn < 20 && !(await state(page, "done").count()); turn += 1) {
-    await lab(page).run(500);
+    await advance(page, 500);
   }
 }
 
@@ -84,7 +87,7 @@ async function play(page, script) {
   for (const instruction of script) {
     if (instruction.exec) await type(page, instruction.exec, begun);
     if (instruction.act) await act(page, JSON.parse(instruction.act), begun);
-    if (instruction.run) await lab(page).run(instruction.run);
+    if (instruction.run) await advance(page, instruction.run);
     else await pass(page, instruction, begun);
   }
 }
@@ -129,17 +132,22 @@ async function act(page, action, begun) {
   return page.keyboard.press(KEYS[name]);
 }
 
-/// Waits until the page itself has let time pass up to this moment. Sums of fractions are a little
+/// Asserts that the page itself lets time pass up to this moment. Sums of fractions are a little
 /// larger or smaller than they should be.
-const passed = (page, end) =>
-  eventually(page, `${end} ms are over`, (state) => state.time_ms > end - 0.001);
+async function passed(page, end) {
+  await settled(page);
+  assert.ok((await lab(page).state()).time_ms > end - 0.001, `${end} ms are not over`);
+}
 
 /// Lets time pass until the instruction has done its work.
 async function pass(page, { exec, until }, begun) {
-  if (!until) return page.evaluate(toItsEnd, exec && !RUNS_ON.test(exec.line));
+  if (exec && !RUNS_ON.test(exec.line)) {
+    return comes(id(page, "run").last().and(page.locator("[data-state=ended]")), "attached");
+  }
+  if (!until) return advance(page, 400);
   for (let turn = 0; turn < 60; turn += 1) {
     if (isSo(await lab(page).state(), until, begun)) return undefined;
-    await lab(page).run(500);
+    await advance(page, 500);
   }
   return assert.fail(`this does not come: ${JSON.stringify(until)}`);
 }
@@ -157,17 +165,4 @@ function isSo({ nodes }, wanted, begun) {
     (!wanted.up || up.length === wanted.up) &&
     (!wanted.agree || new Set(up.map((node) => node.revision)).size === 1)
   );
-}
-
-/// In the page: lets time pass until the newest command has ended, or for a moment if it does not.
-async function toItsEnd(ends) {
-  const drawn = () => new Promise((done) => requestAnimationFrame(() => setTimeout(done)));
-  const newest = () => [...document.querySelectorAll("[data-testid=run]")].at(-1);
-  await drawn();
-  if (!ends) await window.coracle.run(400);
-  for (let turn = 0; ends && turn < 600 && newest()?.dataset.state !== "ended"; turn += 1) {
-    await window.coracle.run(100);
-    await drawn();
-  }
-  await drawn();
 }

@@ -3,26 +3,26 @@
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { test } from "node:test";
-import { assert, browser, lab, open, ready, violations } from "./harness.mjs";
-import { LAYOUTS, invisible } from "./layouts.mjs";
+import { assert, browser, open, ready, violations } from "./harness.mjs";
+import { LAYOUTS, arrange, invisible } from "./layouts.mjs";
 import { begin, course, err, prepared, reach, solve, state } from "./learner.mjs";
-import { PATIENCE, id } from "./visitor.mjs";
+import { advance, comes, sees, settled } from "./time.mjs";
+import { id } from "./visitor.mjs";
 
-/// So many learners work at the same time: while one waits for the page, another one acts.
-const LEARNERS = 3;
 /// What a cluster does by itself after a mistake is done by then.
 const SETTLED_MS = 3_000;
 
 /// Does a step by keys alone: first as many do it wrongly, and then by its solution.
 async function learn(page, lesson, step) {
   const place = `${lesson}/${step.id}`;
+  await arrange(page, LAYOUTS.laptop);
   await begin(page, lesson, step.id);
   await err(page, step);
-  await lab(page).run(SETTLED_MS);
+  await advance(page, SETTLED_MS);
   assert.equal(await state(page, "done").count(), 0, `${place} is done by its mistake`);
-  if (step.task.advice.length) await id(page, "advice").waitFor();
+  if (step.task.advice.length) await sees(id(page, "advice"));
   await id(page, "again").press("Enter");
-  await state(page, "preparing").waitFor();
+  await settled(page);
   await prepared(page, step.id);
   await solve(page, step);
   assert.equal(await state(page, "done").count(), 1, `${place} is not done by its solution`);
@@ -33,21 +33,25 @@ async function learn(page, lesson, step) {
 test("steps are done by keys, their likely mistakes do not pass, and axe-core is content",
   async (t) => {
     const lessons = await course();
-    // `crates/lessons/tests/course` plays every step, without a page.
-    const chosen = (steps) => (process.env.CORACLE_LONG ? steps : steps.slice(-1));
+    // `crates/lessons/tests/course` plays every step, without a page. The default run takes the
+    // last step of a lesson if it has a picture that no step before it in this test has.
+    const pictures = new Set();
+    const addsPicture = ({ task }) => {
+      const known = pictures.size;
+      for (const picture of task.show) pictures.add(picture);
+      return pictures.size > known;
+    };
+    const chosen = (steps) =>
+      process.env.CORACLE_LONG ? steps : steps.slice(-1).filter(addsPicture);
     const steps = lessons.flatMap(({ name, steps }) => chosen(steps).map((step) => [name, step]));
     assert.ok(steps.length > 0, "the site has no lessons");
     const failures = [];
-    const learner = async () => {
-      const page = await open(await browser(t, { viewport: LAYOUTS.laptop }), "#course");
-      for (let next = steps.shift(); next; next = steps.shift()) {
-        const [lesson, step] = next;
-        await learn(page, lesson, step).catch((error) => {
-          failures.push(`${lesson}/${step.id}: ${error.message}`);
-        });
-      }
-    };
-    await Promise.all(Array.from({ length: LEARNERS }, learner));
+    const page = await open(await browser(t, { viewport: LAYOUTS.laptop }), "#course");
+    for (const [lesson, step] of steps) {
+      await learn(page, lesson, step).catch((error) => {
+        failures.push(`${lesson}/${step.id}: ${error.message}`);
+      });
+    }
     assert.equal(failures.length, 0, failures.join("\n"));
   });
 
@@ -56,14 +60,14 @@ test("a read that breaks a guarantee counts, also if it ends between two frames"
   const step = steps.find((step) => step.id === "slow-clock");
   const page = await open(await browser(t), "#course");
   await begin(page, "broken-rules", step.id);
-  // Real time decides when the engine sends a frame, so one attempt may pass by chance.
-  for (let attempt = 1; attempt <= 4; attempt += 1) {
-    await solve(page, step);
-    assert.equal(await state(page, "done").count(), 1, `attempt ${attempt}`);
-    await id(page, "again").press("Enter");
-    await state(page, "preparing").waitFor();
-    await prepared(page, step.id);
-  }
+  // The conductor's clock stands still, so no regular frame comes with the end of the read. A
+  // repaint after each run makes the page judge before it asks for a frame.
+  await page.evaluate(() => {
+    const { run } = window.coracle;
+    window.coracle.run = (millis) => run(millis).then(() => new Promise(requestAnimationFrame));
+  });
+  await solve(page, step);
+  assert.equal(await state(page, "done").count(), 1);
 });
 
 test("a step is done after advice, and remembered", async (t) => {
@@ -72,18 +76,18 @@ test("a step is done after advice, and remembered", async (t) => {
   const type = async (line) => {
     await id(page, "terminal-input").fill(line);
     await id(page, "terminal-input").press("Enter");
-    await lab(page).run(500);
+    await advance(page, 500);
   };
   await type("get /services/api --prefix");
-  await id(page, "advice").getByText("begins with").waitFor(PATIENCE);
+  await comes(id(page, "advice").getByText("begins with"));
   assert.equal(await state(page, "done").count(), 0);
   await type("get /services/api/ --prefix");
-  await state(page, "done").waitFor(PATIENCE);
+  await comes(state(page, "done"));
   // It is remembered, and the list of lessons says so.
   await page.reload();
   await ready(page);
   await page.evaluate(() => (location.hash = ""));
-  await page.getByText("1 of 4 steps").waitFor(PATIENCE);
+  await page.getByText("1 of 4 steps").waitFor();
 });
 
 test("after a step, Tab leads to the next one", async (t) => {
@@ -91,10 +95,10 @@ test("after a step, Tab leads to the next one", async (t) => {
   const { steps } = (await course()).find(({ name }) => name === "keys");
   await begin(page, "keys", steps[0].id);
   await solve(page, steps[0]);
-  await state(page, "done").waitFor(PATIENCE);
+  await comes(state(page, "done"));
   await reach(page, "next");
   await page.keyboard.press("Enter");
-  await page.locator(`[data-testid=lesson][data-step=${steps[1].id}]`).waitFor(PATIENCE);
+  await page.locator(`[data-testid=lesson][data-step=${steps[1].id}]`).waitFor();
 });
 
 test("a lesson from a file is shown, or what is wrong with it", async (t) => {
@@ -105,10 +109,10 @@ test("a lesson from a file is shown, or what is wrong with it", async (t) => {
       name: "lesson.md", mimeType: "text/markdown", buffer: Buffer.from(text),
     });
   await choose(source.replace("#| goal:", "#| gaol:"));
-  await id(page, "lesson-trouble").getByText(/\d+: there is no option `gaol`/).waitFor(PATIENCE);
+  await id(page, "lesson-trouble").getByText(/\d+: there is no option `gaol`/).waitFor();
   await id(page, "lesson-trouble").getByRole("link").click();
   await choose(source.replace("etcd is a small", "<img src=x onerror=alert(1)> is a small"));
-  await id(page, "lesson").getByText("<img src=x onerror=alert(1)>").waitFor(PATIENCE);
+  await id(page, "lesson").getByText("<img src=x onerror=alert(1)>").waitFor();
 });
 
 test("a lesson file without `show` gets pictures, and can be left in each way", async (t) => {
@@ -130,11 +134,11 @@ test("a lesson file without `show` gets pictures, and can be left in each way", 
   for (const leave of ways) {
     const file = { name: "own.md", mimeType: "text/markdown", buffer };
     await id(page, "lesson-file").setInputFiles(file);
-    await state(page, "ready").waitFor(PATIENCE);
-    await id(page, "picture-watchers").waitFor();
-    await id(page, "tail-1").waitFor();
+    await state(page, "ready").waitFor();
+    await sees(id(page, "picture-watchers"));
+    await sees(id(page, "tail-1"));
     await leave();
-    await id(page, "lesson-link").first().waitFor(PATIENCE);
+    await id(page, "lesson-link").first().waitFor();
   }
 });
 
@@ -148,20 +152,20 @@ test("a lesson from another site is opened by its address", async (t) => {
   t.after(() => site.close());
   const address = `http://127.0.0.1:${site.address().port}/keys.md`;
   const page = await open(await browser(t), `#lesson=${address}&step=no-folders`);
-  await state(page, "ready").and(page.locator("[data-step=no-folders]")).waitFor(PATIENCE);
+  await state(page, "ready").and(page.locator("[data-step=no-folders]")).waitFor();
   await id(page, "lesson").getByText("A teacher's own lesson").waitFor();
 });
 
 test("a lesson leaves the saved data to the laboratory", async (t) => {
   const context = await browser(t);
   const page = await open(context, "#lesson=keys");
-  await state(page, "ready").waitFor(PATIENCE);
+  await state(page, "ready").waitFor();
   const other = await open(context, "#laboratory");
-  await other.locator("[data-testid=storage][data-kind=browser]").waitFor(PATIENCE);
+  await other.locator("[data-testid=storage][data-kind=browser]").waitFor();
   await other.close();
   await page.getByRole("link", { name: "All lessons" }).click();
   await page.getByRole("link", { name: "Experiment" }).click();
-  await page.locator("[data-testid=storage][data-kind=browser]").waitFor(PATIENCE);
+  await page.locator("[data-testid=storage][data-kind=browser]").waitFor();
   assert.equal(await id(page, "lesson").count(), 0);
 });
 
@@ -176,7 +180,7 @@ test("the pages around lessons have no fault that axe-core finds", async (t) => 
   };
   for (const [place, mark] of Object.entries(marks)) {
     await page.evaluate((place) => (location.hash = place), place);
-    await page.locator(mark).first().waitFor(PATIENCE);
+    await page.locator(mark).first().waitFor();
     await look(place);
   }
 });
@@ -184,6 +188,6 @@ test("the pages around lessons have no fault that axe-core finds", async (t) => 
 test("the table of other stores opens the step that shows a difference", async (t) => {
   const page = await open(await browser(t), "#compare");
   const link = id(page, "comparison").getByRole("link", { name: "a notice for the next change" });
-  await link.click(PATIENCE);
-  await page.locator("[data-testid=lesson][data-step=one-notice]").waitFor(PATIENCE);
+  await link.click();
+  await page.locator("[data-testid=lesson][data-step=one-notice]").waitFor();
 });

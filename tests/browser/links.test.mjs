@@ -1,6 +1,6 @@
 // Experiments have the same trace where their links are opened.
 import { test } from "node:test";
-import { ELECTION_MS, assert, browser, eventually, lab, open, ready, visit } from "./harness.mjs";
+import { EFFECT_MS, ELECTION_MS, assert, browser, lab, open, ready, visit } from "./harness.mjs";
 
 const COUNT = process.env.CORACLE_LONG ? 100 : 2;
 
@@ -54,15 +54,20 @@ test("links of a returning visitor give the same run and keys in another browser
   const own = await open(await browser(t), "#laboratory");
   const other = await open(await browser(t), "#laboratory");
   const coracle = lab(own);
-  const changes = { 3: { add_node: true }, 5: { remove_node: 2 }, 7: { lose_disk: 3 } };
-  for (let count = 1; count <= 10; count += 1) {
-    await coracle.run(ELECTION_MS);
+  const [add, remove, lose] = [{ add_node: true }, { remove_node: 2 }, { lose_disk: 3 }];
+  const [visits, changes] = process.env.CORACLE_LONG
+    ? [10, { 3: add, 5: remove, 7: lose }]
+    : [4, { 1: add, 2: remove, 3: lose }];
+  for (let count = 1; count <= visits; count += 1) {
+    await coracle.run(EFFECT_MS);
     assert.equal((await coracle.exec(`put /visit/${count} hello`)).code, 0);
     if (changes[count]) await coracle.act(changes[count]);
-    await coracle.run(ELECTION_MS);
+    await coracle.run(changes[count] ? ELECTION_MS : EFFECT_MS);
     const [{ time_ms: time }, hash] = [await coracle.state(), await coracle.trace_hash()];
     await other.goto(await coracle.link());
-    await eventually(other, `visit ${count}`, (state) => state.paused && state.time_ms === time);
+    await ready(other);
+    const end = await lab(other).state();
+    assert.deepEqual([end.paused, end.time_ms], [true, time], `visit ${count}`);
     assert.equal(await lab(other).trace_hash(), hash, `visit ${count}`);
     const { stdout } = await lab(other).exec("get /visit/ --prefix --print-value-only");
     assert.equal(stdout, "hello\n".repeat(count));

@@ -8,8 +8,7 @@ test("scripts read the cluster's state and wait for a condition", async (t) => {
   const coracle = lab(page);
   await coracle.start({ storage: "memory" });
   const took = await coracle.until({ state: { nodes: [{ role: "leader" }] } });
-  // It is zero if this machine was so slow that the leader is there already.
-  assert.ok(took >= 0 && (await coracle.state()).paused);
+  assert.ok(took > 0 && (await coracle.state()).paused);
   await coracle.exec("put /a 1");
   const before = (await coracle.state()).time_ms;
   const { count, keys } = await coracle.keys({ prefix: "/", node: undefined });

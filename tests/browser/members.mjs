@@ -9,25 +9,14 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { setTimeout as rest } from "node:timers/promises";
 import { promisify } from "node:util";
+import { DEADLINE_MS, until } from "./harness.mjs";
 
 const { CORACLE_BIN, ETCDCTL35_BIN } = process.env;
-const LIMIT_MS = 60_000;
 
-/// Repeats `attempt` until it returns something true, and returns that. An error counts as false.
-export async function until(what, attempt) {
-  let last;
-  for (const end = Date.now() + LIMIT_MS; Date.now() < end; await rest(50)) {
-    try {
-      last = await attempt();
-      if (last) return last;
-    } catch (error) {
-      last = error;
-    }
-  }
-  throw new Error(`not in time: ${what}; the last result was ${last}`);
-}
+/// The flag for a cluster of this size. A single member leads at once. The tests of larger clusters
+/// wait for elections, so their timeout is only long enough to outlast a busy machine's delays.
+const electionTimeout = (size) => `--election-timeout=${size === 1 ? 50_000 : 3_000}`;
 
 /// Starts the binary. It is ended with `signal` when the test ends.
 function start(t, args, signal) {
@@ -48,7 +37,8 @@ function start(t, args, signal) {
 /// A function that runs etcdctl with these endpoints, and returns its output.
 function etcdctl(endpoints) {
   return async (args, input = "") => {
-    const flags = [`--endpoints=${endpoints}`, "--dial-timeout=30s", "--command-timeout=30s"];
+    const limits = ["dial", "command"].map((name) => `--${name}-timeout=${DEADLINE_MS}ms`);
+    const flags = [`--endpoints=${endpoints}`, ...limits];
     const running = promisify(execFile)(ETCDCTL35_BIN, [...flags, ...args], { encoding: "latin1" });
     // A command that reads no input may have ended already.
     running.child.stdin.on("error", () => {}).end(input);
@@ -58,7 +48,7 @@ function etcdctl(endpoints) {
 
 /// Starts `coracle demo`. Returns the address of its console, and etcdctl for its members.
 export async function demo(t, flags = []) {
-  const child = start(t, ["demo", "--", ...flags], "SIGTERM");
+  const child = start(t, ["demo", "--", electionTimeout(3), ...flags], "SIGTERM");
   const [, endpoints, url] = await until("the demo prints its address", () => {
     const found = /^endpoints: (\S+)\nconsole: (\S+)\n/m.exec(child.output);
     if (!found) throw new Error(child.output);
@@ -106,6 +96,7 @@ export async function cluster(t, names, flags = []) {
       `--initial-advertise-peer-urls=${member.peer}`,
       `--initial-cluster=${members.map(({ name, peer }) => `${name}=${peer}`)}`,
       `--listen-console-urls=${member.url}`,
+      electionTimeout(names.length),
       ...flags,
     ];
     member.start = () => (member.child = start(t, args, "SIGKILL"));

@@ -2,8 +2,8 @@
 import { createHash } from "node:crypto";
 import { createServer } from "node:http";
 import { test } from "node:test";
-import { ELECTION_MS, assert, browser, lab, ready } from "./harness.mjs";
-import { PATIENCE, id } from "./visitor.mjs";
+import { EFFECT_MS, LONG, assert, browser, inTime, lab, newTab, ready, until } from "./harness.mjs";
+import { id } from "./visitor.mjs";
 
 const { CORACLE_URL } = process.env;
 /** With this name of a browser, the page creates the nodes' workers (www/boot.js). */
@@ -82,7 +82,7 @@ async function serve(t) {
 
 /** Opens the laboratory in a new tab. */
 async function tab(context, host) {
-  const page = await context.newPage();
+  const page = await newTab(context);
   await page.goto(`${host.address}#laboratory`);
   await ready(page);
   return page;
@@ -96,20 +96,20 @@ async function stored(page) {
   const wanted = await release(page);
   const newest = async () => navigator.serviceWorker.controller &&
     (await caches.match("newest"))?.text();
-  const end = Date.now() + PATIENCE.timeout;
-  while ((await page.evaluate(newest)) !== wanted) {
-    assert.ok(Date.now() < end, `release ${wanted} is not stored`);
-    await new Promise((resolve) => setTimeout(resolve, 50));
-  }
+  await until(`release ${wanted} is stored`, async () => (await page.evaluate(newest)) === wanted);
 }
+
+/** Waits for the lock that the service worker holds while it stores a release. */
+const storingEnds = (page, host) =>
+  page.evaluate((name) => navigator.locks.request(name, () => {}), `coracle ${host.address} `);
 
 /** Restarts a node and adds one, each of which needs a new worker. */
 async function startsNodes(page) {
   const coracle = lab(page);
-  await coracle.run(ELECTION_MS);
+  await coracle.run(EFFECT_MS);
   for (const action of [{ crash: 1 }, { restart: 1 }, { add_node: true }]) {
     await coracle.act(action);
-    await coracle.run(ELECTION_MS);
+    await coracle.run(EFFECT_MS);
   }
   const { nodes } = await coracle.state();
   assert.deepEqual(nodes.map(({ condition }) => condition), ["up", "up", "up", "up"]);
@@ -119,7 +119,7 @@ async function startsNodes(page) {
 /** Opens a lesson and the program that reads Markdown. Returns whether the lesson is of `NEXT`. */
 async function loadsLesson(page) {
   await page.evaluate(() => (location.hash = "#lesson=keys"));
-  await page.locator("[data-testid=lesson][data-state=ready]").waitFor(PATIENCE);
+  await page.locator("[data-testid=lesson][data-state=ready]").waitFor();
   const read = async () => readLesson(await (await fetch("lessons/en/01-keys.md")).text());
   assert.ok(JSON.parse(await page.evaluate(read)).lesson);
   return (await id(page, "lesson").textContent()).includes("Next: ");
@@ -136,7 +136,8 @@ for (const [maker, options] of [["the conductor", {}], ["the page", { userAgent:
     assert.equal(await loadsLesson(page), true);
   });
 
-  test(`a tab keeps its stored release if ${maker} creates the workers`, async (t) => {
+  const when = options.userAgent ? LONG : {};
+  test(`a tab keeps its stored release if ${maker} creates the workers`, when, async (t) => {
     const host = await serve(t);
     const context = await browser(t, { ...options, serviceWorkers: "allow" }, FAILURES);
     const page = await tab(context, host);
@@ -156,18 +157,19 @@ for (const [maker, options] of [["the conductor", {}], ["the page", { userAgent:
     await ready(later);
     assert.equal(await release(later), NEXT);
     host.fault = undefined;
-    const end = Date.now() + PATIENCE.timeout;
-    while ((await later.evaluate(() => caches.keys())).length > 2) {
-      assert.ok(Date.now() < end, "the old copy remains");
+    // Each visit deletes the copies of the tabs that the browser has reported as closed by then.
+    await until("the old copy is deleted", async () => {
       await later.reload();
       await ready(later);
-    }
+      await storingEnds(later, host);
+      return (await later.evaluate(() => caches.keys())).length <= 2;
+    });
   });
 }
 
 test("a frame that waits for its click outlives a release", async (t) => {
   const host = await serve(t);
-  const page = await (await browser(t)).newPage();
+  const page = await newTab(await browser(t));
   await page.goto(`${host.address}?embed`, { waitUntil: "networkidle" });
   host.files = successor(host.files);
   await page.locator("#begin").click();
@@ -181,8 +183,9 @@ test("nodes start on a host whose policy forbids workers from memory", async (t)
   await startsNodes(await tab(await browser(t, {}, /Content Security Policy/), host));
 });
 
-for (const fault of ["close", "503", "hang", "stall"]) {
-  test(`the stored page and its lessons work if the host fails: ${fault}`, async (t) => {
+// The same time limit ends "hang" and "stall".
+for (const [fault, when] of [["close", {}], ["503", {}], ["hang", LONG], ["stall", {}]]) {
+  test(`the stored page and its lessons work if the host fails: ${fault}`, when, async (t) => {
     const host = await serve(t);
     const page = await tab(await browser(t, { serviceWorkers: "allow" }, FAILURES), host);
     await stored(page);
@@ -205,7 +208,6 @@ for (const [file, fault] of [["boot.js", "503"], ["coracle.wasm", "hang"]]) {
     host.files = successor(host.files);
     host.fault = (name) => (name === file ? fault : undefined);
     await page.reload({ waitUntil: "commit" });
-    await page.waitForFunction(() => window.coracle, undefined, PATIENCE);
     await ready(page);
     assert.equal(await release(page), first);
     assert.equal(await loadsLesson(page), false);
@@ -221,10 +223,8 @@ test("a release that the host has only in part is not stored", async (t) => {
   host.files = successor(host.files).set(old, host.files.get(old));
   const isAsked = new Promise((asked) => (host.fault = (name) => void (name === old && asked())));
   await page.reload();
-  await isAsked;
-  // The service worker holds this lock while it stores a release.
-  const lock = `coracle ${host.address} `;
-  await page.evaluate((name) => navigator.locks.request(name, () => {}), lock);
+  await inTime("the request", isAsked);
+  await storingEnds(page, host);
   host.close();
   await page.reload();
   await ready(page);

@@ -1,22 +1,22 @@
-// Tests actions with the mouse and the keyboard, and their effects on the page. Time runs at normal
-// speed, so the tests wait for each expected state.
+// Tests actions with the mouse and the keyboard, and their effects on the page.
 import { test } from "node:test";
-import { assert, browser, eventually, lab, leader, open } from "./harness.mjs";
+import { assert, browser, lab, leader, newTab, open, ready } from "./harness.mjs";
+import { advance, comes, eventually, passUntil, sees } from "./time.mjs";
 import {
-  PATIENCE, agree, dots, drag, id, node, numbersBut, shown, succeeds, type, visitor,
+  agree, dots, drag, elected, id, node, numbersBut, press, succeeds, type, visitor,
 } from "./visitor.mjs";
 
 test("a visitor sees a leader and crashes it with a click", async (t) => {
   const { page, first } = await visitor(t);
   await node(page, first).locator(".node-body").click();
-  await id(page, "node-panel").and(page.locator(`[data-node="${first}"]`)).waitFor();
+  await sees(id(page, "node-panel").and(page.locator(`[data-node="${first}"]`)));
   await id(page, "action-crash").click();
-  await node(page, first).and(page.locator("[data-condition=down]")).waitFor(PATIENCE);
+  await comes(node(page, first).and(page.locator("[data-condition=down]")));
   const state = await eventually(page, "another leader", (state) => {
     const second = leader(state);
     return second && second.id !== first;
   });
-  await node(page, leader(state).id).and(page.locator("[data-role=leader]")).waitFor(PATIENCE);
+  await comes(node(page, leader(state).id).and(page.locator("[data-role=leader]")));
   await page.keyboard.press("t");
   assert.match(await succeeds(page, "put greeting hello"), /OK/);
   await id(page, "action-restart").click();
@@ -47,33 +47,32 @@ test("keys: pause and resume a leader, lose a disk", async (t) => {
   const { page, first } = await visitor(t);
   await page.keyboard.press(String(first));
   await page.keyboard.press("p");
-  await node(page, first).and(page.locator("[data-condition=paused]")).waitFor(PATIENCE);
+  await comes(node(page, first).and(page.locator("[data-condition=paused]")));
   const state = await eventually(page, "another leader", (state) => {
     const second = state.nodes.find((node) => node.role === "leader" && node.up);
     return second && second.id !== first;
   });
   await page.keyboard.press("p");
-  await node(page, first).and(page.locator("[data-condition=up]")).waitFor(PATIENCE);
+  await comes(node(page, first).and(page.locator("[data-condition=up]")));
   await eventually(page, "it follows", (state) => state.nodes[first - 1].role === "follower");
 
   const [victim] = numbersBut(state, first, leader(state)?.id ?? first);
   await page.keyboard.press(String(victim));
   await page.keyboard.press("d");
-  await eventually(page, "it is back with all data", agree, 60);
+  await eventually(page, "it is back with all data", agree);
 });
 
 test("a whole round by keys alone: elect, crash, cut, read, heal, step back, share", async (t) => {
   const { page, rest: [one] } = await visitor(t);
-  const press = (key) => page.keyboard.press(String(key));
   const typed = async (line) => {
-    await press("t");
+    await press(page, "t");
     await page.waitForFunction(() => document.activeElement.id === "terminal-input");
     const before = await id(page, "run").count();
     await page.keyboard.type(line);
-    await press("Enter");
+    await press(page, "Enter");
     const run = id(page, "run").nth(before);
-    await run.and(page.locator("[data-state=ended][data-code='0']")).waitFor(PATIENCE);
-    await press("Escape");
+    await comes(run.and(page.locator("[data-state=ended][data-code='0']")));
+    await press(page, "Escape");
     return run.locator("pre").innerText();
   };
   const next = (what, { nodes }) => {
@@ -83,38 +82,39 @@ test("a whole round by keys alone: elect, crash, cut, read, heal, step back, sha
   await typed("put colour red");
 
   const begun = await lab(page).state();
-  await press(one);
-  await press("e");
+  await press(page, one);
+  await press(page, "e");
   const elected = await next("an election", begun);
-  await press(leader(elected).id);
-  await press("c");
+  await press(page, leader(elected).id);
+  await press(page, "c");
   const crashed = await next("another leader", elected);
-  await press("c");
+  await press(page, "c");
   await eventually(page, "three stores alike", agree);
 
   const [cut] = numbersBut(crashed, leader(crashed).id);
-  await press(cut);
-  await press("i");
+  await press(page, cut);
+  await press(page, "i");
   await eventually(page, "it is cut off", (state) => state.links.length === 4);
   await typed(`put colour blue --endpoints=node${leader(crashed).id}:2379`);
   const old = await typed(`get colour --consistency=s --endpoints=node${cut}:2379`);
   assert.match(old, /colour\nred/);
-  await press("h");
+  await press(page, "h");
   await eventually(page, "it is back", (state) => state.links.length === 0 && agree(state));
 
   // Back to before the read: the terminal shows what it showed then.
   const all = await id(page, "run").count();
   for (let step = 0; step < 60 && (await id(page, "run").count()) === all; step += 1) {
-    await press("[");
+    await press(page, "[");
   }
   assert.equal(await id(page, "run").count(), all - 1);
   const before = page.url();
-  await press("s");
+  await press(page, "s");
   await page.waitForFunction((before) => location.href !== before, before);
-  const other = await (await browser(t)).newPage();
+  const other = await newTab(await browser(t));
   await other.goto(page.url());
-  await other.locator("[data-testid=pause][data-paused=true]").waitFor(PATIENCE);
-  await id(other, "run").nth(all - 2).waitFor({ ...PATIENCE, state: "attached" });
+  await ready(other);
+  await sees(other.locator("[data-testid=pause][data-paused=true]"));
+  await sees(id(other, "run").nth(all - 2), "attached");
   assert.equal(await id(other, "run").count(), all - 1);
 });
 
@@ -122,11 +122,11 @@ test("a learner joins by a click, is promoted by a key, and a voter is removed",
   const { page, rest } = await visitor(t);
   await id(page, "tab-faults").click();
   await id(page, "add-learner").click();
-  await node(page, 4).and(page.locator("[data-role=learner]")).waitFor(PATIENCE);
+  await comes(node(page, 4).and(page.locator("[data-role=learner]")));
   await eventually(page, "it has caught up", ({ nodes }) => nodes[3]?.applied === nodes[0].applied);
   await page.keyboard.press("4");
   await page.keyboard.press("v");
-  await node(page, 4).and(page.locator("[data-role=follower]")).waitFor(PATIENCE);
+  await comes(node(page, 4).and(page.locator("[data-role=follower]")));
   await page.keyboard.press(String(rest[0]));
   await page.keyboard.press("Delete");
   const up = (state) => state.nodes.filter((node) => node.up).length;
@@ -135,29 +135,19 @@ test("a learner joins by a click, is promoted by a key, and a voter is removed",
 
 test("a message is stopped on its way by clicking its dot", async (t) => {
   const { page } = await visitor(t);
-  await page.keyboard.press(" ");
-  await eventually(page, "a pause", (state) => state.paused);
-  // Heartbeats are sent every 100 ms, so that one is between two nodes after a few steps. If it
-  // arrives before the click, the next one is tried.
+  await press(page, ",");
+  // The answer to the heartbeat that has arrived is then between the two nodes.
+  await advance(page, 5);
+  const [dot] = await dots(page);
+  await page.mouse.click(dot.x, dot.y);
   const panel = id(page, "message-panel");
-  const drawn = () => page.evaluate(() => new Promise((then) => {
-    requestAnimationFrame(() => requestAnimationFrame(then));
-  }));
-  const inList = (number) => page.locator(`[data-testid=message][data-id="${number}"]`);
-  let number = null;
-  for (let step = 0; step < 400 && !(number && (await inList(number).count())); step += 1) {
-    await page.keyboard.press(".");
-    await drawn();
-    const [dot] = await dots(page);
-    if (dot) await page.mouse.click(dot.x, dot.y);
-    await drawn();
-    number = (await panel.isVisible()) ? await panel.getAttribute("data-id") : null;
-  }
-  const listed = inList(number);
+  const number = await panel.getAttribute("data-id");
+  const listed = page.locator(`[data-testid=message][data-id="${number}"]`);
+  await sees(listed);
   await id(page, "message-drop").click();
-  await listed.waitFor({ state: "detached" });
-  await panel.getByText("It is no longer on the way").waitFor();
-  await id(page, "feed").getByText("You drop a message.").waitFor();
+  await sees(listed, "detached");
+  await sees(panel.getByText("It is no longer on the way"));
+  await sees(id(page, "feed").getByText("You drop a message."));
   const { actions } = JSON.parse(await lab(page).save());
   assert.deepEqual(actions.at(-1)[1], { drop_message: number });
   await page.keyboard.press(" ");
@@ -166,16 +156,7 @@ test("a message is stopped on its way by clicking its dot", async (t) => {
 
 test("a message is delayed by keys alone", async (t) => {
   const { page } = await visitor(t);
-  await page.keyboard.press(" ");
-  await eventually(page, "a pause", (state) => state.paused);
-  for (let step = 0; step < 400 && !(await id(page, "message").count()); step += 1) {
-    await page.keyboard.press(",");
-    // This request is answered after the step, so that the next frame shows its result.
-    await lab(page).state();
-    await page.evaluate(() => new Promise((drawn) =>
-      requestAnimationFrame(() => requestAnimationFrame(drawn))));
-  }
-  await page.keyboard.press("m");
+  await press(page, ",", "m");
   const number = await id(page, "message-panel").getAttribute("data-id");
   await page.keyboard.press("Enter");
   await page.waitForFunction(() => document.activeElement.id === "panel-inspect");
@@ -187,7 +168,7 @@ test("a message is delayed by keys alone", async (t) => {
     reached.push(await page.evaluate(() => document.activeElement.dataset.testid));
   }
   await page.keyboard.press("Enter");
-  await id(page, "message-panel").getByText(/It arrives in 1?\d{3}\.?\d* ms/).waitFor();
+  await sees(id(page, "message-panel").getByText(/It arrives in 1?\d{3}\.?\d* ms/));
   const { actions } = JSON.parse(await lab(page).save());
   assert.deepEqual(actions.at(-1)[1], { delay_message: [number, 1000] });
 });
@@ -199,10 +180,10 @@ test("a crashed node and a reloaded page: the data is back from the browser's fi
   await page.locator("h1").click();
   await page.keyboard.press(String(rest[0]));
   await page.keyboard.press("c");
-  await node(page, rest[0]).and(page.locator("[data-condition=down]")).waitFor(PATIENCE);
+  await comes(node(page, rest[0]).and(page.locator("[data-condition=down]")));
   await page.reload();
-  await page.locator("[data-testid=storage][data-kind=browser]").waitFor(PATIENCE);
-  await shown(page, "leader").waitFor(PATIENCE);
+  await page.locator("[data-testid=storage][data-kind=browser]").waitFor();
+  await elected(page);
   await eventually(page, "three stores alike", agree);
   await page.keyboard.press("t");
   assert.equal(await succeeds(page, "get kept"), "kept\nforever\n");
@@ -216,9 +197,7 @@ test("an experiment is saved and loaded by its buttons, in another browser", asy
   await page.locator("h1").click();
   await page.keyboard.press(String(first));
   await page.keyboard.press("c");
-  await node(page, first).and(page.locator("[data-condition=down]")).waitFor(PATIENCE);
-  await page.keyboard.press(" ");
-  await eventually(page, "a pause", (state) => state.paused);
+  await comes(node(page, first).and(page.locator("[data-condition=down]")));
   await id(page, "experiment").click();
   const [download] = await Promise.all([page.waitForEvent("download"), id(page, "save").click()]);
   assert.match(download.suggestedFilename(), /^coracle-\d+\.json$/);
@@ -229,17 +208,20 @@ test("an experiment is saved and loaded by its buttons, in another browser", asy
   const button = other.locator("label", { hasText: "Load" });
   const [chooser] = await Promise.all([other.waitForEvent("filechooser"), button.click()]);
   await chooser.setFiles(await download.path());
-  await node(other, first).and(other.locator("[data-condition=down]")).waitFor(PATIENCE);
-  await eventually(other, "the end", (state) => state.paused && state.time_ms === time);
-  assert.equal(await lab(other).trace_hash(), hash);
+  // The page pauses time when it has read the file.
   await other.locator("[data-testid=pause][data-paused=true]").waitFor();
+  await sees(node(other, first).and(other.locator("[data-condition=down]")));
+  const end = await lab(other).state();
+  assert.deepEqual([end.paused, end.time_ms], [true, time]);
+  assert.equal(await lab(other).trace_hash(), hash);
+  await sees(other.locator("[data-testid=pause][data-paused=true]"));
 
   await other.locator("[data-testid=experiment]").click();
   await id(other, "seed-input").fill("7");
   await id(other, "node-count").selectOption("5");
   await id(other, "restart-same").click();
   await id(other, "consent-yes").click();
-  await node(other, 5).and(other.locator("[data-condition=up]")).waitFor(PATIENCE);
+  await comes(node(other, 5).and(other.locator("[data-condition=up]")));
   assert.equal(await id(other, "seed").innerText(), "7");
 });
 
@@ -250,13 +232,11 @@ test("the terminal streams a watch from the past until it is stopped", async (t)
   await id(page, "terminal-input").fill("watch a --rev=2");
   await id(page, "terminal-input").press("Enter");
   const watch = id(page, "run").nth(1);
-  await watch.getByText("PUT").waitFor(PATIENCE);
+  await comes(watch.getByText("PUT"));
   await succeeds(page, "put a 2");
-  await page.waitForFunction(
-    () => document.querySelectorAll("[data-testid=run]")[1].innerText.includes("PUT\na\n2"),
-  );
+  await passUntil(page, "the event", async () => (await watch.innerText()).includes("PUT\na\n2"));
   await watch.getByTestId("interrupt").click();
-  await watch.and(page.locator("[data-state=ended]")).waitFor(PATIENCE);
+  await comes(watch.and(page.locator("[data-state=ended]")));
 });
 
 test("etcd's words in the terminal: lease, compaction, a failing condition", async (t) => {
@@ -278,17 +258,17 @@ test("etcd's words in the terminal: lease, compaction, a failing condition", asy
     await id(page, "terminal-input").fill(line);
     await id(page, "terminal-input").press("Enter");
   }
-  await run.and(page.locator("[data-state=ended]")).waitFor(PATIENCE);
+  await comes(run.and(page.locator("[data-state=ended]")));
   assert.match(await run.locator("pre").innerText(), /FAILURE\n\nb\n1/);
 });
 
 test("a second tab says that it is one, and takes over by a click", async (t) => {
   const context = await browser(t);
   const [first, second] = [await open(context), await open(context, "#laboratory")];
-  await id(second, "take-over-banner").waitFor(PATIENCE);
+  await id(second, "take-over-banner").waitFor();
   await id(second, "take-over").click();
-  await id(first, "fatal").waitFor(PATIENCE);
-  await second.locator("[data-testid=storage][data-kind=browser]").waitFor(PATIENCE);
+  await id(first, "fatal").waitFor();
+  await second.locator("[data-testid=storage][data-kind=browser]").waitFor();
   await eventually(second, "a leader", leader);
   await assert.rejects(lab(first).state(), /Another tab now uses the data/);
 });
@@ -296,7 +276,7 @@ test("a second tab says that it is one, and takes over by a click", async (t) =>
 test("the list of keys opens and closes", async (t) => {
   const { page } = await visitor(t);
   await page.keyboard.press("?");
-  await id(page, "help").waitFor();
+  await sees(id(page, "help"));
   await page.keyboard.press("Escape");
-  await id(page, "help").waitFor({ state: "hidden" });
+  await sees(id(page, "help"), "hidden");
 });

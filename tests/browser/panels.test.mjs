@@ -1,8 +1,10 @@
 // Tests the panels that compare the logs and the keys of the nodes.
 import { test } from "node:test";
-import { assert, browser, eventually, lab, open, ready, violations } from "./harness.mjs";
-import { PATIENCE, id, node, numbersBut, shown, succeeds, visitor } from "./visitor.mjs";
+import { assert, browser, lab, open, ready, violations } from "./harness.mjs";
+import { advance, comes, eventually, sees, settled } from "./time.mjs";
+import { id, node, numbersBut, press, shown, succeeds, visitor } from "./visitor.mjs";
 
+const viewport = { width: 1280, height: 720 };
 const overflow = (page) =>
   page.evaluate(() => document.documentElement.scrollWidth - document.documentElement.clientWidth);
 
@@ -11,27 +13,25 @@ const entry = (page, node, text, fate = "") =>
   page.locator(`${fate} [id^="entry-${node}-"]`).filter({ hasText: text });
 
 test("the logs of all nodes show what stays, and what will be overwritten", async (t) => {
-  const { page, first, rest } = await visitor(t);
-  await page.setViewportSize({ width: 1280, height: 720 });
+  const { page, first, rest } = await visitor(t, { viewport });
   await id(page, "tab-logs").click();
   await succeeds(page, "put /stays 1");
   for (const node of [first, ...rest]) {
-    await entry(page, node, "put /stays", ".is-applied").waitFor(PATIENCE);
+    await comes(entry(page, node, "put /stays", ".is-applied"));
   }
 
   // A leader without a majority appends an entry that will not be committed.
   const coracle = lab(page);
-  await coracle.pause();
   await coracle.act({ isolate: first });
   await coracle.exec("put /goes 1 --command-timeout=200ms", { node: first });
-  await entry(page, first, "put /goes", ".is-waiting").waitFor(PATIENCE);
+  await comes(entry(page, first, "put /goes", ".is-waiting"));
   await coracle.until({ state: { nodes: [{ id: { not: first }, role: "leader" }] } });
   await coracle.exec("put /instead 1", { node: rest[0] });
   const lost = entry(page, first, "put /goes", ".is-overwritten");
-  await lost.waitFor(PATIENCE);
+  await comes(lost);
   await lost.hover();
   const about = id(page, "log-about");
-  await about.getByText(/put \/goes\. It was never committed/).waitFor();
+  await sees(about.getByText(/put \/goes\. It was never committed/));
   assert.deepEqual(await violations(page), []);
   assert.equal(await overflow(page), 0);
 
@@ -39,15 +39,15 @@ test("the logs of all nodes show what stays, and what will be overwritten", asyn
   await lost.focus();
   const row = numbersBut(await coracle.state()).indexOf(first);
   await page.keyboard.press(row === 0 ? "ArrowDown" : "ArrowUp");
-  await about.getByText(/has applied it/).waitFor();
+  await sees(about.getByText(/has applied it/));
   await page.keyboard.press("ArrowLeft");
   const place = await page.evaluate(() => document.activeElement.id);
   assert.match(place, new RegExp(`^entry-[${rest}]-\\d+$`));
 
   await coracle.act({ heal: true });
-  await coracle.run(5_000);
-  await entry(page, first, "put /instead").waitFor(PATIENCE);
-  await lost.waitFor({ state: "detached" });
+  await advance(page, 5_000);
+  await comes(entry(page, first, "put /instead"));
+  await sees(lost, "detached");
 });
 
 test("a snapshot stands for the entries that it replaced, and a finger explains it", async (t) => {
@@ -58,17 +58,16 @@ test("a snapshot stands for the entries that it replaced, and a finger explains 
   await coracle.start({ storage: "memory", snapshot_count: 20 });
   await coracle.until({ state: { nodes: [{ role: "leader" }] } });
   for (let put = 0; put < 45; put += 1) await coracle.exec(`put /a ${put}`);
-  await coracle.run(1_000);
+  await advance(page, 1_000);
   await id(page, "tab-logs").tap();
   await page.locator(".is-snapshot button").first().tap();
-  await id(page, "log-about").getByText(/keeps a snapshot instead/).waitFor(PATIENCE);
+  await comes(id(page, "log-about").getByText(/keeps a snapshot instead/));
   assert.equal(await overflow(page), 0);
   assert.deepEqual(await violations(page), []);
 });
 
 test("keys are compared between nodes, at any revision, with their leases and watches", async (t) => {
-  const { page, first, rest } = await visitor(t);
-  await page.setViewportSize({ width: 1280, height: 720 });
+  const { page, first, rest } = await visitor(t, { viewport });
   await id(page, "tab-keys").click();
   const coracle = lab(page);
   await coracle.exec("put /colour blue");
@@ -81,31 +80,30 @@ test("keys are compared between nodes, at any revision, with their leases and wa
   await coracle.exec("put /colour green", { node: rest[0] });
 
   const old = page.locator(".is-different button");
-  await old.first().getByText("blue").waitFor(PATIENCE);
+  await comes(old.first().getByText("blue"));
   // The other follower gets the new value a moment after the answer.
-  await old.nth(1).waitFor({ state: "detached" });
+  await comes(old.nth(1), "detached");
   assert.equal(await old.count(), 1, "one node has old data");
   await old.hover();
-  await id(page, "key-about").getByText(`Node ${first} has the value "blue" for "/colour"`).waitFor();
-  await id(page, "leases").getByText(`${lease}: `).waitFor();
-  await id(page, "watches").getByText("Client 11 watches").waitFor();
+  await sees(id(page, "key-about").getByText(`Node ${first} has the value "blue" for "/colour"`));
+  await sees(id(page, "leases").getByText(`${lease}: `));
+  await sees(id(page, "watches").getByText("Client 11 watches"));
   assert.deepEqual(await violations(page), []);
 
   // There is no difference at the previous revision. The arrow keys select the key with the lease.
   await id(page, "keys-revision").focus();
   await page.keyboard.press("ArrowLeft");
-  await old.first().waitFor({ state: "detached" });
+  await sees(old.first(), "detached");
   await page.keyboard.press("Tab");
   await page.keyboard.press("ArrowDown");
-  await id(page, "key-about").getByText(`belongs to lease ${lease.replace(/^0+/, "")}`).waitFor();
+  await sees(id(page, "key-about").getByText(`belongs to lease ${lease.replace(/^0+/, "")}`));
   await coracle.act({ crash: first });
-  await id(page, "keys").getByText(`Node ${first} is not running`).waitFor(PATIENCE);
+  await comes(id(page, "keys").getByText(`Node ${first} is not running`));
   assert.equal(await overflow(page), 0);
 });
 
 test("a command tells who answered it, and its way through the cluster can be followed", async (t) => {
-  const { page, first, rest } = await visitor(t);
-  await page.setViewportSize({ width: 1280, height: 720 });
+  const { page, first, rest } = await visitor(t, { viewport });
   await succeeds(page, "put /a 1", rest[0]);
   await id(page, "follow").getByText(new RegExp(`^node ${rest[0]} · \\d+ ms$`)).click();
   const panel = id(page, "command-panel");
@@ -117,50 +115,49 @@ test("a command tells who answered it, and its way through the cluster can be fo
     `Node ${first} knows that the entry is committed`,
     `Node ${rest[0]} applies the entry`,
     "The client has the answer.",
-  ]) await panel.getByText(step).first().waitFor(PATIENCE);
+  ]) await comes(panel.getByText(step).first());
 
-  // While a write waits, the panel shows the reason. In real time, the leader could step down
-  // before the write arrives.
-  await lab(page).speed(0.05);
+  // While a write waits, the panel shows the reason.
   await lab(page).act({ isolate: first });
   await id(page, "terminal-node").selectOption(String(first));
   await id(page, "terminal-input").fill("put /a 2");
   await id(page, "terminal-input").press("Enter");
+  await advance(page, 100);
   await id(page, "follow").nth(1).click();
-  await id(page, "command-waits").getByText("No word has come from").waitFor(PATIENCE);
+  await comes(id(page, "command-waits").getByText("No word has come from"));
   assert.deepEqual(await violations(page), []);
 });
 
 test("words explain themselves to a pointer, to the keyboard and to a finger", async (t) => {
-  const { page } = await visitor(t);
-  await page.setViewportSize({ width: 1280, height: 720 });
+  const { page } = await visitor(t, { viewport });
   const explanation = id(page, "explanation");
   const word = id(page, "situation").locator("[data-word=term]");
   await word.hover();
-  await explanation.getByText("A term is the time of one leader").waitFor();
+  await sees(explanation.getByText("A term is the time of one leader"));
   await page.mouse.move(640, 700);
-  await explanation.waitFor({ state: "hidden" });
+  await sees(explanation, "hidden");
   await word.focus();
-  await explanation.getByText("A term is the time of one leader").waitFor();
+  await sees(explanation.getByText("A term is the time of one leader"));
   assert.deepEqual(await violations(page), []);
   await page.keyboard.press("Escape");
-  await explanation.waitFor({ state: "hidden" });
+  await sees(explanation, "hidden");
   // An explanation never covers a node.
   await word.hover();
   const { y, height } = await explanation.boundingBox();
   assert.ok(y + height < (await node(page, 1).boundingBox()).y);
   await page.locator(".node-facts").first().hover();
-  await explanation.waitFor({ state: "hidden" });
+  await sees(explanation, "hidden");
   // The list of events also explains words.
   await id(page, "feed").locator("[data-word=leader]").first().hover();
-  await explanation.getByText("The leader is the one node").waitFor();
+  await sees(explanation.getByText("The leader is the one node"));
 
   const phone = await open(await browser(t, {
     viewport: { width: 360, height: 640 }, hasTouch: true, isMobile: true,
   }), "#laboratory");
   await lab(phone).until({ state: { nodes: [{ role: "leader" }] } });
+  await settled(phone);
   await id(phone, "situation").locator("[data-word=leader]").tap();
-  await id(phone, "explanation").getByText("The leader is the one node").waitFor();
+  await sees(id(phone, "explanation").getByText("The leader is the one node"));
   assert.equal(await overflow(phone), 0);
 });
 
@@ -169,9 +166,7 @@ test("a link shows the moment in another browser, and the Back button returns to
   const coracle = lab(page);
   await coracle.start({ storage: "memory", seed: "9" });
   await coracle.until({ state: { nodes: [{ role: "leader" }] } });
-  await coracle.play();
   await succeeds(page, "put /a 1");
-  await coracle.pause();
   await id(page, "experiment").click();
   await id(page, "copy-link").click();
   await id(page, "notice").first().waitFor();
@@ -180,14 +175,16 @@ test("a link shows the moment in another browser, and the Back button returns to
   assert.equal(await coracle.link(), link);
   const [hash, { time_ms: time }] = [await coracle.trace_hash(), await coracle.state()];
   await coracle.act({ crash: 1 });
-  await coracle.run(3_000);
+  await advance(page, 3_000);
   await id(page, "copy-link").click();
   await page.waitForFunction((link) => location.href !== link, link);
 
   const isThere = async (at) => {
-    await eventually(at, "the same moment", ({ time_ms, paused }) => time_ms === time && paused);
+    await ready(at);
+    const end = await lab(at).state();
+    assert.deepEqual([end.paused, end.time_ms], [true, time]);
     assert.equal(await lab(at).trace_hash(), hash);
-    await id(at, "run").getByText("put /a 1").first().waitFor({ state: "attached" });
+    await sees(id(at, "run").getByText("put /a 1").first(), "attached");
   };
   await page.goBack();
   await isThere(page);
@@ -198,6 +195,7 @@ test("a link shows the moment in another browser, and the Back button returns to
   await eventually(page, "time passes", ({ paused }) => !paused);
 
   const other = await open(await browser(t, { viewport: { width: 360, height: 640 } }));
+  await lab(other).pause();
   await lab(other).exec("put /mine 1");
   await other.goto(link);
   await isThere(other);
@@ -212,31 +210,31 @@ test("a link shows the moment in another browser, and the Back button returns to
 });
 
 test("the timeline leads back to an event, and the run goes on differently from there", async (t) => {
-  const { page, first } = await visitor(t);
-  await page.setViewportSize({ width: 1280, height: 720 });
+  const { page, first } = await visitor(t, { viewport });
   await succeeds(page, "put /a 1");
   await id(page, "tab-logs").click();
   const range = id(page, "timeline-range");
   const beforeCrash = Number(await range.getAttribute("max"));
+  await advance(page, 100);
   await node(page, first).focus();
   await page.keyboard.press("Enter");
   await page.keyboard.press("c");
-  await page.locator(`[data-node="${first}"][data-condition=down]`).waitFor(PATIENCE);
+  await comes(page.locator(`[data-node="${first}"][data-condition=down]`));
   const isUp = page.locator(`[data-testid=node-${first}][data-condition=up]`);
-  await shown(page, "leader").waitFor(PATIENCE);
+  await comes(shown(page, "leader"));
 
   // Goes back event by event with the keyboard, to a moment before the crash.
   for (let step = 0; step < 40 && !(await isUp.isVisible()); step += 1) {
-    await page.keyboard.press("[");
+    await press(page, "[");
   }
-  await isUp.waitFor();
-  await id(page, "timeline").getByText("You are looking at an earlier moment.").waitFor();
+  await sees(isUp);
+  await sees(id(page, "timeline").getByText("You are looking at an earlier moment."));
   assert.equal((await lab(page).state()).nodes[first - 1].up, false, "the cluster itself stays");
   assert.deepEqual(await violations(page), []);
   await page.keyboard.press("p");
-  await id(page, "notice").getByText("cannot be changed").waitFor();
+  await sees(id(page, "notice").getByText("cannot be changed"));
   await id(page, "to-now").click();
-  await isUp.waitFor({ state: "detached" });
+  await sees(isUp, "detached");
 
   // Goes back with the mouse, to a moment long before the crash.
   const [begin, end] = [await range.getAttribute("min"), await range.getAttribute("max")];
@@ -244,9 +242,8 @@ test("the timeline leads back to an event, and the run goes on differently from 
   const track = await range.boundingBox();
   await page.mouse.click(track.x + track.width * share, track.y + track.height / 2);
   await id(page, "continue-here").click();
-  await id(page, "continue-here").waitFor({ state: "detached" });
+  await sees(id(page, "continue-here"), "detached");
   await lab(page).until({ state: { nodes: [{ id: first, up: true }] } });
-  await lab(page).play();
   await succeeds(page, "put /b 1");
   assert.equal(await overflow(page), 0);
 });

@@ -1,16 +1,16 @@
 // The terminal runs what a visitor pastes from a manual.
 import { test } from "node:test";
-import { assert, browser, lab, open } from "./harness.mjs";
+import { assert, browser, open } from "./harness.mjs";
 import { begin } from "./learner.mjs";
-import { PATIENCE, id, type } from "./visitor.mjs";
+import { comes, sees } from "./time.mjs";
+import { id, type } from "./visitor.mjs";
 
 test("pasted commands run one after the other, or not at all", async (t) => {
   const context = await browser(t, { permissions: ["clipboard-read", "clipboard-write"] });
   const page = await open(context, "#course");
-  await begin(page, "keys", "no-folders", { pause: false });
-  await lab(page).speed(4);
+  await begin(page, "keys", "no-folders");
   const [input, output] = [id(page, "terminal-input"), id(page, "terminal-output")];
-  const prints = (text) => id(page, "run").filter({ hasText: text }).first().waitFor(PATIENCE);
+  const prints = (text) => comes(id(page, "run").filter({ hasText: text }).first());
 
   const manual = "$ etcdctl watch w &\r\n$ ETCDCTL_API=3 etcdctl put w \\\r\n “a b”\r\nOK\r\n";
   await page.evaluate((text) => navigator.clipboard.writeText(text), manual);
@@ -29,15 +29,13 @@ test("pasted commands run one after the other, or not at all", async (t) => {
   await prints("no pipes");
   await input.fill("get t --rev=999 && put t 4");
   await input.press("Enter");
-  await id(page, "notice").getByText("&&").waitFor(PATIENCE);
+  await comes(id(page, "notice").getByText("&&"));
 
   // While time is paused, the first command cannot end.
   for (const end of [() => input.press("Control+c"), () => begin(page, "keys", "first-key")]) {
-    await lab(page).pause();
     await input.fill("get t\nput t 5\nput t 6");
-    await output.getByText("2 more commands").waitFor();
+    await sees(output.getByText("2 more commands"));
     await end();
-    await lab(page).speed(4);
     assert.doesNotMatch((await type(page, "get t")).text, /[3-6]/);
     assert.doesNotMatch(await output.innerText(), /more commands|put t 5/);
   }
@@ -45,7 +43,7 @@ test("pasted commands run one after the other, or not at all", async (t) => {
 
 test("a line that is typed before the page is drawn again starts empty", async (t) => {
   const page = await open(await browser(t), "#course");
-  await begin(page, "keys", "no-folders", { pause: false });
+  await begin(page, "keys", "no-folders");
   // The page cannot draw while this script runs.
   await id(page, "terminal-input").evaluate((field) => {
     for (const line of ["put a 1", "put b 2"]) {
@@ -54,6 +52,6 @@ test("a line that is typed before the page is drawn again starts empty", async (
       field.dispatchEvent(new KeyboardEvent("keydown", { key: "Enter", bubbles: true }));
     }
   });
-  await id(page, "run").nth(1).waitFor(PATIENCE);
+  await comes(id(page, "run").nth(1));
   assert.deepEqual(await page.locator(".run-command").allInnerTexts(), ["put a 1", "put b 2"]);
 });

@@ -1,9 +1,8 @@
 // Tests that the pictures of ideas show the cluster's real state, with the laboratory's chooser.
 import { test } from "node:test";
-import { isDeepStrictEqual } from "node:util";
 import { assert, browser, lab, open, violations } from "./harness.mjs";
-import { drawn } from "./layouts.mjs";
-import { PATIENCE, id } from "./visitor.mjs";
+import { advance, sees, settled } from "./time.mjs";
+import { id } from "./visitor.mjs";
 
 const OUTDATED = "No node with the latest data runs. This is the last known state.";
 
@@ -19,15 +18,13 @@ async function laboratory(t, pictures, options = {}) {
       await id(page, "terminal-input").fill(line);
       await id(page, "terminal-input").press("Enter");
     }
-    await coracle.run(500);
+    await advance(page, 500);
   };
-  /// Waits until the elements of a selector have these texts.
+  /// Asserts that the elements of a selector have these texts.
   const shows = async (selector, wanted) => {
-    const texts = async () =>
-      (await page.locator(`.ideas ${selector}`).allTextContents()).map((text) => text.trim());
-    const end = Date.now() + PATIENCE.timeout;
-    while (!isDeepStrictEqual(await texts(), wanted) && Date.now() < end) await drawn(page);
-    assert.deepEqual(await texts(), wanted);
+    await settled(page);
+    const texts = await page.locator(`.ideas ${selector}`).allTextContents();
+    assert.deepEqual(texts.map((text) => text.trim()), wanted);
   };
   return { page, coracle, type, shows };
 }
@@ -49,11 +46,10 @@ test("keys and revisions: ranges, the past, compaction, and many keys", async (t
     / a: 1 from revision 2 to 4, 3 from revision 5 on.* b\/2: .*deleted/,
   );
   await page.keyboard.press("Escape");
-  // Which moments the page has kept depends on its frames, so it steps back until `a` is old.
   while (!(await page.locator(".key-row", { hasText: "a 1" }).count())) {
     assert.ok(await id(page, "run").count(), "no earlier moment has the old value");
     await page.keyboard.press("[");
-    await drawn(page);
+    await settled(page);
   }
   await shows(".key-row", ["a 1", "b/1 <i>", "b/2 2"]);
   await id(page, "to-now").click();
@@ -132,7 +128,7 @@ test("a lease counts down, and a watcher receives the deletion of its keys", asy
   assert.deepEqual(await violations(page), []);
   await id(page, "picture-stop").click();
   await coracle.run(100);
-  await page.locator(".watcher.is-ended").waitFor();
+  await sees(page.locator(".watcher.is-ended"));
 });
 
 test("a transaction shows the result of each comparison as it was then", async (t) => {
@@ -182,8 +178,7 @@ test("with reduced motion, a message stands still and nothing is animated", asyn
   await id(page, "terminal-input").press("Enter");
   const place = async () => {
     await coracle.run(3);
-    await coracle.state();
-    await drawn(page);
+    await settled(page);
     return page.locator(".tag", { hasText: "put b=2" }).boundingBox();
   };
   assert.deepEqual(await place(), await place());

@@ -3,9 +3,10 @@
 import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { test } from "node:test";
 import { gunzipSync, gzipSync } from "node:zlib";
-import { ELECTION_MS, assert, browser, eventually, lab, open } from "./harness.mjs";
+import { ELECTION_MS, assert, browser, lab, open } from "./harness.mjs";
 import { begin, course, prepared, solve, solveAlone, state } from "./learner.mjs";
-import { PATIENCE, id } from "./visitor.mjs";
+import { comes, sees } from "./time.mjs";
+import { id } from "./visitor.mjs";
 
 const { CORACLE_KEEP_DATA } = process.env;
 const RELEASES = ["0387762"];
@@ -48,7 +49,7 @@ if (CORACLE_KEEP_DATA) {
       for (const step of indexes.map((index) => lesson(name).steps[index])) {
         await begin(page, name, step.id);
         await solveAlone(page, step);
-        await state(page, "done").waitFor(PATIENCE);
+        await comes(state(page, "done"));
       }
     }
     await write("progress.json", await page.evaluate(() => JSON.stringify(localStorage)));
@@ -61,9 +62,10 @@ for (const release of RELEASES) {
     const link = await read(release, "link");
     const page = await open(await browser(t), link);
     for (const [index, [, line]] of LINKED.entries()) {
-      await id(page, "run").nth(index).filter({ hasText: line }).waitFor(PATIENCE);
+      await sees(id(page, "run").nth(index).filter({ hasText: line }));
     }
-    const { nodes } = await eventually(page, "the end", ({ paused }) => paused);
+    const { nodes, paused } = await lab(page).state();
+    assert.ok(paused);
     assert.deepEqual(nodes.map(({ up }) => up), [true, true, true, true, false]);
     const { stdout } = await lab(page).exec("get kept/ --prefix");
     assert.equal(stdout, "kept/a\none\nkept/c\nthree\n");
@@ -82,7 +84,7 @@ for (const release of RELEASES) {
     const page = await open(await browser(t));
     const file = { name: "lesson.md", mimeType: "text/markdown", buffer };
     await id(page, "lesson-file").setInputFiles(file);
-    await id(page, "lesson").getByText(title).waitFor(PATIENCE);
+    await id(page, "lesson").getByText(title).waitFor();
     assert.ok(steps.length > 0, "the lesson has no steps");
     for (const step of steps) {
       await prepared(page, step.id);
@@ -90,7 +92,7 @@ for (const release of RELEASES) {
       assert.equal(await id(page, "goal").count(), step.task.goals.length);
       assert.equal(await id(page, "choice").count(), step.task.predict?.choices.length ?? 0);
       await solve(page, step);
-      await id(page, "lesson-after").waitFor(PATIENCE);
+      await comes(id(page, "lesson-after"));
       await id(page, "next").press("Enter");
     }
   });
@@ -106,7 +108,7 @@ for (const release of RELEASES) {
     const begun = page.locator(".course li", { hasText: /\d+ of \d+ steps/ });
     for (const [name, { length }] of Object.entries(DONE)) {
       const entry = begun.filter({ has: page.locator(`[href^="#lesson=${name}&"]`) });
-      await entry.getByText(`${length} of `).waitFor(PATIENCE);
+      await entry.getByText(`${length} of `).waitFor();
     }
     assert.equal(await begun.count(), Object.keys(DONE).length);
   });

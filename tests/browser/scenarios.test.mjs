@@ -3,7 +3,8 @@
 import { readFile, readdir } from "node:fs/promises";
 import { test } from "node:test";
 import { assert, browser, open, violations } from "./harness.mjs";
-import { PATIENCE, id } from "./visitor.mjs";
+import { settled } from "./time.mjs";
+import { id } from "./visitor.mjs";
 
 const FOLDER = new URL("../data/scenarios/", import.meta.url);
 
@@ -33,7 +34,7 @@ test("every scenario stops where it is explained, and says the same as natively"
   await id(page, "tab-faults").click();
   await id(page, "speed-full").click();
   const reached = (number) =>
-    page.locator(`[data-testid=guide][data-state=stopped][data-stop="${number}"]`).waitFor(PATIENCE);
+    page.locator(`[data-testid=guide][data-state=stopped][data-stop="${number}"]`).waitFor();
   const files = (await readdir(FOLDER)).sort();
   assert.ok(files.length > 0, "no scenario found");
   for (const file of files) {
@@ -45,6 +46,7 @@ test("every scenario stops where it is explained, and says the same as natively"
     for (let number = 1; number <= stops; number += 1) {
       if (number > 1) await id(page, "guide-next").click();
       await reached(number);
+      await settled(page);
       told += await stop(page, number);
     }
     assert.equal(`${told}\nTerminal\n${await terminal(page)}`, expected, file);
@@ -52,5 +54,5 @@ test("every scenario stops where it is explained, and says the same as natively"
   assert.deepEqual(await violations(page), []);
   // The visitor's own cluster comes back.
   await Promise.all([page.waitForEvent("load"), id(page, "guide-close").click()]);
-  await page.locator("[data-testid=storage][data-kind=browser]").waitFor(PATIENCE);
+  await page.locator("[data-testid=storage][data-kind=browser]").waitFor();
 });

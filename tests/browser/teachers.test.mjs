@@ -3,9 +3,10 @@
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { test } from "node:test";
-import { assert, browser, lab, open, violations } from "./harness.mjs";
+import { assert, browser, open, violations } from "./harness.mjs";
 import { begin, course, prepared, reach, solve, solveAlone, state } from "./learner.mjs";
-import { PATIENCE, id } from "./visitor.mjs";
+import { advance, comes, sees, settled, withoutEngine } from "./time.mjs";
+import { id } from "./visitor.mjs";
 
 const IMAGE = `<svg xmlns="http://www.w3.org/2000/svg" width="900" height="90">
   <script>fetch("/script")</script><rect width="900" height="90" fill="teal"/></svg>`;
@@ -29,10 +30,11 @@ test("only a step that is solved alone counts, and a teacher can replay it", asy
   const [page, step] = [await open(await browser(t), "#course"), await firstStep()];
   await begin(page, "keys", step.id);
   await solve(page, step);
-  await id(page, "lesson-after").waitFor(PATIENCE);
-  await id(page, "no-credit").getByText("does not count").waitFor();
+  await comes(id(page, "lesson-after"));
+  await sees(id(page, "no-credit").getByText("does not count"));
   assert.equal(await stored(page), null);
   await id(page, "alone").click();
+  await settled(page);
   await prepared(page, step.id);
   await solveAlone(page, step);
   await page.waitForFunction(() => localStorage.getItem("coracle-solutions"));
@@ -47,9 +49,9 @@ test("only a step that is solved alone counts, and a teacher can replay it", asy
   await id(teacher, "replay").getByText(step.title).waitFor();
   assert.deepEqual(await violations(teacher), []);
   await id(teacher, "replay").click();
-  await id(teacher, "run").getByText(step.task.solution[0].exec.line).waitFor(PATIENCE);
-  await state(teacher, "done").waitFor(PATIENCE);
-  await id(teacher, "no-credit").getByText("from a link").waitFor();
+  await id(teacher, "run").getByText(step.task.solution[0].exec.line).waitFor();
+  await sees(state(teacher, "done"));
+  await sees(id(teacher, "no-credit").getByText("from a link"));
   await teacher.goBack();
   assert.equal(await stored(teacher), null);
   await id(teacher, "adopt").click();
@@ -98,14 +100,14 @@ test("a step without a goal shows its image, and explains each term once", async
   const terms = id(page, "lesson").locator("[data-word]");
   assert.deepEqual(await terms.allInnerTexts(), ["Leader", "log"]);
   await terms.first().hover();
-  await id(page, "explanation").getByText("takes writes").waitFor();
+  await sees(id(page, "explanation").getByText("takes writes"));
   await page.locator("#classroom-heading").focus();
   await reach(page, "next");
   await id(page, "lesson").getByText("Press ? for the meanings").waitFor();
   assert.deepEqual(await violations(page), []);
   await page.keyboard.press("?");
-  await page.getByRole("dialog").getByText("list of all changes").waitFor();
-  await lab(page).run(500);
+  await sees(page.getByRole("dialog").getByText("list of all changes"));
+  await advance(page, 500);
   assert.equal(await stored(page), null);
   assert.deepEqual(requests, [["/own/images/bar.svg", undefined]]);
 });
@@ -115,12 +117,14 @@ test("the check of a lesson names its problems, and can be cancelled", async (t)
   await page.getByRole("heading", { name: "How it works" }).waitFor();
   await choose(page, "lesson-file", LESSON);
   const check = page.getByRole("link", { name: "Check this lesson" });
-  await check.click(PATIENCE);
-  await id(page, "cancel-check").click();
+  await withoutEngine(page, async () => {
+    await check.click();
+    await id(page, "cancel-check").click();
+  });
   await id(page, "check").getByText("was cancelled").waitFor();
   await page.goBack();
   await check.click();
-  await id(page, "check").getByText("problems in 1 of 3 steps").waitFor(PATIENCE);
+  await id(page, "check").getByText("problems in 1 of 3 steps").waitFor();
   const [, good, bad] = await id(page, "checked-step").allInnerTexts();
   assert.match(good, /✓/);
   assert.match(bad, /Goal 1 never matches.*The mistake reaches the goals/s);

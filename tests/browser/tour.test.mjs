@@ -2,9 +2,10 @@
 import { test } from "node:test";
 import { assert, browser, lab, open, ready, violations } from "./harness.mjs";
 import { LAYOUTS, hidden } from "./layouts.mjs";
-import { PATIENCE, id, node } from "./visitor.mjs";
+import { advance, comes, sees, tick } from "./time.mjs";
+import { id, node } from "./visitor.mjs";
 
-const reached = (page, count) => page.locator(`[data-reached="${count}"]`).waitFor(PATIENCE);
+const reached = (page, count) => comes(page.locator(`[data-reached="${count}"]`));
 
 /// Collects the labels of messages, the votes, and the states of an entry, in their order.
 const collect = (page) =>
@@ -36,12 +37,13 @@ for (const name of ["laptop", "phone"]) {
   test(`on a ${name}, the tour shows a write that survives the crash of the leader`, async (t) => {
     const page = await open(await browser(t, { viewport: LAYOUTS[name] }));
     await reached(page, 1);
-    await page.waitForFunction(
-      () => !document.querySelector(".tag, .entry.is-uncommitted, .entry.is-missing"),
-    );
+    // The members write their names to the log. The labels of these messages fade in real time.
+    for (let ticks = 0; ticks < 5; ticks += 1) await tick(page);
+    await comes(page.locator(".entry.is-uncommitted, .entry.is-missing"), "detached");
+    await page.waitForFunction(() => !document.querySelector(".tag"));
     await collect(page);
     // Without a click, the tour writes by itself.
-    if (name === "phone") await id(page, "tour-write").click(PATIENCE);
+    if (name === "phone") await id(page, "tour-write").click();
     await reached(page, 2);
     await assertSeen(page, [
       "put greeting=hello",
@@ -63,7 +65,7 @@ for (const name of ["laptop", "phone"]) {
       "my vote",
       "2 of 3 votes",
     ]);
-    await id(page, "you").getByText("greeting=hello").waitFor();
+    await sees(id(page, "you").getByText("greeting=hello"));
     assert.deepEqual(await hidden(page, [[".tour-now"], [".tour-ways a"], [".node-body"]]), []);
     const { width, height } = await id(page, "pictures").boundingBox();
     assert.ok(width * height >= (LAYOUTS[name].width * LAYOUTS[name].height) / 2);
@@ -75,25 +77,26 @@ for (const name of ["laptop", "phone"]) {
 
 test("the tour leaves a script's cluster alone, and recovers from a wrong crash", async (t) => {
   const page = await open(await browser(t));
-  await lab(page).run(20_000);
-  await id(page, "tour-write").waitFor();
-  await lab(page).run(20_000);
+  await advance(page, 20_000);
+  await sees(id(page, "tour-write"));
+  await advance(page, 20_000);
   assert.equal((await lab(page).keys()).count, 0);
   await lab(page).exec("put greeting mine");
 
   // The data of the front page is saved, and the tour does not overwrite it by itself.
   await page.reload();
   await ready(page);
-  await id(page, "tour-write").waitFor(PATIENCE);
+  await comes(id(page, "tour-write"));
   assert.equal((await lab(page).keys()).keys[0].value, "mine");
+  await lab(page).pause();
   await id(page, "tour-write").click();
   await reached(page, 2);
   await page.locator("[data-role=follower]").first().click();
   await id(page, "action-crash").click();
-  await id(page, "tour-repair").waitFor();
+  await sees(id(page, "tour-repair"));
   assert.equal(await id(page, "leader-hint").count(), 0);
   await id(page, "tour-repair").click();
-  await id(page, "tour").getByText("choose “Crash”").waitFor(PATIENCE);
+  await comes(id(page, "tour").getByText("choose “Crash”"));
 });
 
 test("only a link to the laboratory draws its tools while the page loads", async (t) => {

@@ -1,33 +1,26 @@
 // Functions with which the tests click, type and read.
-import { ELECTION_MS, assert, browser, eventually, lab, leader, open } from "./harness.mjs";
-
-/// The time limit for a cluster at the speed of real time on a busy machine.
-export const PATIENCE = { timeout: 60_000 };
+import { assert, browser, lab, leader, open } from "./harness.mjs";
+import { comes, sees, settled } from "./time.mjs";
 
 export const id = (page, name) => page.getByTestId(name);
 export const node = (page, number) => id(page, `node-${number}`);
 export const shown = (page, role) => page.locator(`[data-testid^=node-][data-role=${role}]`);
 
-/// Opens the laboratory, waits until it shows a leader, and returns both.
-export async function visitor(t) {
-  const page = await open(await browser(t), "#laboratory");
-  // With slow motion, each write would take seconds. `tour.test.mjs` tests it.
-  await id(page, "slow-motion").uncheck();
-  await id(page, "slow-motion").blur();
-  await shown(page, "leader").waitFor(PATIENCE);
-  const state = await eventually(page, "a leader", leader);
+/// Opens the laboratory, and pauses it with a leader. Returns the page, the leader and the rest.
+export async function visitor(t, options = {}) {
+  const page = await open(await browser(t, options), "#laboratory");
+  const state = await elected(page);
   return { page, first: leader(state).id, rest: numbersBut(state, leader(state).id) };
 }
 
-/// Starts a cluster that takes the same course in each run, pauses it with a leader, and returns
-/// the state. Tests use it to see states that pass in less time than a busy browser needs to look.
-export async function pausedCluster(page) {
-  await lab(page).pause();
-  await lab(page).start({ seed: "1", storage: "memory" });
-  await lab(page).run(ELECTION_MS);
+/// Advances a cluster that has just started until the page shows its leader, and pauses it. Returns
+/// the state.
+export async function elected(page) {
+  await lab(page).until({ state: { nodes: [{ role: "leader" }] } });
+  // The members then write their names to the log.
+  await lab(page).run(550);
   const state = await lab(page).state();
-  assert.equal(state.time_ms, ELECTION_MS);
-  await node(page, leader(state).id).and(shown(page, "leader")).waitFor(PATIENCE);
+  await sees(node(page, leader(state).id).and(shown(page, "leader")));
   return state;
 }
 
@@ -38,14 +31,22 @@ export const untilTwoLeaders = (page) =>
 export const numbersBut = (state, ...out) =>
   state.nodes.map(({ id }) => id).filter((id) => !out.includes(id));
 
-/// Types a command into the terminal, waits for its end, and returns its output.
+/// Presses keys, each when the page shows the effect of the one before.
+export async function press(page, ...keys) {
+  for (const key of keys) {
+    await page.keyboard.press(String(key));
+    await settled(page);
+  }
+}
+
+/// Types a command into the terminal, lets time pass until its end, and returns its output.
 export async function type(page, line, number) {
   if (number) await id(page, "terminal-node").selectOption(String(number));
   const before = await id(page, "run").count();
   await id(page, "terminal-input").fill(line);
   await id(page, "terminal-input").press("Enter");
   const run = id(page, "run").nth(before);
-  await run.and(page.locator("[data-state=ended]")).waitFor(PATIENCE);
+  await comes(run.and(page.locator("[data-state=ended]")));
   return { code: await run.getAttribute("data-code"), text: await run.locator("pre").innerText() };
 }
 
@@ -97,7 +98,7 @@ export const agree = ({ nodes }) =>
 /// Opens the panel of a node by clicking it.
 export async function openPanel(page, number) {
   await node(page, number).locator(".node-body").click();
-  await id(page, "node-panel").and(page.locator(`[data-node="${number}"]`)).waitFor();
+  await sees(id(page, "node-panel").and(page.locator(`[data-node="${number}"]`)));
 }
 
 /// The positions of message dots in the window that do not touch a node.
