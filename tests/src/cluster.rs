@@ -16,7 +16,6 @@
 //! in one temporary folder. Dropping the cluster kills every process, and prints the end of each
 //! log if the test is failing.
 
-use std::fmt::Write as _;
 use std::fs::{self};
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,6 +1,8 @@
 //! A simple HTTP client with one connection at a time. It can read a response while it still sends
 //! the request's body.
 
+use std::time::{Duration, Instant};
+
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use futures_channel::mpsc;
@@ -17,11 +19,17 @@ use tokio::time::timeout;
 
 use crate::wait::DEADLINE;
 
+/// workerd closes a connection that is idle for five seconds, and a request that is sent at that
+/// moment is lost. So a connection is reused only within this time.
+const REUSE: Duration = Duration::from_secs(1);
+
 type Body = UnsyncBoxBody<Bytes, std::convert::Infallible>;
 
 pub struct HttpClient {
     address: String,
     connection: Option<SendRequest<Body>>,
+    /// When the last request began.
+    used: Instant,
 }
 
 /// A complete response.
@@ -51,7 +59,7 @@ impl Reply {
 impl HttpClient {
     /// A client for the server at `address` (`host:port`).
     pub fn new(address: &str) -> HttpClient {
-        HttpClient { address: address.to_owned(), connection: None }
+        HttpClient { address: address.to_owned(), connection: None, used: Instant::now() }
     }
 
     /// Sends a request and reads the complete response.
@@ -119,9 +127,10 @@ impl HttpClient {
 
     async fn connection(&mut self) -> Result<&mut SendRequest<Body>> {
         let ready = match &mut self.connection {
-            Some(connection) => connection.ready().await.is_ok(),
-            None => false,
+            Some(connection) if self.used.elapsed() < REUSE => connection.ready().await.is_ok(),
+            _ => false,
         };
+        self.used = Instant::now();
         if !ready {
             self.connection = Some(connect(&self.address).await?);
         }

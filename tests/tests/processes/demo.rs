@@ -4,7 +4,6 @@ use std::fs::{self, File};
 use std::net::UdpSocket;
 use std::path::Path;
 use std::process::{Command, Output};
-use std::sync::LazyLock;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
@@ -22,17 +21,15 @@ use tempfile::TempDir;
 /// The demo takes a port only with the UDP port of the same number, so these tests leave the usual
 /// ones to others. Another process may hold them already.
 ///
-/// Test processes take turns through the locked file. Otherwise one could end and free the ports
-/// just before another one starts its demo.
-static USUAL_PORTS: LazyLock<(File, [Option<UdpSocket>; 2])> = LazyLock::new(|| {
-    let path = programs::scratch().expect("a target folder").join("demo.lock");
-    let turn = File::create(path).expect("the target folder is writable");
-    turn.lock().expect("files can be locked");
-    (turn, [2379, 8080].map(|port| UdpSocket::bind(("127.0.0.1", port)).ok()))
-});
+/// Tests take turns through the locked file. Otherwise one could free the ports just before another
+/// one starts its demo.
+fn hold_usual_ports() -> Result<([Option<UdpSocket>; 2], File)> {
+    let turn = File::create(programs::scratch()?.join("demo.lock"))?;
+    turn.lock()?;
+    Ok(([2379, 8080].map(|port| UdpSocket::bind(("127.0.0.1", port)).ok()), turn))
+}
 
 fn command(folder: &Path, arguments: &[&str]) -> Result<Command> {
-    LazyLock::force(&USUAL_PORTS);
     let mut command = Command::new(programs::coracle()?);
     command.current_dir(folder).arg("demo").args(arguments).env("TMPDIR", folder);
     // A variable for another etcd must not reach the members.
@@ -42,6 +39,7 @@ fn command(folder: &Path, arguments: &[&str]) -> Result<Command> {
 
 /// Starts `command`, and returns its output once that contains `last`.
 fn start(mut command: Command, folder: &Path, last: &str) -> Result<(Running, String)> {
+    let _ports = hold_usual_ports()?;
     let (path, mut output) = (folder.join("output"), String::new());
     let file = File::create(&path)?;
     let running = Running(command.stdout(file.try_clone()?).stderr(file).spawn()?);
@@ -238,6 +236,7 @@ fn help_and_wrong_arguments_are_short_and_name_the_way_out() -> Result<()> {
     let help = Command::new(programs::coracle()?).arg("--help").output()?;
     let help = String::from_utf8(help.stdout)?;
     assert!(help.lines().count() < 20 && help.contains("  demo "), "{help}");
+    let _ports = hold_usual_ports()?;
     fs::create_dir_all(folder.path().join("own/member-2"))?;
     for (arguments, text) in [
         (&["--quota-backend-bytes=1"][..], "flags for the members follow `--`"),
