@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::api::mvccpb::KeyValue;
+use futures_util::future::try_join_all;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::grpc::{KvClient, LeaseClient, MaintenanceClient};
@@ -62,9 +63,15 @@ impl Member {
             let request = LeaseGrantRequest { id, ttl: 5_000 };
             leases.push(self.lease.lease_grant(request).await?.into_inner().id);
         }
-        for n in 0..600_usize {
-            let lease = if n % 7 == 0 { leases[n % 2] } else { 0 };
-            self.put(&format!("/key/{}", n % 170), &vec![n as u8; n * 3], lease).await?;
+        // Concurrent puts share their syncs.
+        for first in (0..600_usize).step_by(50) {
+            try_join_all((first..first + 50).map(async |n| {
+                let lease = if n % 7 == 0 { leases[n % 2] } else { 0 };
+                let (key, value) =
+                    (format!("/key/{}", n % 170).into(), vec![n as u8; n * 3].into());
+                self.kv.clone().put(PutRequest { key, value, lease, ..Default::default() }).await
+            }))
+            .await?;
         }
         self.put("/large", &vec![5; 1_400_000], 0).await?;
         let (key, range_end) = (Bytes::from_static(b"/key/1"), Bytes::from_static(b"/key/2"));

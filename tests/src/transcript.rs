@@ -95,15 +95,15 @@ fn parse(text: &str) -> Result<Vec<Step>> {
     Ok(steps)
 }
 
-/// Runs the transcript `text` against new clusters of `kind`, once with each `etcdctl`; returns it
-/// with the new outputs.
+/// Runs the transcript `text` against new clusters of `kind`, once with each of these `etcdctl`s;
+/// returns it with the new outputs.
 ///
 /// # Errors
 /// If a program is missing, a cluster does not start, or a step is invalid.
-pub fn play(kind: Kind, text: &str) -> Result<String> {
+pub fn play(kind: Kind, releases: &[EtcdctlRelease], text: &str) -> Result<String> {
     let steps = parse(text)?;
     let mut outputs = Vec::new();
-    for release in EtcdctlRelease::ALL {
+    for &release in releases {
         let subject = Processes::start(kind, members(&steps)?, release)?;
         outputs.push((release, play_with(subject, &steps, release)?));
     }

@@ -7,9 +7,10 @@
 //! coracle ctl   our client        both ours
 //! ```
 //!
-//! Four pairs of program and server run the same lines. Every difference from the reference is
-//! reported, unless [`known`] lists it; known differences are removed before the comparison.
-//! [`crate::conformance`] also runs command lines on two servers, among its other operations.
+//! The pairs of program and server run the same lines, the two mixed ones only in the long run.
+//! Every difference from the reference is reported, unless [`known`] lists it; known differences
+//! are removed before the comparison. [`crate::conformance`] also runs command lines on two
+//! servers, among its other operations.
 
 pub mod generate;
 mod known;
@@ -27,6 +28,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::cluster::{Cluster, Kind, await_last_change};
 use crate::commands;
+use crate::extent::is_long;
 use crate::programs::{self, EtcdctlRelease};
 use crate::transcript::masks::Masks;
 pub use protobuf::Reply;
@@ -237,15 +239,17 @@ fn printed(bytes: &[u8]) -> Vec<String> {
 /// The four pairs of server and program; the first is the reference.
 const PAIRS: [(Kind, Program); 4] = [
     (Kind::Etcd, Program::Etcdctl),
+    (Kind::Coracle, Program::Coracle),
     (Kind::Etcd, Program::Coracle),
     (Kind::Coracle, Program::Etcdctl),
-    (Kind::Coracle, Program::Coracle),
 ];
 
-/// Runs all lines on all pairs. The error lists every difference.
+/// Runs all lines on the first two pairs, or on all in the long run. The error lists every
+/// difference.
 pub fn compare(lines: &[Line]) -> Result<()> {
-    let outputs = std::thread::scope(|scope| {
-        let runs = PAIRS.map(|(kind, program)| {
+    let pairs = if is_long() { &PAIRS[..] } else { &PAIRS[..2] };
+    let mut outputs: Vec<_> = std::thread::scope(|scope| {
+        let runs = pairs.iter().map(|&(kind, program)| {
             scope.spawn(move || -> Result<Vec<Vec<String>>> {
                 let cluster = Cluster::start(kind, 1)?;
                 let mut shell = Shell::new(&cluster)?;
@@ -258,12 +262,11 @@ pub fn compare(lines: &[Line]) -> Result<()> {
                 lines.iter().map(run).collect()
             })
         });
-        runs.map(|run| run.join().expect("no panic"))
+        Vec::from_iter(runs).into_iter().map(|run| run.join().expect("no panic")).collect()
     });
-    let [reference, others @ ..] = outputs;
-    let reference = reference?;
+    let reference = outputs.remove(0)?;
     let mut differences = Vec::new();
-    for (pair, output) in PAIRS[1..].iter().zip(others) {
+    for (pair, output) in pairs[1..].iter().zip(outputs) {
         for ((line, expected), actual) in lines.iter().zip(&reference).zip(output?) {
             // Where etcdctl itself crashes there is nothing to compare.
             if *expected != actual && !expected.iter().any(|line| line.starts_with("panic: ")) {

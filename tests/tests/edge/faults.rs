@@ -1,10 +1,9 @@
 //! Faults of members under load. No acknowledged write is lost, leases expire in time, and watchers
 //! that reconnect miss and repeat no event.
 
-use std::env;
-
 use anyhow::{Context, Result, ensure};
 use coracle_tests::edge::EdgeStore;
+use coracle_tests::extent::is_long;
 use coracle_tests::http::HttpClient;
 use coracle_tests::wait::eventually_async;
 use http::Method;
@@ -13,11 +12,13 @@ use serde_json::json;
 use super::load::{KeptLease, Load, Watcher};
 
 /// The number of faults in a store of one member.
-const REPETITIONS: usize = 20;
+fn repetitions() -> usize {
+    if is_long() { 20 } else { 3 }
+}
 
 /// The number of lost leaders in a store of three members. Each takes an election timeout.
 fn lost_leaders() -> usize {
-    if env::var_os("CORACLE_LONG").is_some() { 20 } else { 3 }
+    if is_long() { 20 } else { 2 }
 }
 
 #[tokio::test]
@@ -26,7 +27,7 @@ async fn nothing_is_lost_when_the_process_is_killed() -> Result<()> {
     let mut store = EdgeStore::start_in_real_time(1, "").await?;
     let mut lease = KeptLease::grant(&store).await?;
     let (load, mut watcher) = (Load::start(&store), Watcher::new());
-    for _ in 0..REPETITIONS {
+    for _ in 0..repetitions() {
         watcher.read_on(&store).await?;
         lease.renew(&store).await?;
         store.restart().await?;
@@ -42,7 +43,7 @@ async fn nothing_is_lost_when_the_platform_evicts_the_object() -> Result<()> {
     let store = EdgeStore::start_in_real_time(1, "").await?;
     let mut lease = KeptLease::grant(&store).await?;
     let (load, mut watcher) = (Load::start(&store), Watcher::new());
-    for _ in 0..REPETITIONS {
+    for _ in 0..repetitions() {
         watcher.read_on(&store).await?;
         lease.renew(&store).await?;
         // The platform does not evict an object with an open connection.
@@ -59,7 +60,7 @@ async fn nothing_is_lost_when_the_platform_evicts_the_object() -> Result<()> {
 async fn nothing_is_lost_when_the_object_fails() -> Result<()> {
     let store = EdgeStore::start_in_real_time(1, "").await?;
     let (load, mut watcher) = (Load::start(&store), Watcher::new());
-    for _ in 0..REPETITIONS {
+    for _ in 0..repetitions() {
         watcher.read_on(&store).await?;
         store.treat("break", 1).await?;
         load.check("").await.with_context(|| store.said())?;

@@ -79,13 +79,6 @@ async fn grow_together(members: u8, names: &[&str]) -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn busy_stores_grow_only_as_far_as_they_fit_together() -> Result<()> {
-    grow_together(1, &["a", "b", "c", "d"]).await?;
-    grow_together(3, &["a", "b"]).await
-}
-
-#[tokio::test]
-#[ignore = "needs workerd: cargo xtask test edge"]
 async fn a_store_starts_only_when_the_others_leave_it_the_memory() -> Result<()> {
     const KEYS: usize = 9_500;
     let store = EdgeStore::start(1, "").await?;
@@ -111,4 +104,16 @@ async fn a_store_starts_only_when_the_others_leave_it_the_memory() -> Result<()>
     let told = watch.next().await.context("the watch continues")??;
     ensure!(told.to_text()?.contains("events"), "{told}");
     Ok(())
+}
+
+/// This fills six stores.
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs --long and workerd"]
+    async fn busy_stores_grow_only_as_far_as_they_fit_together() -> Result<()> {
+        grow_together(1, &["a", "b", "c", "d"]).await?;
+        grow_together(3, &["a", "b"]).await
+    }
 }

@@ -23,6 +23,7 @@ use coracle_tests::commands;
 use coracle_tests::conformance::gateways;
 use coracle_tests::edge::EdgeStore;
 use coracle_tests::etcd3gw;
+use coracle_tests::extent::is_long;
 use coracle_tests::http::HttpClient;
 use coracle_tests::programs::{self, EtcdctlRelease};
 use coracle_tests::side_by_side::{FLAGS, comparable, differences};
@@ -143,7 +144,8 @@ async fn random_operations_are_answered_as_by_the_native_server() -> Result<()> 
     let native = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
     let addresses = [native.client_address(0), store.address()];
     let addresses = [&addresses[0], &addresses[1]].map(String::as_str);
-    gateways::compare(addresses, 19, 10_000).await.with_context(|| store.said())
+    let operations = if is_long() { 10_000 } else { 1_000 };
+    gateways::compare(addresses, 19, operations).await.with_context(|| store.said())
 }
 
 #[tokio::test]

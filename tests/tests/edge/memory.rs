@@ -35,8 +35,10 @@ impl Shape {
     /// The transaction that writes these keys.
     pub(crate) fn txn(self, numbers: Range<usize>) -> String {
         let value = base64("v".repeat(self.1));
-        let put = |number| json!({ "request_put": { "key": self.key(number), "value": value } });
-        json!({ "success": numbers.map(put).collect::<Vec<_>>() }).to_string()
+        // Unoptimised serde_json would take longer than the store does.
+        let put = |key| format!(r#"{{"request_put":{{"key":"{key}","value":"{value}"}}}}"#);
+        let puts: Vec<_> = numbers.map(|number| put(self.key(number))).collect();
+        format!(r#"{{"success":[{}]}}"#, puts.join(","))
     }
 
     async fn put(self, client: &mut HttpClient, numbers: Range<usize>) -> Result<Reply> {
@@ -69,8 +71,10 @@ async fn large_reads_and_deletions_block_no_write_and_cause_no_restart() -> Resu
     let mut watch = socket(&store, "/v3/watch").await?;
     watch.send(Message::text(format!(r#"{{"create_request":{ALL}}}"#))).await?;
     watch.next().await.context("the watch is created")??;
-    let list = async |_| anyhow::Ok(count(&store.client().post("/v3/kv/range", ALL).await?.json()));
-    assert_eq!(try_join_all((0..4).map(list)).await?, [20_000; 4]);
+    let list = async |_| store.client().post("/v3/kv/range", ALL).await;
+    for reply in try_join_all((0..4).map(list)).await? {
+        assert_eq!(count(&reply.json()), 20_000);
+    }
 
     let everything = json!({ "key": "AA==", "range_end": "AA==", "prev_kv": true });
     let refused = client.post("/v3/kv/deleterange", &everything.to_string()).await?;
@@ -122,20 +126,8 @@ async fn fill_and_empty(members: u8, shape: Shape) -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn a_full_store_can_be_emptied() -> Result<()> {
-    fill_and_empty(1, Shape(30, 100)).await
-}
-
-#[tokio::test]
-#[ignore = "needs workerd: cargo xtask test edge"]
 async fn a_store_that_is_full_of_long_keys_can_be_emptied() -> Result<()> {
     fill_and_empty(1, Shape(2_000, 10)).await
-}
-
-#[tokio::test]
-#[ignore = "needs workerd: cargo xtask test edge"]
-async fn three_full_members_fit_into_one_isolate_and_can_be_emptied() -> Result<()> {
-    fill_and_empty(3, Shape(30, 100)).await
 }
 
 /// The events and tombstones of the one deletion take as much memory as the keys did.
@@ -172,87 +164,18 @@ async fn a_store_that_one_deletion_has_emptied_takes_keys_again() -> Result<()> 
 async fn many_large_values_at_once_take_turns() -> Result<()> {
     for members in [1, 3] {
         let (store, shape) = (EdgeStore::start(members, "").await?, Shape(10, 1_400_000));
-        let put_and_get = async |number| {
+        // Encoding and decoding between the requests would stall the other connections.
+        let txns: Vec<_> = (0..30).map(|number| shape.txn(number..number + 1)).collect();
+        let put_and_get = async |number: usize| {
             let mut client = store.client();
-            let reply = shape.put(&mut client, number..number + 1).await?;
+            let reply = client.post("/v3/kv/txn", &txns[number]).await?;
             ensure!(reply.status.is_success(), "{}\n{}", reply.text(), store.said());
-            let found =
-                ok(&mut client, "/v3/kv/range", json!({ "key": shape.key(number) })).await?;
-            Ok(count(&found))
+            client.post("/v3/kv/range", &json!({ "key": shape.key(number) }).to_string()).await
         };
-        assert_eq!(try_join_all((0..30).map(put_and_get)).await?, [1; 30]);
-    }
-    Ok(())
-}
-
-#[tokio::test]
-#[ignore = "needs workerd: cargo xtask test edge"]
-async fn a_snapshot_of_more_than_60_mb_goes_in_and_out() -> Result<()> {
-    let (native, shape) = (Cluster::start(Kind::Coracle, 1)?, Shape(20, 2_500));
-    shape.fill(&mut HttpClient::new(&native.client_address(0)), 25_000).await?;
-    for members in [1, 3] {
-        let store = EdgeStore::start(members, "").await?;
-        let file = store.folder().join("snapshot.db");
-        let save = |endpoint: &str| {
-            let mut save = commands::coracle_ctl()?;
-            run(save.args(["--endpoints", endpoint, "snapshot", "save"]).arg(&file))?;
-            let snapshot = fs::read(&file)?;
-            ensure!(snapshot.len() > 62_000_000, "it has {} bytes", snapshot.len());
-            Ok(snapshot)
-        };
-        let mut client = store.client();
-        restore(&store, save(&native.endpoint(0))?).await?;
-        eventually_async("the restored keys", async || {
-            let range = r#"{"key":"AA==","range_end":"AA==","count_only":true}"#;
-            Ok(client.post("/v3/kv/range", range).await?.json()["count"] == "25000")
-        })
-        .await?;
-        if members == 1 {
-            save(&format!("http://{}", store.address()))?;
+        for reply in try_join_all((0..30).map(put_and_get)).await? {
+            assert_eq!(count(&reply.json()), 1, "{}", reply.status);
         }
     }
-    Ok(())
-}
-
-/// No put makes such a lease, but a snapshot or an earlier release can bring one.
-#[tokio::test]
-#[ignore = "needs workerd: cargo xtask test edge"]
-async fn a_lease_with_too_many_keys_for_one_deletion_expires_in_parts() -> Result<()> {
-    const KEYS: usize = 40_000;
-    let store = EdgeStore::start(3, "").await?;
-    let (native, shape) = (Cluster::start(Kind::Coracle, 1)?, Shape(30, 0));
-    let mut source = HttpClient::new(&native.client_address(0));
-    ok(&mut source, "/v3/lease/grant", json!({ "ID": 7, "TTL": 15 })).await?;
-    for first in (0..KEYS).step_by(PER_TXN) {
-        let put = |number| json!({ "request_put": { "key": shape.key(number), "lease": 7 } });
-        let puts: Vec<_> = (first..first + PER_TXN).map(put).collect();
-        ok(&mut source, "/v3/kv/txn", json!({ "success": puts })).await?;
-        ok(&mut source, "/v3/lease/keepalive", json!({ "ID": 7 })).await?;
-    }
-    let (file, mut client) = (store.folder().join("snapshot.db"), store.client());
-    let (mut save, endpoint) = (commands::coracle_ctl()?, native.endpoint(0));
-    run(save.args(["--endpoints", &endpoint, "snapshot", "save"]).arg(&file))?;
-    restore(&store, fs::read(&file)?).await?;
-    let all = r#"{"key":"AA==","range_end":"AA==","count_only":true}"#;
-    let count = async || anyhow::Ok(store.client().post("/v3/kv/range", all).await?.json());
-    eventually_async("the restored keys", async || Ok(count().await?["count"] == "40000")).await?;
-
-    let refused = client.post("/v3/lease/revoke", r#"{"ID":7}"#).await?.text();
-    ensure!(refused.contains("let it expire"), "{refused}");
-    ok(&mut client, "/v3/kv/put", json!({ "key": shape.key(0) })).await?;
-    // One revision with all deletions would cancel this watch.
-    let request = format!(r#"{{"create_request":{ALL}}}"#);
-    let ((mut watch, _), mut deleted) = (watch(&store, &request).await?, 0);
-    while deleted < KEYS - 1 {
-        let message = watch.next().await.context("the watch has ended")??;
-        let response: Value = serde_json::from_str(message.to_text()?)?;
-        deleted += response["result"]["events"].as_array().context(response.to_string())?.len();
-    }
-    eventually_async("the end of the lease", async || {
-        Ok(ok(&mut client, "/v3/lease/leases", json!({})).await?["leases"].is_null())
-    })
-    .await?;
-    assert_eq!(count().await?["count"], "1", "the key that has left the lease stays");
     Ok(())
 }
 
@@ -337,4 +260,94 @@ async fn the_harness_counts_the_memory_of_javascript() -> Result<()> {
     store.kill();
     // The report would fail this test.
     Ok(fs::remove_file(store.folder().join("log"))?)
+}
+
+/// These fill a store with tens of thousands of keys. The tests above reach the limit of its memory
+/// with fewer, longer keys.
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs --long and workerd"]
+    async fn a_full_store_can_be_emptied() -> Result<()> {
+        fill_and_empty(1, Shape(30, 100)).await
+    }
+
+    #[tokio::test]
+    #[ignore = "needs --long and workerd"]
+    async fn three_full_members_fit_into_one_isolate_and_can_be_emptied() -> Result<()> {
+        fill_and_empty(3, Shape(30, 100)).await
+    }
+
+    #[tokio::test]
+    #[ignore = "needs --long and workerd"]
+    async fn a_snapshot_of_more_than_60_mb_goes_in_and_out() -> Result<()> {
+        let (native, shape) = (Cluster::start(Kind::Coracle, 1)?, Shape(20, 2_500));
+        shape.fill(&mut HttpClient::new(&native.client_address(0)), 25_000).await?;
+        for members in [1, 3] {
+            let store = EdgeStore::start(members, "").await?;
+            let file = store.folder().join("snapshot.db");
+            let save = |endpoint: &str| {
+                let mut save = commands::coracle_ctl()?;
+                run(save.args(["--endpoints", endpoint, "snapshot", "save"]).arg(&file))?;
+                let snapshot = fs::read(&file)?;
+                ensure!(snapshot.len() > 62_000_000, "it has {} bytes", snapshot.len());
+                Ok(snapshot)
+            };
+            let mut client = store.client();
+            restore(&store, save(&native.endpoint(0))?).await?;
+            eventually_async("the restored keys", async || {
+                let range = r#"{"key":"AA==","range_end":"AA==","count_only":true}"#;
+                Ok(client.post("/v3/kv/range", range).await?.json()["count"] == "25000")
+            })
+            .await?;
+            if members == 1 {
+                save(&format!("http://{}", store.address()))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// No put makes such a lease, but a snapshot or an earlier release can bring one.
+    #[tokio::test]
+    #[ignore = "needs --long and workerd"]
+    async fn a_lease_with_too_many_keys_for_one_deletion_expires_in_parts() -> Result<()> {
+        const KEYS: usize = 40_000;
+        let store = EdgeStore::start(3, "").await?;
+        let (native, shape) = (Cluster::start(Kind::Coracle, 1)?, Shape(30, 0));
+        let mut source = HttpClient::new(&native.client_address(0));
+        ok(&mut source, "/v3/lease/grant", json!({ "ID": 7, "TTL": 15 })).await?;
+        for first in (0..KEYS).step_by(PER_TXN) {
+            let put = |number| json!({ "request_put": { "key": shape.key(number), "lease": 7 } });
+            let puts: Vec<_> = (first..first + PER_TXN).map(put).collect();
+            ok(&mut source, "/v3/kv/txn", json!({ "success": puts })).await?;
+            ok(&mut source, "/v3/lease/keepalive", json!({ "ID": 7 })).await?;
+        }
+        let (file, mut client) = (store.folder().join("snapshot.db"), store.client());
+        let (mut save, endpoint) = (commands::coracle_ctl()?, native.endpoint(0));
+        run(save.args(["--endpoints", &endpoint, "snapshot", "save"]).arg(&file))?;
+        restore(&store, fs::read(&file)?).await?;
+        let all = r#"{"key":"AA==","range_end":"AA==","count_only":true}"#;
+        let count = async || anyhow::Ok(store.client().post("/v3/kv/range", all).await?.json());
+        eventually_async("the restored keys", async || Ok(count().await?["count"] == "40000"))
+            .await?;
+
+        let refused = client.post("/v3/lease/revoke", r#"{"ID":7}"#).await?.text();
+        ensure!(refused.contains("let it expire"), "{refused}");
+        ok(&mut client, "/v3/kv/put", json!({ "key": shape.key(0) })).await?;
+        // One revision with all deletions would cancel this watch.
+        let request = format!(r#"{{"create_request":{ALL}}}"#);
+        let ((mut watch, _), mut deleted) = (watch(&store, &request).await?, 0);
+        while deleted < KEYS - 1 {
+            let message = watch.next().await.context("the watch has ended")??;
+            let response: Value = serde_json::from_str(message.to_text()?)?;
+            deleted += response["result"]["events"].as_array().context(response.to_string())?.len();
+        }
+        eventually_async("the end of the lease", async || {
+            Ok(ok(&mut client, "/v3/lease/leases", json!({})).await?["leases"].is_null())
+        })
+        .await?;
+        assert_eq!(count().await?["count"], "1", "the key that has left the lease stays");
+        Ok(())
+    }
 }

@@ -5,17 +5,15 @@
 //!
 //! | variable | effect |
 //! |---|---|
-//! | `CORACLE_LONG=1` | 20 rounds of faults instead of 3 |
+//! | `CORACLE_LONG=1` | 20 longer rounds of faults instead of 1 to 3, and a new seed |
 //! | `CHAOS_TARGET=etcd` | the members run etcd, which checks the test itself |
-//! | `CHAOS_SEED` | the seed that a run printed; the timing still differs |
+//! | `CORACLE_SEED` | the seed that a run printed; the timing still differs |
 //!
-//! The scenarios run one at a time ([`turn`]): on a machine with three clusters at once, the tests
-//! would measure its overload.
+//! The long run also measures how soon writes resume, so no other test should run beside it.
 
 use std::env;
 use std::fmt::Write as _;
 use std::fs;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -24,6 +22,7 @@ use coracle_tests::chaos::{Load, LoadOptions, wait_for_leader};
 use coracle_tests::check::check;
 use coracle_tests::cluster::{Cluster, Kind, copy_folder};
 use coracle_tests::extent::is_long;
+use coracle_tests::extent::seed;
 use coracle_tests::grpc::ClusterClient;
 use coracle_tests::member::DEFAULT_ELECTIONS;
 use coracle_tests::wait::eventually;
@@ -37,8 +36,6 @@ const RESUME_LIMIT: Duration = Duration::from_secs(3);
 /// A paused leader does not close its connections, so the others notice only its silence. Sometimes
 /// two members stand for election at the same time, and repeatedly.
 const PAUSE_LIMIT: Duration = Duration::from_secs(5);
-/// The number of operations between two rounds.
-const OPERATIONS_PER_ROUND: usize = 1000;
 /// Longer than etcd's default election timeout of 1 s, so that the others elect a new leader.
 const PAUSE: Duration = Duration::from_millis(2500);
 
@@ -92,18 +89,21 @@ fn members_are_stopped_replaced_and_restored_from_old_copies() -> Result<()> {
     // After each snapshot the log keeps so few entries that a stopped member needs a snapshot.
     let flags = ["--snapshot-count=100", "--snapshot-catchup-entries=10"];
     let copies = TempDir::new()?;
-    scenario_with("replace members", &flags, RESUME_LIMIT, |cluster, load, random| {
-        let index = random.random_range(0..cluster.size());
+    // The first rounds copy, restore and replace the data of one member; later ones are random.
+    let mut first_rounds = [(0, 0), (0, 1), (0, 2)].into_iter();
+    scenario_with("replace members", &flags, 3, RESUME_LIMIT, |cluster, load, random| {
+        let drawn = (random.random_range(0..cluster.size()), random.random_range(0..3));
+        let (index, action) = first_rounds.next().unwrap_or(drawn);
         let copy = copies.path().join(cluster.name(index));
         cluster.kill(index)?;
         load.process_ended(index);
         let resumed = load.wait_for_write()?;
-        match random.random_range(0..3) {
+        match action {
             0 => {
                 if !copy.exists() {
                     copy_folder(&cluster.data_dir(index), &copy)?;
                 }
-                load.wait_for_operations(OPERATIONS_PER_ROUND)?;
+                load.wait_for_operations(operations_per_round())?;
                 cluster.restart(index)?;
             }
             1 if copy.exists() => {
@@ -119,7 +119,7 @@ fn members_are_stopped_replaced_and_restored_from_old_copies() -> Result<()> {
                 }
             }
             _ => {
-                load.wait_for_operations(OPERATIONS_PER_ROUND)?;
+                load.wait_for_operations(operations_per_round())?;
                 replace(cluster, load, index)?;
                 // This copy belonged to the replaced member.
                 if copy.exists() {
@@ -161,22 +161,21 @@ async fn announce(endpoint: &str, url: &str) -> Result<()> {
 fn scenario(
     name: &str,
     limit: Duration,
-    harm: impl Fn(&mut Cluster, &Load, &mut StdRng) -> Result<Duration>,
+    harm: impl FnMut(&mut Cluster, &Load, &mut StdRng) -> Result<Duration>,
 ) -> Result<()> {
-    scenario_with(name, &[], limit, harm)
+    scenario_with(name, &[], 1, limit, harm)
 }
 
-/// Like [`scenario`], with additional flags for the members.
+/// Like [`scenario`], with additional flags for the members, and the `rounds` of the default run.
 fn scenario_with(
     name: &str,
     flags: &[&str],
+    rounds: usize,
     limit: Duration,
-    harm: impl Fn(&mut Cluster, &Load, &mut StdRng) -> Result<Duration>,
+    mut harm: impl FnMut(&mut Cluster, &Load, &mut StdRng) -> Result<Duration>,
 ) -> Result<()> {
-    let _turn = turn();
     let seed = seed()?;
-    let is_long = env::var_os("CORACLE_LONG").is_some();
-    let rounds = if is_long { 20 } else { 3 };
+    let rounds = if is_long() { 20 } else { rounds };
     println!("{name}: {rounds} rounds, seed {seed}");
     let kind = target()?;
     let mut cluster = Cluster::start_with(kind, 3, &[&[DEFAULT_ELECTIONS], flags].concat())?;
@@ -185,13 +184,13 @@ fn scenario_with(
     let mut gaps = Vec::new();
     for round in 1..=rounds {
         let gap = load
-            .wait_for_operations(OPERATIONS_PER_ROUND)
+            .wait_for_operations(operations_per_round())
             .and_then(|()| harm(&mut cluster, &load, &mut random))
             .with_context(|| format!("round {round} of seed {seed}\n{}", cluster.log_tails()))?;
         println!("round {round}: writes resumed after {gap:?}");
         gaps.push(gap);
     }
-    load.wait_for_operations(OPERATIONS_PER_ROUND)?;
+    load.wait_for_operations(operations_per_round())?;
     let (history, statistics) = load.finish().with_context(|| cluster.log_tails())?;
     println!("{statistics}");
     match check(&history) {
@@ -208,15 +207,12 @@ fn scenario_with(
     ensure!(unexpected.is_empty(), "calls failed in ways that no crash explains: {unexpected:?}");
     let longest = gaps.into_iter().max().unwrap_or_default();
     println!("{name}: writes resumed after at most {longest:?}");
-    ensure!(longest < limit || !is_long, "writes resumed only after {longest:?}, seed {seed}");
+    ensure!(longest < limit || !is_long(), "writes resumed only after {longest:?}, seed {seed}");
     Ok(())
 }
 
-/// A guard that the running scenario holds, so that only one runs at a time.
-fn turn() -> MutexGuard<'static, ()> {
-    static TURN: Mutex<()> = Mutex::new(());
-    // A scenario that failed leaves the lock poisoned; the others run nevertheless.
-    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+fn operations_per_round() -> usize {
+    if is_long() { 1_000 } else { 300 }
 }
 
 fn target() -> Result<Kind> {
@@ -224,12 +220,5 @@ fn target() -> Result<Kind> {
         Err(_) | Ok("coracle") => Ok(Kind::Coracle),
         Ok("etcd") => Ok(Kind::Etcd),
         Ok(other) => bail!("CHAOS_TARGET is `etcd` or `coracle`, not `{other}`"),
-    }
-}
-
-fn seed() -> Result<u64> {
-    match env::var("CHAOS_SEED") {
-        Ok(text) => text.parse().context("CHAOS_SEED is a number"),
-        Err(_) => Ok(rand::random()),
     }
 }

@@ -2,17 +2,14 @@
 //!
 //! | variable | effect |
 //! |---|---|
-//! | `CORACLE_LONG=1` | more random command lines |
+//! | `CORACLE_LONG=1` | more random command lines, and each program with each server |
 //! | `CORACLE_SEED=n` | the random command lines of this seed |
-
-use std::env;
 
 use coracle_tests::cli::{compare, generate, matrix};
 use coracle_tests::extent::FIXED_SEED;
+use coracle_tests::extent::{is_long, number};
 
-/// The seed that is part of every run.
-const FIXED_SEED: u64 = 20_260_801;
-const LINES: usize = 120;
+const LINES: usize = 60;
 const LONG_LINES: usize = 3_000;
 
 #[test]
@@ -26,11 +23,10 @@ fn ctl_03_every_command_in_every_format() {
 #[test]
 #[ignore = "needs etcd"]
 fn ctl_05_random_command_lines() {
-    let long = env::var("CORACLE_LONG").is_ok_and(|value| value != "0");
-    let seed = env::var("CORACLE_SEED").ok();
-    let seed = seed.map_or(FIXED_SEED, |seed| seed.parse().expect("CORACLE_SEED is a number"));
+    let seed = number("CORACLE_SEED").expect("a valid seed").unwrap_or(FIXED_SEED);
     println!("seed {seed}");
-    if let Err(error) = compare(&generate::lines(seed, if long { LONG_LINES } else { LINES })) {
+    if let Err(error) = compare(&generate::lines(seed, if is_long() { LONG_LINES } else { LINES }))
+    {
         panic!("seed {seed}: {error:#}");
     }
 }

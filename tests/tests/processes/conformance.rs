@@ -2,33 +2,30 @@
 //!
 //! | variable | effect |
 //! |---|---|
-//! | `CORACLE_LONG=1` | 1,000,000 operations; each option and error must occur often enough |
-//! | `CORACLE_SEED=n` | runs the sequence of this seed; a long run begins with it |
+//! | `CORACLE_LONG=1` | `same_answers_as_etcd` has new seeds and longer sequences |
+//! | `CORACLE_SEED=n` | it runs the sequences of this seed and the next one |
 //! | `CORACLE_OPS=n` | number of operations in a sequence |
-//! | `CORACLE_SEQUENCES=n` | number of sequences in a long run |
 //! | `CORACLE_PARALLEL=n` | number of sequences that run at the same time |
 //! | `CORACLE_KEEP_GOING=1` | continues after a difference and lists all of them |
 //! | `CORACLE_SUBJECT=etcd` | compares etcd with itself, which checks the test |
 
 use std::env;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::Instant;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use coracle_tests::cluster::Kind;
 use coracle_tests::conformance::coverage::Coverage;
 use coracle_tests::conformance::operation::Operation;
 use coracle_tests::conformance::{run_scenario, run_sequence, scenarios};
 use coracle_tests::extent::FIXED_SEED;
+use coracle_tests::extent::{is_long, number, seed};
 
-/// The seed that is part of every run.
-const FIXED_SEED: u64 = 20_260_801;
-/// The number of operations in a sequence, unless the environment sets another.
+/// The number of operations in a sequence of the default run, and of the long run.
+const SHORT_OPERATIONS: usize = 600;
 const OPERATIONS: usize = 5_000;
-/// The number of operations in the short run's other sequences. The one with a new seed may find
-/// differences before the next long run.
-const FRESH_OPERATIONS: usize = 500;
-/// The number of sequences in a long run; together they have 1,000,000 operations.
-const LONG_SEQUENCES: u64 = 200;
+/// The parts of the long run, and the sequences in each; together they have 1,000,000 operations.
+const PARTS: u64 = 4;
+const SEQUENCES_PER_PART: u64 = 50;
 /// How many sequences run at the same time. Some wait for watches and processes while others
 /// compute.
 const PARALLEL: usize = 4;
@@ -86,13 +83,6 @@ const HASHES_PER_DIFFERENT_ONE: u64 = 10;
 /// The lowest percentage of operations that must succeed.
 const LEAST_SUCCESS: u64 = 60;
 
-fn number(name: &str) -> Result<Option<u64>> {
-    match env::var(name) {
-        Ok(text) => Ok(Some(text.parse().with_context(|| format!("{name} must be a number"))?)),
-        Err(_) => Ok(None),
-    }
-}
-
 fn subject() -> Kind {
     match env::var("CORACLE_SUBJECT").as_deref() {
         Ok("etcd") => Kind::Etcd,
@@ -100,19 +90,12 @@ fn subject() -> Kind {
     }
 }
 
-/// The seeds of a short run: two fixed ones, and one from the current time. Only sequences of even
-/// seeds compare hashes.
-fn short_seeds() -> Vec<u64> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    vec![FIXED_SEED, FIXED_SEED + 1, now.as_millis() as u64]
-}
-
+/// Only sequences of even seeds compare hashes, so there are two.
 #[test]
 #[ignore = "needs etcd"]
-fn same_answers_as_etcd() {
-    if let Err(error) = compare() {
-        panic!("{error:#}");
-    }
+fn same_answers_as_etcd() -> Result<()> {
+    let seed = seed()?;
+    compare(&[seed, seed + 1], if is_long() { OPERATIONS } else { SHORT_OPERATIONS }).map(drop)
 }
 
 /// Compares the responses to the operations of a scenario.
@@ -134,26 +117,11 @@ fn lease_04_expiry() {
     scenario("lease expiry", scenarios::lease_expiry());
 }
 
-#[test]
-#[ignore = "needs etcd"]
-fn watch_03_long_catch_up() {
-    scenario("long catch-up", scenarios::long_catch_up());
-}
-
-fn compare() -> Result<()> {
-    let long = number("CORACLE_LONG")?.is_some_and(|value| value > 0);
-    let operations = number("CORACLE_OPS")?.map_or(OPERATIONS, |count| count as usize);
-    let sequences = number("CORACLE_SEQUENCES")?.unwrap_or(LONG_SEQUENCES);
-    let seeds = match (number("CORACLE_SEED")?, long) {
-        (Some(seed), false) => vec![seed],
-        (None, false) => short_seeds(),
-        (seed, true) => (seed.unwrap_or(FIXED_SEED)..).take(sequences as usize).collect(),
-    };
-    let whole = long || seeds.len() == 1;
-    let fresh = if whole { operations } else { operations.min(FRESH_OPERATIONS) };
-    println!("seeds {seeds:?}, {operations} operations of the first, {fresh} of the others");
+fn compare(seeds: &[u64], operations: usize) -> Result<Coverage> {
+    let operations = number("CORACLE_OPS")?.map_or(operations, |count| count as usize);
+    println!("seeds {seeds:?}, CORACLE_OPS={operations}");
     let start = Instant::now();
-    let coverage = run_all(&seeds, operations, fresh)?;
+    let coverage = run_all(seeds, operations)?;
     println!("{coverage}in {:.1?}", start.elapsed());
     ensure!(
         coverage.success_percent() >= LEAST_SUCCESS,
@@ -161,22 +129,17 @@ fn compare() -> Result<()> {
         coverage.success_percent()
     );
     let (equal, different) = coverage.hashes;
-    // A sequence that is repeated alone may be one that compares no hashes.
-    ensure!(equal > 0 || seeds.len() == 1, "no hashes were found equal; {different} differ");
+    ensure!(equal > 0, "no hashes were found equal; {different} differ");
     ensure!(
         different * HASHES_PER_DIFFERENT_ONE <= equal + different,
         "{different} hashes differ, {equal} are equal"
     );
-    if long && sequences >= LONG_SEQUENCES {
-        ensure_everything_met(&coverage)?;
-    }
-    Ok(())
+    Ok(coverage)
 }
 
-fn run_all(seeds: &[u64], operations: usize, fresh: usize) -> Result<Coverage> {
+fn run_all(seeds: &[u64], operations: usize) -> Result<Coverage> {
     let subject = subject();
     let parallel = number("CORACLE_PARALLEL")?.map_or(PARALLEL, |count| count as usize);
-    let length = |seed: u64| if seed == seeds[0] { operations } else { fresh };
     let mut total = Coverage::default();
     let results = std::thread::scope(|scope| {
         let workers: Vec<_> = (0..parallel)
@@ -184,7 +147,7 @@ fn run_all(seeds: &[u64], operations: usize, fresh: usize) -> Result<Coverage> {
                 scope.spawn(move || {
                     let mine = seeds.iter().skip(worker).step_by(parallel);
                     mine.map(|seed| {
-                        let result = run_sequence(subject, *seed, length(*seed));
+                        let result = run_sequence(subject, *seed, operations);
                         println!(
                             "seed {seed}: {}",
                             if result.is_ok() { "equal" } else { "DIFFERENT" }
@@ -222,7 +185,7 @@ fn ensure_everything_met(coverage: &Coverage) -> Result<()> {
     let rare: Vec<String> = [&coverage.operations, &coverage.options, &coverage.errors]
         .into_iter()
         .flatten()
-        .filter(|(name, count)| **count < least_of(name))
+        .filter(|(name, count)| **count < least_of(name) / PARTS)
         .map(|(name, count)| format!("{name}: {count}"))
         .collect();
     ensure!(rare.is_empty(), "met less often than a long run has to: {rare:#?}");
@@ -232,4 +195,46 @@ fn ensure_everything_met(coverage: &Coverage) -> Result<()> {
 fn least_of(name: &str) -> u64 {
     let by_people_or_process = ["ctl", "auth"].iter().any(|kind| name.starts_with(kind));
     if by_people_or_process || RARE.contains(&name) { LONG_MINIMUM_OF_RARE } else { LONG_MINIMUM }
+}
+
+/// These send thousands of requests.
+mod long {
+    use super::*;
+
+    /// Each part must reach its share of the minimum counts.
+    fn part(index: u64) -> Result<()> {
+        let first = FIXED_SEED + index * SEQUENCES_PER_PART;
+        let seeds = Vec::from_iter(first..first + SEQUENCES_PER_PART);
+        ensure_everything_met(&compare(&seeds, OPERATIONS)?)
+    }
+
+    #[test]
+    #[ignore = "needs --long and etcd"]
+    fn sequences_1() -> Result<()> {
+        part(0)
+    }
+
+    #[test]
+    #[ignore = "needs --long and etcd"]
+    fn sequences_2() -> Result<()> {
+        part(1)
+    }
+
+    #[test]
+    #[ignore = "needs --long and etcd"]
+    fn sequences_3() -> Result<()> {
+        part(2)
+    }
+
+    #[test]
+    #[ignore = "needs --long and etcd"]
+    fn sequences_4() -> Result<()> {
+        part(3)
+    }
+
+    #[test]
+    #[ignore = "needs --long and etcd"]
+    fn watch_03_long_catch_up() {
+        scenario("long catch-up", scenarios::long_catch_up());
+    }
 }

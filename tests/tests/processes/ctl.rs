@@ -479,49 +479,6 @@ fn ensure_clean(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Writes for a minute, with both programs at the same time, each against its own server. The check
-/// may fail on a busy machine; the program must then report that.
-#[test]
-#[ignore = "needs etcd's tools"]
-fn ctl_08_check_perf_reports_like_etcdctl() -> Result<()> {
-    let runs = thread::scope(|scope| {
-        let runs = BOTH.map(|program| {
-            scope.spawn(move || -> Result<Output> {
-                let cluster = Cluster::start_with(Kind::Coracle, 1, &["--unsafe-no-fsync"])?;
-                let output = program.run(&cluster, &["check", "perf", "--auto-compact"])?;
-                ensure_clean(&cluster)?;
-                Ok(output)
-            })
-        });
-        runs.map(|run| run.join().expect("no panic"))
-    });
-    for (program, output) in BOTH.iter().zip(runs) {
-        let output = output?;
-        let verdict = verdict(&output)?;
-        let [good, bad] = [
-            [
-                "PASS: Throughput is # writes/s",
-                "PASS: Slowest request took #s",
-                "PASS: Stddev is #s",
-            ],
-            [
-                "FAIL: Throughput too low: # writes/s",
-                "Slowest request took too long: #s",
-                "Stddev too high: #s",
-            ],
-        ];
-        ensure!(verdict.len() == 4, "{program:?}: {verdict:?}");
-        let passed = verdict.iter().all(|line| line.starts_with("PASS"));
-        for (index, line) in verdict[..3].iter().enumerate() {
-            ensure!([good[index], bad[index]].contains(&line.as_str()), "{program:?}: {verdict:?}");
-        }
-        ensure!(verdict[3] == if passed { "PASS" } else { "FAIL" }, "{program:?}: {verdict:?}");
-        let code = output.status.code();
-        ensure!(code == Some(if passed { 0 } else { 1 }), "{program:?}: {code:?}, {verdict:?}");
-    }
-    Ok(())
-}
-
 #[test]
 #[ignore = "needs etcd's tools"]
 fn ctl_08_ctl_09_a_check_requires_an_empty_prefix_and_a_known_load() -> Result<()> {
@@ -541,22 +498,74 @@ fn ctl_08_ctl_09_a_check_requires_an_empty_prefix_and_a_known_load() -> Result<(
     Ok(())
 }
 
-#[test]
-#[ignore = "needs etcd's tools"]
-fn ctl_09_the_cost_of_ten_thousand_keys_is_measured() -> Result<()> {
-    for program in BOTH {
-        let cluster = Cluster::start_with(Kind::Coracle, 1, &["--unsafe-no-fsync"])?;
-        let output = program.run(&cluster, &["check", "datascale", "--auto-defrag"])?;
-        let verdict = verdict(&output)?;
-        ensure!(
-            output.status.success() && verdict == ["PASS: Approximate system memory used : # MB."],
-            "{program:?}: {output:?}"
-        );
-        let text = String::from_utf8_lossy(&output.stdout);
-        let start = "Start data scale check for work load [10000 key-value pairs, 1024 bytes per \
-                     key-value, 50 concurrent clients].";
-        ensure!(text.starts_with(start), "{program:?}: {text}");
-        ensure_clean(&cluster)?;
+/// The size of these loads is fixed by etcdctl.
+mod long {
+    use super::*;
+
+    /// Writes for a minute, with both programs at the same time, each against its own server. The
+    /// check may fail on a busy machine; the program must then report that.
+    #[test]
+    #[ignore = "needs --long and etcd's tools"]
+    fn ctl_08_check_perf_reports_like_etcdctl() -> Result<()> {
+        let runs = thread::scope(|scope| {
+            let runs = BOTH.map(|program| {
+                scope.spawn(move || -> Result<Output> {
+                    let cluster = Cluster::start_with(Kind::Coracle, 1, &["--unsafe-no-fsync"])?;
+                    let output = program.run(&cluster, &["check", "perf", "--auto-compact"])?;
+                    ensure_clean(&cluster)?;
+                    Ok(output)
+                })
+            });
+            runs.map(|run| run.join().expect("no panic"))
+        });
+        for (program, output) in BOTH.iter().zip(runs) {
+            let output = output?;
+            let verdict = verdict(&output)?;
+            let [good, bad] = [
+                [
+                    "PASS: Throughput is # writes/s",
+                    "PASS: Slowest request took #s",
+                    "PASS: Stddev is #s",
+                ],
+                [
+                    "FAIL: Throughput too low: # writes/s",
+                    "Slowest request took too long: #s",
+                    "Stddev too high: #s",
+                ],
+            ];
+            ensure!(verdict.len() == 4, "{program:?}: {verdict:?}");
+            let passed = verdict.iter().all(|line| line.starts_with("PASS"));
+            for (index, line) in verdict[..3].iter().enumerate() {
+                ensure!(
+                    [good[index], bad[index]].contains(&line.as_str()),
+                    "{program:?}: {verdict:?}"
+                );
+            }
+            ensure!(verdict[3] == if passed { "PASS" } else { "FAIL" }, "{program:?}: {verdict:?}");
+            let code = output.status.code();
+            ensure!(code == Some(if passed { 0 } else { 1 }), "{program:?}: {code:?}, {verdict:?}");
+        }
+        Ok(())
     }
-    Ok(())
+
+    #[test]
+    #[ignore = "needs --long and etcd's tools"]
+    fn ctl_09_the_cost_of_ten_thousand_keys_is_measured() -> Result<()> {
+        for program in BOTH {
+            let cluster = Cluster::start_with(Kind::Coracle, 1, &["--unsafe-no-fsync"])?;
+            let output = program.run(&cluster, &["check", "datascale", "--auto-defrag"])?;
+            let verdict = verdict(&output)?;
+            ensure!(
+                output.status.success()
+                    && verdict == ["PASS: Approximate system memory used : # MB."],
+                "{program:?}: {output:?}"
+            );
+            let text = String::from_utf8_lossy(&output.stdout);
+            let start = "Start data scale check for work load [10000 key-value pairs, 1024 bytes per \
+                         key-value, 50 concurrent clients].";
+            ensure!(text.starts_with(start), "{program:?}: {text}");
+            ensure_clean(&cluster)?;
+        }
+        Ok(())
+    }
 }

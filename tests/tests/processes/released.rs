@@ -132,14 +132,6 @@ async fn data_of_released_versions_is_read_completely() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn data_of_this_version_is_read_completely() -> Result<()> {
-    let folder = TempDir::with_prefix("coracle-released-")?;
-    let format = destination(folder.path());
-    make(&format).await?;
-    open_all(&format).await
-}
-
 async fn open_voters(format: &Path) -> Result<()> {
     open(format, &STOPPED, check_writes).await.context("the stopped voters")?;
     open(format, &KILLED, check_writes).await.context("the killed voters")
@@ -153,10 +145,25 @@ async fn three_voters_of_released_versions_keep_their_data() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
-async fn three_voters_of_this_version_keep_their_data() -> Result<()> {
-    let folder = TempDir::with_prefix("coracle-released-")?;
-    let format = destination(folder.path());
-    make_voters(&format).await?;
-    open_voters(&format).await
+/// These test the commands that make the stored data of the next release.
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs --long"]
+    async fn data_of_this_version_is_read_completely() -> Result<()> {
+        let folder = TempDir::with_prefix("coracle-released-")?;
+        let format = destination(folder.path());
+        make(&format).await?;
+        open_all(&format).await
+    }
+
+    #[tokio::test]
+    #[ignore = "needs --long"]
+    async fn three_voters_of_this_version_keep_their_data() -> Result<()> {
+        let folder = TempDir::with_prefix("coracle-released-")?;
+        let format = destination(folder.path());
+        make_voters(&format).await?;
+        open_voters(&format).await
+    }
 }

@@ -17,6 +17,7 @@ use coracle_tests::check::check;
 use coracle_tests::cluster::{Cluster, Kind, http_get};
 use coracle_tests::commands;
 use coracle_tests::console::Console;
+use coracle_tests::extent::{is_long, seed};
 use coracle_tests::grpc::{AuthClient, ClusterClient, KvClient, MaintenanceClient};
 use coracle_tests::next_release::run_with_protocol;
 use coracle_tests::picture::{Member, Picture};
@@ -29,8 +30,8 @@ use tokio::runtime::Runtime;
 const FLAGS: [&str; 3] =
     ["--snapshot-count=100", "--snapshot-catchup-entries=10", "--strict-reconfig-check=false"];
 const AWAY: usize = 800;
-/// The release that each member runs after each step: all are upgraded, and one is downgraded and
-/// upgraded again.
+/// The release that each member runs after each step of the long run: all are upgraded, and one is
+/// downgraded and upgraded again.
 const STEPS: [(usize, Kind); 5] = [
     (0, Kind::Coracle),
     (1, Kind::Coracle),
@@ -65,11 +66,13 @@ async fn the_console_shows_members_of_the_released_version() -> Result<()> {
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
     let mut cluster = Cluster::start_with(Kind::Released, 3, &FLAGS)?;
-    let seed = rand::random();
+    let seed = seed()?;
     let load = Load::start(&cluster, LoadOptions::new(seed, Kind::Coracle))?;
-    for (index, kind) in STEPS {
+    let there_and_back = [(0, Kind::Coracle), (0, Kind::Released)];
+    let (steps, between) = if is_long() { (&STEPS[..], AWAY) } else { (&there_and_back[..], 200) };
+    for &(index, kind) in steps {
         let step = || format!("member {index} becomes {kind:?}, seed {seed}");
-        load.wait_for_operations(AWAY).with_context(step)?;
+        load.wait_for_operations(between).with_context(step)?;
         cluster.stop(index)?;
         load.process_ended(index);
         load.wait_for_write().with_context(step)?;
@@ -78,7 +81,7 @@ fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
         cluster.restart(index)?;
         cluster.wait_healthy().with_context(|| format!("{}\n{}", step(), cluster.log_tails()))?;
     }
-    load.wait_for_operations(AWAY)?;
+    load.wait_for_operations(between)?;
     let (history, statistics) = load.finish().with_context(|| cluster.log_tails())?;
     println!("{statistics}");
     match check(&history) {
@@ -97,7 +100,9 @@ fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn both_releases_read_the_same_from_log_and_snapshots() -> Result<()> {
     let mut mixed = Mixed::start()?;
-    for (index, kind) in STEPS {
+    // The first step and the join below send a snapshot in each direction.
+    let steps = if is_long() { &STEPS[..] } else { &STEPS[..1] };
+    for &(index, kind) in steps {
         println!("member {index} becomes {kind:?}");
         mixed.cluster.stop(index)?;
         mixed.write(index, AWAY)?;
@@ -114,32 +119,6 @@ fn both_releases_read_the_same_from_log_and_snapshots() -> Result<()> {
     mixed.cluster.replace_program(2, Kind::Released);
     let joined = mixed.join()?;
     mixed.expect_snapshot_and_agreement(joined)
-}
-
-/// One member of three is upgraded. Under a leader of either release, a member is then replaced by
-/// one of the other release. The new one must have a vote: the former leader is killed.
-#[test]
-#[ignore = "needs a released binary: cargo xtask test upgrade"]
-fn a_member_is_replaced_in_the_middle_of_an_upgrade() -> Result<()> {
-    for (leader, joins) in [(0, Kind::Released), (1, Kind::Coracle)] {
-        let mut mixed = Mixed::start()?;
-        mixed.cluster.stop(0)?;
-        mixed.write(0, AWAY / 2)?;
-        mixed.cluster.replace_program(0, Kind::Coracle);
-        mixed.cluster.restart(0)?;
-        mixed.cluster.wait_healthy()?;
-        mixed.make_leader(leader)?;
-        mixed.remove(2)?;
-        mixed.cluster.replace_program(2, joins);
-        let joined = mixed.join()?;
-        mixed.expect_snapshot_and_agreement(joined)?;
-        // A released leader gives the vote some time after the member has caught up.
-        mixed.make_leader(joined)?;
-        mixed.cluster.kill(leader)?;
-        mixed.cluster.wait_healthy().with_context(|| mixed.cluster.log_tails())?;
-        mixed.expect_agreement()?;
-    }
-    Ok(())
 }
 
 /// Nodes in this process pretend to know a newer protocol. The released version must stop at the
@@ -364,5 +343,36 @@ impl Mixed {
             let users = auth.user_list(AuthUserListRequest {}).await?.into_inner().users;
             Ok((picture, users))
         })
+    }
+}
+
+/// This fills two more clusters.
+mod long {
+    use super::*;
+
+    /// One member of three is upgraded. Under a leader of either release, a member is then replaced
+    /// by one of the other release. The new one must have a vote: the former leader is killed.
+    #[test]
+    #[ignore = "needs --long and a released binary"]
+    fn a_member_is_replaced_in_the_middle_of_an_upgrade() -> Result<()> {
+        for (leader, joins) in [(0, Kind::Released), (1, Kind::Coracle)] {
+            let mut mixed = Mixed::start()?;
+            mixed.cluster.stop(0)?;
+            mixed.write(0, AWAY / 2)?;
+            mixed.cluster.replace_program(0, Kind::Coracle);
+            mixed.cluster.restart(0)?;
+            mixed.cluster.wait_healthy()?;
+            mixed.make_leader(leader)?;
+            mixed.remove(2)?;
+            mixed.cluster.replace_program(2, joins);
+            let joined = mixed.join()?;
+            mixed.expect_snapshot_and_agreement(joined)?;
+            // A released leader gives the vote some time after the member has caught up.
+            mixed.make_leader(joined)?;
+            mixed.cluster.kill(leader)?;
+            mixed.cluster.wait_healthy().with_context(|| mixed.cluster.log_tails())?;
+            mixed.expect_agreement()?;
+        }
+        Ok(())
     }
 }

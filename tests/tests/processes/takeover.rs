@@ -46,17 +46,17 @@ struct History {
 }
 
 /// Tries each next start on the member's current directory, and continues after each.
-fn explore(cluster: &mut Cluster, history: &History) -> Result<()> {
+fn explore(cluster: &mut Cluster, history: &History, starts: usize) -> Result<()> {
     let depth = history.starts.len();
-    if depth == 4 {
+    if depth == starts {
         return Ok(());
     }
     let (data, saved) = (cluster.data_dir(0), cluster.folder().join(format!("saved-{depth}")));
     fs::rename(&data, &saved)?;
     let last = history.starts.iter().rev().find(|(_, end)| end.is_some());
     for kind in [Kind::Etcd, Kind::Coracle] {
-        // No start follows the fourth one, so its end does not matter.
-        for is_killed in [true, false].into_iter().take(if depth == 3 { 1 } else { 2 }) {
+        // No start follows the last one, so its end does not matter.
+        for is_killed in [true, false].into_iter().take(if depth + 1 == starts { 1 } else { 2 }) {
             copy(&saved, &data)?;
             let refused = refusal(cluster, kind)?;
             let mut next = history.clone();
@@ -82,7 +82,7 @@ fn explore(cluster: &mut Cluster, history: &History) -> Result<()> {
                     false => _ = cluster.stop(0)?,
                 }
             }
-            explore(cluster, &next)?;
+            explore(cluster, &next, starts)?;
             fs::remove_dir_all(&data)?;
             if refused.is_some() {
                 break;
@@ -94,12 +94,16 @@ fn explore(cluster: &mut Cluster, history: &History) -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd"]
-fn fs_01_in_any_order_of_four_starts_each_has_all_writes_or_refuses() -> Result<()> {
+fn fs_01_in_any_order_of_two_starts_each_has_all_writes_or_refuses() -> Result<()> {
+    explore_all(2)
+}
+
+fn explore_all(starts: usize) -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 1)?;
     cluster.kill(0)?;
     fs::remove_dir_all(cluster.data_dir(0))?;
     fs::create_dir(cluster.data_dir(0))?;
-    explore(&mut cluster, &History::default())
+    explore(&mut cluster, &History::default(), starts)
 }
 
 /// What clients may remember: the IDs, which must stay, and the numbers, which must not decrease.
@@ -389,4 +393,15 @@ fn fs_01_an_interrupted_conversion_is_refused_by_both_and_can_be_finished() -> R
     cluster.move_to(Kind::Etcd)?;
     ensure!(etcdctl(&cluster, "get a --print-value-only")? == "1\n");
     Ok(())
+}
+
+/// The number of orders triples with each start.
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs --long and etcd"]
+    fn fs_01_in_any_order_of_four_starts_each_has_all_writes_or_refuses() -> Result<()> {
+        explore_all(4)
+    }
 }

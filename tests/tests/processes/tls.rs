@@ -252,12 +252,6 @@ fn tls_01_w_01_w_02_the_table_holds_for_coracle() -> Result<()> {
 }
 
 #[test]
-#[ignore = "needs etcd"]
-fn tls_01_the_table_holds_for_etcd() -> Result<()> {
-    run_table(Kind::Etcd)
-}
-
-#[test]
 fn tls_02_versions_and_cipher_suites_can_be_set() -> Result<()> {
     let pki = Pki::new()?;
     let ca = pki.fill(CA);
@@ -345,24 +339,6 @@ fn ctl_01_files_that_cannot_be_used_are_bad_arguments() -> Result<()> {
         let (coracle, etcdctl) = (run(coracle)?, run(etcdctl)?);
         ensure!(coracle == etcdctl, "{flags:?}: {coracle:?} instead of {etcdctl:?}");
     }
-    Ok(())
-}
-
-/// The command reads the server's memory usage from its metrics, over HTTP on the same TLS port.
-#[test]
-fn ctl_09_metrics_are_read_over_tls() -> Result<()> {
-    let pki = Pki::new()?;
-    let flags = "--unsafe-no-fsync --client-cert-auth --trusted-ca-file=$D/ca.pem \
-                 --cert-file=$D/server.pem --key-file=$D/server.key";
-    let server = Server::start(Kind::Coracle, "https", &pki.fill(flags))?;
-    let client = pki.fill("--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key");
-    let output = commands::coracle_ctl()?
-        .args(["check", "datascale", "--load=s"])
-        .arg(format!("--endpoints=https://{}", server.address))
-        .args(client.split_whitespace())
-        .output()?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    ensure!(text.contains("Approximate system memory used"), "{text} {output:?}");
     Ok(())
 }
 
@@ -625,4 +601,35 @@ async fn watch_21_large_ranges_on_one_tls_connection_do_not_starve_a_watch() -> 
 fn put(key: &str, length: usize) -> pb::PutRequest {
     let (key, value) = (key.to_owned().into(), vec![b'v'; length].into());
     pb::PutRequest { key, value, ..Default::default() }
+}
+
+/// The first checks the table itself, and the second writes ten thousand keys.
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs --long and etcd"]
+    fn tls_01_the_table_holds_for_etcd() -> Result<()> {
+        run_table(Kind::Etcd)
+    }
+
+    /// The command reads the server's memory usage from its metrics, over HTTP on the same TLS
+    /// port.
+    #[test]
+    #[ignore = "needs --long"]
+    fn ctl_09_metrics_are_read_over_tls() -> Result<()> {
+        let pki = Pki::new()?;
+        let flags = "--unsafe-no-fsync --client-cert-auth --trusted-ca-file=$D/ca.pem \
+                     --cert-file=$D/server.pem --key-file=$D/server.key";
+        let server = Server::start(Kind::Coracle, "https", &pki.fill(flags))?;
+        let client = pki.fill("--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key");
+        let output = commands::coracle_ctl()?
+            .args(["check", "datascale", "--load=s"])
+            .arg(format!("--endpoints=https://{}", server.address))
+            .args(client.split_whitespace())
+            .output()?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        ensure!(text.contains("Approximate system memory used"), "{text} {output:?}");
+        Ok(())
+    }
 }

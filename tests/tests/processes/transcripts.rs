@@ -2,6 +2,7 @@
 //!
 //! | variable | effect |
 //! |---|---|
+//! | `CORACLE_LONG=1` | replays them with etcdctl 3.4 too |
 //! | `CORACLE_BLESS=1` | replays the sessions against etcd and rewrites the files |
 //! | `CORACLE_SUBJECT=etcd` | replays them against etcd, to check that they are repeatable |
 //! | `TRANSCRIPT=name` | replays only this one |
@@ -14,7 +15,9 @@ use std::thread;
 
 use anyhow::{Context, Result, bail};
 use coracle_tests::cluster::Kind;
-use coracle_tests::transcript::{differences, play};
+use coracle_tests::extent::is_long;
+use coracle_tests::programs::EtcdctlRelease;
+use coracle_tests::transcript::{differences, expected_of_page, play};
 
 /// The number of transcripts that run at the same time; most of their time they wait for processes.
 const PARALLEL: usize = 3;
@@ -64,14 +67,19 @@ fn paths() -> Result<Vec<PathBuf>> {
 fn check(path: &Path) -> Result<()> {
     let expected = fs::read_to_string(path).context("reading a transcript")?;
     if env::var_os("CORACLE_BLESS").is_some() {
-        let recorded = play(Kind::Etcd, &expected)?;
+        let recorded = play(Kind::Etcd, &EtcdctlRelease::ALL, &expected)?;
         return fs::write(path, recorded).context("writing a transcript");
     }
     let kind = match env::var("CORACLE_SUBJECT").as_deref() {
         Ok("etcd") => Kind::Etcd,
         _ => Kind::Coracle,
     };
-    let actual = play(kind, &expected)?;
+    let (actual, expected) = if is_long() {
+        (play(kind, &EtcdctlRelease::ALL, &expected)?, expected)
+    } else {
+        let actual = play(kind, &[EtcdctlRelease::V35], &expected)?;
+        (expected_of_page(&actual), expected_of_page(&expected))
+    };
     if actual != expected {
         bail!("- recorded, + now\n{}", differences(&expected, &actual));
     }

@@ -12,6 +12,7 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use coracle_tests::cluster::Kind;
+use coracle_tests::extent::is_long;
 use coracle_tests::tls::pki::Pki;
 
 use self::cases::Properties;
@@ -23,10 +24,14 @@ fn create<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Vec<Chain>> {
     texts.into_iter().map(|text| issuer.chain(&properties.fields(text)?)).collect()
 }
 
-/// Compares the listed chains, and every `step`-th combination. Returns the number of chains.
-async fn compare(role: Role, step: usize) -> Result<usize> {
+/// Compares the listed chains, and every `step`-th combination; the default run takes an eleventh
+/// of those.
+async fn compare(role: Role, step: usize) -> Result<()> {
+    let step = if is_long() { step } else { step * 11 };
     let mut cases = cases::listed()?;
-    cases.extend(Properties::read()?.combinations().into_iter().step_by(step));
+    let combinations = Properties::read()?.combinations();
+    ensure!(cases.len() + combinations.len() >= 500);
+    cases.extend(combinations.into_iter().step_by(step));
     let chains = create(cases.iter().map(|case| case.text.as_str()))?;
     let by_etcd = accepted(Kind::Etcd, role, &chains).await?;
     let by_coracle = accepted(Kind::Coracle, role, &chains).await?;
@@ -40,26 +45,19 @@ async fn compare(role: Role, step: usize) -> Result<usize> {
         }
     }
     ensure!(wrong.is_empty(), "{}", wrong.join("\n"));
-    Ok(total)
-}
-
-#[tokio::test]
-#[ignore = "needs etcd and openssl"]
-async fn tls_01_chains_of_clients_are_checked_as_by_etcd() -> Result<()> {
-    ensure!(compare(Role::Client, 1).await? >= 500);
     Ok(())
 }
 
 #[tokio::test]
 #[ignore = "needs etcd and openssl"]
-async fn tls_01_chains_of_peers_are_checked_as_by_etcd() -> Result<()> {
-    compare(Role::Peer, 3).await.map(drop)
+async fn tls_01_chains_of_clients_are_checked_as_by_etcd() -> Result<()> {
+    compare(Role::Client, 1).await
 }
 
 #[tokio::test]
-#[ignore = "needs etcd's tools and openssl"]
-async fn tls_01_chains_of_servers_are_checked_as_by_etcdctl() -> Result<()> {
-    compare(Role::Server, 7).await.map(drop)
+#[ignore = "needs etcd and openssl"]
+async fn tls_01_chains_of_peers_are_checked_as_by_etcd() -> Result<()> {
+    compare(Role::Peer, 3).await
 }
 
 /// Revocation lists: the version, the fields after the first time, and whether they allow a chain
@@ -103,4 +101,15 @@ async fn tls_01_revocation_lists_are_read_as_by_etcd() -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// This starts two processes for each chain.
+mod long {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "needs --long and etcd's tools and openssl"]
+    async fn tls_01_chains_of_servers_are_checked_as_by_etcdctl() -> Result<()> {
+        compare(Role::Server, 7).await
+    }
 }
