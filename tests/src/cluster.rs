@@ -16,7 +16,7 @@
 //! in one temporary folder. Dropping the cluster kills every process, and prints the end of each
 //! log if the test is failing.
 
-use std::fs::{self};
+use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};

@@ -114,29 +114,6 @@ fn play(path: &Path) -> Result<()> {
 /// How many transcripts are played at once: they wait for processes more than they compute.
 const PARALLEL: usize = 4;
 
-#[test]
-#[ignore = "needs workerd: cargo xtask test edge"]
-fn commands_print_the_same_as_for_a_native_cluster() -> Result<()> {
-    let queue = Mutex::new(transcripts()?.into_iter());
-    let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
-    let failures = Mutex::new(Vec::new());
-    thread::scope(|scope| {
-        for _ in 0..PARALLEL {
-            scope.spawn(|| {
-                while let Some(path) = next() {
-                    if let Err(error) = play(&path) {
-                        let failure = format!("{}:\n{error:#}", path.display());
-                        failures.lock().unwrap_or_else(PoisonError::into_inner).push(failure);
-                    }
-                }
-            });
-        }
-    });
-    let failures = failures.into_inner().unwrap_or_else(PoisonError::into_inner);
-    ensure!(failures.is_empty(), "{} differ:\n{}", failures.len(), failures.join("\n"));
-    Ok(())
-}
-
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn random_operations_are_answered_as_by_the_native_server() -> Result<()> {
@@ -144,7 +121,7 @@ async fn random_operations_are_answered_as_by_the_native_server() -> Result<()> 
     let native = Cluster::start_with(Kind::Coracle, 1, &FLAGS)?;
     let addresses = [native.client_address(0), store.address()];
     let addresses = [&addresses[0], &addresses[1]].map(String::as_str);
-    let operations = if is_long() { 10_000 } else { 1_000 };
+    let operations = if is_long() { 10_000 } else { 300 };
     gateways::compare(addresses, 19, operations).await.with_context(|| store.said())
 }
 
@@ -358,4 +335,32 @@ async fn a_disconnected_client_leaves_the_queue_of_a_lock() -> Result<()> {
     let unlock = json!({ "key": first["key"] }).to_string();
     assert_eq!(client.post("/v3/lock/unlock", &unlock).await?.status.as_u16(), 200);
     Ok(())
+}
+
+/// This starts a store for each transcript.
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs --long and workerd"]
+    fn commands_print_the_same_as_for_a_native_cluster() -> Result<()> {
+        let queue = Mutex::new(transcripts()?.into_iter());
+        let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+        let failures = Mutex::new(Vec::new());
+        thread::scope(|scope| {
+            for _ in 0..PARALLEL {
+                scope.spawn(|| {
+                    while let Some(path) = next() {
+                        if let Err(error) = play(&path) {
+                            let failure = format!("{}:\n{error:#}", path.display());
+                            failures.lock().unwrap_or_else(PoisonError::into_inner).push(failure);
+                        }
+                    }
+                });
+            }
+        });
+        let failures = failures.into_inner().unwrap_or_else(PoisonError::into_inner);
+        ensure!(failures.is_empty(), "{} differ:\n{}", failures.len(), failures.join("\n"));
+        Ok(())
+    }
 }

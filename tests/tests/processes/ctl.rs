@@ -561,8 +561,8 @@ mod long {
                 "{program:?}: {output:?}"
             );
             let text = String::from_utf8_lossy(&output.stdout);
-            let start = "Start data scale check for work load [10000 key-value pairs, 1024 bytes per \
-                         key-value, 50 concurrent clients].";
+            let start = "Start data scale check for work load [10000 key-value pairs, 1024 bytes \
+                         per key-value, 50 concurrent clients].";
             ensure!(text.starts_with(start), "{program:?}: {text}");
             ensure_clean(&cluster)?;
         }

@@ -2,7 +2,7 @@
 //! while clients write. `cargo xtask test upgrade` builds the other release, and passes its path
 //! in `CORACLE_RELEASED_BIN`.
 
-use std::fs::{self};
+use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
