@@ -39,7 +39,9 @@ pub(crate) fn demo(options: &Options) -> Result<()> {
 
     println!("\n==> Building the server meanwhile (some minutes the first time)");
     // Cargo's output goes to a file, so that the page's address stays in sight.
-    let (command, binary) = build::command("coracle");
+    let (mut command, binary) = build::command("coracle");
+    // The generators turn on a parser in `prost-reflect` that the server does not use.
+    command.args(["--exclude", "coracle-generate"]);
     let log = paths::target().join("demo-build.log");
     let build = Beside::start(command, &log)?;
     println!("    its progress is in {}", paths::shown(&log));

@@ -23,7 +23,9 @@ fn main() -> Result<()> {
     let mut bindgen = Bindgen::new();
     match instances {
         true => bindgen.no_modules(true)?,
-        false => bindgen.web(true)?,
+        // The names of functions are two thirds of the page's quick build. A panic still reports
+        // its file and line.
+        false => bindgen.web(true)?.demangle(false).remove_name_section(true),
     };
     bindgen
         .input_path(input)
