@@ -92,9 +92,7 @@ pub mod kv_client {
         }
         pub async fn range(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::coracle_api::etcdserverpb::RangeRequest,
-            >,
+            request: impl tonic::IntoRequest<::coracle_api::etcdserverpb::RangeRequest>,
         ) -> std::result::Result<
             tonic::Response<::coracle_api::etcdserverpb::RangeResponse>,
             tonic::Status,
@@ -115,14 +113,10 @@ pub mod kv_client {
         }
         pub async fn range_stream(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::coracle_api::etcdserverpb::RangeRequest,
-            >,
+            request: impl tonic::IntoRequest<::coracle_api::etcdserverpb::RangeRequest>,
         ) -> std::result::Result<
             tonic::Response<
-                tonic::codec::Streaming<
-                    ::coracle_api::etcdserverpb::RangeStreamResponse,
-                >,
+                tonic::codec::Streaming<::coracle_api::etcdserverpb::RangeStreamResponse>,
             >,
             tonic::Status,
         > {
@@ -145,9 +139,7 @@ pub mod kv_client {
         }
         pub async fn put(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::coracle_api::etcdserverpb::PutRequest,
-            >,
+            request: impl tonic::IntoRequest<::coracle_api::etcdserverpb::PutRequest>,
         ) -> std::result::Result<
             tonic::Response<::coracle_api::etcdserverpb::PutResponse>,
             tonic::Status,
@@ -194,9 +186,7 @@ pub mod kv_client {
         }
         pub async fn txn(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::coracle_api::etcdserverpb::TxnRequest,
-            >,
+            request: impl tonic::IntoRequest<::coracle_api::etcdserverpb::TxnRequest>,
         ) -> std::result::Result<
             tonic::Response<::coracle_api::etcdserverpb::TxnResponse>,
             tonic::Status,
@@ -901,9 +891,7 @@ pub mod maintenance_client {
         }
         pub async fn alarm(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::coracle_api::etcdserverpb::AlarmRequest,
-            >,
+            request: impl tonic::IntoRequest<::coracle_api::etcdserverpb::AlarmRequest>,
         ) -> std::result::Result<
             tonic::Response<::coracle_api::etcdserverpb::AlarmResponse>,
             tonic::Status,
@@ -927,9 +915,7 @@ pub mod maintenance_client {
         }
         pub async fn status(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::coracle_api::etcdserverpb::StatusRequest,
-            >,
+            request: impl tonic::IntoRequest<::coracle_api::etcdserverpb::StatusRequest>,
         ) -> std::result::Result<
             tonic::Response<::coracle_api::etcdserverpb::StatusResponse>,
             tonic::Status,
@@ -979,9 +965,7 @@ pub mod maintenance_client {
         }
         pub async fn hash(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::coracle_api::etcdserverpb::HashRequest,
-            >,
+            request: impl tonic::IntoRequest<::coracle_api::etcdserverpb::HashRequest>,
         ) -> std::result::Result<
             tonic::Response<::coracle_api::etcdserverpb::HashResponse>,
             tonic::Status,
@@ -1005,9 +989,7 @@ pub mod maintenance_client {
         }
         pub async fn hash_kv(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::coracle_api::etcdserverpb::HashKvRequest,
-            >,
+            request: impl tonic::IntoRequest<::coracle_api::etcdserverpb::HashKvRequest>,
         ) -> std::result::Result<
             tonic::Response<::coracle_api::etcdserverpb::HashKvResponse>,
             tonic::Status,
@@ -1036,9 +1018,7 @@ pub mod maintenance_client {
             >,
         ) -> std::result::Result<
             tonic::Response<
-                tonic::codec::Streaming<
-                    ::coracle_api::etcdserverpb::SnapshotResponse,
-                >,
+                tonic::codec::Streaming<::coracle_api::etcdserverpb::SnapshotResponse>,
             >,
             tonic::Status,
         > {
@@ -1416,9 +1396,7 @@ pub mod auth_client {
                 ::coracle_api::etcdserverpb::AuthUserChangePasswordRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<
-                ::coracle_api::etcdserverpb::AuthUserChangePasswordResponse,
-            >,
+            tonic::Response<::coracle_api::etcdserverpb::AuthUserChangePasswordResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1444,9 +1422,7 @@ pub mod auth_client {
                 ::coracle_api::etcdserverpb::AuthUserGrantRoleRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<
-                ::coracle_api::etcdserverpb::AuthUserGrantRoleResponse,
-            >,
+            tonic::Response<::coracle_api::etcdserverpb::AuthUserGrantRoleResponse>,
             tonic::Status,
         > {
             self.inner
@@ -1472,9 +1448,7 @@ pub mod auth_client {
                 ::coracle_api::etcdserverpb::AuthUserRevokeRoleRequest,
             >,
         ) -> std::result::Result<
-            tonic::Response<
-                ::coracle_api::etcdserverpb::AuthUserRevokeRoleResponse,
-            >,
+            tonic::Response<::coracle_api::etcdserverpb::AuthUserRevokeRoleResponse>,
             tonic::Status,
         > {
             self.inner

@@ -144,9 +144,7 @@ pub mod election_client {
         }
         pub async fn leader(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::coracle_api::v3electionpb::LeaderRequest,
-            >,
+            request: impl tonic::IntoRequest<::coracle_api::v3electionpb::LeaderRequest>,
         ) -> std::result::Result<
             tonic::Response<::coracle_api::v3electionpb::LeaderResponse>,
             tonic::Status,
@@ -170,14 +168,10 @@ pub mod election_client {
         }
         pub async fn observe(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::coracle_api::v3electionpb::LeaderRequest,
-            >,
+            request: impl tonic::IntoRequest<::coracle_api::v3electionpb::LeaderRequest>,
         ) -> std::result::Result<
             tonic::Response<
-                tonic::codec::Streaming<
-                    ::coracle_api::v3electionpb::LeaderResponse,
-                >,
+                tonic::codec::Streaming<::coracle_api::v3electionpb::LeaderResponse>,
             >,
             tonic::Status,
         > {
@@ -200,9 +194,7 @@ pub mod election_client {
         }
         pub async fn resign(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::coracle_api::v3electionpb::ResignRequest,
-            >,
+            request: impl tonic::IntoRequest<::coracle_api::v3electionpb::ResignRequest>,
         ) -> std::result::Result<
             tonic::Response<::coracle_api::v3electionpb::ResignResponse>,
             tonic::Status,

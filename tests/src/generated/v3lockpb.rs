@@ -113,9 +113,7 @@ pub mod lock_client {
         }
         pub async fn unlock(
             &mut self,
-            request: impl tonic::IntoRequest<
-                ::coracle_api::v3lockpb::UnlockRequest,
-            >,
+            request: impl tonic::IntoRequest<::coracle_api::v3lockpb::UnlockRequest>,
         ) -> std::result::Result<
             tonic::Response<::coracle_api::v3lockpb::UnlockResponse>,
             tonic::Status,
