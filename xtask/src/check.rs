@@ -224,6 +224,8 @@ impl Plan<'_> {
                 self.queue(self.process_tests("processes")?, &variables);
             }
             Part::Dist => {
+                // This part replaces the binary and the page that queued tests use.
+                self.runner.run()?;
                 // The release workflow also compiles the archives, which takes minutes.
                 let package = ["package", "--locked", "--no-verify", "--allow-dirty", "--quiet"];
                 self.check("default-crates", || run(cargo().args(package)));

@@ -52,10 +52,21 @@ fn finish_within(command: &Command, child: &mut Child, limit: Duration) -> Resul
     match wait_within(child, limit)? {
         Some(status) => finished(command, status),
         None => {
+            kill_descendants(&child.id().to_string());
             child.kill().context("a program that hangs cannot be ended")?;
             child.wait()?;
             bail!("`{}` had not finished after {} s", line(command), limit.as_secs())
         }
+    }
+}
+
+/// Kills the members and browsers that a process has started. They are not in a process group of
+/// their own, because Ctrl-C would not reach them there.
+fn kill_descendants(process: &str) {
+    // `pgrep` fails if there are none, and `kill` if one has ended meanwhile.
+    for child in capture(Command::new("pgrep").args(["-P", process])).unwrap_or_default().lines() {
+        kill_descendants(child);
+        _ = capture(Command::new("kill").args(["-KILL", child]));
     }
 }
 

@@ -34,7 +34,8 @@ pub(crate) enum Load {
     Computes,
     /// It mostly waits for other processes. Two run for each core, beside those that compute.
     Waits,
-    /// It measures how soon a cluster recovers, so it runs after all others.
+    /// It measures how soon a cluster recovers, so it runs after all others, and its output is
+    /// shown.
     Alone,
 }
 
@@ -130,7 +131,8 @@ impl Runner {
             None => self.passed += 1,
             Some(output) => {
                 let quoted = name.replace('\'', r"'\''");
-                self.failures.push((output, format!("{part} --only '{quoted}'")));
+                let seed = seed_in(&output).map(|seed| format!("{seed} ")).unwrap_or_default();
+                self.failures.push((output, format!("{seed}{part} --only '{quoted}'")));
             }
         }
         self.durations.push((duration, name));
@@ -172,7 +174,12 @@ impl Test {
         });
         let lines: Vec<&str> = output.lines().collect();
         let end = lines[lines.len().saturating_sub(SHOWN_LINES)..].join("\n");
-        let failure = ended.err().map(|error| format!("{end}\n{error:#}\nSee {}", log.display()));
+        if self.load == Load::Alone && ended.is_ok() {
+            println!("{end}");
+        }
+        let seed = seed_in(&output).unwrap_or_default();
+        let failure =
+            ended.err().map(|error| format!("{seed}\n{end}\n{error:#}\nSee {}", log.display()));
         let mut outcomes = match self.format {
             Format::Tap => read_tap(&self.name, &output),
             _ => Vec::new(),
@@ -184,6 +191,11 @@ impl Test {
         }
         outcomes
     }
+}
+
+/// The variable that a test prints when it has chosen its seed, with its value.
+fn seed_in(output: &str) -> Option<&str> {
+    output.split_whitespace().find(|word| word.starts_with("CORACLE_SEED="))
 }
 
 /// The results of the outermost tests in the output of Node's test runner, without skipped ones.
@@ -227,13 +239,13 @@ mod tests {
     #[test]
     fn a_failure_does_not_end_the_run() {
         let scripts = [
-            ("a", Load::Computes, Format::Plain, "exit 1"),
+            ("a", Load::Computes, Format::Plain, "echo CORACLE_SEED=7; seq 1000; exit 1"),
             ("b", Load::Waits, Format::Libtest, "echo ok. 0 passed"),
             ("c", Load::Alone, Format::Libtest, "echo ok. 1 passed"),
         ];
         let (passed, repeats) = run(Duration::MAX, &scripts);
         assert_eq!(passed, 1);
-        assert_eq!(repeats, ["part --only 'a'", "part --only 'b'"]);
+        assert_eq!(repeats, ["CORACLE_SEED=7 part --only 'a'", "part --only 'b'"]);
     }
 
     #[test]
