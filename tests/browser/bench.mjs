@@ -5,7 +5,7 @@ import { createServer } from "node:http";
 import { cpus, loadavg, release } from "node:os";
 import { extname, join } from "node:path";
 import { brotliCompressSync } from "node:zlib";
-import { ELECTION_MS, browser, lab, leader, open } from "./harness.mjs";
+import { ELECTION_MS, browser, lab, leader, newTab, open } from "./harness.mjs";
 
 const { CORACLE_SITE, CORACLE_REPORT } = process.env;
 /// The visitor's connection: 10 Mbit/s, and the milliseconds between a request and its answer.
@@ -222,7 +222,7 @@ async function memory(context) {
 /// The memory of a browser with an empty page.
 async function emptyMemory() {
   return fresh(async (context) => {
-    await context.newPage();
+    await newTab(context);
     await sleep(3000);
     return memory(context);
   });

@@ -47,7 +47,7 @@ pub async fn keys(connection: &Connection, revision: i64) -> Result<String> {
 /// Like [`keys`], but waits until the member has reached the revision.
 ///
 /// # Errors
-/// If it does not reach the revision within a minute.
+/// If it does not reach the revision before the deadline.
 pub async fn keys_once_there(connection: &Connection, revision: i64) -> Result<String> {
     eventually_async("the revision", async || Ok(keys(connection, revision).await)).await
 }

@@ -2,7 +2,7 @@
 //! that it is linked once and their waiting overlaps.
 //!
 //! `cargo test` reports those that need etcd or another program as ignored; `cargo xtask test
-//! native` installs the programs and runs them.
+//! processes upgrade` installs the programs and runs them, except those in modules named `long`.
 
 mod auth;
 mod chains;

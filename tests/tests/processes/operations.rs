@@ -134,7 +134,9 @@ fn the_log_texts_of_the_operations_page_exist() -> Result<()> {
     ensure!(texts.len() > 10, "the table has another form: {texts:?}");
     let mut sources = String::new();
     let mut folders =
-        ["core/src", "server/src", "crates"].map(|it| Path::new("..").join(it)).to_vec();
+        ["core", "server", "crates/api", "crates/native", "crates/net", "crates/tools"]
+            .map(|it| Path::new("..").join(it).join("src"))
+            .to_vec();
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {
             let path = entry?.path();

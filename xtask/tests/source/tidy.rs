@@ -257,7 +257,9 @@ fn core_does_not_depend_on_a_platform() {
     // The checksum has the same result on every target, but different code.
     let exceptions = ["core/src/platform/step/runtime.rs", "core/src/checksum.rs"];
     let core = |source: &Source| {
-        source.is_in("core/src") && !source.is_test() && !exceptions.contains(&source.path.as_str())
+        (source.is_in("core/src") || source.is_in("crates/api/src"))
+            && !source.is_test()
+            && !exceptions.contains(&source.path.as_str())
     };
     let places = uses(core, &forbidden);
     expect_none("core has no clock, file, socket, thread, randomness or platform in it", &places);
