@@ -21,6 +21,8 @@ async function answer(request) {
     await coracle.act({ crash: request.restart });
     await coracle.act({ restart: request.restart });
     await settle();
+  } else if (request.run) {
+    await coracle.run(request.run);
   } else if (request.exec !== undefined) {
     return coracle.exec(request.exec, request.options);
   }

@@ -116,6 +116,10 @@ impl Subject for &mut Page {
         self.ask(&json!({ "restart": index + 1 })).map(|_| ())
     }
 
+    fn pass_time(&mut self) -> Result<()> {
+        self.ask(&json!({ "run": 1000 })).map(|_| ())
+    }
+
     fn log_tails(&self) -> String {
         String::new()
     }

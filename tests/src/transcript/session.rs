@@ -101,7 +101,10 @@ impl<S: Subject> Session<S> {
     }
 
     fn until_empty(&mut self, command: &str) -> Result<Vec<String>> {
-        eventually("an empty output", || Ok(self.etcdctl(command, &[])?.is_empty()))?;
+        eventually("an empty output", || {
+            self.subject.pass_time()?;
+            Ok(self.etcdctl(command, &[])?.is_empty())
+        })?;
         Ok(Vec::new())
     }
 }

@@ -22,6 +22,11 @@ pub(super) trait Subject {
     /// Stops a member and starts it again.
     fn restart(&mut self, index: usize) -> Result<()>;
 
+    /// Advances the time of a cluster whose time does not pass by itself.
+    fn pass_time(&mut self) -> Result<()> {
+        Ok(())
+    }
+
     /// The last lines of the members' logs, for the message of a failing test.
     fn log_tails(&self) -> String;
 }
