@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The conversion uses the protobuf descriptors of `crates/api/proto`, which `cargo xtask codegen`
-//! writes to `generated/`, and core's table of RPCs. So a new field, message or RPC needs no change
+//! writes to `generated/`, and the table of RPCs. So a new field, message or RPC needs no change
 //! here. Requests and replies are encoded messages: the native server passes them to its RPC layer,
 //! and hosts without gRPC decode them into the types of `coracle_core::api`.
 //!

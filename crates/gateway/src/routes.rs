@@ -1,4 +1,4 @@
-//! The paths of the RPCs (GW-01), from core's table.
+//! The paths of the RPCs (GW-01), from their table in `coracle-api`.
 
 /// A path of the gateway.
 pub(crate) struct Route {

@@ -1,4 +1,4 @@
-//! etcd's gRPC services, from core's table of RPCs, and gRPC's own for health and reflection.
+//! etcd's gRPC services, from the table of RPCs, and gRPC's own for health and reflection.
 //!
 //! The other files have the calls that are more than a request and a whole response. A
 //! [`Method`] only translates a call and forwards it to the [`Node`], which decides what the
@@ -60,7 +60,7 @@ pub(crate) struct Context {
     requires_leader: bool,
 }
 
-/// A method of a kind in core's table. If a client resets a call, its future is dropped.
+/// A method of a kind in the table of RPCs. If a client resets a call, its future is dropped.
 macro_rules! method {
     ($service:literal $name:literal unary $method:ident) => {
         $crate::rpc::method!(@ $service $name "unary", |context, call| {

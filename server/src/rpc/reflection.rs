@@ -2,8 +2,8 @@
 //! services, so that `grpcurl` and similar tools need no `.proto` files. Enabled by
 //! `--enable-grpc-reflection`, which etcd does not have. W-09.
 //!
-//! The descriptors are those of `core/proto` and `server/proto`, as the code generator wrote them.
-//! They are not secret, so callers need no rights.
+//! The descriptors are those of `crates/api/proto` and `server/proto`, as the code generator wrote
+//! them. They are not secret, so callers need no rights.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::LazyLock;

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `CORACLE_LONG=1` | `same_answers_as_etcd` has new seeds and longer sequences |
 //! | `CORACLE_SEED=n` | it runs the sequences of this seed and the next one |
-//! | `CORACLE_OPS=n` | number of operations in a sequence |
+//! | `CORACLE_OPS=n` | number of operations in a sequence; 5000 repeats one of the long run |
 //! | `CORACLE_PARALLEL=n` | number of sequences that run at the same time |
 //! | `CORACLE_KEEP_GOING=1` | continues after a difference and lists all of them |
 //! | `CORACLE_SUBJECT=etcd` | compares etcd with itself, which checks the test |
