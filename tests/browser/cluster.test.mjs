@@ -83,6 +83,16 @@ test("`settled` waits for a run and its pictures, and changes no trace", async (
   assert.equal(await coracle.trace_hash(), hash);
 });
 
+test("`settled` waits for a lesson that a script has just opened", async (t) => {
+  const page = await open(await browser(t), "#laboratory");
+  const state = await page.evaluate(async () => {
+    location.hash = "lesson=keys&step=first-key";
+    await window.coracle.settled();
+    return document.querySelector("[data-testid=lesson]")?.dataset.state;
+  });
+  assert.equal(state, "ready");
+});
+
 test("when the leader is killed, another one takes writes", async () => {
   const { coracle, first } = await cluster();
   await ok(coracle, "put before 1");

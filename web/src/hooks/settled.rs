@@ -41,7 +41,8 @@ impl Visitor {
             if is_settled() {
                 // The browser's layout can resize the stage, which changes the state again.
                 dom::painted().await;
-                if is_settled() {
+                // A changed address may have opened a lesson while this frame was awaited.
+                if is_settled() && !self.is_opening_lesson() {
                     return Ok(());
                 }
             }
