@@ -315,7 +315,7 @@ pub mod peer_response {
         Members(super::MembersResponse),
         #[prost(message, tag = "12")]
         HashKv(super::super::etcdserverpb::HashKvResponse),
-        /// JSON: `Report` of the crate `coracle-console`.
+        /// JSON: `coracle_api::console::Report`.
         #[prost(bytes, tag = "13")]
         Report(::prost::bytes::Bytes),
         /// An error from the table in `error`, with its gRPC code and text.
