@@ -20,7 +20,7 @@ const DIFFERENT_IN_A_PAGE: [(&str, &str, &str); 8] = [
     ("hashkv", "endpoint hashkv -w json", "etcdctl 3.5 does not know the field `hash_revision`"),
     ("json", "endpoint status -w json", "nor the fields that 3.6 added to a status"),
     ("json", "endpoint hashkv -w json", "nor `hash_revision`"),
-    ("lease_expiry", "lease grant 1", "the least TTL follows from the election timeout"),
+    ("lease_expiry", "lease grant 1\n", "the least TTL follows from the election timeout"),
     (
         "member_learner",
         "add another",
@@ -33,6 +33,8 @@ const DIFFERENT_IN_A_PAGE: [(&str, &str, &str); 8] = [
 /// The transcript without the outputs of steps that may differ.
 fn comparable(name: &str, text: &str) -> String {
     let differs = |step: &str| {
+        // A part that ends with a line break matches only the end of a step.
+        let step = format!("{step}\n");
         DIFFERENT_IN_A_PAGE
             .iter()
             .any(|(transcript, part, _)| *transcript == name && step.contains(part))
