@@ -6,8 +6,8 @@
 //! for etcd's API are in `service`; they may be called from any thread.
 //!
 //! A write: [`Node::put`] validates it, `propose` encodes it once and has Raft replicate it,
-//! `raft::state_machine` applies it, and the proposal returns the outcome. A read: `read_index`
-//! confirms the leader, then the store is read on the caller's own thread.
+//! `raft::storage::state_machine` applies it, and the proposal returns the outcome. A read:
+//! `read_index` confirms the leader, then the store is read on the caller's own thread.
 
 mod bootstrap;
 mod config;
@@ -63,8 +63,8 @@ use crate::meters::{Histogram, Meters};
 use crate::mvcc::{Loaded, Store};
 use crate::platform::Platform;
 use crate::quota::Quota;
-use crate::raft::log::{LogHost, LogMetrics, LogOptions, LogOwner, check_database};
-use crate::raft::snapshot::load_applied;
+use crate::raft::storage::log::{LogHost, LogMetrics, LogOptions, LogOwner, check_database};
+use crate::raft::storage::snapshot::load_applied;
 use crate::raft::types::AsyncRuntime;
 use crate::raft::{
     Consensus, ConsensusOptions, LogStore, NetworkFactory, SlowApplies, StateMachine,

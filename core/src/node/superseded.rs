@@ -10,7 +10,7 @@ use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::error::Fatal;
 use crate::platform::TransportError;
-use crate::raft::snapshot::load_applied;
+use crate::raft::storage::snapshot::load_applied;
 use crate::raft::types::AsyncRuntime;
 
 /// How a transport's refusal begins if the peer has another cluster ID.

@@ -26,12 +26,12 @@ use super::ballot::Ballot;
 use super::election::ElectionTimer;
 use super::followers::Followers;
 use super::lease::LeaseKeepers;
-use super::log::LogStore;
 use super::longest_log;
 use super::network::NetworkFactory;
 use super::options::{ConsensusOptions, check, config};
-use super::snapshot::RaftSnapshot;
-use super::state_machine::StateMachine;
+use super::storage::log::LogStore;
+use super::storage::snapshot::RaftSnapshot;
+use super::storage::state_machine::StateMachine;
 use super::types::{
     Entry, LogId, Membership, Payload, ProposedCommand, StoredMembership, TypeConfig, Vote,
 };

@@ -36,7 +36,7 @@ use super::lease::LeaseKeepers;
 use super::longest_log::Completeness;
 use super::only_voter::OnlyVoter;
 use super::options::ConsensusOptions;
-use super::snapshot::RaftSnapshot;
+use super::storage::snapshot::RaftSnapshot;
 use super::types::{CommittedLeaderId, LogId, TypeConfig, Vote};
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::append_entries_response::Kind;

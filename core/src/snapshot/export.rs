@@ -15,7 +15,7 @@ use crate::backend::{BackendView, Bucket, Contents};
 use crate::cluster::{MemberIdentity, alarm_of_key};
 use crate::error::{Fatal, hex};
 use crate::mvcc::{FINISHED_COMPACTION, SCHEDULED_COMPACTION};
-use crate::raft::snapshot::view_applied;
+use crate::raft::storage::snapshot::view_applied;
 
 /// Bytes of entries in one step; a single entry may exceed this.
 const STEP_BYTES: usize = 512 * 1024;

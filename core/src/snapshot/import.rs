@@ -26,7 +26,7 @@ use crate::cluster::{
 use crate::error::{Fatal, hex};
 use crate::mvcc::{FINISHED_COMPACTION, Revision, SCHEDULED_COMPACTION};
 use crate::platform::Disk;
-use crate::raft::snapshot::{applied_record, first_term_record};
+use crate::raft::storage::snapshot::{applied_record, first_term_record};
 
 /// Buckets that describe the snapshot's own cluster, or that are not needed.
 const LEFT_BEHIND: [&str; 4] = ["cluster", "members", "members_removed", "meta"];

@@ -7,7 +7,7 @@ use coracle_core::api::coraclepb::command::Request;
 use coracle_core::api::coraclepb::{AuthCommand, Command};
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::cluster::MemberIdentity;
-use coracle_core::raft::stopped::{RaftState, Uncommitted};
+use coracle_core::raft::storage::stopped::{RaftState, Uncommitted};
 use prost::Message;
 use prost::encoding::message::encode;
 use serde_json::{Value, json};

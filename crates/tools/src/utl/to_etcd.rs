@@ -17,7 +17,7 @@ use std::sync::Arc;
 use coracle_core::backend::{Backend, BackendOptions};
 use coracle_core::cluster::MemberIdentity;
 use coracle_core::platform::Disk;
-use coracle_core::raft::stopped::recover;
+use coracle_core::raft::storage::stopped::recover;
 use coracle_core::snapshot::{Export, Piece};
 use coracle_ctl::args::Parsed;
 

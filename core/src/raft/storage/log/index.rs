@@ -2,8 +2,8 @@
 
 use std::collections::VecDeque;
 
-use super::super::types::{CommittedLeaderId, LogId};
 use super::record::{Change, later};
+use crate::raft::types::{CommittedLeaderId, LogId};
 use crate::wal::Position;
 
 /// The term and position of each entry after the purge point, without gaps.

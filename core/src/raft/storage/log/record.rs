@@ -9,9 +9,9 @@ use bytes::{Buf, Bytes};
 use openraft::EntryPayload;
 use prost::Message;
 
-use super::super::convert::{Malformed, membership_message};
-use super::super::types::{CommittedLeaderId, Entry, LogId, Membership, ProposedCommand, Vote};
 use crate::api::coraclepb as pb;
+use crate::raft::convert::{Malformed, membership_message};
+use crate::raft::types::{CommittedLeaderId, Entry, LogId, Membership, ProposedCommand, Vote};
 use crate::wal::{Batch, Kind};
 
 const LOG_ID_BYTES: usize = 16;

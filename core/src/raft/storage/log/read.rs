@@ -11,10 +11,10 @@ use futures_util::stream::{self, Stream};
 use openraft::errors::LeaderChanged;
 use openraft::storage::{LeaderBoundedStreamError, LeaderBoundedStreamResult};
 
-use super::super::types::{AsyncRuntime, Entry, LeaderId, LogId, TypeConfig, Vote};
 use super::record::{decode_entry, entry_bytes};
 use super::{LogStore, State, lock};
 use crate::error::Fatal;
+use crate::raft::types::{AsyncRuntime, Entry, LeaderId, LogId, TypeConfig, Vote};
 use crate::wal::{Located, Segments};
 
 /// Where an entry is read from.

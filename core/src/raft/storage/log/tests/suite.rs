@@ -11,12 +11,12 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::{OptionalSend, RaftSnapshotBuilder, StorageError};
 
-use super::super::super::types::{LogId, StoredMembership, TypeConfig};
 use super::super::{LogHost, LogOptions, LogStore};
 use super::small;
 use crate::apply::Reply;
 use crate::platform::step::{Executor, StepRuntime};
 use crate::platform::{MemoryDisk, Worker};
+use crate::raft::types::{LogId, StoredMembership, TypeConfig};
 
 type Config = TypeConfig<StepRuntime>;
 

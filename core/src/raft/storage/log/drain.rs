@@ -3,10 +3,10 @@
 use std::io;
 use std::sync::Arc;
 
-use super::super::types::{AsyncRuntime, LogId};
 use super::writer::{Request, Writer};
 use super::{Failure, Queued, Shared, State, lock};
 use crate::error::Fatal;
+use crate::raft::types::{AsyncRuntime, LogId};
 use crate::trace::{Event, Note};
 use crate::wal::Position;
 

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::log::DurableEnd;
-use super::types::{LogId, StoredMembership};
 use crate::api::coraclepb::AppliedState;
 use crate::backend::{Backend, BackendView, Bucket, Restorer};
 use crate::error::{Fatal, hex};
+use crate::raft::types::{LogId, StoredMembership};
 
 /// The key in the Meta bucket for the applied log ID and Raft's membership.
 const APPLIED_KEY: &[u8] = b"applied";

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::super::types::{Entry, LogId, Vote};
 use super::metrics::Counters;
 use super::record::{
     Change, LogBase, entry_bytes, push_committed, push_entry, push_purge, push_truncate, push_vote,
 };
 use crate::error::Fatal;
 use crate::humanize::humanize_duration;
+use crate::raft::types::{Entry, LogId, Vote};
 use crate::wal::{Batch, Kind, Position, Wal};
 
 /// How much of the encoding buffer is kept for the next batch, in bytes.

@@ -8,7 +8,9 @@ use openraft::type_config::TypeConfigExt;
 use openraft::{EntryPayload, RaftLogReader};
 
 use super::log::LogStore;
-use super::types::{AsyncRuntime, CommittedLeaderId, Entry, LogId, Membership, TypeConfig, Vote};
+use crate::raft::types::{
+    AsyncRuntime, CommittedLeaderId, Entry, LogId, Membership, TypeConfig, Vote,
+};
 
 /// Appends a membership with only `own_id` to the log, in a term above all earlier ones. openraft
 /// uses the last membership in the log, committed or not, so the member can then elect itself and

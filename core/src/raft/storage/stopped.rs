@@ -15,7 +15,6 @@ use openraft::EntryPayload;
 
 use super::log::{LogHost, LogOptions, LogOwner, LogStore};
 use super::snapshot::{load_applied, load_first_term, store_applied};
-use super::types::{Entry, StoredMembership};
 use crate::api::coraclepb::Command;
 use crate::api::etcdserverpb::Member;
 use crate::apply::{Applier, decode};
@@ -25,6 +24,7 @@ use crate::error::Fatal;
 use crate::platform::step::StepRuntime;
 use crate::platform::{Disk, Worker};
 use crate::quota::Quota;
+use crate::raft::types::{Entry, StoredMembership};
 use crate::trace::Trace;
 use crate::watch::WatchOptions;
 

@@ -1,8 +1,8 @@
 //! Traces which entries the log contains, for hosts that display logs.
 
 use super::super::state_machine::describe;
-use super::super::types::{AsyncRuntime, Entry, LogId};
 use super::{LogStore, lock};
+use crate::raft::types::{AsyncRuntime, Entry, LogId};
 use crate::trace::{Change, Event, Note, Trace};
 
 /// When a log is opened, the contents of this many entries at its end are traced.

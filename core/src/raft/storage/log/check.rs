@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::super::snapshot;
-use super::super::types::{AsyncRuntime, LogId};
 use super::{LogHost, LogOptions, LogStore, lock, replay};
 use crate::api::coraclepb as pb;
 use crate::backend::Backend;
 use crate::error::Fatal;
 use crate::platform::Disk;
+use crate::raft::types::{AsyncRuntime, LogId};
 use crate::wal::{self, WalOptions};
 
 /// What to do if there is no better copy.

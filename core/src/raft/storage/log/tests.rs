@@ -10,11 +10,11 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use openraft::EntryPayload;
 
-use super::super::types::{CommittedLeaderId, ProposedCommand};
 use super::record::{Change, decode_entry};
 use super::*;
 use crate::platform::step::StepRuntime;
 use crate::platform::{Fault, FaultyDisk};
+use crate::raft::types::{CommittedLeaderId, ProposedCommand};
 use crate::wal::Kind;
 
 pub(super) type Log = LogStore<StepRuntime>;

@@ -7,8 +7,8 @@
 use openraft::AsyncRuntime;
 use openraft::async_runtime::WatchReceiver;
 
-use super::consensus::Consensus;
 use crate::humanize::humanize_bytes;
+use crate::raft::consensus::Consensus;
 
 /// Fewer entries than this are not worth a purge, unless snapshots are more frequent.
 const PURGE_BATCH: u64 = 256;

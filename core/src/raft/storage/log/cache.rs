@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 
-use super::super::types::Entry;
 use super::record::entry_bytes;
+use crate::raft::types::Entry;
 
 /// Consecutive entries; the last one is the log's last.
 #[derive(Default)]

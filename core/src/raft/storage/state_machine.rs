@@ -17,21 +17,21 @@ use super::applied::AppliedIndex;
 use super::log::DurableEnd;
 use super::slow::{SlowApplies, succeeded};
 use super::snapshot::{self, RaftSnapshot};
-use super::types::{LogId, Payload, StoredMembership, TypeConfig};
 use crate::api::coraclepb::Command;
 use crate::apply::{self, Applier, Outcome, Reply};
 use crate::error::Fatal;
 use crate::meters::Meters;
 use crate::platform::Worker;
+use crate::raft::types::{LogId, Payload, StoredMembership, TypeConfig};
 use crate::trace::{Change, Event, Trace, change_of_command};
 
 /// How many entries are applied under one lock of the backend and answered together.
 const APPLY_GROUP: usize = 256;
 
 type Group<R> = VecDeque<EntryResponder<TypeConfig<R>>>;
-type Meta = SnapshotMeta<super::types::CommittedLeaderId, u64, openraft::impls::EmptyNode>;
+type Meta = SnapshotMeta<crate::raft::types::CommittedLeaderId, u64, openraft::impls::EmptyNode>;
 type OutgoingSnapshot =
-    Snapshot<super::types::CommittedLeaderId, u64, openraft::impls::EmptyNode, RaftSnapshot>;
+    Snapshot<crate::raft::types::CommittedLeaderId, u64, openraft::impls::EmptyNode, RaftSnapshot>;
 
 /// openraft's state machine on top of [`Applier`].
 #[derive(Clone)]
@@ -156,7 +156,7 @@ impl StateMachine {
     }
 
     /// Returns a number that grows while a long entry is being applied.
-    pub(super) fn progress(&self) -> impl Fn() -> u64 + Send + Sync + use<> {
+    pub(in crate::raft) fn progress(&self) -> impl Fn() -> u64 + Send + Sync + use<> {
         let store = Arc::downgrade(&self.applier.store);
         move || store.upgrade().map_or(0, |store| store.deleted_keys())
     }
@@ -422,7 +422,6 @@ mod tests {
     use futures_util::FutureExt;
     use prost::Message;
 
-    use super::super::types::{CommittedLeaderId, Entry, ProposedCommand};
     use super::*;
     use crate::api::coraclepb::command::Request;
     use crate::api::etcdserverpb::PutRequest;
@@ -431,6 +430,7 @@ mod tests {
     use crate::platform::MemoryDisk;
     use crate::platform::step::StepRuntime;
     use crate::quota::Quota;
+    use crate::raft::types::{CommittedLeaderId, Entry, ProposedCommand};
     use crate::watch::WatchOptions;
 
     /// A worker that runs its jobs at once.

@@ -52,11 +52,11 @@ use openraft::storage::{IOFlushed, LeaderBoundedStreamResult, LogState, RaftLogS
 use openraft::type_config::TypeConfigExt;
 use openraft::{OptionalSend, RaftLogReader};
 
-use super::only_voter::OnlyVoter;
-use super::types::{AsyncRuntime, Entry, LeaderId, LogId, NO_MEMBER, TypeConfig, Vote};
 use crate::backend::Backend;
 use crate::error::Fatal;
 use crate::platform::{Disk, Worker};
+use crate::raft::only_voter::OnlyVoter;
+use crate::raft::types::{AsyncRuntime, Entry, LeaderId, LogId, NO_MEMBER, TypeConfig, Vote};
 use crate::trace::{Event, Trace};
 use crate::wal::{Segments, WalOptions};
 use cache::Cache;
@@ -232,13 +232,13 @@ impl<R: AsyncRuntime> LogStore<R> {
     }
 
     /// The vote, and the last entry that is known to be committed.
-    pub(super) fn hard_state(&self) -> (Option<Vote>, Option<LogId>) {
+    pub(in crate::raft) fn hard_state(&self) -> (Option<Vote>, Option<LogId>) {
         let state = lock(&self.shared.state);
         (state.vote, state.committed)
     }
 
     /// The index after the last purged entry.
-    pub(super) fn first_index(&self) -> u64 {
+    pub(in crate::raft) fn first_index(&self) -> u64 {
         lock(&self.shared.state).index.first()
     }
 

@@ -1,0 +1,14 @@
+//! What Raft stores: the [`log`] with the vote, and the [`state_machine`] to which committed
+//! entries are applied.
+//!
+//! A raft [`snapshot`] is the applied state itself, made durable. The entries before it are then
+//! purged from the log.
+
+pub mod applied;
+pub(super) mod force;
+pub mod log;
+mod purge;
+pub(super) mod slow;
+pub mod snapshot;
+pub mod state_machine;
+pub mod stopped;
