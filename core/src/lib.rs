@@ -23,6 +23,7 @@ pub mod protocol;
 pub mod quota;
 pub mod raft;
 pub mod snapshot;
+mod sync;
 pub mod trace;
 pub mod wal;
 pub mod watch;

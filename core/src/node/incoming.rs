@@ -16,13 +16,14 @@ use crate::backend::Restorer;
 use crate::humanize::{humanize_bytes, humanize_duration};
 use crate::meters::PeerMeters;
 use crate::platform::on_worker;
-use crate::raft::network::AT_WORK_TEXT;
+use crate::raft::PeerError;
 use crate::raft::types::AsyncRuntime;
 
 /// How long the disk may do nothing while a chunk waits for it, and how long the next chunk may
 /// take to arrive.
 const STANDSTILL: Duration = Duration::from_secs(300);
-const NOT_CONTINUED: &str = "this chunk does not continue the transfer under way";
+const NOT_CONTINUED: PeerError =
+    PeerError::SnapshotAborted("this chunk does not continue the transfer under way");
 
 /// The current transfer, or the last one.
 #[derive(Default)]
@@ -91,7 +92,7 @@ impl<R: AsyncRuntime> Node<R> {
         &self,
         from: u64,
         chunk: pb::SnapshotChunk,
-    ) -> Result<pb::Vote, String> {
+    ) -> Result<pb::Vote, PeerError> {
         let (first, done) = (chunk.offset == 0, chunk.done);
         let peer = self.meters.peer(from);
         if first && !chunk.again {
@@ -106,13 +107,13 @@ impl<R: AsyncRuntime> Node<R> {
         match &taken {
             Ok(_) if !done => {}
             Ok(_) => peer.snapshots_received.add(1),
-            Err(text) if text == AT_WORK_TEXT => {}
+            Err(PeerError::ChunkInProgress) => {}
             Err(error) => {
                 peer.snapshots_receive_failed.add(1);
                 let remote_snapshot_sender_id = format!("{from:x}");
                 tracing::warn!(
                     remote_snapshot_sender_id,
-                    error,
+                    %error,
                     "failed to save incoming database snapshot"
                 );
             }
@@ -134,7 +135,7 @@ impl<R: AsyncRuntime> Node<R> {
         self.shared.worker.submit(Box::new(move || drop(transfer)));
     }
 
-    async fn take_chunk(&self, from: u64, chunk: pb::SnapshotChunk) -> Result<pb::Vote, String> {
+    async fn take_chunk(&self, from: u64, chunk: pb::SnapshotChunk) -> Result<pb::Vote, PeerError> {
         let key = Key { from, vote: chunk.vote, id: chunk.transfer };
         let (restorer, begun) = match self.next_step(key, &chunk)? {
             Step::Take(restorer, begun) => (restorer, begun),
@@ -143,7 +144,7 @@ impl<R: AsyncRuntime> Node<R> {
         let work = Work { incoming: &self.incoming, key, begun };
         let sender = chunk.vote.unwrap_or_default();
         if chunk.done {
-            let restorer = restorer.ok_or("a snapshot of nothing")?;
+            let restorer = restorer.ok_or(PeerError::SnapshotAborted("a snapshot of nothing"))?;
             tracing::info!(
                 local_member_id = format!("{:x}", self.identity.member_id),
                 remote_snapshot_sender_id = format!("{from:x}"),
@@ -166,7 +167,7 @@ impl<R: AsyncRuntime> Node<R> {
             restorer.write_chunk(&chunk.data)?;
             Ok(restorer)
         });
-        let restorer = written.await.map_err(|fatal| fatal.to_string())?;
+        let restorer = written.await.map_err(PeerError::failed)?;
         work.end(|transfer| {
             (transfer.next, transfer.restorer) = (next, Some(restorer));
             transfer.moved = self.meters.now();
@@ -175,13 +176,13 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// Decides what to do with `chunk`. A first chunk begins a transfer and ends any other.
-    fn next_step(&self, key: Key, chunk: &pb::SnapshotChunk) -> Result<Step, String> {
+    fn next_step(&self, key: Key, chunk: &pb::SnapshotChunk) -> Result<Step, PeerError> {
         let (now, operations) = (self.meters.now(), self.state.backend.operations());
         let mut place = self.incoming.lock();
         let known = place.as_mut().filter(|transfer| transfer.key == key);
         let Some(transfer) = known.filter(|_| chunk.offset > 0 || chunk.again) else {
             if chunk.offset > 0 {
-                return Err(NOT_CONTINUED.to_owned());
+                return Err(NOT_CONTINUED);
             }
             let former = place.replace(Transfer {
                 key,
@@ -220,7 +221,7 @@ impl Transfer {
         chunk: &pb::SnapshotChunk,
         operations: u64,
         now: Duration,
-    ) -> Result<pb::Vote, String> {
+    ) -> Result<pb::Vote, PeerError> {
         if self.restorer.is_some() || self.installed.is_some() {
             return Ok(self.installed.or(chunk.vote).unwrap_or_default());
         }
@@ -228,8 +229,11 @@ impl Transfer {
             (self.operations, self.moved) = (operations, now);
         }
         match now.saturating_sub(self.moved) {
-            still if still < STANDSTILL => Err(AT_WORK_TEXT.to_owned()),
-            still => Err(format!("the disk has done nothing for {} seconds", still.as_secs())),
+            still if still < STANDSTILL => Err(PeerError::ChunkInProgress),
+            still => Err(PeerError::Failed(format!(
+                "the disk has done nothing for {} seconds",
+                still.as_secs()
+            ))),
         }
     }
 }
@@ -242,7 +246,7 @@ impl IncomingSnapshot {
 
 impl Work<'_> {
     /// Records the chunk's outcome in the transfer. Fails if another transfer has taken its place.
-    fn end(self, note: impl FnOnce(&mut Transfer)) -> Result<(), String> {
+    fn end(self, note: impl FnOnce(&mut Transfer)) -> Result<(), PeerError> {
         let mut place = self.incoming.lock();
         note(place.as_mut().filter(|transfer| self.is_for(transfer)).ok_or(NOT_CONTINUED)?);
         Ok(())

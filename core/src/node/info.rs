@@ -3,6 +3,7 @@
 
 use crate::api::etcdserverpb::AlarmMember;
 use crate::meters::Histogram;
+use crate::raft::ConsensusError;
 use crate::trace::Role;
 
 /// A node's view of itself and its cluster at one moment.
@@ -88,4 +89,10 @@ pub enum StartError {
     /// A joining member could not reach the cluster it should join.
     #[error("{0}")]
     Join(String),
+}
+
+impl From<ConsensusError> for StartError {
+    fn from(error: ConsensusError) -> StartError {
+        StartError::Config(error.to_string())
+    }
 }

@@ -3,11 +3,13 @@
 //!
 //! Such a member has acknowledged entries that it no longer has. With its vote, a leader could be
 //! elected that lacks them too, and writes would be lost that clients were told are safe. So the
-//! member stops as soon as it detects this. `raft/longest_log.rs` keeps it from voting before that.
+//! member stops as soon as it detects this. `raft/election/recovery.rs` keeps it from voting before
+//! that.
 
 use super::Node;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::append_entries_response::Kind;
+use crate::raft::PeerError;
 use crate::raft::types::AsyncRuntime;
 
 impl<R: AsyncRuntime> Node<R> {
@@ -21,7 +23,7 @@ impl<R: AsyncRuntime> Node<R> {
         &self,
         leader: u64,
         message: pb::AppendEntries,
-    ) -> Result<pb::AppendEntriesResponse, String> {
+    ) -> Result<pb::AppendEntriesResponse, PeerError> {
         let acknowledged = message.prev_log_id.filter(|_| message.entries.is_empty());
         let answer = self.consensus.append_entries(message).await?;
         match acknowledged {
@@ -32,9 +34,9 @@ impl<R: AsyncRuntime> Node<R> {
                     // While that was recorded, a snapshot brought the missing entries.
                     return Ok(answer);
                 }
-                let text = fatal.to_string();
+                let error = PeerError::failed(&fatal);
                 self.fail(fatal);
-                Err(text)
+                Err(error)
             }
             _ => Ok(answer),
         }

@@ -67,7 +67,7 @@ use crate::raft::storage::log::{LogHost, LogMetrics, LogOptions, LogOwner, check
 use crate::raft::storage::snapshot::load_applied;
 use crate::raft::types::AsyncRuntime;
 use crate::raft::{
-    Consensus, ConsensusOptions, LogStore, NetworkFactory, SlowApplies, StateMachine,
+    Consensus, ConsensusHost, ConsensusOptions, LogStore, SlowApplies, StateMachine,
     StateMachineShared, force_single_voter,
 };
 use crate::trace::{Event, Trace};
@@ -139,19 +139,12 @@ impl<R: AsyncRuntime> Node<R> {
         let forced = config.force_new_cluster && force_new_cluster(&log, &start, &backend).await?;
         let lost_seeds =
             if forced { seed_alone(&config, start.identity, &members) } else { Vec::new() };
-        let network = NetworkFactory {
+        let host = ConsensusHost {
             members: members.clone(),
             transport: platform.transport(),
             own: start.identity,
             on_removed: removed_handler(&stop),
             meters: meters.clone(),
-            options: consensus_options(&config, start.keeps_leases),
-            followers: Arc::default(),
-            lease_keepers: Arc::default(),
-            ballot: Arc::default(),
-            acknowledged: Arc::default(),
-            completeness: Arc::default(),
-            only_voter: log.only_voter(),
             trace: platform.trace(),
         };
         let state_machine = StateMachine::open(
@@ -160,11 +153,10 @@ impl<R: AsyncRuntime> Node<R> {
             log.durable_end(),
             config.limits.long_apply_keys,
         )?;
-        let consensus = Consensus::start(network, log.clone(), state_machine)
-            .await
-            .map_err(StartError::Config)?;
+        let options = consensus_options(&config, start.keeps_leases);
+        let consensus = Consensus::start(host, options, log.clone(), state_machine).await?;
         if !start.form.is_empty() {
-            consensus.initialize(start.form.clone()).await.map_err(StartError::Config)?;
+            consensus.initialize(start.form.clone()).await?;
         }
         let node = Arc::new(Node {
             identity: start.identity,
@@ -569,4 +561,4 @@ fn removed_handler(stop: &Arc<StopSignal>) -> Arc<dyn Fn() + Send + Sync> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

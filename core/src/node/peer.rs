@@ -16,7 +16,7 @@ use crate::auth::Identity;
 use crate::cluster::Version;
 use crate::error::{Code, Error};
 use crate::platform::TransportError;
-use crate::raft::network::REMOVED_TEXT;
+use crate::raft::PeerError;
 use crate::raft::types::AsyncRuntime;
 
 impl<R: AsyncRuntime> Node<R> {
@@ -26,7 +26,7 @@ impl<R: AsyncRuntime> Node<R> {
             _ if self.state.members.is_removed(from)
                 && !self.may_still_lead(from, &request.request) =>
             {
-                error(Code::FailedPrecondition, REMOVED_TEXT)
+                Response::Error(PeerError::Removed.to_wire())
             }
             Some(message) => {
                 let who = Identity::from_asker(request.asker);
@@ -45,7 +45,7 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     async fn answer(&self, from: u64, who: &Identity, request: Request) -> Response {
-        let raft = |text: String| error(Code::Unavailable, &text);
+        let raft = |error: PeerError| Response::Error(error.to_wire());
         match request {
             Request::AppendEntries(message) => {
                 let silence = message.quorum_silence_millis;
@@ -65,9 +65,7 @@ impl<R: AsyncRuntime> Node<R> {
                 })
             }
             // A member that stops because it has lost entries must not elect a leader without them.
-            Request::Vote(_) if self.stop.reason().is_some() => {
-                error(Code::Unavailable, "the member is stopping")
-            }
+            Request::Vote(_) if self.stop.reason().is_some() => raft(PeerError::Stopping),
             Request::Vote(message) => {
                 self.consensus.vote(message).await.map_or_else(raft, Response::Vote)
             }
@@ -165,7 +163,9 @@ impl<R: AsyncRuntime> Node<R> {
             self.leader_link.note_answer();
         }
         match answer.response {
-            Some(Response::Error(status)) if status.message == REMOVED_TEXT => {
+            Some(Response::Error(status))
+                if PeerError::from_wire(&status) == PeerError::Removed =>
+            {
                 // A member that knows of its removal stops by itself.
                 if !self.state.members.is_removed(self.identity.member_id) {
                     self.stop.stop(StopReason::Removed);

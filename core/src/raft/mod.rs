@@ -1,16 +1,45 @@
-//! Raft, by means of openraft. Only this module knows openraft.
+//! Raft: all members apply the same commands in the same order, while a majority of them works.
 //!
-//! openraft makes the decisions (elections, replication, commit, membership). The files here
-//! provide what it needs: types ([`types`]), the log and the vote in the WAL ([`storage`]), the
-//! state machine, raft snapshots, the network and the election timer. The node uses all of it
-//! through [`Consensus`].
+//! # Plain Raft
 //!
-//! # Rules that Coracle adds to openraft
+//! Each member has a *log* of commands. Time is divided into numbered *terms*, each with at most
+//! one *leader*. A member that learns of a higher term than its own becomes a *follower* in it.
+//!
+//! - **Election** (the Raft paper, section 5.2). A follower that hears no leader for a random time
+//!   becomes a *candidate* in the next term, and asks the others for their votes. A member votes
+//!   once in a term, and only for a log that is at least as recent as its own. A majority of the
+//!   votes makes a leader. A candidate first asks for *pre-votes*, which change nothing, so that a
+//!   member that cannot win does not raise the term (the dissertation, section 9.6).
+//! - **Replication** (5.3). The leader appends each command to its log, and sends it together with
+//!   the index and term of the entry before it. A follower that lacks that entry refuses, and the
+//!   leader goes back until the logs agree. A message without entries is a *heartbeat*.
+//! - **Commit** (5.4). An entry of the leader's term is *committed*, with all before it, when a
+//!   majority has stored it. Any two majorities share a member, so every later leader has it.
+//! Members
+//!   *apply* committed entries to their state, and only then is the client answered.
+//! - **Reads** (the dissertation, 6.4). A leader may have been replaced without knowing it. So it
+//!   notes its commit index, asks a majority whether it still leads, and reads when that index is
+//!   applied.
+//!
+//! # What openraft does, and what Coracle does
+//!
+//! | | openraft | Coracle |
+//! |---|---|---|
+//! | `election` | keeps term and vote; compares logs; counts votes | decides when to stand, |
+//! | | | when to withhold a vote, and when to stop leading |
+//! | `replication` | chooses entries; repairs logs; commits | times and sends the messages |
+//! | [`storage`] | says what to store and to apply | has the log, the state and snapshots |
+//!
+//! Only this module knows openraft, and the node uses it through [`Consensus`]. `context.rs` has
+//! the state of Coracle's rules, `timeouts.rs` their waits, and `workarounds.rs` the calls that
+//! rely on openraft's internals.
+//!
+//! # Rules that Coracle adds
 //!
 //! *T* is the election timeout. Their common aim: a majority that works keeps serving, whatever the
 //! other members do and for however long. So every wait for one member has a limit.
 //!
-//! ## Standing for election (`election.rs`)
+//! ## Standing for election
 //!
 //! 1. A voter stands after 1.1 to 2 *T* without a leader, and sooner after a start or a lost
 //!    election. openraft's timer is off, because its shortest wait is also its limit for a vote.
@@ -21,7 +50,7 @@
 //! 3. A voter that is being removed may stand for election until the removal is committed. It may
 //!    have the longest log, and the others may need its vote.
 //!
-//! ## Voting (`votes.rs`, `longest_log.rs`)
+//! ## Voting
 //!
 //! 4. A member that has heard a leader within *T* grants no vote, except for a transfer. This keeps
 //!    a cut-off member from deposing the leader, and makes `--lease-reads` safe. It replaces
@@ -38,7 +67,7 @@
 //!    It never helps a candidate that lacks a committed entry; a majority with intact disks always
 //!    has another one.
 //!
-//! ## Leading (`leader.rs`, `followers.rs`)
+//! ## Leading
 //!
 //! 9. A leader resigns when a majority's answers are overdue for 2 *T*. It may still be able to
 //!    send, and its heartbeats would prevent an election. A round trip may take up to 5 *T*.
@@ -52,27 +81,26 @@
 //! 13. A leader accepts writes only while Raft's voters are those of the member table
 //!     (`node/member_change.rs`).
 
-mod acknowledged;
 pub(crate) mod ask;
-mod ballot;
-pub mod consensus;
+mod consensus;
+mod context;
 pub mod convert;
 mod election;
-mod followers;
-mod leader;
-mod lease;
-mod longest_log;
-pub mod network;
-mod only_voter;
+mod error;
+mod network;
 mod options;
-mod refusal;
+mod replication;
+mod status;
 pub mod storage;
+mod timeouts;
 pub mod types;
-mod votes;
+mod workarounds;
 
-pub use consensus::{Consensus, Progress, ProposeError, RaftStatus, Role, RoleWatch};
-pub use network::NetworkFactory;
+pub use consensus::Consensus;
+pub use context::ConsensusHost;
+pub use error::{ConsensusError, PeerError, ProposeError};
 pub use options::ConsensusOptions;
+pub use status::{Progress, RaftStatus, Role, RoleWatch};
 pub use storage::force::force_single_voter;
 pub use storage::log::LogStore;
 pub use storage::slow::SlowApplies;

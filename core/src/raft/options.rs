@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use openraft::{Config, SnapshotPolicy};
 
+use super::timeouts::Timeouts;
+
 /// Raft's timing and log retention.
 #[derive(Clone, Copy, Debug)]
 pub struct ConsensusOptions {
@@ -22,55 +24,29 @@ pub struct ConsensusOptions {
     pub catchup_log_bytes: u64,
 }
 
-impl ConsensusOptions {
-    /// The longest round trip with which a leader keeps leading.
-    pub(super) fn round_trip_limit(&self) -> Duration {
-        self.election_timeout * 5
-    }
-
-    /// After this time without progress, a disk counts as hung.
-    pub(super) fn stall_limit(&self) -> Duration {
-        self.election_timeout * 5
-    }
-}
-
 /// openraft's options.
-pub(super) fn config(options: &ConsensusOptions) -> Config {
-    let election = u64::try_from(options.election_timeout.as_millis()).unwrap_or(u64::MAX);
+pub(super) fn config(options: &ConsensusOptions, timeouts: &Timeouts) -> Config {
+    let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     Config {
         cluster_name: "coracle".to_owned(),
         // openraft uses this as the time limit for answers to heartbeats. The heartbeats themselves
         // come from `Consensus::lead`.
-        heartbeat_interval: options.round_trip_limit().as_millis() as u64,
+        heartbeat_interval: millis(timeouts.longest_round_trip),
         // Elections come from `Consensus::hold_elections`.
         enable_elect: false,
-        // The length of openraft's lease, without which a leader refuses writes. It outlasts two of
-        // the longest round trips and the time until the leader resigns. `votes.rs` bypasses it.
-        election_timeout_max: election.saturating_mul(12),
+        // The length of openraft's lease. Votes bypass it (`workarounds.rs`).
+        election_timeout_max: millis(timeouts.openraft_lease),
         // The time limit for the answer to a vote.
-        election_timeout_min: election.saturating_mul(2),
+        election_timeout_min: millis(timeouts.answer),
         max_payload_entries: options.payload_entries,
         // With 0, openraft would make snapshots endlessly, without new entries.
         snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_count.max(1)),
         // Purges come from `Consensus::purge_log`.
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: options.snapshot_catchup_entries,
-        // The commit index is written without a sync. So a restarted leader must be elected again
-        // before it may rely on it.
+        // Rule 12: the commit index is written without a sync, so a restarted leader must be
+        // elected again before it may rely on it.
         enable_leader_restore: Some(false),
         ..Config::default()
     }
-}
-
-/// An election timeout must be long enough for several heartbeats.
-pub(super) fn check(options: &ConsensusOptions) -> Result<(), String> {
-    let heartbeat = options.heartbeat_interval.as_millis();
-    let election = options.election_timeout.as_millis();
-    if election / 2 > heartbeat {
-        return Ok(());
-    }
-    Err(format!(
-        "an election timeout of {election} ms is too short: it must be more than twice the \
-         heartbeat interval, which is {heartbeat} ms"
-    ))
 }

@@ -7,6 +7,8 @@ use std::marker::PhantomData;
 use bytes::Bytes;
 pub use openraft::AsyncRuntime;
 use openraft::impls::{BoxedErrorSource, EmptyNode, InlineBatch, OneshotResponder};
+use openraft::metrics::RaftMetrics;
+use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{EntryPayload, OptionalSend, RaftTypeConfig};
 
 use crate::apply::Outcome;
@@ -27,6 +29,8 @@ pub type Payload = EntryPayload<ProposedCommand, u64, EmptyNode>;
 pub type Entry = openraft::Entry<CommittedLeaderId, Payload>;
 pub type Membership = openraft::Membership<u64, EmptyNode>;
 pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, u64, EmptyNode>;
+/// openraft's view of its state, which lags slightly behind the state itself.
+pub(super) type Metrics<R> = WatchReceiverOf<TypeConfig<R>, RaftMetrics<TypeConfig<R>>>;
 
 /// A `coraclepb.Command` as the proposer encoded it. These bytes go to the log, to the peers and to
 /// `apply`, which decodes them.

@@ -27,7 +27,7 @@ impl<R: AsyncRuntime> Node<R> {
             node.consensus.lead(&|| node.take_role(node.consensus.watch_role().role())).await
         });
         self.spawn(|node| async move {
-            node.consensus.hold_elections(&node.trace, &|| node.platform.random()).await
+            node.consensus.hold_elections(&|| node.platform.random()).await
         });
         self.spawn(|node| async move { node.consensus.compare_logs().await });
         self.spawn(|node| async move { node.consensus.purge_log().await });

@@ -21,23 +21,24 @@ use crate::auth::Caller;
 use crate::node::{InitialClusterState, Node, NodeConfig, StartError};
 use crate::platform::step::{Executor, StepRuntime, StepWorker, Tag};
 use crate::platform::{Disk, MemoryDisk, PeerTarget, Platform, Transport, TransportError, Worker};
+use crate::raft::Consensus;
 use crate::raft::types::AsyncRuntime;
 use crate::trace::Trace;
 
 /// How long a message takes one way, unless a test slows the network down.
 const LATENCY: Duration = Duration::from_millis(1);
 /// How long a member must have been up to count as healthy.
-pub(super) const HEALTH_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const HEALTH_INTERVAL: Duration = Duration::from_millis(500);
 /// Virtual time after which a test gives up waiting.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The tag of tasks that belong to no node, and so survive its end.
-pub(super) const CLIENT: Tag = 0;
+pub(crate) const CLIENT: Tag = 0;
 
-pub(super) type TestNode = Node<StepRuntime>;
+pub(crate) type TestNode = Node<StepRuntime>;
 
 /// A message between two members, as the test's filter sees it.
 #[derive(Clone, Copy)]
-pub(super) struct Sent<'a> {
+pub(crate) struct Sent<'a> {
     pub from: Tag,
     pub to: Tag,
     pub request: &'a Request,
@@ -79,7 +80,7 @@ struct TestTransport {
 }
 
 /// The nodes, by number from 1.
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     pub executor: Executor,
     pub nodes: BTreeMap<Tag, Arc<TestNode>>,
     board: Arc<Board>,
@@ -97,7 +98,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-pub(super) fn url(tag: Tag) -> String {
+pub(crate) fn url(tag: Tag) -> String {
     format!("http://127.0.0.1:{}", 10_000 + tag)
 }
 
@@ -203,17 +204,17 @@ async fn deliver(
 
 impl Cluster {
     /// A new cluster of `size` members with a leader. Its timers are a tenth of etcd's.
-    pub(super) fn new(size: Tag) -> Cluster {
+    pub(crate) fn new(size: Tag) -> Cluster {
         Cluster::with(size, |_| ())
     }
 
     /// The same; `adjust` changes every member's configuration.
-    pub(super) fn with(size: Tag, adjust: fn(&mut NodeConfig)) -> Cluster {
+    pub(crate) fn with(size: Tag, adjust: fn(&mut NodeConfig)) -> Cluster {
         Cluster::seeded(1, size, adjust)
     }
 
     /// The same with another seed.
-    pub(super) fn seeded(seed: u64, size: Tag, adjust: fn(&mut NodeConfig)) -> Cluster {
+    pub(crate) fn seeded(seed: u64, size: Tag, adjust: fn(&mut NodeConfig)) -> Cluster {
         let mut cluster =
             Cluster { executor: Executor::new(seed), adjust, ..Cluster::unstarted(size) };
         cluster.start_all();
@@ -221,7 +222,7 @@ impl Cluster {
     }
 
     /// A new cluster whose members the test starts itself.
-    pub(super) fn unstarted(size: Tag) -> Cluster {
+    pub(crate) fn unstarted(size: Tag) -> Cluster {
         Cluster {
             executor: Executor::new(1),
             nodes: BTreeMap::new(),
@@ -235,7 +236,7 @@ impl Cluster {
     }
 
     /// Starts the initial members, and waits for their leader.
-    pub(super) fn start_all(&mut self) {
+    pub(crate) fn start_all(&mut self) {
         for tag in 1..=self.size {
             self.start(tag);
         }
@@ -247,12 +248,12 @@ impl Cluster {
     }
 
     /// Starts member `tag` on its disk, which is empty the first time.
-    pub(super) fn start(&mut self, tag: Tag) {
+    pub(crate) fn start(&mut self, tag: Tag) {
         self.try_start(tag).expect("a node starts");
     }
 
     /// The same for a disk on which the start may fail.
-    pub(super) fn try_start(&mut self, tag: Tag) -> Result<(), StartError> {
+    pub(crate) fn try_start(&mut self, tag: Tag) -> Result<(), StartError> {
         let mut config = NodeConfig {
             initial_cluster: (1..=self.size.max(tag))
                 .map(|tag| (format!("n{tag}"), url(tag)))
@@ -285,13 +286,13 @@ impl Cluster {
     }
 
     /// Stops member `tag` cleanly.
-    pub(super) fn stop(&mut self, tag: Tag) {
+    pub(crate) fn stop(&mut self, tag: Tag) {
         self.nodes[&tag].shutdown().on(self);
         self.kill(tag);
     }
 
     /// Kills member `tag`. Its disk keeps everything that was written.
-    pub(super) fn kill(&mut self, tag: Tag) {
+    pub(crate) fn kill(&mut self, tag: Tag) {
         lock(&self.board.nodes).remove(&tag);
         self.executor.crash(tag);
         self.nodes.remove(&tag);
@@ -299,13 +300,13 @@ impl Cluster {
 
     /// Removes member `id`, whose node `tag` is down, and adds that node as a new member with an
     /// empty disk.
-    pub(super) fn add_again(&mut self, tag: Tag, id: u64, leader: Tag) {
+    pub(crate) fn add_again(&mut self, tag: Tag, id: u64, leader: Tag) {
         self.replace(tag, id, leader);
         self.start(tag);
     }
 
     /// The same without starting the new member.
-    pub(super) fn replace(&mut self, tag: Tag, id: u64, leader: Tag) {
+    pub(crate) fn replace(&mut self, tag: Tag, id: u64, leader: Tag) {
         let node = self.nodes[&leader].clone();
         let changed = self.run_on(leader, async move {
             node.member_remove(&Caller::Internal, pb::MemberRemoveRequest { id }).await?;
@@ -318,7 +319,7 @@ impl Cluster {
     }
 
     /// Adds node `tag` as a learner.
-    pub(super) fn add_learner(&mut self, tag: Tag, leader: Tag) {
+    pub(crate) fn add_learner(&mut self, tag: Tag, leader: Tag) {
         let node = self.nodes[&leader].clone();
         let add = pb::MemberAddRequest { peer_ur_ls: vec![url(tag)], is_learner: true };
         let added =
@@ -328,24 +329,29 @@ impl Cluster {
     }
 
     /// Starts node `tag` as a member that was added to the running cluster.
-    pub(super) fn join(&mut self, tag: Tag) {
+    pub(crate) fn join(&mut self, tag: Tag) {
         self.added.insert(tag);
         self.start(tag);
     }
 
+    /// The Raft group of member `tag`.
+    pub(crate) fn raft(&self, tag: Tag) -> &Consensus<StepRuntime> {
+        &self.nodes[&tag].consensus
+    }
+
     /// The files of member `tag`.
-    pub(super) fn disk(&self, tag: Tag) -> &MemoryDisk {
+    pub(crate) fn disk(&self, tag: Tag) -> &MemoryDisk {
         &self.disks[&tag]
     }
 
     /// Makes every job of this worker of member `tag` take this long from now on.
-    pub(super) fn slow_down(&self, tag: Tag, worker: &str, duration: Duration) {
+    pub(crate) fn slow_down(&self, tag: Tag, worker: &str, duration: Duration) {
         lock(&self.board.slow).insert((tag, worker.to_owned()), duration);
     }
 
     /// How many random numbers openraft has drawn on member `tag`. It draws from the same sequence
     /// as the node, which `seed` determines.
-    pub(super) fn drawn_by_openraft(&self, tag: Tag, seed: u64) -> usize {
+    pub(crate) fn drawn_by_openraft(&self, tag: Tag, seed: u64) -> usize {
         let next = self.executor.enter(tag, || self.executor.random());
         let again = Executor::new(seed);
         let mut sequence = (0..10_000).map(|_| again.enter(tag, || again.random()));
@@ -354,39 +360,39 @@ impl Cluster {
     }
 
     /// Loses from now on the messages for which `losing` is true.
-    pub(super) fn lose(&self, losing: impl Fn(Sent<'_>) -> bool + Send + Sync + 'static) {
+    pub(crate) fn lose(&self, losing: impl Fn(Sent<'_>) -> bool + Send + Sync + 'static) {
         *lock(&self.board.losing) = Some(Arc::new(losing));
     }
 
     /// Loses from now on all messages between the nodes of `left` and those of `right`.
-    pub(super) fn partition(&self, left: &[Tag], right: &[Tag]) {
+    pub(crate) fn partition(&self, left: &[Tag], right: &[Tag]) {
         let (left, right) = (left.to_vec(), right.to_vec());
         let crosses = move |from, to| left.contains(&from) && right.contains(&to);
         self.lose(move |sent| crosses(sent.from, sent.to) || crosses(sent.to, sent.from));
     }
 
     /// Makes node `tag` report `release`; `None` restores its real one.
-    pub(super) fn pretend(&self, tag: Tag, release: Option<&'static str>) {
+    pub(crate) fn pretend(&self, tag: Tag, release: Option<&'static str>) {
         lock(&self.board.releases).insert(tag, release);
     }
 
     /// How often node `tag` has sent its list of members.
-    pub(super) fn introductions(&self, tag: Tag) -> usize {
+    pub(crate) fn introductions(&self, tag: Tag) -> usize {
         lock(&self.board.introductions).get(&tag).copied().unwrap_or_default()
     }
 
     /// Makes every message take this much longer from now on.
-    pub(super) fn delay(&self, delay: Duration) {
+    pub(crate) fn delay(&self, delay: Duration) {
         *lock(&self.board.delay) = delay;
     }
 
     /// Loses nothing from now on.
-    pub(super) fn heal(&self) {
+    pub(crate) fn heal(&self) {
         *lock(&self.board.losing) = None;
     }
 
     /// Starts `work` as a task of node `tag`; the receiver gets its result.
-    pub(super) fn spawn_on<T: Send + 'static>(
+    pub(crate) fn spawn_on<T: Send + 'static>(
         &self,
         tag: Tag,
         work: impl Future<Output = T> + Send + 'static,
@@ -400,7 +406,7 @@ impl Cluster {
     }
 
     /// Runs `work` as a task of node `tag`, and lets time pass until it ends.
-    pub(super) fn run_on<T: Send + 'static>(
+    pub(crate) fn run_on<T: Send + 'static>(
         &self,
         tag: Tag,
         work: impl Future<Output = T> + Send + 'static,
@@ -410,12 +416,12 @@ impl Cluster {
     }
 
     /// Lets time pass until a started task ends.
-    pub(super) fn wait<T>(&self, mut result: oneshot::Receiver<T>) -> T {
+    pub(crate) fn wait<T>(&self, mut result: oneshot::Receiver<T>) -> T {
         self.eventually("a task ends", || result.try_recv().expect("its node did not crash"))
     }
 
     /// Lets time pass until `find` returns a value.
-    pub(super) fn eventually<T>(&self, what: &str, mut find: impl FnMut() -> Option<T>) -> T {
+    pub(crate) fn eventually<T>(&self, what: &str, mut find: impl FnMut() -> Option<T>) -> T {
         let mut found = None;
         self.until(what, |_| {
             found = find();
@@ -425,7 +431,7 @@ impl Cluster {
     }
 
     /// Lets time pass until `condition` holds.
-    pub(super) fn until(
+    pub(crate) fn until(
         &self,
         what: &str,
         mut condition: impl FnMut(&BTreeMap<Tag, Arc<TestNode>>) -> bool,
@@ -441,7 +447,7 @@ impl Cluster {
     }
 
     /// Lets this much time pass.
-    pub(super) fn run(&self, duration: Duration) {
+    pub(crate) fn run(&self, duration: Duration) {
         let end = self.executor.now() + duration;
         self.executor.run_until_idle();
         while let Some(next) = self.executor.next_timer().filter(|next| *next <= end) {
@@ -453,14 +459,14 @@ impl Cluster {
     }
 
     /// The member that leads, by its own account, in the newest term.
-    pub(super) fn leader(&self) -> Tag {
+    pub(crate) fn leader(&self) -> Tag {
         let leading = self.nodes.iter().filter(|(_, node)| node.leadership.role().is_leader);
         let newest = leading.max_by_key(|(_, node)| node.leadership.role().term);
         *newest.expect("a member leads").0
     }
 
     /// Lets time pass until exactly one member leads by its own account; returns it.
-    pub(super) fn only_leader(&self) -> Tag {
+    pub(crate) fn only_leader(&self) -> Tag {
         self.until("one leader", |nodes| {
             nodes.values().filter(|node| node.leadership.role().is_leader).count() == 1
         });
@@ -468,12 +474,12 @@ impl Cluster {
     }
 
     /// All members except `tag`.
-    pub(super) fn others(&self, tag: Tag) -> Vec<Tag> {
+    pub(crate) fn others(&self, tag: Tag) -> Vec<Tag> {
         self.nodes.keys().copied().filter(|other| *other != tag).collect()
     }
 
     /// Whether node `tag` confirms a write and a linearizable read within a second.
-    pub(super) fn serves(&self, tag: Tag) -> bool {
+    pub(crate) fn serves(&self, tag: Tag) -> bool {
         let node = self.nodes[&tag].clone();
         let calls = async move {
             let put = pb::PutRequest { key: "served".into(), ..Default::default() };
@@ -484,7 +490,7 @@ impl Cluster {
     }
 
     /// Puts a key through node `tag`.
-    pub(super) fn put(&self, tag: Tag, key: impl Into<Bytes>, value: &'static str) {
+    pub(crate) fn put(&self, tag: Tag, key: impl Into<Bytes>, value: &'static str) {
         let node = self.nodes[&tag].clone();
         let request = pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
         let put = self.run_on(tag, async move { node.put(&Caller::Internal, request).await });
@@ -493,7 +499,7 @@ impl Cluster {
 }
 
 /// Takes the place of `.await` in a test.
-pub(super) trait On: Future + Sized {
+pub(crate) trait On: Future + Sized {
     /// Lets the time of `cluster` pass until this future ends.
     fn on(self, cluster: &Cluster) -> Self::Output {
         let (mut future, woken) = (pin!(self), Arc::new(Woken(true.into())));

@@ -1,7 +1,7 @@
 //! Nodes in virtual time: behaviour that depends on when things happen.
 
 mod abandoned;
-mod cluster;
+pub(crate) mod cluster;
 mod elections;
 mod lasting_faults;
 mod leaders;

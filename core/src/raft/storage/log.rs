@@ -55,7 +55,7 @@ use openraft::{OptionalSend, RaftLogReader};
 use crate::backend::Backend;
 use crate::error::Fatal;
 use crate::platform::{Disk, Worker};
-use crate::raft::only_voter::OnlyVoter;
+use crate::raft::replication::only_voter::OnlyVoter;
 use crate::raft::types::{AsyncRuntime, Entry, LeaderId, LogId, NO_MEMBER, TypeConfig, Vote};
 use crate::trace::{Event, Trace};
 use crate::wal::{Segments, WalOptions};
@@ -124,7 +124,7 @@ struct Shared<R: AsyncRuntime> {
     segments: Segments,
     counters: Counters,
     durable: DurableEnd,
-    only_voter: Arc<OnlyVoter>,
+    only_voter: OnlyVoter,
     host: LogHost,
     options: LogOptions,
 }
@@ -209,7 +209,7 @@ impl<R: AsyncRuntime> LogStore<R> {
             writer: Mutex::new(writer),
             segments,
             counters: Counters::default(),
-            only_voter: Arc::default(),
+            only_voter: OnlyVoter::default(),
             host,
             options,
         };
@@ -257,8 +257,8 @@ impl<R: AsyncRuntime> LogStore<R> {
     }
 
     /// Whether reads need a quorum, which depends on the memberships in the log.
-    pub(crate) fn only_voter(&self) -> Arc<OnlyVoter> {
-        self.shared.only_voter.clone()
+    pub(in crate::raft) fn only_voter(&self) -> &OnlyVoter {
+        &self.shared.only_voter
     }
 
     /// Counters for `/metrics`.

@@ -12,28 +12,26 @@ use crate::raft::consensus::Consensus;
 
 /// Fewer entries than this are not worth a purge, unless snapshots are more frequent.
 const PURGE_BATCH: u64 = 256;
-/// For how many election timeouts a member may be silent while entries are kept for it. It answers
-/// no heartbeats while it installs the snapshot.
-const SILENT_TIMEOUTS: u32 = 120;
 
 impl<R: AsyncRuntime> Consensus<R> {
     /// Purges after each snapshot, until Raft stops.
     pub async fn purge_log(&self) {
         let mut snapshots = self.raft.watch_snapshot_progress();
-        let batch = self.options.snapshot_count.clamp(1, PURGE_BATCH);
+        let batch = self.context.options.snapshot_count.clamp(1, PURGE_BATCH);
         while snapshots.changed().await.is_ok() {
             loop {
                 let after_snapshot = snapshots.get().map_or(0, |id| id.index + 1);
-                let wanted = after_snapshot.saturating_sub(self.options.snapshot_catchup_entries);
+                let wanted =
+                    after_snapshot.saturating_sub(self.context.options.snapshot_catchup_entries);
                 let first = self.first_to_keep(wanted);
-                if first >= self.log.first_index() + batch {
+                if first >= self.context.log.first_index() + batch {
                     // Fails only if Raft has stopped, which is reported elsewhere.
                     let _ = self.raft.trigger().purge_log(first - 1).await;
                 }
                 if first == wanted {
                     break;
                 }
-                R::sleep(self.options.election_timeout).await;
+                R::sleep(self.context.timeouts.election).await;
             }
         }
     }
@@ -43,7 +41,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         let Some(applied) = self.metrics.borrow_watched().last_applied else { return };
         // These fail only if Raft has stopped, which is reported elsewhere.
         let _ = self.raft.trigger().snapshot().await;
-        let wait = || self.raft.wait(Some(self.options.election_timeout));
+        let wait = || self.raft.wait(Some(self.context.timeouts.election));
         let _ = wait().metrics(|metrics| metrics.snapshot >= Some(applied), "a snapshot").await;
         let _ = self.raft.trigger().purge_log(applied.index).await;
         let _ = wait().metrics(|metrics| metrics.purged >= Some(applied), "a purge").await;
@@ -51,18 +49,19 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// The first entry that members need after their snapshots; at most `wanted`.
     fn first_to_keep(&self, wanted: u64) -> u64 {
-        let (status, now) = (self.status(), self.timer.meters.now());
+        let (status, now) = (self.status(), self.context.now());
         let mut first = wanted;
-        for (id, contact) in self.network.followers.contacts().iter_mut() {
+        let contacts = self.context.state().followers.contacts.clone();
+        for (id, contact) in &contacts {
             let (Some(snapshot), Some(&matched)) = (contact.snapshot, status.matched.get(id))
             else {
                 continue;
             };
             let needed = snapshot.max(matched) + 1;
             let has_caught_up = matched >= snapshot && needed >= wanted;
-            let is_gone = contact.silence(now) > self.options.election_timeout * SILENT_TIMEOUTS;
+            let is_gone = contact.silence(now) > self.context.timeouts.snapshot_silence;
             if has_caught_up || is_gone || (needed < wanted && self.is_log_full(*id)) {
-                contact.snapshot = None;
+                self.context.peer(*id).with_contact(|contact| contact.snapshot = None);
             } else {
                 first = first.min(needed);
             }
@@ -72,8 +71,8 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Whether the log has outgrown its limit for `member`; logs it if so.
     fn is_log_full(&self, member: u64) -> bool {
-        let limit = self.options.catchup_log_bytes;
-        let is_full = !self.log.size().is_ok_and(|(_, bytes)| bytes <= limit);
+        let limit = self.context.options.catchup_log_bytes;
+        let is_full = !self.context.log.size().is_ok_and(|(_, bytes)| bytes <= limit);
         if is_full {
             tracing::warn!(
                 remote_peer_id = format!("{member:x}"),

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::types::{LogId, Vote};
+use crate::raft::types::{LogId, Vote};
 
 /// One answer, or the reason why there is none.
 pub(super) enum Answer {
@@ -34,10 +33,7 @@ impl Answer {
 
 /// The answers in one election. Its two rounds, pre-vote and vote, follow each other.
 #[derive(Default)]
-pub struct Ballot(Mutex<Round>);
-
-#[derive(Default)]
-struct Round {
+pub(in crate::raft) struct Ballot {
     term: u64,
     pre_vote: bool,
     /// The answers of all voters that were asked; `None` while an answer is missing.
@@ -45,66 +41,53 @@ struct Round {
 }
 
 impl Ballot {
-    fn lock(&self) -> MutexGuard<'_, Round> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn clear(&self) {
-        *self.lock() = Round::default();
-    }
-
-    pub(super) fn asked(&self, term: u64, pre_vote: bool, voter: u64) {
-        let mut round = self.lock();
-        if (round.term, round.pre_vote) != (term, pre_vote) {
-            *round = Round { term, pre_vote, answers: BTreeMap::new() };
+    pub(super) fn asked(&mut self, term: u64, pre_vote: bool, voter: u64) {
+        if (self.term, self.pre_vote) != (term, pre_vote) {
+            *self = Ballot { term, pre_vote, answers: BTreeMap::new() };
         }
-        round.answers.insert(voter, None);
+        self.answers.insert(voter, None);
     }
 
     /// Records an answer. Answers to earlier rounds are ignored.
-    pub(super) fn answered(&self, term: u64, pre_vote: bool, voter: u64, answer: Answer) {
-        let mut round = self.lock();
-        if (round.term, round.pre_vote) == (term, pre_vote) {
-            round.answers.insert(voter, Some(answer));
+    pub(super) fn answered(&mut self, term: u64, pre_vote: bool, voter: u64, answer: Answer) {
+        if (self.term, self.pre_vote) == (term, pre_vote) {
+            self.answers.insert(voter, Some(answer));
         }
     }
 
     /// The term of the current round, and whether it is a pre-vote; `None` if no voter was asked.
     pub(super) fn round(&self) -> Option<(u64, bool)> {
-        let round = self.lock();
-        (!round.answers.is_empty()).then_some((round.term, round.pre_vote))
+        (!self.answers.is_empty()).then_some((self.term, self.pre_vote))
     }
 
     /// Whether the current round is a pre-vote.
-    pub(super) fn is_pre_vote(&self) -> bool {
+    pub(in crate::raft) fn is_pre_vote(&self) -> bool {
         self.round().is_some_and(|(_, pre_vote)| pre_vote)
     }
 
     /// Whether every voter has answered, and too few have granted their vote.
     pub(super) fn is_lost(&self) -> bool {
-        let round = self.lock();
-        let granted = round.answers.values().flatten().filter(|a| matches!(a, Answer::Granted));
+        let granted = self.answers.values().flatten().filter(|a| matches!(a, Answer::Granted));
         // This member votes for itself.
-        let wins = 2 * (granted.count() + 1) > round.answers.len() + 1;
-        !round.answers.is_empty() && round.answers.values().all(Option::is_some) && !wins
+        let wins = 2 * (granted.count() + 1) > self.answers.len() + 1;
+        !self.answers.is_empty() && self.answers.values().all(Option::is_some) && !wins
     }
 
     /// Whether a voter has entries that this member lacks.
     pub(super) fn lacks_entries(&self) -> bool {
         let is_newer =
             |answer: &Answer| matches!(answer, Answer::HasNewerEntries | Answer::MayLackEntries);
-        self.lock().answers.values().flatten().any(is_newer)
+        self.answers.values().flatten().any(is_newer)
     }
 
     /// Describes the answers for the log.
     pub(super) fn describe(&self) -> String {
-        let round = self.lock();
-        if round.answers.is_empty() {
+        if self.answers.is_empty() {
             return "no voter was asked".to_owned();
         }
-        let asked = if round.pre_vote { "pre-votes" } else { "votes" };
-        let mut text = format!("{asked} for term {}:", round.term);
-        for (position, (voter, answer)) in round.answers.iter().enumerate() {
+        let asked = if self.pre_vote { "pre-votes" } else { "votes" };
+        let mut text = format!("{asked} for term {}:", self.term);
+        for (position, (voter, answer)) in self.answers.iter().enumerate() {
             let separator = if position == 0 { " " } else { ", " };
             // Writing to a string cannot fail.
             let _ = write!(text, "{separator}{voter:x} ");
@@ -130,7 +113,7 @@ mod tests {
 
     #[test]
     fn an_election_is_lost_when_all_have_answered_and_no_majority_granted() {
-        let ballot = Ballot::default();
+        let mut ballot = Ballot::default();
         assert!(!ballot.is_lost());
         for voter in [2, 3, 4, 5] {
             ballot.asked(7, true, voter);

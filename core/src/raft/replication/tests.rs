@@ -1,16 +1,31 @@
 //! How often messages are repeated to a member that refuses everything.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use openraft::impls::EmptyNode;
+use openraft::network::RPCOption;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::{RaftNetworkFactory, RaftNetworkV2};
 
-use super::*;
-use crate::api::coraclepb::{PeerRequest, PeerResponse};
+use crate::api::coraclepb::append_entries_response::Kind;
+use crate::api::coraclepb::peer_response::Response;
+use crate::api::coraclepb::{self as pb, PeerRequest, PeerResponse};
 use crate::backend::{Backend, BackendOptions};
+use crate::cluster::{MemberIdentity, Members};
+use crate::meters::Meters;
+use crate::node::tests::cluster::Cluster;
 use crate::platform::step::{Executor, StepRuntime};
-use crate::platform::{MemoryDisk, PeerTarget};
-use crate::raft::types::{Entry, ProposedCommand};
+use crate::platform::{MemoryDisk, PeerTarget, Transport, TransportError};
+use crate::raft::ConsensusOptions;
+use crate::raft::context::{ConsensusHost, Context};
+use crate::raft::network::{Network, NetworkFactory};
+use crate::raft::types::{CommittedLeaderId, Entry, LogId, ProposedCommand, TypeConfig, Vote};
+use crate::trace::Trace;
 
 type Config = TypeConfig<StepRuntime>;
 
@@ -53,7 +68,10 @@ fn append(previous: u64, entries: u64) -> AppendEntriesRequest<Config> {
 
 /// Runs `work` for a minute, with the network to a member that always gives this answer; returns
 /// how many requests it got.
-fn asked<F: Future<Output = ()>>(answer: Response, work: impl FnOnce(Network) -> F) -> u64 {
+fn asked<F: Future<Output = ()>>(
+    answer: Response,
+    work: impl FnOnce(Network<StepRuntime>) -> F,
+) -> u64 {
     let executor = Executor::new(1);
     let disk = Arc::new(MemoryDisk::default());
     let backend = Arc::new(Backend::open(disk, BackendOptions::default()).unwrap());
@@ -62,32 +80,22 @@ fn asked<F: Future<Output = ()>>(answer: Response, work: impl FnOnce(Network) ->
     members.seed(vec![member], true);
     let asked = Arc::new(AtomicU64::new(0));
     let clock = executor.clone();
+    let model = Cluster::new(1).raft(1).context.clone();
     let options = ConsensusOptions {
         heartbeat_interval: Duration::from_millis(100),
         election_timeout: Duration::from_secs(1),
-        snapshot_count: 10_000,
-        snapshot_catchup_entries: 5_000,
-        pre_vote: true,
-        keeps_leases: false,
-        payload_entries: 1,
-        snapshot_chunk_bytes: 1,
-        catchup_log_bytes: 1,
+        ..model.options
     };
-    let mut factory = NetworkFactory {
+    let host = ConsensusHost {
         trace: Trace::default(),
         members: Arc::new(members),
         transport: Arc::new(Stubborn { answer, asked: asked.clone() }),
         own: MemberIdentity { member_id: 1, cluster_id: 1 },
         on_removed: Arc::new(|| ()),
         meters: Arc::new(Meters::new(Arc::new(move || clock.now()))),
-        options,
-        followers: Arc::default(),
-        lease_keepers: Arc::default(),
-        ballot: Arc::default(),
-        acknowledged: Arc::default(),
-        completeness: Arc::default(),
-        only_voter: Arc::default(),
     };
+    let context = Context::new(host, options, model.log.clone()).unwrap();
+    let mut factory = NetworkFactory(Arc::new(context));
     let node = EmptyNode::default();
     let client = RaftNetworkFactory::<Config>::new_client(&mut factory, 2, &node);
     let mut work = Box::pin(work(client.now_or_never().expect("it is made at once")));

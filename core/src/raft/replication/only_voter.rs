@@ -9,11 +9,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use openraft::EntryPayload;
 
-use super::types::Entry;
+use crate::raft::types::Entry;
 
 /// Whether this member is known to be the only voter.
 #[derive(Default)]
-pub struct OnlyVoter {
+pub(in crate::raft) struct OnlyVoter {
     /// The index of the last entry with a membership that this process has appended.
     membership: AtomicU64,
     /// One more than `membership` when this member was last confirmed to be the only voter.
@@ -24,7 +24,7 @@ pub struct OnlyVoter {
 
 impl OnlyVoter {
     /// Must be called before another member can receive `entries`.
-    pub(super) fn append(&self, entries: &[Entry]) {
+    pub(in crate::raft) fn append(&self, entries: &[Entry]) {
         let is_membership = |entry: &&Entry| matches!(entry.payload, EntryPayload::Membership(_));
         if let Some(last) = entries.iter().rfind(is_membership) {
             self.membership.store(last.log_id.index, Ordering::SeqCst);

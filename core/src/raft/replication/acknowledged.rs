@@ -5,10 +5,9 @@
 //! and the leader would repeat it as fast as the network allows.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use super::types::{LogId, Vote};
+use crate::raft::types::{LogId, Vote};
 
 /// The first pause before a refused message is repeated; doubled each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
@@ -16,7 +15,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// The last entry that each member has acknowledged to this leader.
 #[derive(Default)]
-pub struct Acknowledged(Mutex<BTreeMap<u64, Known>>);
+pub(in crate::raft) struct Acknowledged(BTreeMap<u64, Known>);
 
 struct Known {
     /// The vote by which this member led at that time.
@@ -28,20 +27,18 @@ struct Known {
 
 impl Acknowledged {
     /// Records that `member` has everything up to `entry`.
-    pub(super) fn note(&self, member: u64, vote: Vote, entry: Option<LogId>) {
+    pub(super) fn note(&mut self, member: u64, vote: Vote, entry: Option<LogId>) {
         let Some(entry) = entry else { return };
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        match all.get_mut(&member).filter(|known| known.vote == vote) {
+        match self.0.get_mut(&member).filter(|known| known.vote == vote) {
             Some(known) => known.entry = entry.max(known.entry),
-            None => drop(all.insert(member, Known { vote, entry, lost: false })),
+            None => drop(self.0.insert(member, Known { vote, entry, lost: false })),
         }
     }
 
     /// Whether `member`, which says that it lacks `entry`, has acknowledged that entry to this
     /// leader. Logs this the first time.
-    pub(super) fn was_lost(&self, member: u64, vote: Vote, entry: Option<LogId>) -> bool {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = all.get_mut(&member).filter(|known| known.vote == vote);
+    pub(super) fn was_lost(&mut self, member: u64, vote: Vote, entry: Option<LogId>) -> bool {
+        let known = self.0.get_mut(&member).filter(|known| known.vote == vote);
         let (Some(entry), Some(known)) = (entry, known) else { return false };
         if entry > known.entry {
             return false;
@@ -59,7 +56,7 @@ impl Acknowledged {
 
 /// Counts how many times in a row a member refused the same message.
 #[derive(Default)]
-pub(super) struct Refusals {
+pub(in crate::raft) struct Refusals {
     /// The vote and the previous entry in the last refused message.
     message: Option<(Vote, Option<LogId>)>,
     count: u32,
@@ -86,8 +83,8 @@ impl Refusals {
 
 #[cfg(test)]
 mod tests {
-    use super::super::types::CommittedLeaderId;
     use super::*;
+    use crate::raft::types::CommittedLeaderId;
 
     fn entry(index: u64) -> Option<LogId> {
         Some(LogId { leader_id: CommittedLeaderId::new(1), index })
@@ -96,16 +93,18 @@ mod tests {
     #[test]
     fn acknowledgements_count_only_in_the_term_of_their_leader() {
         let (vote, later) = (Vote::new_committed(1, 7), Vote::new_committed(2, 7));
-        let acknowledged = Acknowledged::default();
-        let lost = |member, vote, index| acknowledged.was_lost(member, vote, entry(index));
-        assert!(!lost(3, vote, 1));
+        let mut acknowledged = Acknowledged::default();
+        assert!(!acknowledged.was_lost(3, vote, entry(1)));
         acknowledged.note(3, vote, entry(5));
         acknowledged.note(3, vote, entry(4));
-        assert!(lost(3, vote, 5) && !lost(3, vote, 6));
-        assert!(!lost(4, vote, 5) && !lost(3, later, 5));
+        assert!(acknowledged.was_lost(3, vote, entry(5)));
+        assert!(!acknowledged.was_lost(3, vote, entry(6)));
+        assert!(!acknowledged.was_lost(4, vote, entry(5)));
+        assert!(!acknowledged.was_lost(3, later, entry(5)));
         assert!(!acknowledged.was_lost(3, vote, None));
         acknowledged.note(3, later, entry(2));
-        assert!(lost(3, later, 2) && !lost(3, later, 5));
+        assert!(acknowledged.was_lost(3, later, entry(2)));
+        assert!(!acknowledged.was_lost(3, later, entry(5)));
     }
 
     #[test]

@@ -1,0 +1,93 @@
+//! What Raft's tasks, its handlers and its connections share.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, MutexGuard, OnceLock};
+use std::time::Duration;
+
+use openraft::AsyncRuntime;
+use openraft::async_runtime::watch::WatchReceiver;
+
+use super::election::ballot::Ballot;
+use super::election::recovery::LogRecovery;
+use super::election::timer::ElectionTimer;
+use super::error::ConsensusError;
+use super::options::ConsensusOptions;
+use super::replication::acknowledged::Acknowledged;
+use super::replication::followers::Followers;
+use super::storage::log::LogStore;
+use super::timeouts::Timeouts;
+use super::types::Metrics;
+use crate::cluster::{MemberIdentity, Members};
+use crate::meters::Meters;
+use crate::platform::Transport;
+use crate::sync::Mutex;
+use crate::trace::Trace;
+
+/// What Raft needs from its node, besides storage.
+pub struct ConsensusHost {
+    pub own: MemberIdentity,
+    pub members: Arc<Members>,
+    pub transport: Arc<dyn Transport>,
+    /// Called when a member answers that this one was removed from the cluster.
+    pub on_removed: Arc<dyn Fn() + Send + Sync>,
+    pub meters: Arc<Meters>,
+    pub trace: Trace,
+}
+
+/// The state of Coracle's rules. Its parts read no clock and send no message: their methods get the
+/// time as an argument. None of it is durable.
+pub(super) struct State {
+    pub timer: ElectionTimer,
+    pub ballot: Ballot,
+    pub recovery: LogRecovery,
+    pub followers: Followers,
+    pub acknowledged: Acknowledged,
+}
+
+/// Everything except openraft itself, which owns the connections.
+pub(super) struct Context<R: AsyncRuntime> {
+    pub host: ConsensusHost,
+    pub options: ConsensusOptions,
+    pub timeouts: Timeouts,
+    pub log: LogStore<R>,
+    /// Set when openraft has started.
+    pub metrics: OnceLock<Metrics<R>>,
+    state: Mutex<State>,
+}
+
+impl<R: AsyncRuntime> Context<R> {
+    pub(super) fn new(
+        host: ConsensusHost,
+        options: ConsensusOptions,
+        log: LogStore<R>,
+    ) -> Result<Context<R>, ConsensusError> {
+        let timeouts = Timeouts::new(options.heartbeat_interval, options.election_timeout)?;
+        let state = Mutex::new(State {
+            timer: ElectionTimer::start(host.meters.now()),
+            ballot: Ballot::default(),
+            recovery: LogRecovery::new(log.is_new()),
+            followers: Followers::default(),
+            acknowledged: Acknowledged::default(),
+        });
+        Ok(Context { host, options, timeouts, log, metrics: OnceLock::new(), state })
+    }
+
+    /// The caller takes no other lock while it holds this one.
+    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+
+    pub(super) fn now(&self) -> Duration {
+        self.host.meters.now()
+    }
+
+    pub(super) fn since(&self, earlier: Duration) -> Duration {
+        self.host.meters.since(earlier)
+    }
+
+    /// The members that vote, by the last membership in the log; none before openraft has read it.
+    pub(super) fn voters(&self) -> BTreeSet<u64> {
+        let Some(metrics) = self.metrics.get() else { return BTreeSet::new() };
+        metrics.borrow_watched().membership_config.membership().voter_ids().collect()
+    }
+}

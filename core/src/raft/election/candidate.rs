@@ -1,0 +1,194 @@
+//! Stands for election when this member hears no leader.
+
+use std::time::Duration;
+
+use futures_util::future::join;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::metrics::RaftServerMetrics;
+use openraft::network::RPCTypes;
+use openraft::raft::{VoteRequest, VoteResponse};
+use openraft::{AsyncRuntime, ServerState};
+
+use super::ballot::{Answer, Ballot};
+use super::timer::Next;
+use crate::api::coraclepb as pb;
+use crate::api::coraclepb::peer_request::Request;
+use crate::api::coraclepb::peer_response::Response;
+use crate::raft::Consensus;
+use crate::raft::network::{Peer, RpcResult, unexpected};
+use crate::raft::types::{LogId, TypeConfig};
+use crate::trace::Event;
+
+/// How the wait before a campaign ends.
+enum Silence {
+    Long,
+    /// A leader was heard during the wait.
+    Broken,
+    RaftStopped,
+}
+
+impl<R: AsyncRuntime> Consensus<R> {
+    /// Stands for election whenever this voter hears no leader, until Raft stops. `random`
+    /// determines the waits.
+    pub async fn hold_elections(&self, random: &(dyn Fn() -> u64 + Sync)) {
+        let (context, options) = (&self.context, self.context.options);
+        let mut next = Next::after_start(options.pre_vote, options.keeps_leases, &context.timeouts);
+        loop {
+            if next != Next::AtOnce {
+                let wait = next.wait(random(), &context.timeouts);
+                let millis = wait.as_millis() as u64;
+                context.host.trace.emit(|| Event::ElectionTimeout { millis });
+                match self.wait_for_silence(wait, next).await {
+                    Silence::Long => {}
+                    Silence::Broken => {
+                        next = Next::AfterSilence;
+                        continue;
+                    }
+                    Silence::RaftStopped => return,
+                }
+            }
+            let Some(outcome) = self.campaign(random).await else { return };
+            context.state().ballot = Ballot::default();
+            next = outcome;
+        }
+    }
+
+    /// Starts an election at once.
+    pub async fn elect(&self) {
+        self.leave_resigned_term().await;
+        // Fails only if Raft has stopped, which is reported elsewhere.
+        let _ = self.raft.trigger().elect(false).await;
+    }
+
+    /// Waits until no leader was heard for `wait`.
+    async fn wait_for_silence(&self, wait: Duration, next: Next) -> Silence {
+        let (context, mut metrics) = (&self.context, self.raft.server_metrics());
+        let begun = context.state().timer.reset_at;
+        loop {
+            let (stands, leads) = {
+                let metrics = metrics.borrow_and_update();
+                (self.may_stand(&metrics), metrics.state == ServerState::Leader)
+            };
+            if !stands {
+                if metrics.changed().await.is_err() {
+                    return Silence::RaftStopped;
+                }
+                if leads {
+                    // After it steps down, it waits like a member that has just heard a leader.
+                    context.state().timer.reset(context.now());
+                }
+                continue;
+            }
+            let reset_at = context.state().timer.reset_at;
+            if reset_at != begun && next != Next::AfterSilence {
+                return Silence::Broken;
+            }
+            let remaining = wait.saturating_sub(context.since(reset_at));
+            if remaining.is_zero() && context.knows_other_logs() {
+                return Silence::Long;
+            }
+            R::sleep(remaining.max(context.timeouts.poll)).await;
+        }
+    }
+
+    /// Whether this member does not lead, and is a voter by the last or the committed membership
+    /// (rule 3).
+    fn may_stand(&self, metrics: &RaftServerMetrics<TypeConfig<R>>) -> bool {
+        let committed = metrics.committed_membership_config.membership().voter_ids();
+        let mut voters = metrics.membership_config.membership().voter_ids().chain(committed);
+        metrics.state != ServerState::Leader && voters.any(|voter| voter == self.own_id)
+    }
+
+    /// Has openraft ask for votes. Returns `None` if Raft has stopped.
+    async fn campaign(&self, random: &(dyn Fn() -> u64 + Sync)) -> Option<Next> {
+        let (context, pre_vote) = (&self.context, self.context.options.pre_vote);
+        tracing::info!("{:x} is starting a new election at term {}", self.own_id, self.term());
+        let begun = context.now();
+        context.state().timer.reset(begun);
+        let deadline = begun + Next::AfterSilence.wait(random(), &context.timeouts);
+        self.end_lease().await?;
+        let refused_term = context.state().timer.refused_term;
+        if !pre_vote && refused_term > self.term() {
+            self.enter_term_without_voting(refused_term).await;
+            if context.state().timer.reset_at != begun {
+                return Some(Next::AfterSilence);
+            }
+        }
+        let is_recovering = !context.state().recovery.has_all_committed_entries();
+        self.raft.trigger().elect(pre_vote || is_recovering).await.ok()?;
+        Some(self.await_votes(begun, deadline, random).await)
+    }
+
+    /// Waits until this member leads, supports another member, or has lost.
+    async fn await_votes(
+        &self,
+        begun: Duration,
+        mut deadline: Duration,
+        random: &(dyn Fn() -> u64 + Sync),
+    ) -> Next {
+        let (context, timeouts) = (&self.context, &self.context.timeouts);
+        let mut round = None;
+        while context.now() < deadline {
+            R::sleep(timeouts.poll).await;
+            let stands = self.may_stand(&self.raft.server_metrics().borrow_watched());
+            let is_outdated = round.is_some_and(|(term, _)| self.term() > term);
+            let state = context.state();
+            if !stands || state.timer.reset_at != begun {
+                return Next::AfterSilence;
+            }
+            if state.ballot.is_lost() || is_outdated {
+                tracing::warn!("no leader was elected; {}", state.ballot.describe());
+                let took = context.since(begun).saturating_sub(timeouts.poll);
+                return Next::after_defeat(state.ballot.lacks_entries(), took, timeouts);
+            }
+            // After the pre-vote, the vote has a time limit of its own.
+            if state.ballot.round() != round {
+                round = state.ballot.round();
+                deadline = context.now() + Next::AfterSilence.wait(random(), timeouts);
+            }
+        }
+        tracing::warn!("no leader was elected in time; {}", context.state().ballot.describe());
+        Next::AtOnce
+    }
+}
+
+impl<R: AsyncRuntime> Peer<R> {
+    /// Asks for a vote, and records the answer in the ballot.
+    pub(in crate::raft) async fn ask_for_vote(
+        &self,
+        rpc: VoteRequest<TypeConfig<R>>,
+        pre_vote: bool,
+    ) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
+        let (context, term) = (&self.context, rpc.vote.leader_id.term);
+        assert_eq!(rpc.vote.leader_id.voted_for, context.host.own.member_id);
+        assert!(!rpc.vote.committed, "a leader asks for no votes");
+        context.state().ballot.asked(term, pre_vote, self.id);
+        let message = pb::VoteRequest {
+            vote: Some(rpc.vote.into()),
+            last_log_id: rpc.last_log_id.map(Into::into),
+            leadership_transfer: rpc.leadership_transfer,
+        };
+        let request = if pre_vote { Request::PreVote(message) } else { Request::Vote(message) };
+        let (answer, may_lead) = join(self.vote_call(request), context.may_elect(&message)).await;
+        let noted = match &answer {
+            _ if !may_lead => Answer::MayLackEntries,
+            Ok(answer) if answer.vote_granted => Answer::Granted,
+            Ok(answer) => Answer::refused(&answer.vote, answer.last_log_id, rpc.last_log_id),
+            Err(error) => Answer::Failed(error.to_string()),
+        };
+        context.state().ballot.answered(term, pre_vote, self.id, noted);
+        if may_lead { answer } else { Err(unexpected("another voter may have newer entries")) }
+    }
+
+    async fn vote_call(&self, request: Request) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
+        let answer = self.call(request, self.context.timeouts.answer).await;
+        match answer.map_err(|error| self.rpc_error(RPCTypes::Vote, error))? {
+            Response::Vote(answer) | Response::PreVote(answer) => Ok(VoteResponse {
+                vote: answer.vote.ok_or_else(|| unexpected("an answer without a vote"))?.into(),
+                vote_granted: answer.granted,
+                last_log_id: answer.last_log_id.map(LogId::from),
+            }),
+            _ => Err(unexpected("not the answer to a vote request")),
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Decides whether a leader can still serve (rules 9 to 11).
+
+use std::time::Duration;
+
+use crate::raft::replication::followers::Contact;
+use crate::raft::timeouts::Timeouts;
+
+/// The voters at one moment, as the leader sees them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Quorum {
+    pub majority: usize,
+    /// How many others make a majority together with the leader.
+    pub needed: usize,
+    pub others: usize,
+    /// How many of the others answer.
+    pub answering: usize,
+    /// How many of those cannot call the leader.
+    pub cut_off: usize,
+    /// For how long a majority's answers are overdue.
+    pub silence: Duration,
+}
+
+impl Quorum {
+    /// `others` are in the order of their silence. A leader that is being removed is not among the
+    /// `voters`.
+    pub(super) fn count(
+        voters: usize,
+        others: &[(u64, Contact)],
+        now: Duration,
+        timeouts: &Timeouts,
+    ) -> Quorum {
+        assert!((others.len()..=others.len() + 1).contains(&voters));
+        let majority = voters / 2 + 1;
+        let needed = (majority - (voters - others.len())).min(others.len());
+        let contacts = others.iter().map(|(_, contact)| contact);
+        let answering = contacts.filter(|contact| contact.silence(now) < timeouts.election);
+        // Over a slow link, a follower takes a late answer for a missing one. So its report counts
+        // only together with that of a follower with a fast link.
+        let reports = answering.clone().filter(|one| one.cannot_call);
+        let is_credible = reports.clone().any(|one| one.round_trip < timeouts.election);
+        Quorum {
+            majority,
+            needed,
+            others: others.len(),
+            answering: answering.count(),
+            cut_off: if is_credible { reports.count() } else { 0 },
+            silence: others[..needed].last().map_or(Duration::ZERO, |(_, last)| last.silence(now)),
+        }
+    }
+}
+
+/// For how long each fault has lasted. These count heartbeats instead of reading the clock, so that
+/// a pause of this process does not look like a fault.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LeaderHealth {
+    quorum: Quorum,
+    no_quorum: Duration,
+    log_stalled: Duration,
+    apply_stalled: Duration,
+    not_callable: Duration,
+}
+
+/// How a leadership ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Exit {
+    HandOver(Cause),
+    Resign(Cause),
+}
+
+/// Why a leadership ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Cause {
+    #[error("quorum is not active")]
+    NoQuorum,
+    #[error("its log's disk hangs")]
+    LogStalled,
+    #[error("it cannot apply entries; its database's disk may hang")]
+    ApplyStalled,
+    #[error("the other members cannot connect to its peer URLs")]
+    NotCallable,
+}
+
+impl LeaderHealth {
+    /// The health one heartbeat interval later.
+    pub(super) fn tick(
+        self,
+        quorum: Quorum,
+        log_stalled: Duration,
+        is_apply_stalled: bool,
+        timeouts: &Timeouts,
+    ) -> LeaderHealth {
+        assert!(quorum.cut_off <= quorum.answering);
+        assert!(quorum.answering <= quorum.others);
+        let longer = |lasted: Duration| lasted + timeouts.heartbeat;
+        let longer_if = |holds: bool, lasted| if holds { longer(lasted) } else { Duration::ZERO };
+        let callers = quorum.answering - quorum.cut_off;
+        LeaderHealth {
+            quorum,
+            no_quorum: longer(self.no_quorum).min(quorum.silence),
+            log_stalled: longer(self.log_stalled).min(log_stalled),
+            apply_stalled: longer_if(is_apply_stalled, self.apply_stalled),
+            not_callable: longer_if(callers < quorum.needed, self.not_callable),
+        }
+    }
+
+    /// Whether the leadership must end.
+    pub(super) fn judge(&self, timeouts: &Timeouts) -> Option<Exit> {
+        let Quorum { majority, others, answering, .. } = self.quorum;
+        // The voters that do not answer this member may still answer its successor.
+        let useless_for = self.not_callable.max(self.apply_stalled);
+        let may_be_partitioned = others >= majority && useless_for >= timeouts.hung_disk;
+        if self.no_quorum >= timeouts.resign_without_quorum {
+            Some(Exit::Resign(Cause::NoQuorum))
+        } else if answering < majority && !may_be_partitioned {
+            let hangs = self.log_stalled >= timeouts.hung_disk;
+            (hangs && others >= majority).then_some(Exit::Resign(Cause::LogStalled))
+        } else if self.log_stalled >= timeouts.log_stall {
+            Some(Exit::HandOver(Cause::LogStalled))
+        } else if self.apply_stalled >= timeouts.hung_disk {
+            Some(Exit::HandOver(Cause::ApplyStalled))
+        } else if self.not_callable >= timeouts.election {
+            Some(Exit::HandOver(Cause::NotCallable))
+        } else {
+            None
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Cause::*;
+    use super::Exit::*;
+    use super::*;
+
+    #[test]
+    fn when_a_lasting_fault_ends_a_leadership() {
+        // The rule, the number of other voters, how many of them answer, the fault, and after how
+        // many milliseconds the leadership ends.
+        for (rule, others, answering, fault, expected) in [
+            (9, 2, 1, None, None),
+            (9, 2, 0, Some(NoQuorum), Some((2_000, Resign(NoQuorum)))),
+            (10, 2, 2, Some(LogStalled), Some((2_000, HandOver(LogStalled)))),
+            (10, 2, 1, Some(LogStalled), Some((5_000, Resign(LogStalled)))),
+            (10, 1, 1, Some(LogStalled), None),
+            (10, 2, 2, Some(ApplyStalled), Some((5_000, HandOver(ApplyStalled)))),
+            (11, 2, 1, Some(ApplyStalled), Some((5_000, HandOver(ApplyStalled)))),
+            (11, 2, 2, Some(NotCallable), Some((1_000, HandOver(NotCallable)))),
+            (11, 2, 1, Some(NotCallable), Some((5_000, HandOver(NotCallable)))),
+            (11, 1, 1, Some(NotCallable), None),
+        ] {
+            let lasts = |cause| if fault == Some(cause) { Duration::MAX } else { Duration::ZERO };
+            let cut_off = if fault == Some(NotCallable) { answering } else { 0 };
+            let silence = lasts(NoQuorum);
+            let quorum = Quorum { majority: 2, needed: 1, others, answering, cut_off, silence };
+            let (timeouts, mut health) = (&Timeouts::of_etcd(), LeaderHealth::default());
+            let ended = (1..=100).find_map(|heartbeat| {
+                let is_stalled = fault == Some(ApplyStalled);
+                health = health.tick(quorum, lasts(LogStalled), is_stalled, timeouts);
+                Some((heartbeat * 100, health.judge(timeouts)?))
+            });
+            assert_eq!(ended, expected, "rule {rule}: {fault:?}, {quorum:?}");
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! A leader's heartbeats, and the end of a leadership that no longer works.
+//!
+//! openraft cannot step down within a term. So a leader that resigns stays openraft's leader, but
+//! sends nothing and reports itself as a follower. That needs no disk, and keeps its term as in
+//! etcd. It leaves openraft's leadership when it learns of a newer term or reaches a majority.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::select;
+use futures_util::stream::FuturesUnordered;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::{AsyncRuntime, ServerState};
+
+use super::health::{Exit, LeaderHealth, Quorum};
+use crate::humanize::humanize_duration;
+use crate::raft::Consensus;
+use crate::raft::replication::followers::Contact;
+
+impl<R: AsyncRuntime> Consensus<R> {
+    /// Does a leader's regular work whenever this member leads, until Raft stops. Calls
+    /// `on_resigned` when it resigns, which wakes no [`RoleWatch`](crate::raft::RoleWatch).
+    pub async fn lead(&self, on_resigned: &(dyn Fn() + Sync)) {
+        let mut metrics = self.raft.server_metrics();
+        loop {
+            while let Some(term) = self.elected_term() {
+                self.context.state().followers.contacts.clear();
+                if let Some(exit) = self.send_heartbeats(term).await {
+                    // The term may end earlier, and this member may soon lead the next one.
+                    let ending = pin!(self.end_leadership(term, exit, on_resigned));
+                    let ended = pin!(async {
+                        while self.elected_term() == Some(term) && metrics.changed().await.is_ok() {
+                        }
+                    });
+                    select(ending, ended).await;
+                }
+                self.context.state().followers.quorum_silence = Duration::ZERO;
+            }
+            if metrics.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// The term in which this member is openraft's leader, whether it has resigned or not.
+    fn elected_term(&self) -> Option<u64> {
+        let metrics = self.metrics.borrow_watched();
+        (metrics.state == ServerState::Leader).then_some(metrics.current_term)
+    }
+
+    /// Whether this member leads and has not resigned.
+    pub(in crate::raft) fn leads(&self) -> bool {
+        self.elected_term().is_some_and(|term| !self.context.state().followers.has_resigned(term))
+    }
+
+    /// Sends heartbeats until the term ends, or until this member has to end its leadership.
+    async fn send_heartbeats(&self, term: u64) -> Option<Exit> {
+        let (context, timeouts) = (&self.context, &self.context.timeouts);
+        let (mut health, mut former_progress) = (LeaderHealth::default(), (None, 0));
+        loop {
+            let former = context.now();
+            R::sleep(timeouts.heartbeat).await;
+            if self.elected_term() != Some(term) {
+                return None;
+            }
+            self.log_late_heartbeat(timeouts.heartbeat, context.since(former));
+
+            let (applied, committed) = {
+                let metrics = self.metrics.borrow_watched();
+                (metrics.last_applied, metrics.local_committed)
+            };
+            let progress = (applied, (self.apply_progress)());
+            let is_apply_stalled = applied < committed && progress == former_progress;
+            former_progress = progress;
+            let (quorum, _) = self.contact_with_voters();
+            context.state().followers.note_quorum(quorum.silence, quorum.cut_off > 0);
+
+            health = health.tick(quorum, context.log.stalled_for(), is_apply_stalled, timeouts);
+            if let Some(exit) = health.judge(timeouts) {
+                return Some(exit);
+            }
+            self.raft.trigger().heartbeat().await.ok()?;
+        }
+    }
+
+    /// Also returns the other voters, in the order of their silence.
+    pub(super) fn contact_with_voters(&self) -> (Quorum, Vec<(u64, Contact)>) {
+        let (now, timeouts, voters) = (self.context.now(), &self.context.timeouts, self.voters());
+        let followers = &mut self.context.state().followers;
+        let others = voters.iter().copied().filter(|id| *id != self.own_id);
+        let mut others: Vec<_> =
+            others.map(|id| (id, *followers.contact(id, now, timeouts))).collect();
+        others.sort_by_key(|(_, contact)| contact.silence(now));
+        (Quorum::count(voters.len(), &others, now, timeouts), others)
+    }
+
+    /// On the leader: the other voter that has most of the log, among those that answer if any do.
+    pub fn successor(&self) -> Option<u64> {
+        let status = Some(self.status()).filter(|status| status.is_leader)?;
+        let rank = |(id, contact): &(u64, Contact)| {
+            let answers = contact.silence(self.context.now()) < self.context.timeouts.election;
+            (answers, status.matched.get(id).copied(), contact.heard)
+        };
+        self.contact_with_voters().1.into_iter().max_by_key(rank).map(|(id, _)| id)
+    }
+
+    /// Returns when this member is no longer openraft's leader in `term`.
+    async fn end_leadership(&self, term: u64, exit: Exit, on_resigned: &(dyn Fn() + Sync)) {
+        let (Exit::HandOver(reason) | Exit::Resign(reason)) = exit;
+        tracing::warn!("{:x} stepped down to follower since {reason}", self.own_id);
+        if let (Exit::HandOver(_), Some(successor)) = (exit, self.successor()) {
+            self.transfer_leadership(successor).await;
+            // The successor may still need entries from this member.
+            R::sleep(self.context.timeouts.election).await;
+        }
+        self.context.state().followers.resign(term);
+        on_resigned();
+        while self.elected_term() == Some(term) {
+            // This member may have the longest log, so it must be able to stand again.
+            if self.context.log.stalled_for().is_zero() && self.reaches_majority().await {
+                self.leave_resigned_term().await;
+            }
+            R::sleep(self.context.timeouts.repeat).await;
+        }
+    }
+
+    async fn reaches_majority(&self) -> bool {
+        let (Quorum { needed, .. }, others) = self.contact_with_voters();
+        let ask = |id: u64| self.context.peer(id).answers();
+        let mut answers: FuturesUnordered<_> =
+            others.into_iter().map(|(id, _)| id).map(ask).collect();
+        let mut missing = needed;
+        while missing > 0
+            && let Some(has_answered) = answers.next().await
+        {
+            missing -= usize::from(has_answered);
+        }
+        missing == 0
+    }
+
+    /// Makes a leader that has resigned a follower in openraft too.
+    pub(super) async fn leave_resigned_term(&self) {
+        let Some(term) = self.elected_term().filter(|_| !self.leads()) else { return };
+        self.enter_term_without_voting(term + 1).await;
+    }
+
+    /// Logs a heartbeat that was sent `after` the previous one, if that is more than twice the
+    /// `interval`: this process or its thread was blocked. The text is etcd's, which blames the
+    /// disk.
+    fn log_late_heartbeat(&self, interval: Duration, after: Duration) {
+        let Some(exceeded) = after.checked_sub(interval * 2).filter(|more| !more.is_zero()) else {
+            return;
+        };
+        let metrics = self.metrics.borrow_watched();
+        let members = metrics.membership_config.membership().nodes().map(|(id, _)| *id);
+        for to in members.filter(|id| *id != self.own_id) {
+            self.context.host.meters.heartbeat_send_failures.add(1);
+            tracing::warn!(
+                to = format!("{to:x}"),
+                heartbeat_interval = humanize_duration(interval),
+                expected_duration = humanize_duration(interval * 2),
+                exceeded_duration = humanize_duration(exceeded),
+                "leader failed to send out heartbeat on time; took too long, leader is overloaded \
+                 likely from slow disk"
+            );
+        }
+    }
+}

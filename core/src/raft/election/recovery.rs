@@ -1,0 +1,123 @@
+//! Decides about elections while this member may lack entries that it has acknowledged (rule 8).
+//!
+//! Its log may be an older copy, restored while it was down. With its vote, a leader that lacks
+//! committed entries could be elected, or this member could become that leader. So until a leader
+//! has shown that this member has all committed entries, it only takes part in electing the member
+//! with the longest log that it can find: if one of the running members still has the entries, that
+//! member becomes leader. If it does not within ten election timeouts, for example because its disk
+//! hangs, any candidate will do that has all entries which a voter has reported as committed.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::api::coraclepb as pb;
+use crate::raft::timeouts::Timeouts;
+use crate::raft::types::LogId;
+
+/// What this member has learned about the logs since it started.
+#[derive(Default)]
+pub(in crate::raft) struct LogRecovery {
+    started: Duration,
+    is_finished: bool,
+    /// The last answers of the other voters, and when they arrived.
+    ends: BTreeMap<u64, (Option<LogId>, Duration)>,
+    /// The last entry that another voter has reported as committed.
+    committed: Option<LogId>,
+    /// When this member first refused a candidate in favour of a longer log.
+    first_veto: Option<Duration>,
+}
+
+/// Whether the receiver of `message` has all entries that its sender knows to be committed.
+pub(in crate::raft) fn reaches_commit(message: &pb::AppendEntries) -> bool {
+    let last = message.entries.last().map_or(message.prev_log_id, |entry| entry.log_id);
+    message.leader_commit.is_some_and(|commit| last.map(LogId::from) >= Some(commit.into()))
+}
+
+impl LogRecovery {
+    /// A new log has acknowledged nothing, and needs no recovery.
+    pub(in crate::raft) fn new(is_log_new: bool) -> LogRecovery {
+        LogRecovery { is_finished: is_log_new, ..LogRecovery::default() }
+    }
+
+    pub(in crate::raft) fn start(&mut self, now: Duration) {
+        self.started = now;
+    }
+
+    /// Called when a leader has shown that this member has all committed entries.
+    pub(in crate::raft) fn finish(&mut self) {
+        self.is_finished = true;
+    }
+
+    pub(in crate::raft) fn has_all_committed_entries(&self) -> bool {
+        self.is_finished
+    }
+
+    pub(super) fn note_answer(&mut self, voter: u64, answer: &pb::VoteResponse, now: Duration) {
+        self.committed = self.committed.max(answer.committed.map(LogId::from));
+        self.ends.insert(voter, (answer.last_log_id.map(LogId::from), now));
+    }
+
+    /// Whether each of `voters` has told the end of its log, or has had the time to do so.
+    pub(super) fn knows_logs(&self, voters: &[u64], now: Duration, timeouts: &Timeouts) -> bool {
+        self.is_finished
+            || now >= self.started + timeouts.answer
+            || voters.iter().all(|voter| self.ends.contains_key(voter))
+    }
+
+    /// Whether a candidate whose log ends at `end` may be elected, and not one of the `others`.
+    /// `None` while their answers are missing.
+    pub(super) fn may_elect(
+        &mut self,
+        end: Option<LogId>,
+        others: &[u64],
+        now: Duration,
+        timeouts: &Timeouts,
+    ) -> Option<bool> {
+        if self.is_finished {
+            return Some(true);
+        }
+        if !self.knows_logs(others, now, timeouts) {
+            return None;
+        }
+        if end < self.committed {
+            return Some(false);
+        }
+        let mut answers = others.iter().filter_map(|voter| self.ends.get(voter));
+        let is_longest = !answers.any(|(other, at)| *other > end && now < *at + timeouts.answer);
+        Some(is_longest || now >= *self.first_veto.get_or_insert(now) + timeouts.longest_log_veto)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The other voter has 10 entries, of which 8 are committed. The rows follow each other.
+    #[test]
+    fn which_candidates_a_restarted_member_helps() {
+        let entry = |index| Some(pb::LogId { term: 1, index, node_id: 0 });
+        let answer =
+            pb::VoteResponse { last_log_id: entry(10), committed: entry(8), ..Default::default() };
+        let mut recovery = LogRecovery::new(false);
+        for (case, second, has_answered, end, expected) in [
+            ("the voter has not answered yet", 1, false, 10, None),
+            ("the voter stays silent", 2, false, 5, Some(true)),
+            ("the longest log", 3, true, 10, Some(true)),
+            ("a shorter log", 3, true, 9, Some(false)),
+            ("the longest log has fallen silent", 5, false, 9, Some(true)),
+            ("it is back", 12, true, 9, Some(false)),
+            ("it has not won in 10 seconds", 13, true, 9, Some(true)),
+            ("a committed entry is missing", 99, false, 7, Some(false)),
+        ] {
+            let (now, end) = (Duration::from_secs(second), entry(end).map(LogId::from));
+            if has_answered {
+                recovery.note_answer(2, &answer, now);
+            }
+            assert_eq!(
+                recovery.may_elect(end, &[2], now, &Timeouts::of_etcd()),
+                expected,
+                "{case}"
+            );
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! When this member last supported another one, and how long it waits before it stands itself.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::raft::timeouts::Timeouts;
+
+/// Times are by the host's clock.
+#[derive(Clone, Copy)]
+pub(in crate::raft) struct ElectionTimer {
+    pub started: Duration,
+    /// When this member last had a reason not to stand for election.
+    pub reset_at: Duration,
+    /// The highest term in which this member has refused its vote (rule 2).
+    pub refused_term: u64,
+    supported: Supported,
+}
+
+/// The member that this one last supported, and when.
+#[derive(Clone, Copy)]
+enum Supported {
+    None,
+    Leader { term: u64, at: Duration },
+    Candidate { id: u64, at: Duration },
+}
+
+impl ElectionTimer {
+    pub(in crate::raft) fn start(now: Duration) -> ElectionTimer {
+        ElectionTimer { started: now, reset_at: now, refused_term: 0, supported: Supported::None }
+    }
+
+    pub(in crate::raft) fn reset(&mut self, now: Duration) {
+        self.reset_at = now;
+    }
+
+    /// Restarts the timer because a leader was heard.
+    pub(in crate::raft) fn follow(&mut self, term: u64, now: Duration) {
+        // A late message of an earlier leader must not end the promise to the current one.
+        if !matches!(self.supported, Supported::Leader { term: known, .. } if known > term) {
+            self.supported = Supported::Leader { term, at: now };
+            self.reset(now);
+        }
+    }
+
+    /// Restarts the timer because a vote was granted, unless `candidate` has failed to win with the
+    /// previous one (rule 7). Its request arrived at `asked`.
+    pub(super) fn note_vote(&mut self, candidate: u64, asked: Duration, now: Duration) {
+        assert!(asked <= now);
+        let is_new = match self.supported {
+            Supported::None => true,
+            // A leader that was heard since the request arrived relies on this member.
+            Supported::Leader { at, .. } => at < asked,
+            Supported::Candidate { id, .. } => id != candidate,
+        };
+        if is_new {
+            self.supported = Supported::Candidate { id: candidate, at: now };
+            self.reset(now);
+        }
+    }
+
+    /// Whether this member has recently heard a leader of `own_term` or a later one (rule 4).
+    pub(super) fn follows(&self, own_term: u64, now: Duration, timeouts: &Timeouts) -> bool {
+        let Supported::Leader { term, at } = self.supported else { return false };
+        term >= own_term && now < at + timeouts.election
+    }
+
+    /// Whether this member has recently voted for another one (rule 6).
+    pub(super) fn has_voted(&self, now: Duration, timeouts: &Timeouts) -> bool {
+        matches!(self.supported, Supported::Candidate { at, .. } if now < at + timeouts.election)
+    }
+}
+
+/// When the next campaign begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Next {
+    /// After a part of an election timeout plus this duration, unless a leader is heard.
+    Early(Duration),
+    /// After one to two election timeouts without a leader.
+    AfterSilence,
+    AtOnce,
+}
+
+impl Next {
+    /// After a start (rules 1 and 5). A pre-vote cannot disturb a leader that was not heard yet.
+    pub(super) fn after_start(pre_vote: bool, keeps_leases: bool, timeouts: &Timeouts) -> Next {
+        match pre_vote && !keeps_leases {
+            true => Next::Early(timeouts.first_campaign),
+            false => Next::AfterSilence,
+        }
+    }
+
+    /// After a lost election (rules 1 and 2). Another member may have won, whose first message
+    /// needs some round trips and syncs, so the wait grows with the time that the answers `took`.
+    pub(super) fn after_defeat(lacks_entries: bool, took: Duration, timeouts: &Timeouts) -> Next {
+        match lacks_entries {
+            true => Next::AfterSilence,
+            false => Next::Early((took * 3).min(timeouts.election)),
+        }
+    }
+
+    /// The wait, in whole milliseconds, chosen by a random number.
+    pub(super) fn wait(self, random: u64, timeouts: &Timeouts) -> Duration {
+        let draw = |range: &Range<Duration>| {
+            let width = u64::try_from((range.end - range.start).as_millis()).unwrap_or(u64::MAX);
+            range.start + Duration::from_millis(random % width.max(1))
+        };
+        match self {
+            Next::Early(more) => draw(&timeouts.early_campaign) + more,
+            Next::AfterSilence => draw(&timeouts.campaign),
+            Next::AtOnce => Duration::ZERO,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_waits_before_a_campaign() {
+        let timeouts = &Timeouts::of_etcd();
+        let start = |pre_vote, keeps_leases| Next::after_start(pre_vote, keeps_leases, timeouts);
+        let defeat = |lacks, took| Next::after_defeat(lacks, Duration::from_millis(took), timeouts);
+        for (case, next, shortest, longest) in [
+            ("1: the leader is silent", Next::AfterSilence, 1_100, 1_999),
+            ("1: a start", start(true, false), 500, 1_299),
+            ("1: a start without pre-votes", start(false, false), 1_100, 1_999),
+            ("5: a start with leases", start(true, true), 1_100, 1_999),
+            ("1: a defeat", defeat(false, 10), 230, 1_029),
+            ("1: a defeat over slow links", defeat(false, 900), 1_200, 1_999),
+            ("2: a defeat by a longer log", defeat(true, 10), 1_100, 1_999),
+        ] {
+            let waits = || (0..1_000).map(|random| next.wait(random, timeouts).as_millis());
+            assert_eq!((waits().min(), waits().max()), (Some(shortest), Some(longest)), "{case}");
+        }
+    }
+
+    #[test]
+    fn only_the_first_vote_for_a_candidate_restarts_the_timer() {
+        let mut timer = ElectionTimer::start(Duration::ZERO);
+        for (second, candidate, reset_at) in [(1, 7, 1), (2, 7, 1), (3, 8, 3), (4, 7, 4)] {
+            let now = Duration::from_secs(second);
+            timer.note_vote(candidate, now, now);
+            assert_eq!(timer.reset_at.as_secs(), reset_at);
+        }
+    }
+}

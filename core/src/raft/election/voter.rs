@@ -1,0 +1,100 @@
+//! Answers requests for votes and pre-votes.
+
+use openraft::AsyncRuntime;
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::raft::VoteResponse;
+
+use super::refusal::Voter;
+use crate::api::coraclepb as pb;
+use crate::raft::convert::Malformed;
+use crate::raft::types::{LogId, TypeConfig};
+use crate::raft::{Consensus, PeerError};
+use crate::trace::{Event, Note, VoteRefusal};
+
+const NO_VOTE: Malformed = Malformed("a vote request without a vote");
+
+impl<R: AsyncRuntime> Consensus<R> {
+    /// Answers a candidate's request for a vote.
+    pub async fn vote(&self, asked: pb::VoteRequest) -> Result<pb::VoteResponse, PeerError> {
+        let (context, vote) = (&self.context, asked.vote.ok_or(NO_VOTE)?);
+        if !asked.leadership_transfer
+            && let Some(why) = self.objection(&asked).await
+        {
+            self.trace_refusal(&asked, false, why);
+            return Ok(pb::VoteResponse { vote: Some(self.current_vote()), ..Default::default() });
+        }
+        let begun = context.now();
+        let answer = self.vote_ignoring_lease(vote.into(), asked.last_log_id.map(LogId::from));
+        let answer = vote_response(answer.await?);
+        if answer.granted {
+            assert_eq!(answer.vote, Some(vote), "a granted vote is this member's vote");
+            context.state().timer.note_vote(vote.node_id, begun, context.now());
+        } else {
+            self.trace_refusal(&asked, false, self.voter().explain(&asked, &answer));
+            let timer = &mut context.state().timer;
+            timer.refused_term = timer.refused_term.max(vote.term);
+        }
+        Ok(answer)
+    }
+
+    /// Applies rules 5, 8 and 4 to a request for a vote.
+    async fn objection(&self, asked: &pb::VoteRequest) -> Option<VoteRefusal> {
+        if self.voter().keeps_promise {
+            return Some(VoteRefusal::KeepsPromise);
+        }
+        if !self.context.may_elect(asked).await {
+            return Some(VoteRefusal::MayLackEntries);
+        }
+        // Nothing may be awaited between this check and the vote: a heartbeat that is acknowledged
+        // in between would renew the leader's lease.
+        let leader = self.current_vote().node_id;
+        self.voter().hears_leader.then_some(VoteRefusal::HearsLeader { leader })
+    }
+
+    /// Answers a member that asks whether it would win an election. This changes nothing here.
+    pub async fn pre_vote(&self, asked: pb::VoteRequest) -> Result<pb::VoteResponse, PeerError> {
+        let (vote, mut voter) = (asked.vote.ok_or(NO_VOTE)?, self.voter());
+        let answer = self.pre_vote_ignoring_lease(vote.into(), asked.last_log_id.map(LogId::from));
+        let mut answer = vote_response(answer.await?);
+        // This member may have begun to stand meanwhile.
+        voter.stands = self.voter().stands;
+        if let Some(why) = voter.judge_pre_vote(&asked, &answer) {
+            self.trace_refusal(&asked, true, why);
+            answer.granted = false;
+        }
+        // A member that may lack entries needs this and the end of the log, also from a refusal.
+        answer.committed = self.metrics.borrow_watched().local_committed.map(Into::into);
+        Ok(answer)
+    }
+
+    pub(super) fn voter(&self) -> Voter {
+        let (context, timeouts) = (&self.context, &self.context.timeouts);
+        let (now, term, leads) = (context.now(), self.term(), self.leads());
+        let state = context.state();
+        Voter {
+            id: self.own_id,
+            hears_leader: state.timer.follows(term, now, timeouts)
+                || (leads && state.followers.quorum_silence < timeouts.election),
+            keeps_promise: context.options.keeps_leases
+                && now < state.timer.started + timeouts.election,
+            has_voted: state.timer.has_voted(now, timeouts),
+            stands: state.ballot.is_pre_vote(),
+        }
+    }
+
+    fn trace_refusal(&self, asked: &pb::VoteRequest, pre_vote: bool, why: VoteRefusal) {
+        // A request without a log id only asks for the end of this log (`compare_logs.rs`).
+        let (Some(vote), Some(_)) = (asked.vote, asked.last_log_id) else { return };
+        let note = Note::VoteRefused { candidate: vote.node_id, term: vote.term, pre_vote, why };
+        self.context.host.trace.emit(|| Event::Note(note));
+    }
+}
+
+fn vote_response<R: AsyncRuntime>(answer: VoteResponse<TypeConfig<R>>) -> pb::VoteResponse {
+    pb::VoteResponse {
+        vote: Some(answer.vote.into()),
+        granted: answer.vote_granted,
+        last_log_id: answer.last_log_id.map(Into::into),
+        committed: None,
+    }
+}

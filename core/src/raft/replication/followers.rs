@@ -1,0 +1,74 @@
+//! What a leader knows about its contact with the other members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::raft::timeouts::Timeouts;
+
+/// The connections record the answers here, and the leader's task judges them.
+#[derive(Default)]
+pub(in crate::raft) struct Followers {
+    pub contacts: BTreeMap<u64, Contact>,
+    /// The members that keep a leader's lease during their own restart (rule 5).
+    pub lease_keepers: BTreeSet<u64>,
+    /// For how long a majority's answers were overdue at the last heartbeat.
+    pub quorum_silence: Duration,
+    /// Whether the followers are asked to check that they can call the leader.
+    pub call_back: bool,
+    /// The last term in which this member resigned.
+    resigned: Option<u64>,
+}
+
+/// The contact with one member. Times are by the host's clock.
+#[derive(Clone, Copy)]
+pub(in crate::raft) struct Contact {
+    /// When its last answer arrived.
+    pub heard: Duration,
+    /// How long its answer to the last heartbeat took.
+    pub round_trip: Duration,
+    /// Whether it has reported that its own requests do not reach the leader.
+    pub cannot_call: bool,
+    /// The index of the snapshot that it is receiving, or after which it still catches up.
+    pub snapshot: Option<u64>,
+}
+
+impl Contact {
+    /// A member that has not answered yet. Its first answer needs a connection and a sync, so it is
+    /// due after an election timeout.
+    fn new(now: Duration, election_timeout: Duration) -> Contact {
+        Contact { heard: now, round_trip: election_timeout, cannot_call: false, snapshot: None }
+    }
+
+    /// For how long its next answer is overdue. A heartbeat is sent when the previous one is
+    /// answered, so answers are a round trip apart.
+    pub(in crate::raft) fn silence(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.heard + self.round_trip)
+    }
+}
+
+impl Followers {
+    pub(in crate::raft) fn contact(
+        &mut self,
+        id: u64,
+        now: Duration,
+        timeouts: &Timeouts,
+    ) -> &mut Contact {
+        self.contacts.entry(id).or_insert_with(|| Contact::new(now, timeouts.election))
+    }
+
+    /// Sets what the next heartbeats tell the followers, in whole milliseconds.
+    pub(in crate::raft) fn note_quorum(&mut self, silence: Duration, call_back: bool) {
+        self.quorum_silence = Duration::from_millis(silence.as_millis() as u64);
+        self.call_back = call_back;
+    }
+
+    pub(in crate::raft) fn resign(&mut self, term: u64) {
+        assert!(self.resigned <= Some(term), "terms never fall");
+        self.resigned = Some(term);
+    }
+
+    /// Whether this member has given up its leadership of `term`.
+    pub(in crate::raft) fn has_resigned(&self, term: u64) -> bool {
+        self.resigned == Some(term)
+    }
+}

@@ -1,0 +1,84 @@
+//! The follower's side: stores the entries and snapshots that a leader sends.
+
+use openraft::AsyncRuntime;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::storage::{Snapshot, SnapshotMeta};
+
+use crate::api::coraclepb as pb;
+use crate::api::coraclepb::append_entries_response::Kind;
+use crate::backend::Restorer;
+use crate::raft::convert::Malformed;
+use crate::raft::election::recovery::reaches_commit;
+use crate::raft::storage::snapshot::RaftSnapshot;
+use crate::raft::types::{Entry, LogId, StoredMembership, Vote};
+use crate::raft::{Consensus, PeerError};
+
+impl<R: AsyncRuntime> Consensus<R> {
+    /// Answers entries or a heartbeat from a leader.
+    pub async fn append_entries(
+        &self,
+        message: pb::AppendEntries,
+    ) -> Result<pb::AppendEntriesResponse, PeerError> {
+        let context = &self.context;
+        let is_complete = reaches_commit(&message);
+        let entries: Result<Vec<Entry>, _> =
+            message.entries.into_iter().map(Entry::try_from).collect();
+        let vote: Vote = message.vote.ok_or(Malformed("append entries without a vote"))?.into();
+        // The leader counts as heard now, however long storing the entries takes.
+        if vote.leader_id.term >= self.term() {
+            context.state().timer.follow(vote.leader_id.term, context.now());
+        }
+        // Otherwise the leader's repeated messages would pile up in memory.
+        if context.log.stalled_for() > context.timeouts.hung_disk {
+            return Err(PeerError::DiskHangs);
+        }
+        let request = AppendEntriesRequest {
+            vote,
+            prev_log_id: message.prev_log_id.map(LogId::from),
+            entries: entries?,
+            leader_commit: message.leader_commit.map(LogId::from),
+        };
+        let answer = self.raft.append_entries(request).await.map_err(PeerError::failed)?;
+        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+            // The leader may have waited for this answer before it sends its next message.
+            context.state().timer.reset(context.now());
+        }
+        let keeps_leases = context.options.keeps_leases;
+        let mut response = pb::AppendEntriesResponse { keeps_leases, ..Default::default() };
+        match answer {
+            AppendEntriesResponse::Success => {
+                response.set_kind(Kind::Success);
+                if is_complete {
+                    context.state().recovery.finish();
+                }
+            }
+            AppendEntriesResponse::PartialSuccess(matching) => {
+                response.set_kind(Kind::PartialSuccess);
+                response.matching = matching.map(Into::into);
+            }
+            AppendEntriesResponse::Conflict => response.set_kind(Kind::Conflict),
+            AppendEntriesResponse::HigherVote(vote) => {
+                response.set_kind(Kind::HigherVote);
+                response.vote = Some(vote.into());
+            }
+        }
+        Ok(response)
+    }
+
+    /// Switches to a received state, after its last chunk; returns this member's vote.
+    pub async fn install_received(
+        &self,
+        last: pb::SnapshotChunk,
+        received: Restorer,
+    ) -> Result<pb::Vote, PeerError> {
+        let vote: Vote = last.vote.ok_or(Malformed("a snapshot without a vote"))?.into();
+        let membership = last.membership.ok_or(Malformed("a snapshot without a membership"))?;
+        let meta = SnapshotMeta {
+            last_log_id: last.last_log_id.map(LogId::from),
+            last_membership: StoredMembership::try_from(membership)?,
+        };
+        let snapshot = Snapshot { meta, snapshot: RaftSnapshot::Received(Box::new(received)) };
+        let answer = self.raft.install_full_snapshot(vote, snapshot).await;
+        answer.map(|answer| answer.vote.into()).map_err(PeerError::failed)
+    }
+}

@@ -1,0 +1,176 @@
+//! What the node can read of Raft's state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::async_runtime::watch::WatchReceiver;
+use openraft::metrics::{RaftMetrics, RaftServerMetrics};
+use openraft::type_config::alias::WatchReceiverOf;
+use openraft::{AsyncRuntime, ServerState};
+
+use super::consensus::Consensus;
+use super::context::Context;
+use super::types::{Membership, TypeConfig};
+use crate::api::coraclepb as pb;
+use crate::trace;
+
+/// Raft's state, as this member knows it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RaftStatus {
+    pub term: u64,
+    pub leader: Option<u64>,
+    pub is_leader: bool,
+    pub running: bool,
+    pub last_log_index: u64,
+    pub committed: u64,
+    pub voters: BTreeSet<u64>,
+    pub learners: BTreeSet<u64>,
+    /// Whether the last change of the membership is committed, so that the next one may be made.
+    pub membership_settled: bool,
+    /// Whether the current membership is joint, as after a leader that stopped in the middle of a
+    /// change.
+    pub membership_joint: bool,
+    /// On the leader: the last log index that each member has stored.
+    pub matched: BTreeMap<u64, u64>,
+}
+
+/// The current leader and role, as this member knows them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Role {
+    pub term: u64,
+    pub leader: Option<u64>,
+    pub is_leader: bool,
+    pub state: trace::Role,
+}
+
+/// The numbers that change with every entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Progress {
+    pub last_log_index: u64,
+    pub committed: u64,
+}
+
+/// Waits for changes of role or membership. Entries and commits do not wake it.
+pub struct RoleWatch<R: AsyncRuntime> {
+    metrics: WatchReceiverOf<TypeConfig<R>, RaftServerMetrics<TypeConfig<R>>>,
+    context: Arc<Context<R>>,
+}
+
+impl<R: AsyncRuntime> RoleWatch<R> {
+    /// The current role. A later [`RoleWatch::changed`] waits for a newer one.
+    pub fn role(&mut self) -> Role {
+        let metrics = self.metrics.borrow_and_update();
+        let term = metrics.vote.leader_id.term;
+        if self.context.state().followers.has_resigned(term) {
+            return Role { term, leader: None, is_leader: false, state: trace::Role::Follower };
+        }
+        Role {
+            term,
+            leader: metrics.current_leader,
+            is_leader: metrics.state == ServerState::Leader,
+            state: match metrics.state {
+                ServerState::Leader => trace::Role::Leader,
+                ServerState::Candidate => trace::Role::Candidate,
+                ServerState::Learner => trace::Role::Learner,
+                ServerState::Follower | ServerState::Shutdown => trace::Role::Follower,
+            },
+        }
+    }
+
+    /// Waits for a change; returns false if Raft has stopped.
+    pub async fn changed(&mut self) -> bool {
+        self.metrics.changed().await.is_ok()
+    }
+}
+
+impl<R: AsyncRuntime> Consensus<R> {
+    pub fn status(&self) -> RaftStatus {
+        let status = status(&self.metrics.borrow_watched());
+        match self.context.state().followers.has_resigned(status.term) {
+            true => RaftStatus { leader: None, is_leader: false, ..status },
+            false => status,
+        }
+    }
+
+    pub fn progress(&self) -> Progress {
+        let metrics = self.metrics.borrow_watched();
+        Progress {
+            last_log_index: metrics.last_log_index.unwrap_or(0),
+            committed: metrics.local_committed.map_or(0, |log_id| log_id.index),
+        }
+    }
+
+    /// The members that vote, by the last membership in this member's log.
+    pub fn voters(&self) -> BTreeSet<u64> {
+        self.context.voters()
+    }
+
+    /// The highest log index known to be committed.
+    pub fn committed(&self) -> u64 {
+        self.metrics.borrow_watched().local_committed.map_or(0, |log_id| log_id.index)
+    }
+
+    /// This member's current term.
+    pub(super) fn term(&self) -> u64 {
+        self.metrics.borrow_watched().current_term
+    }
+
+    pub(super) fn current_vote(&self) -> pb::Vote {
+        self.metrics.borrow_watched().vote.into()
+    }
+
+    /// Whether an entry of the current term is applied here, and so all entries of earlier leaders.
+    pub fn has_applied_this_term(&self) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        let applied = metrics.last_applied.as_ref();
+        applied.is_some_and(|last| last.leader_id.term == metrics.current_term)
+    }
+
+    /// Waits until Raft reports entry `index` as applied, or has stopped.
+    pub async fn wait_applied(&self, index: u64) {
+        let mut metrics = self.metrics.clone();
+        loop {
+            let applied = metrics.borrow_and_update().last_applied;
+            if applied.is_some_and(|id| id.index >= index) || metrics.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// On the leader: for how long a quorum's answers were overdue at its last heartbeat.
+    pub fn quorum_silence(&self) -> Duration {
+        self.context.state().followers.quorum_silence
+    }
+
+    /// Watches role and membership.
+    pub fn watch_role(&self) -> RoleWatch<R> {
+        RoleWatch { metrics: self.raft.server_metrics(), context: self.context.clone() }
+    }
+}
+
+fn status<R: AsyncRuntime>(metrics: &RaftMetrics<TypeConfig<R>>) -> RaftStatus {
+    let membership: &Membership = metrics.membership_config.membership();
+    let voters: BTreeSet<u64> = membership.voter_ids().collect();
+    let learners =
+        membership.nodes().map(|(id, _)| *id).filter(|id| !voters.contains(id)).collect();
+    let matched = metrics
+        .replication
+        .iter()
+        .flatten()
+        .map(|(id, matched)| (*id, matched.as_ref().map_or(0, |log_id| log_id.index)));
+    RaftStatus {
+        term: metrics.current_term,
+        leader: metrics.current_leader,
+        is_leader: metrics.state == ServerState::Leader,
+        running: metrics.running_state.is_ok(),
+        last_log_index: metrics.last_log_index.unwrap_or(0),
+        committed: metrics.local_committed.map_or(0, |log_id| log_id.index),
+        membership_settled: metrics.membership_config.log_id()
+            == metrics.committed_membership_config.log_id(),
+        membership_joint: membership.get_joint_config().len() > 1,
+        matched: matched.collect(),
+        voters,
+        learners,
+    }
+}

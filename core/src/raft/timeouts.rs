@@ -1,0 +1,114 @@
+//! All waits that follow from the heartbeat interval and the election timeout.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::error::ConsensusError;
+
+/// The waits of one member. The numbers of the rules are those in [the parent module](super).
+#[derive(Clone, Debug)]
+pub(super) struct Timeouts {
+    /// The interval of a leader's heartbeats.
+    pub heartbeat: Duration,
+    /// *T*. A member that has heard a leader grants no vote for this long (rule 4).
+    pub election: Duration,
+
+    /// How long a voter waits for a leader before it stands (rule 1).
+    pub campaign: Range<Duration>,
+    /// The shorter wait after a start and after a lost election.
+    pub early_campaign: Range<Duration>,
+    /// Added to that after a start, so that an existing leader can connect.
+    pub first_campaign: Duration,
+    /// How often a candidate counts the answers.
+    pub poll: Duration,
+    /// The time limit for the answer to a vote request or a probe. Where a round trip takes longer,
+    /// no leader can be elected.
+    pub answer: Duration,
+
+    /// How often a restarted member asks for the ends of the other logs (rule 8).
+    pub compare_logs: Duration,
+    /// How long it refuses candidates in favour of a longer log.
+    pub longest_log_veto: Duration,
+
+    /// The longest pause before an unanswered heartbeat or probe is repeated.
+    pub repeat: Duration,
+    /// The longest round trip with which a leader keeps leading (rule 9).
+    pub longest_round_trip: Duration,
+    pub resign_without_quorum: Duration,
+    /// A leader hands over if its log makes no progress for this long (rule 10).
+    pub log_stall: Duration,
+    /// After this time without progress, a disk counts as hung.
+    pub hung_disk: Duration,
+    /// openraft's leader refuses writes if no majority has answered for this long.
+    pub openraft_lease: Duration,
+    /// How long the log is kept for a silent member, which may be installing a snapshot.
+    pub snapshot_silence: Duration,
+}
+
+impl Timeouts {
+    /// Fails unless the election timeout is long enough for several heartbeats.
+    pub(super) fn new(heartbeat: Duration, election: Duration) -> Result<Timeouts, ConsensusError> {
+        if election.as_millis() / 2 <= heartbeat.as_millis() {
+            return Err(ConsensusError::ElectionTimeoutTooShort { heartbeat, election });
+        }
+        let timeouts = Timeouts {
+            heartbeat,
+            election,
+            campaign: election + election / 10..election * 2,
+            early_campaign: election / 5..election,
+            first_campaign: election * 3 / 10,
+            poll: (election / 20).max(Duration::from_millis(1)),
+            answer: election * 2,
+            compare_logs: election / 2,
+            longest_log_veto: election * 10,
+            repeat: election / 4,
+            longest_round_trip: election * 5,
+            resign_without_quorum: election * 2,
+            log_stall: election * 2,
+            hung_disk: election * 5,
+            openraft_lease: election * 12,
+            snapshot_silence: election * 120,
+        };
+        timeouts.assert_order();
+        Ok(timeouts)
+    }
+
+    fn assert_order(&self) {
+        // A follower gets several heartbeats before it stands.
+        assert!(self.heartbeat.max(self.repeat) * 2 < self.campaign.start);
+        // The other voters may have heard the leader slightly later, and must be free to vote.
+        assert!(self.election < self.campaign.start);
+        assert!(self.early_campaign.end <= self.campaign.start);
+        // A candidate gives up before its requests do.
+        assert!(self.campaign.end <= self.answer);
+        // The end of a log is asked for again before the last answer is too old.
+        assert!(self.compare_logs < self.answer);
+        // The member with the longest log gets several attempts.
+        assert!(self.campaign.end * 2 < self.longest_log_veto);
+        // A leader tries to hand over before it resigns.
+        assert!(self.log_stall < self.hung_disk);
+        // A leader resigns before openraft refuses its writes.
+        assert!(self.longest_round_trip * 2 + self.resign_without_quorum <= self.openraft_lease);
+    }
+
+    /// etcd's defaults: heartbeats every 100 ms, and an election timeout of a second.
+    #[cfg(test)]
+    pub(super) fn of_etcd() -> Timeouts {
+        Timeouts::new(Duration::from_millis(100), Duration::from_secs(1)).unwrap()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_accepted_timeouts_are_in_order() {
+        let millis = Duration::from_millis;
+        for (heartbeat, election, is_accepted) in
+            [(1, 3, false), (1, 4, true), (100, 201, false), (100, 202, true), (1, 50_000, true)]
+        {
+            assert_eq!(Timeouts::new(millis(heartbeat), millis(election)).is_ok(), is_accepted);
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Each test first shows what openraft does by itself, and then what the workaround does.
+
+use std::time::Duration;
+
+use super::*;
+use crate::node::tests::cluster::{Cluster, On};
+
+/// A cluster and one of its followers, with the request of a candidate whose log is complete.
+fn follower_and_candidate() -> (Cluster, u32, Vote, Option<LogId>) {
+    let cluster = Cluster::new(3);
+    cluster.run(Duration::from_secs(1));
+    let follower = cluster.others(cluster.leader())[0];
+    let raft = cluster.raft(follower);
+    let (vote, last) = (Vote::new(raft.term() + 1, 7), raft.context.log.hard_state().1);
+    (cluster, follower, vote, last)
+}
+
+#[test]
+fn only_a_transfer_gets_a_vote_during_the_lease() {
+    let (cluster, follower, vote, last) = follower_and_candidate();
+    let voter = cluster.raft(follower);
+    assert!(!voter.raft.vote(VoteRequest::new(vote, last)).on(&cluster).unwrap().vote_granted);
+    assert!(!voter.vote_ignoring_lease(vote, None).on(&cluster).unwrap().vote_granted);
+    assert!(voter.vote_ignoring_lease(vote, last).on(&cluster).unwrap().vote_granted);
+}
+
+#[test]
+fn no_request_gets_a_pre_vote_during_the_lease() {
+    let (cluster, follower, vote, last) = follower_and_candidate();
+    let voter = cluster.raft(follower);
+    let transfer = VoteRequest { vote, last_log_id: last, leadership_transfer: true };
+    assert!(!voter.raft.pre_vote(transfer).on(&cluster).unwrap().vote_granted);
+    assert!(!voter.pre_vote_ignoring_lease(vote, None).on(&cluster).unwrap().vote_granted);
+    assert!(voter.pre_vote_ignoring_lease(vote, last).on(&cluster).unwrap().vote_granted);
+}
+
+#[test]
+fn a_member_asks_for_pre_votes_only_after_its_lease() {
+    let (cluster, follower, ..) = follower_and_candidate();
+    let candidate = cluster.raft(follower);
+    cluster.lose(|_| true);
+    let asks = || {
+        candidate.raft.trigger().elect(true).on(&cluster).unwrap();
+        cluster.run(Duration::from_millis(5));
+        candidate.context.state().ballot.is_pre_vote()
+    };
+    assert!(!asks());
+    candidate.end_lease().on(&cluster).unwrap();
+    assert!(asks());
+}
+
+#[test]
+fn a_member_enters_a_term_only_by_a_vote() {
+    let (cluster, _, vote, _) = follower_and_candidate();
+    let (leader, term) = (cluster.raft(cluster.leader()), vote.leader_id.term);
+    leader.vote_ignoring_lease(vote, None).on(&cluster).unwrap();
+    assert_eq!((leader.term(), leader.leads()), (term - 1, true));
+    leader.enter_term_without_voting(term).on(&cluster);
+    assert_eq!((leader.term(), leader.leads()), (term, false));
+    assert_eq!(leader.current_vote().node_id, NO_MEMBER);
+}
