@@ -3,15 +3,15 @@
 //! The program `coracle-bench` (`tests/bench/`) makes the measurements. With `--www`, the
 //! laboratory is measured in a browser instead.
 
-use std::path::PathBuf;
+use std::path::{self, Path, PathBuf};
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::browser::Visit;
 use crate::run::{Steps, cargo, run};
 use crate::wasm::Build;
-use crate::{paths, setup, www};
+use crate::{dist, paths, setup, www};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -38,6 +38,13 @@ pub(crate) struct Options {
     /// docs/results/laboratory-benchmarks.md.
     #[arg(long, group = "part")]
     www: bool,
+    /// The etcd to compare with, 3.4 to 3.7, with its etcdutl or etcdctl in the same folder. By
+    /// default, 3.5.1 is installed.
+    #[arg(long, value_name = "PATH", conflicts_with = "www")]
+    etcd: Option<PathBuf>,
+    /// The binary to measure. By default, that of the packages is built.
+    #[arg(long, value_name = "PATH", conflicts_with = "www")]
+    coracle: Option<PathBuf>,
     /// Arguments for the chosen part, or else for the comparison under our own loads, which is
     /// then the only one; see `cargo xtask bench -- --help`.
     #[arg(last = true)]
@@ -49,9 +56,12 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
     if options.www {
         return laboratory();
     }
-    println!("Measures Coracle and etcd 3.5.1 under the same loads on this machine.");
+    println!("Measures Coracle and etcd under the same loads on this machine.");
     let mut steps = Steps::default();
-    let etcd = steps.step("tools", "a real etcd to compare with", setup::etcd)?;
+    let etcd = match &options.etcd {
+        Some(path) => given(path)?,
+        None => steps.step("tools", "a real etcd to compare with", setup::etcd)?,
+    };
     let kind = match options.rest.is_empty() {
         _ if options.kubernetes || options.fairness => "kubernetes",
         _ if options.growth => "growth",
@@ -65,14 +75,17 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         "compare" | "console" | "growth" | "scale" => None,
         _ => Some(steps.step("h2load", "the HTTP/2 load generator", setup::h2load)?),
     };
-    steps.step("build", "the release binary and the load generator", || {
-        run(cargo().args(["build", "--release", "-p", "coracle-server", "-p", "coracle-bench"]))
+    let coracle = match &options.coracle {
+        Some(path) => given(path)?,
+        None => steps.step("server", "the binary of the packages", dist::binary)?,
+    };
+    steps.step("build", "the load generator", || {
+        run(cargo().args(["build", "--release", "-p", "coracle-bench"]))
     })?;
-    let release = paths::target().join("release");
-    let mut command = Command::new(release.join("coracle-bench"));
+    let mut command = Command::new(paths::target().join("release/coracle-bench"));
     command.current_dir(paths::root());
     command.arg(kind);
-    command.arg("--etcd").arg(etcd).arg("--coracle").arg(release.join("coracle"));
+    command.arg("--etcd").arg(etcd).arg("--coracle").arg(coracle);
     command.arg("--folder").arg(scratch());
     if let Some(program) = h2load {
         command.arg("--h2load").arg(program);
@@ -85,6 +98,12 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
     })?;
     steps.print();
     Ok(())
+}
+
+/// The absolute path of a program that an option names; the benchmark runs in another folder.
+fn given(program: &Path) -> Result<PathBuf> {
+    ensure!(paths::is_program(program), "{} is not a program", program.display());
+    Ok(path::absolute(program)?)
 }
 
 /// Measures the page in a browser (`tests/browser/bench.mjs`).

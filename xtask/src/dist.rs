@@ -14,6 +14,7 @@
 //! The binary needs no library of the machine. It is linked with musl. Where that is not available,
 //! glibc is linked statically, which then cannot use the system's name services (`nsswitch.conf`).
 
+use std::env::consts::ARCH;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -27,8 +28,9 @@ use crate::run::{Steps, capture, cargo, run, run_within};
 use crate::wasm::Build;
 use crate::{edge, paths, setup, www};
 
-const MUSL: &str = "x86_64-unknown-linux-musl";
-const GLIBC: &str = "x86_64-unknown-linux-gnu";
+/// Rust's targets, without the architecture.
+const MUSL: &str = "unknown-linux-musl";
+const GLIBC: &str = "unknown-linux-gnu";
 /// The names by which the program behaves like one of etcd's programs.
 const ETCD_NAMES: [&str; 3] = ["etcd", "etcdctl", "etcdutl"];
 
@@ -40,6 +42,9 @@ pub(crate) struct Options {
     /// Install the Debian package in a minimal Debian system and use it there.
     #[arg(long)]
     pub(crate) try_out: bool,
+    /// Build only the binary, without the page, as `cargo xtask bench` does.
+    #[arg(long, conflicts_with = "try_out")]
+    pub(crate) binary: bool,
 }
 
 /// Builds everything into `target/dist`.
@@ -49,10 +54,17 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
     let target = steps.step("target", "a C library for static linking", || {
         if options.glibc { Ok(GLIBC) } else { target() }
     })?;
+    if options.binary {
+        let binary = steps.step("build", "the static binary", || build(target, None))?;
+        steps.print();
+        println!("\n    {}", paths::shown(&binary));
+        return Ok(());
+    }
     let page = steps.step("page", "the console, the lessons and the laboratory", || {
         www::build(Build::Published)
     })?;
-    let binary = steps.step("build", "the static binary with the page", || build(target, &page))?;
+    let binary =
+        steps.step("build", "the static binary with the page", || build(target, Some(&page)))?;
     let dist = paths::target().join("dist");
     steps.step("lay out", "binary, links, Dockerfile, units, manifests", || {
         lay_out(&binary, &dist)
@@ -77,10 +89,15 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
     Ok(())
 }
 
+/// Builds the binary of the packages without the page, which changes none of its code.
+pub(crate) fn binary() -> Result<PathBuf> {
+    build(target()?, None)
+}
+
 /// The target for musl, which is installed if possible, or otherwise that for glibc.
 fn target() -> Result<&'static str> {
     let mut add = Command::new("rustup");
-    add.current_dir(paths::root()).args(["target", "add", MUSL]);
+    add.current_dir(paths::root()).args(["target", "add", &format!("{ARCH}-{MUSL}")]);
     if let Err(error) = run_within(&mut add, Duration::from_secs(180)) {
         println!("    {error:#}; linking glibc statically instead");
         return Ok(GLIBC);
@@ -96,17 +113,21 @@ fn target() -> Result<&'static str> {
 }
 
 /// Builds the binary for `target` with the files in `page`, and checks that it is static.
-fn build(target: &str, page: &Path) -> Result<PathBuf> {
+fn build(target: &str, page: Option<&Path>) -> Result<PathBuf> {
+    let triple = format!("{ARCH}-{target}");
     let mut command = cargo();
-    command.args(["build", "--profile=dist", "-p", "coracle-server", "--target", target]);
+    command.args(["build", "--profile=dist", "-p", "coracle-server", "--target", &triple]);
     // Otherwise cargo keeps this profile's build scripts in `target/dist`, which `lay_out` deletes.
     let builds = paths::target().join("static");
-    command.arg("--target-dir").arg(&builds).env("CORACLE_EMBED_PAGE", page);
+    command.arg("--target-dir").arg(&builds);
+    if let Some(page) = page {
+        command.env("CORACLE_EMBED_PAGE", page);
+    }
     if target == GLIBC {
         command.env("RUSTFLAGS", "-C target-feature=+crt-static");
     }
     run(&mut command)?;
-    let binary = builds.join(target).join("dist/coracle");
+    let binary = builds.join(triple).join("dist/coracle");
     let kind = capture(Command::new("readelf").arg("--program-headers").arg(&binary))?;
     ensure!(!kind.contains("INTERP"), "{} wants a dynamic linker", paths::shown(&binary));
     Ok(binary)

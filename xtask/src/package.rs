@@ -15,7 +15,7 @@ use crate::{paths, setup};
 
 const NAME: &str = "coracle";
 /// Debian's name of the only supported architecture.
-const ARCHITECTURE: &str = "amd64";
+const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 
 /// For each shell: the name of the file with the completions, the shell's name for it, and the
 /// folder in which the shell searches.

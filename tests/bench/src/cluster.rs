@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -22,6 +22,9 @@ const START_LIMIT: Duration = Duration::from_secs(300);
 /// A backend quota that no benchmark reaches; the two servers' defaults may differ.
 pub(crate) const QUOTA: u64 = 8 << 30;
 
+/// The version of the etcd under test, for reports. [`Programs::prepare`] sets it.
+static ETCD_VERSION: OnceLock<String> = OnceLock::new();
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum System {
     Etcd,
@@ -33,10 +36,11 @@ pub(crate) const SYSTEMS: [System; 2] = [System::Etcd, System::Coracle];
 
 impl fmt::Display for System {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            System::Etcd => "etcd 3.5.1",
-            System::Coracle => "Coracle",
-        })
+        match (self, ETCD_VERSION.get()) {
+            (System::Etcd, Some(version)) => write!(formatter, "etcd {version}"),
+            (System::Etcd, None) => formatter.write_str("etcd"),
+            (System::Coracle, _) => formatter.write_str("Coracle"),
+        }
     }
 }
 
@@ -55,8 +59,10 @@ pub(crate) struct Programs {
 }
 
 impl Programs {
-    /// Deletes the folder with what an earlier run left and creates it again.
+    /// Asks etcd for its version, and empties the folder of what an earlier run left.
     pub(crate) fn prepare(&self) -> Result<&Path> {
+        let version = self.etcd_version()?;
+        ETCD_VERSION.get_or_init(|| version);
         if self.folder.exists() {
             fs::remove_dir_all(&self.folder)
                 .with_context(|| format!("cannot empty {}", self.folder.display()))?;
@@ -64,6 +70,15 @@ impl Programs {
         fs::create_dir_all(&self.folder)
             .with_context(|| format!("cannot create {}", self.folder.display()))?;
         Ok(&self.folder)
+    }
+
+    fn etcd_version(&self) -> Result<String> {
+        let etcd = self.etcd.display();
+        let output = Command::new(&self.etcd).arg("--version").output();
+        let output = output.with_context(|| format!("{etcd} does not start"))?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
+        Ok(version.with_context(|| format!("`{etcd} --version` names no version of etcd"))?.into())
     }
 
     pub(crate) fn folder(&self) -> &Path {
@@ -79,6 +94,10 @@ impl Programs {
     /// `coracle utl`.
     pub(crate) fn utility(&self, system: System) -> Command {
         match system {
+            // etcd 3.4 has these commands in etcdctl.
+            System::Etcd if ETCD_VERSION.get().is_some_and(|text| text.starts_with("3.4.")) => {
+                Command::new(self.etcd.with_file_name("etcdctl"))
+            }
             System::Etcd => Command::new(self.etcd.with_file_name("etcdutl")),
             System::Coracle => {
                 let mut command = Command::new(&self.coracle);
