@@ -21,6 +21,9 @@ pub(crate) struct Options {
     /// Compare only how small requests fare beside large ones, and write nothing.
     #[arg(long, group = "part")]
     fairness: bool,
+    /// Compare only waits and failovers with 2, 40 and 150 ms between the members.
+    #[arg(long, group = "part")]
+    distance: bool,
     /// Measure Coracle with stores of 1 GB and 10 GB instead. It takes 35 GB of disk.
     #[arg(long, group = "part")]
     growth: bool,
@@ -64,6 +67,7 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
     };
     let kind = match options.rest.is_empty() {
         _ if options.kubernetes || options.fairness => "kubernetes",
+        _ if options.distance => "distance",
         _ if options.growth => "growth",
         _ if options.console => "console",
         _ if options.h2load => "h2load",
@@ -72,7 +76,7 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         false => "compare",
     };
     let h2load = match kind {
-        "compare" | "console" | "growth" | "scale" => None,
+        "compare" | "console" | "distance" | "growth" | "scale" => None,
         _ => Some(steps.step("h2load", "the HTTP/2 load generator", setup::h2load)?),
     };
     let coracle = match &options.coracle {

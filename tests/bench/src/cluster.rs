@@ -17,6 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::client::{Connection, Rpc, framed};
 use crate::load::block_on;
+use crate::relay::Relay;
 
 const START_LIMIT: Duration = Duration::from_secs(300);
 /// A backend quota that no benchmark reaches; the two servers' defaults may differ.
@@ -25,7 +26,7 @@ pub(crate) const QUOTA: u64 = 8 << 30;
 /// The version of the etcd under test, for reports. [`Programs::prepare`] sets it.
 static ETCD_VERSION: OnceLock<String> = OnceLock::new();
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum System {
     Etcd,
     Coracle,
@@ -167,6 +168,8 @@ pub(crate) struct Cluster {
     setup: Setup,
     /// The peer addresses of all members, by their numbers.
     peers: Vec<SocketAddr>,
+    /// The relays at these addresses, if the members are apart.
+    relays: Vec<Relay>,
     members: Vec<Member>,
     roster: Roster,
 }
@@ -201,13 +204,42 @@ impl Cluster {
         size: usize,
         setup: Setup,
     ) -> Result<Cluster> {
-        let addresses = free_addresses(size * 3)?;
+        Cluster::launch(programs, system, size, setup, None)
+    }
+
+    /// Like [`Cluster::start`], with this round trip between any two members.
+    pub(crate) fn start_apart(
+        programs: &Programs,
+        system: System,
+        size: usize,
+        round_trip: Duration,
+    ) -> Result<Cluster> {
+        let setup = Setup { cores: Cores::All, quota: QUOTA, tls: false, flags: Vec::new() };
+        Cluster::launch(programs, system, size, setup, Some(round_trip))
+    }
+
+    fn launch(
+        programs: &Programs,
+        system: System,
+        size: usize,
+        setup: Setup,
+        round_trip: Option<Duration>,
+    ) -> Result<Cluster> {
+        let mut addresses = free_addresses(size * 4)?;
+        let behind_relays = addresses.split_off(size * 3);
         let (peers, clients) = addresses.split_at(size);
+        let mut relays = Vec::new();
+        if let Some(round_trip) = round_trip {
+            for (peer, target) in peers.iter().zip(behind_relays) {
+                relays.push(Relay::start(TcpListener::bind(peer)?, target, round_trip)?);
+            }
+        }
         let mut cluster = Cluster {
             programs: programs.clone(),
             system,
             setup,
             peers: peers.to_vec(),
+            relays,
             members: Vec::new(),
             roster: Roster::default(),
         };
@@ -243,7 +275,8 @@ impl Cluster {
             Some(secure) => format!("http://{client},https://{secure}"),
             None => format!("http://{client}"),
         };
-        let peer = format!("http://{}", self.peers[number]);
+        let peer = self.peers[number];
+        let listen = self.relays.get(number).map_or(peer, Relay::target);
         let initial: Vec<String> = self
             .peers
             .iter()
@@ -256,8 +289,8 @@ impl Cluster {
             .arg(format!("--data-dir={}", data.display()))
             .arg(format!("--listen-client-urls={clients}"))
             .arg(format!("--advertise-client-urls={clients}"))
-            .arg(format!("--listen-peer-urls={peer}"))
-            .arg(format!("--initial-advertise-peer-urls={peer}"))
+            .arg(format!("--listen-peer-urls=http://{listen}"))
+            .arg(format!("--initial-advertise-peer-urls=http://{peer}"))
             .arg(format!("--initial-cluster={}", initial.join(",")))
             .arg(format!("--initial-cluster-state={state}"))
             .arg(format!("--quota-backend-bytes={}", self.setup.quota))
@@ -296,6 +329,27 @@ impl Cluster {
         for member in &mut self.members {
             member.process = spawn(&mut member.command, self.system)?;
         }
+        self.roster.set(self.processes());
+        self.wait_until_ready()
+    }
+
+    /// Sends a signal to one member.
+    pub(crate) fn signal(&mut self, number: usize, signal: Signal) -> Result<()> {
+        self.check_running()?;
+        Ok(kill_process(Pid::from_child(&self.members[number].process), signal)?)
+    }
+
+    pub(crate) fn has_ended(&mut self, number: usize) -> Result<bool> {
+        Ok(self.members[number].process.try_wait()?.is_some())
+    }
+
+    /// Kills one member unless it has ended, starts it again on its data, and waits until each
+    /// member answers a linearizable read.
+    pub(crate) fn restart_member(&mut self, number: usize) -> Result<()> {
+        let member = &mut self.members[number];
+        member.process.kill()?;
+        member.process.wait()?;
+        member.process = spawn(&mut member.command, self.system)?;
         self.roster.set(self.processes());
         self.wait_until_ready()
     }

@@ -2,8 +2,9 @@
 //!
 //! | command | does |
 //! |---|---|
-//! | `coracle-bench summary` | runs `kubernetes`, `h2load`, `large` and `compare` |
+//! | `coracle-bench summary` | runs `kubernetes`, `distance`, `h2load`, `large` and `compare` |
 //! | `coracle-bench kubernetes` | measures both with objects of 2 to 20 kB, and their fairness |
+//! | `coracle-bench distance` | measures waits and failovers of both with members far apart |
 //! | `coracle-bench growth` | measures Coracle with stores of several gigabytes |
 //! | `coracle-bench console` | measures what a closed and an open console cost |
 //! | `coracle-bench load` | runs one load against the endpoints of any server |
@@ -32,6 +33,7 @@ mod client;
 mod cluster;
 mod compare;
 mod console;
+mod distance;
 mod h2load;
 mod kubernetes;
 mod large;
@@ -39,6 +41,7 @@ mod load;
 mod machine;
 mod meter;
 mod process;
+mod relay;
 mod report;
 mod scale;
 mod schedule;
@@ -62,6 +65,8 @@ enum Command {
     Summary(summary::Options),
     /// Measure Coracle and etcd with objects of Kubernetes' sizes.
     Kubernetes(kubernetes::Options),
+    /// Measure waits and failovers of Coracle and etcd with a round trip between the members.
+    Distance(distance::Options),
     /// Measure one member of Coracle with stores of several gigabytes.
     Growth(kubernetes::growth::Options),
     /// Measure what the console costs at 10,000 puts a second.
@@ -82,6 +87,7 @@ fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Command::Summary(options) => summary::main(&options),
         Command::Kubernetes(options) => kubernetes::main(&options),
+        Command::Distance(options) => distance::main(&options),
         Command::Growth(options) => kubernetes::growth::main(&options),
         Command::Console(options) => console::main(&options),
         Command::Load(options) => load::main(&options),

@@ -23,6 +23,8 @@ pub(crate) const H2LOAD: &str = "h2load";
 pub(crate) const SCALE: &str = "scale";
 /// The part with objects of Kubernetes' sizes.
 pub(crate) const KUBERNETES: &str = "kubernetes";
+/// The part about members that are far apart.
+pub(crate) const DISTANCE: &str = "distance";
 /// The part about stores of several gigabytes.
 pub(crate) const GROWTH: &str = "growth";
 /// The part about the console.
