@@ -1,10 +1,45 @@
-//! CRC-32C of large values, with the fastest code for each target.
+//! CRC-32C of large values and SHA-256 of snapshots, with the fastest code for each target.
 
 #[cfg(not(target_family = "wasm"))]
 pub(crate) use crc_fast::crc32_iscsi as checksum;
 /// `crc-fast` has no vector code for WebAssembly.
 #[cfg(target_family = "wasm")]
 pub(crate) use crc32c::crc32c as checksum;
+
+#[cfg(feature = "aws-lc")]
+use aws_lc_rs::digest::{Context, SHA256};
+#[cfg(not(feature = "aws-lc"))]
+use sha2::{Digest, Sha256 as Context};
+
+/// A SHA-256 that is being computed.
+///
+/// On processors without SHA instructions, AWS-LC uses vector instructions, and `sha2` does not.
+pub struct Sha256(Context);
+
+impl Default for Sha256 {
+    fn default() -> Sha256 {
+        #[cfg(feature = "aws-lc")]
+        let context = Context::new(&SHA256);
+        #[cfg(not(feature = "aws-lc"))]
+        let context = Context::new();
+        Sha256(context)
+    }
+}
+
+impl Sha256 {
+    pub fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    /// The 32 bytes of the hash.
+    pub fn finish(self) -> Vec<u8> {
+        #[cfg(feature = "aws-lc")]
+        let hash = self.0.finish();
+        #[cfg(not(feature = "aws-lc"))]
+        let hash = self.0.finalize();
+        <[u8]>::to_vec(hash.as_ref())
+    }
+}
 
 #[cfg(test)]
 mod tests {

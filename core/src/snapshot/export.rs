@@ -7,11 +7,11 @@
 use bytes::Bytes;
 use coracle_bolt::{Layout, WriteError, Writer};
 use prost::Message;
-use sha2::{Digest, Sha256};
 
 use super::{CONF_STATE, CONSISTENT_INDEX, ORIGIN, REMOVED, TERM, member_key};
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::backend::{BackendView, Bucket, Contents};
+use crate::checksum::Sha256;
 use crate::cluster::{MemberIdentity, alarm_of_key};
 use crate::error::{Fatal, hex};
 use crate::mvcc::{FINISHED_COMPACTION, SCHEDULED_COMPACTION};
@@ -72,7 +72,7 @@ impl Export {
             from: Bytes::new(),
             writer: Writer::measuring(),
             layout: None,
-            hash: Sha256::new(),
+            hash: Sha256::default(),
             remaining: 0,
             written: false,
         })
@@ -86,7 +86,7 @@ impl Export {
     /// Does a bounded part of the work. Blocks as long as reading that much takes.
     pub fn step(&mut self) -> Result<Piece, Fatal> {
         if self.written {
-            return Ok(Piece::Checksum(Bytes::copy_from_slice(&self.hash.finalize_reset())));
+            return Ok(Piece::Checksum(std::mem::take(&mut self.hash).finish().into()));
         }
         let mut fed = 0;
         while fed < STEP_BYTES && self.table < self.tables.len() {

@@ -25,6 +25,7 @@ mod import;
 #[cfg(test)]
 mod tests;
 
+pub use crate::checksum::Sha256;
 pub use export::{Export, Piece};
 pub use import::{Import, ImportError, NewCluster, Predecessor};
 

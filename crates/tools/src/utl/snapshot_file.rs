@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
 use coracle_bolt::{Database, ReadAt, ReadError};
-use sha2::{Digest, Sha256};
+use coracle_core::snapshot::Sha256;
 
 use super::Failure;
 use super::data_dir::is_placeholder;
@@ -15,6 +15,8 @@ use super::data_dir::is_placeholder;
 /// one.
 const SECTOR_BYTES: u64 = 512;
 const HASH_BYTES: usize = 32;
+/// Bytes that are read and then hashed; they fit into the processor's second cache.
+const READ_BYTES: usize = 128 << 10;
 
 /// A file that can be read at any position.
 pub(super) struct Positioned(File);
@@ -81,16 +83,16 @@ pub(super) fn check_hash(path: &str) -> Result<(), Failure> {
         file.seek(SeekFrom::End(-(HASH_BYTES as i64)))?;
         file.read_exact(&mut expected)?;
         file.rewind()?;
-        let mut hash = Sha256::new();
+        let mut hash = Sha256::default();
         let mut rest = (&file).take(length - HASH_BYTES as u64);
-        let mut buffer = vec![0; 1 << 20];
+        let mut buffer = vec![0; READ_BYTES];
         loop {
             match rest.read(&mut buffer)? {
                 0 => break,
                 read => hash.update(&buffer[..read]),
             }
         }
-        let found = hash.finalize();
+        let found = hash.finish();
         if found[..] == expected {
             return Ok(Ok(()));
         }
