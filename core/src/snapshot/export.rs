@@ -88,6 +88,8 @@ impl Export {
         if self.written {
             return Ok(Piece::Checksum(std::mem::take(&mut self.hash).finish().into()));
         }
+        // A step also writes headers, padding, and the leaf that the last step left open.
+        self.writer.reserve(self.remaining.min(STEP_BYTES as u64 * 3 / 2) as usize);
         let mut fed = 0;
         while fed < STEP_BYTES && self.table < self.tables.len() {
             fed += self.feed()?;

@@ -22,7 +22,12 @@ fn fill(writer: &mut Writer, content: &Content) {
 /// Writes a file with this content and takes the bytes in pieces, as a stream does.
 fn written(content: &Content) -> Vec<u8> {
     let mut measuring = Writer::measuring();
-    fill(&mut measuring, content);
+    for (name, entries) in content {
+        measuring.bucket(name).unwrap();
+        for (key, value) in entries {
+            measuring.measure(key, value.len()).unwrap();
+        }
+    }
     let layout = measuring.finish().unwrap();
     let mut writer = Writer::writing(layout);
     let mut file = writer.take();
@@ -103,6 +108,15 @@ fn mnt_07_large_values_empty_buckets_and_many_keys() {
     let file = written(&content);
     assert!(read(&file).unwrap() == content);
     assert!(read(&written(&Content::new())).unwrap().is_empty());
+}
+
+#[test]
+fn values_of_some_kilobytes_need_little_padding() {
+    for length in [2_100, 4_100, 7_000, 20_000] {
+        let entries = (0..200_u8).map(|n| (vec![n], vec![n; length]));
+        let file = written(&[(b"key".to_vec(), entries.collect())].into());
+        assert!(file.len() < 220 * length, "{} bytes for values of {length}", file.len());
+    }
 }
 
 #[test]

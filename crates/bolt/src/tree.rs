@@ -12,6 +12,11 @@ use crate::format::{
 /// The fewest children of a branch. With one child per branch (for keys of half a page), each level
 /// would have as many pages as the one below, and the tree would never end.
 const LEAST_CHILDREN: usize = 2;
+/// A leaf ends only where its last page has at most so many unused bytes, or at most one for every
+/// [`BYTES_PER_PADDING`]. Padding is hashed, sent and stored like data, and with one value of some
+/// kilobytes per leaf it would be a fifth of the file.
+const SMALL_PADDING_BYTES: usize = PAGE_BYTES / 8;
+const BYTES_PER_PADDING: usize = 32;
 
 /// Receives the finished pages. It always counts them, and keeps them unless the tree is only
 /// measured.
@@ -43,6 +48,8 @@ struct Node {
     elements: Vec<Element>,
     /// Keys and values, in the order of the elements.
     data: Vec<u8>,
+    /// Bytes of values that are only measured, and therefore not in `data`.
+    omitted: usize,
 }
 
 struct Element {
@@ -54,13 +61,21 @@ struct Element {
 
 impl Node {
     fn bytes(&self) -> usize {
-        PAGE_HEADER_BYTES + self.elements.len() * ELEMENT_BYTES + self.data.len()
+        PAGE_HEADER_BYTES + self.elements.len() * ELEMENT_BYTES + self.data.len() + self.omitted
     }
 
-    /// Whether another entry of `bytes` would not fit. A node accepts its first `least` entries
-    /// whatever their size.
-    fn is_full_for(&self, bytes: usize, least: usize) -> bool {
-        self.elements.len() >= least && self.bytes() + ELEMENT_BYTES + bytes > PAGE_BYTES
+    /// Whether another entry of `bytes` belongs into the next branch.
+    fn is_full_branch_for(&self, bytes: usize) -> bool {
+        self.elements.len() >= LEAST_CHILDREN && self.bytes() + ELEMENT_BYTES + bytes > PAGE_BYTES
+    }
+
+    /// Whether another entry of `bytes` belongs into the next leaf. A leaf with more than
+    /// [`BYTES_PER_PADDING`] pages never gets another one.
+    fn is_full_leaf_for(&self, bytes: usize) -> bool {
+        let used = self.bytes();
+        let padding = used.next_multiple_of(PAGE_BYTES) - used;
+        let allowed = SMALL_PADDING_BYTES.max(used / BYTES_PER_PADDING);
+        ELEMENT_BYTES + bytes > padding && padding <= allowed
     }
 
     fn push(&mut self, tag: u64, key: &[u8], value: &[u8]) {
@@ -95,11 +110,13 @@ impl Node {
             data += (element.key + element.value) as usize;
         }
         out.extend_from_slice(&self.data);
+        out.resize(out.len() + self.omitted, 0);
     }
 
     fn clear(&mut self) {
         self.elements.clear();
         self.data.clear();
+        self.omitted = 0;
     }
 }
 
@@ -114,19 +131,19 @@ pub(crate) struct Tree {
 impl Tree {
     /// Adds an entry, whose key must be greater than all before.
     pub(crate) fn put(&mut self, flags: u32, key: &[u8], value: &[u8], pages: &mut Pages) {
-        if self.leaf.is_full_for(key.len() + value.len(), 1) {
+        if self.leaf.is_full_leaf_for(key.len() + value.len()) {
             self.close_leaf(pages);
         }
         self.leaf.push(u64::from(flags), key, value);
     }
 
-    /// As [`Tree::put`] with a value of `length` zeroes.
+    /// As [`Tree::put`] with a value of `length` bytes, for a tree that is only measured.
     pub(crate) fn measure(&mut self, key: &[u8], length: usize, pages: &mut Pages) {
-        if self.leaf.is_full_for(key.len() + length, 1) {
+        if self.leaf.is_full_leaf_for(key.len() + length) {
             self.close_leaf(pages);
         }
         self.leaf.push(0, key, &[]);
-        self.leaf.data.resize(self.leaf.data.len() + length, 0);
+        self.leaf.omitted += length;
     }
 
     fn close_leaf(&mut self, pages: &mut Pages) {
@@ -145,7 +162,7 @@ impl Tree {
         pages: &mut Pages,
     ) {
         while let Some(branch) = self.branches.get_mut(level) {
-            if !branch.is_full_for(first.len(), LEAST_CHILDREN) {
+            if !branch.is_full_branch_for(first.len()) {
                 branch.push(child, &first, &[]);
                 return;
             }

@@ -156,6 +156,13 @@ impl Writer {
         self.pages.out.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
+    /// Makes room for so many further bytes, so that the finished ones are not moved meanwhile.
+    pub fn reserve(&mut self, bytes: usize) {
+        if let Some(out) = &mut self.pages.out {
+            out.reserve(bytes);
+        }
+    }
+
     /// How many bytes [`Writer::take`] would return.
     pub fn ready(&self) -> usize {
         self.pages.out.as_ref().map_or(0, Vec::len)
