@@ -269,8 +269,8 @@ impl Cluster {
     }
 
     /// Waits until member `index` exits by itself.
-    pub fn wait_for_exit(&mut self, index: usize) -> Result<()> {
-        self.members[index].wait_for_exit().map(drop)
+    pub fn wait_for_exit(&mut self, index: usize) -> Result<ExitStatus> {
+        self.members[index].wait_for_exit()
     }
 
     /// Whether member `index` exited by itself or was never started.

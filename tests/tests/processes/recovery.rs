@@ -141,14 +141,12 @@ fn a_removed_member_cannot_be_forced_but_its_database_can_be_restored() -> Resul
     _ = ctl(&lost, 0, &["member", "remove", id.context("n2 is listed")?]);
     lost.wait_for_exit(1)?;
 
-    let copy = |new: &Cluster, member| copy_folder(&lost.data_dir(1), &new.data_dir(member));
-    let refused = Cluster::start_prepared(Kind::Coracle, 1, &["--force-new-cluster"], copy).err();
-    let refused = format!("{refused:?}");
-    ensure!(
-        refused.contains("exit status: 1") && refused.contains("snapshot restore"),
-        "{refused}"
-    );
-
+    let forced = Cluster::new(Kind::Coracle, 1, "http", &["--force-new-cluster"])?;
+    copy_folder(&lost.data_dir(1), &forced.data_dir(0))?;
+    // A removed member runs for an election timeout, and may be healthy meanwhile.
+    let mut forced = forced.spawned()?;
+    ensure!(forced.wait_for_exit(0)?.code() == Some(1), "{}", forced.log_tails());
+    ensure!(forced.log(0).contains("snapshot restore"), "{}", forced.log_tails());
     let database = lost.data_dir(1).join("member/snap/db-0000000000000001");
     let mut rescued = Cluster::start_prepared(Kind::Coracle, 1, &[], |new, member| {
         let mut restore = Command::new(programs::coracle()?);
