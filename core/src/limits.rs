@@ -71,6 +71,12 @@ pub const PEER_SNAPSHOT_CHUNK_BYTES: usize = 1024 * 1024;
 pub const LOG_CACHE_BYTES: usize = 12 * 1024 * 1024;
 /// Entries in one message to a follower.
 pub const PAYLOAD_ENTRIES: u64 = 1_024;
+/// A leader sends a member no further entries while this many bytes of them are unanswered.
+pub const REPLICATION_WINDOW_BYTES: usize = 8 * 1024 * 1024;
+/// Unanswered messages with entries for one member, and unanswered confirmations of reads.
+pub const MAX_PIPELINED: usize = 40;
+/// The largest ping with which members compare their links, in bytes.
+pub const MAX_PING_BYTES: usize = 256 * 1024;
 /// The size in bytes up to which the log is kept for a member that catches up after a snapshot,
 /// unless the backend's quota is smaller.
 pub const CATCHUP_LOG_BYTES: u64 = 2 * 1024 * 1024 * 1024;

@@ -2,20 +2,18 @@
 //! joins.
 
 use std::collections::BTreeSet;
-
-use bytes::Bytes;
+use std::time::Duration;
 
 use super::join::{adopt, ask_for_members, join};
 use super::task::version::OWN_VERSION;
-use super::{InitialClusterState, NodeConfig, StartError};
+use super::{InitialClusterState, NodeConfig, StartError, lease_promise};
 use crate::api::coraclepb as pb;
 use crate::api::etcdserverpb::{Member, MemberUpdateRequest};
-use crate::backend::{Backend, Bucket, own};
+use crate::backend::Backend;
 use crate::cluster::{
     ClusterVersion, MemberIdentity, Members, Verdict, bootstrap_members, cluster_id, judge,
     own_member,
 };
-use crate::error::Fatal;
 use crate::platform::{Platform, parse_peer_url};
 use crate::raft::types::AsyncRuntime;
 
@@ -30,9 +28,8 @@ pub(super) struct Bootstrap {
     /// The voters, if this is one of the first members of a cluster, which may have to be formed;
     /// otherwise empty.
     pub(super) form: BTreeSet<u64>,
-    /// Whether this member, after a restart, waits until its leader's lease has ended before it
-    /// votes for another one.
-    pub(super) keeps_leases: bool,
+    /// See [`lease_promise::store`].
+    pub(super) former_promise: Option<Duration>,
 }
 
 /// Finds this member's identity and seeds the member table. As in etcd, flags about the initial
@@ -51,8 +48,8 @@ pub(super) async fn bootstrap<R: AsyncRuntime>(
             backend.flush()?;
         }
         let form = restart(config, identity, initial, members);
-        let keeps_leases = promise_to_keep_leases(config, backend)?;
-        return Ok(Bootstrap { identity, form, keeps_leases });
+        let former_promise = lease_promise::store(config, backend)?;
+        return Ok(Bootstrap { identity, form, former_promise });
     }
     check_initial_cluster(config)?;
     let (identity, form) = match config.initial_cluster_state {
@@ -70,19 +67,8 @@ pub(super) async fn bootstrap<R: AsyncRuntime>(
     };
     identity.store(backend);
     backend.flush()?;
-    let keeps_leases = promise_to_keep_leases(config, backend)?;
-    Ok(Bootstrap { identity, form, keeps_leases })
-}
-
-/// Whether the member has `--lease-reads` or once had it: a leader may still rely on what the
-/// member promised before this start.
-fn promise_to_keep_leases(config: &NodeConfig, backend: &Backend) -> Result<bool, Fatal> {
-    let promised = backend.get(Bucket::Meta, own::LEASE_PROMISE)?.is_some();
-    if config.lease_reads && !promised {
-        backend.put(Bucket::Meta, Bytes::from_static(own::LEASE_PROMISE), Bytes::new());
-        backend.flush()?;
-    }
-    Ok(promised || config.lease_reads)
+    let former_promise = lease_promise::store(config, backend)?;
+    Ok(Bootstrap { identity, form, former_promise })
 }
 
 /// Refuses data that a newer release may have written: this release could misread it.

@@ -113,6 +113,9 @@ pub struct Limits {
     pub snapshot_chunk_bytes: usize,
     /// Entries in one message to a follower.
     pub payload_entries: u64,
+    /// Whether a message ends before a leader's first own entry. That is the situation of figure 8
+    /// in the Raft paper, which otherwise needs a message that is full at just that place.
+    pub separates_terms: bool,
     /// See [`BackendOptions`].
     pub large_value_bytes: usize,
     /// An entry that takes as long as deleting this many keys is applied on the backend's worker.
@@ -131,6 +134,8 @@ pub struct Limits {
     pub watch_batch_bytes: usize,
     /// The newest entries of the log that stay in memory, in bytes.
     pub log_cache_bytes: usize,
+    /// See [`limits::REPLICATION_WINDOW_BYTES`].
+    pub replication_window_bytes: usize,
     /// See [`BackendOptions`].
     pub pending_bytes: usize,
     pub trusts_disk: bool,
@@ -141,6 +146,7 @@ impl Limits {
         watch_ring_revisions: limits::WATCH_RING_REVISIONS,
         snapshot_chunk_bytes: limits::PEER_SNAPSHOT_CHUNK_BYTES,
         payload_entries: limits::PAYLOAD_ENTRIES,
+        separates_terms: false,
         large_value_bytes: limits::LARGE_VALUE_BYTES,
         long_apply_keys: limits::LONG_APPLY_KEYS,
         response_budget_bytes: limits::RESPONSE_BUDGET_BYTES,
@@ -149,6 +155,7 @@ impl Limits {
         largest_lease_weight: None,
         watch_ring_bytes: limits::WATCH_RING_BYTES,
         watch_batch_bytes: usize::MAX,
+        replication_window_bytes: limits::REPLICATION_WINDOW_BYTES,
         log_cache_bytes: limits::LOG_CACHE_BYTES,
         pending_bytes: limits::MAX_PENDING_BYTES,
         trusts_disk: false,

@@ -35,7 +35,7 @@ use crate::apply::Outcome;
 use crate::limits::MAX_QUEUED_MEMBER_CHANGES;
 use crate::notify::Notify;
 use crate::raft::types::AsyncRuntime;
-use crate::raft::{ProposeError, RaftStatus};
+use crate::raft::{Evidence, ProposeError, RaftStatus};
 
 /// A command's log index and outcome.
 type Proposed = Result<(u64, Outcome), ProposeError>;
@@ -139,7 +139,7 @@ impl<R: AsyncRuntime> Node<R> {
                 if is_raft_first {
                     // Tells a majority that the command is committed, so that a new member can join
                     // through them if this one fails now. The outcome stands if that fails.
-                    let _ = self.consensus.read_index(false).await;
+                    let _ = self.consensus.read_index(Evidence::default()).await;
                 }
             }
         };
@@ -256,15 +256,6 @@ impl<R: AsyncRuntime> Node<R> {
             if let Either::Right((result, _)) = select(changed, work.as_mut()).await {
                 return Some(result);
             }
-        }
-    }
-
-    /// Transfers leadership to the best successor. If that fails, this member resigns, and the
-    /// voters elect a leader after their timeout.
-    pub(super) async fn hand_over(&self) {
-        if let Some(successor) = self.consensus.successor() {
-            // A failure is logged there.
-            let _ = self.transfer_leadership(successor, self.config.election_timeout * 2).await;
         }
     }
 }

@@ -11,11 +11,14 @@
 
 mod bootstrap;
 mod config;
+mod forward;
+mod hand_over;
 mod incoming;
 mod info;
 mod inspect;
 mod join;
 mod leadership;
+mod lease_promise;
 mod long_response;
 mod look;
 mod lost_log;
@@ -46,6 +49,7 @@ pub use service::watch::{NodeWatch, SavedWatch};
 pub use superseded::{OTHER_CLUSTER_REMEDY, OTHER_CLUSTER_TEXT};
 pub use task::auto_compaction::AutoCompaction;
 
+use self::forward::ForwardQueue;
 use self::incoming::IncomingSnapshot;
 use self::leadership::Leadership;
 use self::member_change::MemberChanges;
@@ -90,6 +94,7 @@ pub struct Node<R: AsyncRuntime> {
 
     // Work in progress.
     read_index: ReadIndexQueue,
+    forwards: ForwardQueue,
     incoming: IncomingSnapshot,
     member_changes: MemberChanges,
     leader_link: LeaderLink,
@@ -153,7 +158,7 @@ impl<R: AsyncRuntime> Node<R> {
             log.durable_end(),
             config.limits.long_apply_keys,
         )?;
-        let options = consensus_options(&config, start.keeps_leases);
+        let options = consensus_options(&config, start.former_promise);
         let consensus = Consensus::start(host, options, log.clone(), state_machine).await?;
         if !start.form.is_empty() {
             consensus.initialize(start.form.clone()).await?;
@@ -175,11 +180,13 @@ impl<R: AsyncRuntime> Node<R> {
             log,
             shared,
             read_index: ReadIndexQueue::new(),
+            forwards: ForwardQueue::default(),
             member_changes: MemberChanges::default(),
             leader_link: LeaderLink::default(),
             stop,
         });
         node.begin().await;
+        node.shorten_promise(start.former_promise);
         Ok(node)
     }
 
@@ -511,15 +518,17 @@ fn doubling(counts: [u64; LogMetrics::BUCKETS], count: u64, sum: Duration) -> Hi
     Histogram { buckets, count, sum: sum.as_secs_f64() }
 }
 
-fn consensus_options(config: &NodeConfig, keeps_leases: bool) -> ConsensusOptions {
+fn consensus_options(config: &NodeConfig, former_promise: Option<Duration>) -> ConsensusOptions {
     ConsensusOptions {
         heartbeat_interval: config.heartbeat_interval,
         election_timeout: config.election_timeout,
         snapshot_count: config.snapshot_count,
         snapshot_catchup_entries: config.snapshot_catchup_entries,
         pre_vote: config.pre_vote,
-        keeps_leases,
+        former_promise,
+        window_bytes: config.limits.replication_window_bytes,
         payload_entries: config.limits.payload_entries,
+        separates_terms: config.limits.separates_terms,
         snapshot_chunk_bytes: config.limits.snapshot_chunk_bytes,
         catchup_log_bytes: match u64::try_from(config.quota_backend_bytes) {
             // Two segments may consist mostly of purged entries and unused space.

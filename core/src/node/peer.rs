@@ -37,6 +37,12 @@ impl<R: AsyncRuntime> Node<R> {
         pb::PeerResponse { response: Some(response) }
     }
 
+    /// A host calls this when all connections with `member` have closed, in both directions, and
+    /// its address refuses a new one. If it was the leader, the election then begins at once.
+    pub fn peer_ended(&self, member: u64) {
+        self.consensus.note_ended(member);
+    }
+
     /// Whether a removed member sends entries as a leader that is still among Raft's voters: it may
     /// have to replicate its own removal.
     fn may_still_lead(&self, from: u64, request: &Option<Request>) -> bool {
@@ -44,6 +50,7 @@ impl<R: AsyncRuntime> Node<R> {
             && self.consensus.status().voters.contains(&from)
     }
 
+    /// Rare requests are boxed, because every request copies the largest of these futures.
     async fn answer(&self, from: u64, who: &Identity, request: Request) -> Response {
         let raft = |error: PeerError| Response::Error(error.to_wire());
         match request {
@@ -67,52 +74,64 @@ impl<R: AsyncRuntime> Node<R> {
             // A member that stops because it has lost entries must not elect a leader without them.
             Request::Vote(_) if self.stop.reason().is_some() => raft(PeerError::Stopping),
             Request::Vote(message) => {
-                self.consensus.vote(message).await.map_or_else(raft, Response::Vote)
+                Box::pin(self.consensus.vote(message)).await.map_or_else(raft, Response::Vote)
             }
-            Request::PreVote(message) => {
-                self.consensus.pre_vote(message).await.map_or_else(raft, Response::PreVote)
-            }
+            Request::PreVote(message) => Box::pin(self.consensus.pre_vote(message))
+                .await
+                .map_or_else(raft, Response::PreVote),
             Request::TransferLeader(message) => {
-                let taken = self.consensus.take_over(message).await;
+                let taken = Box::pin(self.consensus.take_over(message)).await;
                 taken.map_or_else(raft, |()| Response::TransferLeader(pb::Empty {}))
             }
             Request::Snapshot(chunk) => {
-                let received = self.receive_snapshot(from, chunk).await;
+                let received = Box::pin(self.receive_snapshot(from, chunk)).await;
                 received.map_or_else(raft, |vote| {
                     Response::Snapshot(pb::SnapshotResponse { vote: Some(vote) })
                 })
             }
             Request::Propose(message) => Response::Propose(self.handle_propose(message).await),
-            Request::ReadIndex(_) => reply(self.handle_read_index().await, |index| {
-                Response::ReadIndex(pb::ReadIndexResponse { index })
-            }),
+            Request::ReadIndex(message) => {
+                reply(self.handle_read_index(from, message).await, |index| {
+                    Response::ReadIndex(pb::ReadIndexResponse { index })
+                })
+            }
             Request::LeaseKeepAlive(message) if self.hear_renewal(from, message.id) => {
                 Response::LeaseTimeToLive(pb::LeaseTimeToLiveReply::default())
             }
-            Request::LeaseKeepAlive(message) => {
-                reply(self.handle_lease_keep_alive(who, message.id).await, Response::LeaseKeepAlive)
-            }
+            Request::LeaseKeepAlive(message) => reply(
+                Box::pin(self.handle_lease_keep_alive(who, message.id)).await,
+                Response::LeaseKeepAlive,
+            ),
             Request::LeaseTimeToLive(message) => reply(
-                self.handle_lease_time_to_live(who, &message).await,
+                Box::pin(self.handle_lease_time_to_live(who, &message)).await,
                 Response::LeaseTimeToLive,
             ),
-            Request::Members(_) => Response::Members(pb::MembersResponse {
-                cluster_id: self.identity.cluster_id,
-                members: self.state.members.list(),
-                removed: self.state.members.removed(),
-                server_version: ETCD_VERSION.to_owned(),
-                cluster_version: self.state.version.get().map(Version::full).unwrap_or_default(),
-                up_millis: self.time_up_here().as_millis() as u64,
-                newest_protocol: self.state.members.protocol.newest(),
-            }),
+            Request::Members(_) => Response::Members(self.introduce()),
             // Answers even while the alarm CORRUPT is raised: the hash is needed to find the
             // corrupt member.
             Request::HashKv(message) => {
-                let hash = self.own_hash(message.revision).await;
+                let hash = Box::pin(self.own_hash(message.revision)).await;
                 reply(hash.map(|hash| self.hash_kv_response(hash)), Response::HashKv)
+            }
+            Request::Ping(_) => Response::Ping(pb::Empty {}),
+            Request::MeasureLinks(message) => {
+                let times = Box::pin(self.consensus.measure_links(from, message)).await;
+                times.map_or_else(raft, Response::MeasureLinks)
             }
             Request::Report(_) => error(Code::Unimplemented, "this host makes no reports"),
             Request::MoveLeader(_) => error(Code::Unimplemented, "not a request between members"),
+        }
+    }
+
+    fn introduce(&self) -> pb::MembersResponse {
+        pb::MembersResponse {
+            cluster_id: self.identity.cluster_id,
+            members: self.state.members.list(),
+            removed: self.state.members.removed(),
+            server_version: ETCD_VERSION.to_owned(),
+            cluster_version: self.state.version.get().map(Version::full).unwrap_or_default(),
+            up_millis: self.time_up_here().as_millis() as u64,
+            newest_protocol: self.state.members.protocol.newest(),
         }
     }
 

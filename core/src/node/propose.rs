@@ -12,14 +12,11 @@ use prost::Message;
 use super::Node;
 use super::member_change::MemberChange;
 use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::api::coraclepb::peer_request::Request as PeerMessage;
-use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::api::coraclepb::{Command, Propose, ProposeResponse, ProposeResult, Status};
 use crate::apply::{self, Outcome, Reply};
 use crate::auth::Identity;
 use crate::error::{Code, Error};
 use crate::limits;
-use crate::platform::TransportError;
 use crate::raft::ProposeError;
 use crate::trace::{Event, Note};
 
@@ -27,7 +24,7 @@ use crate::trace::{Event, Note};
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// The outcome of one attempt.
-enum Attempt {
+pub(super) enum Attempt {
     Done(Outcome),
     /// The command is certainly in no log: try again.
     Refused,
@@ -161,37 +158,6 @@ impl<R: AsyncRuntime> Node<R> {
         }
     }
 
-    /// Forwards the command to the leader and waits until it is applied on *this* member, so that
-    /// the client can read its own write here. The outcome is this member's own.
-    async fn forward(&self, leader: u64, id: u64, command: Bytes) -> Attempt {
-        let applied_here = self.shared.forwarded.register(id);
-        let forgotten = ForgetOnDrop { node: self, id };
-        let message = PeerMessage::Propose(Propose { commands: vec![command] });
-        let attempt = match self.call_peer(leader, message, self.request_timeout()).await {
-            Ok(PeerAnswer::Propose(answer)) => match answer.results.into_iter().next() {
-                Some(ProposeResult { error: None, .. }) => None,
-                Some(ProposeResult { error: Some(status), .. }) => refusal(status),
-                None => Some(Attempt::Refused),
-            },
-            Ok(PeerAnswer::Error(status)) => refusal(status),
-            Err(TransportError::Unreachable(_)) | Err(TransportError::Refused(_)) => {
-                Some(Attempt::Refused)
-            }
-            // The leader may have appended the command: wait, within the deadline, until it is
-            // applied here.
-            Ok(_) | Err(TransportError::Timeout(_)) | Err(TransportError::Broken(_)) => None,
-        };
-        let attempt = match attempt {
-            Some(attempt) => attempt,
-            None => match applied_here.await {
-                Ok(outcome) => Attempt::Done(outcome),
-                Err(_) => Attempt::Done(Err(Error::TimeoutDueToConnectionLost)),
-            },
-        };
-        drop(forgotten);
-        attempt
-    }
-
     /// Proposes the commands that another member forwarded. They are never forwarded again.
     pub(super) async fn handle_propose(&self, message: Propose) -> ProposeResponse {
         let proposals = message.commands.into_iter().map(|command| async move {
@@ -260,33 +226,11 @@ impl Drop for Pending<'_> {
     }
 }
 
-/// Unregisters a forwarded proposal when its caller gives up waiting.
-struct ForgetOnDrop<'a, R: AsyncRuntime> {
-    node: &'a Node<R>,
-    id: u64,
-}
-
-impl<R: AsyncRuntime> Drop for ForgetOnDrop<'_, R> {
-    fn drop(&mut self) {
-        self.node.shared.forwarded.forget(self.id);
-    }
-}
-
 /// Rejects writes while too many committed entries wait to be applied. LIM-02.
 fn check_backlog(committed: u64, applied: u64) -> Result<(), Error> {
     match committed.saturating_sub(applied) > limits::MAX_COMMIT_APPLY_GAP {
         true => Err(Error::RequestTooManyRequests),
         false => Ok(()),
-    }
-}
-
-/// What the leader's error means for the member that forwarded the command. `None` if the leader
-/// may have appended it: then only applying it here can tell.
-fn refusal(status: Status) -> Option<Attempt> {
-    match Error::from_wire(status.code, status.message) {
-        Error::NotLeader => Some(Attempt::Refused),
-        Error::TimeoutDueToLeaderFail | Error::Stopped => None,
-        error => Some(Attempt::Done(Err(error))),
     }
 }
 

@@ -1,11 +1,14 @@
-//! Linearizable reads by read index (Raft dissertation 6.4), in batches: all reads that arrive
-//! during one confirmation share the next one. A cluster's only voter needs none. KV-07.
+//! Linearizable reads by read index (Raft dissertation 6.4), in batches: reads that arrive
+//! together share one confirmation, and several confirmations may be under way. A cluster's only
+//! voter needs none. KV-07.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
 use futures_util::future::{BoxFuture, Either, select};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::Node;
 use crate::api::coraclepb::ReadIndex;
@@ -13,10 +16,12 @@ use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::error::Error;
 use crate::humanize::humanize_duration;
+use crate::limits::MAX_PIPELINED;
 use crate::notify::Notify;
-use crate::raft::ProposeError;
 use crate::raft::ask::ask_until_answered;
 use crate::raft::types::AsyncRuntime;
+use crate::raft::{Evidence, ProposeError, spacing};
+use crate::sync::Mutex;
 use crate::trace::{Event, Note};
 
 /// A confirmation that takes longer counts as slow, and the leader is asked again, as etcd does.
@@ -38,17 +43,23 @@ pub(crate) struct ReadIndexQueue {
     waiting: Mutex<Option<Vec<Waiter>>>,
     /// Notified when a read joins an empty queue.
     arrived: Notify,
+    /// When a slow confirmation was last logged.
+    warned_at: Mutex<Duration>,
 }
 
 impl ReadIndexQueue {
     pub(crate) fn new() -> ReadIndexQueue {
-        ReadIndexQueue { waiting: Mutex::new(Some(Vec::new())), arrived: Notify::default() }
+        ReadIndexQueue {
+            waiting: Mutex::new(Some(Vec::new())),
+            arrived: Notify::default(),
+            warned_at: Mutex::default(),
+        }
     }
 
     /// Joins the next confirmation. The receiver is cancelled if the node stops.
     fn push(&self, applied: bool) -> oneshot::Receiver<Confirmed> {
         let (done, receiver) = oneshot::channel();
-        let first = self.lock().as_mut().is_some_and(|waiting| {
+        let first = self.waiting.lock().as_mut().is_some_and(|waiting| {
             waiting.push(Waiter { applied, done });
             waiting.len() == 1
         });
@@ -59,11 +70,17 @@ impl ReadIndexQueue {
     }
 
     fn take(&self) -> Vec<Waiter> {
-        self.lock().as_mut().map(std::mem::take).unwrap_or_default()
+        self.waiting.lock().as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Vec<Waiter>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Of the slow confirmations that are under way together, only one is logged.
+    fn may_warn(&self, begun: Duration, now: Duration) -> bool {
+        let mut warned_at = self.warned_at.lock();
+        let is_first = begun >= *warned_at;
+        if is_first {
+            *warned_at = now;
+        }
+        is_first
     }
 }
 
@@ -72,7 +89,7 @@ struct CloseOnDrop<'a>(&'a ReadIndexQueue);
 
 impl Drop for CloseOnDrop<'_> {
     fn drop(&mut self) {
-        *self.0.lock() = None;
+        *self.0.waiting.lock() = None;
     }
 }
 
@@ -106,52 +123,75 @@ impl<R: AsyncRuntime> Node<R> {
     /// Confirms batch after batch, until the node stops.
     pub(super) async fn confirm_reads(self: &Arc<Self>) {
         let _open = CloseOnDrop(&self.read_index);
+        let mut under_way = FuturesUnordered::new();
+        let mut last_begun = Duration::ZERO;
         loop {
-            self.read_index.arrived.notified().await;
-            let batch = self.read_index.take();
-            if batch.is_empty() {
-                continue;
+            let mut arrived = pin!(self.read_index.arrived.notified());
+            while let Either::Left((ended, _)) = select(under_way.next(), arrived.as_mut()).await {
+                if ended.is_none() {
+                    arrived.await;
+                    break;
+                }
             }
-            let start = self.meters.now();
-            let confirm = R::timeout(self.request_timeout(), self.confirm_read_index());
-            let result = confirm.await.unwrap_or(Err(Error::Timeout));
-            if self.meters.since(start) > SLOW_READ_INDEX {
-                self.meters.read_indexes_slow.add(1);
-                let retry_timeout = humanize_duration(SLOW_READ_INDEX);
+            while under_way.len() >= MAX_PIPELINED {
+                under_way.next().await;
+            }
+            // Further reads join the batch during this pause, which ends with the last answer.
+            let pause = spacing(under_way.len()).saturating_sub(self.meters.since(last_begun));
+            if !pause.is_zero() {
+                let _ = R::timeout(pause, under_way.by_ref().count()).await;
+            }
+            let batch = self.read_index.take();
+            if !batch.is_empty() {
+                last_begun = self.meters.now();
+                under_way.push(self.confirm_batch(batch));
+            }
+        }
+    }
+
+    async fn confirm_batch(self: &Arc<Self>, batch: Vec<Waiter>) {
+        let start = self.meters.now();
+        let confirm = R::timeout(self.request_timeout(), self.confirm_read_index());
+        let result = confirm.await.unwrap_or(Err(Error::Timeout));
+        if self.meters.since(start) > SLOW_READ_INDEX {
+            self.meters.read_indexes_slow.add(1);
+            let retry_timeout = humanize_duration(SLOW_READ_INDEX);
+            if self.read_index.may_warn(start, self.meters.now()) {
                 tracing::warn!(
                     retry_timeout,
                     "waiting for ReadIndex response took too long, retrying"
                 );
+                if result == Err(Error::Timeout) {
+                    let timeout = humanize_duration(self.request_timeout());
+                    tracing::warn!(
+                        timeout,
+                        "timed out waiting for read index response (local node might have slow \
+                         network)"
+                    );
+                }
             }
-            if result.is_err() {
-                self.meters.read_indexes_failed.add(1);
-            }
-            if result == Err(Error::Timeout) {
-                let timeout = humanize_duration(self.request_timeout());
-                tracing::warn!(
-                    timeout,
-                    "timed out waiting for read index response (local node might have slow network)"
-                );
-            }
-            let Ok(index) = result else {
-                tell(batch, &result);
-                continue;
-            };
-            if self.shared.applied.get() >= index {
-                self.consensus.note_confirmed();
-                tell(batch, &result);
-                continue;
-            }
-            let (readers, others) = batch.into_iter().partition(|waiter| waiter.applied);
-            tell(others, &result);
-            // The next confirmation need not wait until this index is applied.
-            self.spawn(|node| async move {
-                // Without a limit, these tasks would pile up on a member that applies nothing.
-                let applied = node.shared.applied.wait(index);
-                let applied = R::timeout(node.request_timeout(), applied).await;
-                tell(readers, &applied.map(|()| index).map_err(|_| Error::Timeout));
-            });
         }
+        if result.is_err() {
+            self.meters.read_indexes_failed.add(1);
+        }
+        let Ok(index) = result else {
+            tell(batch, &result);
+            return;
+        };
+        if self.shared.applied.get() >= index {
+            self.consensus.note_confirmed();
+            tell(batch, &result);
+            return;
+        }
+        let (readers, others) = batch.into_iter().partition(|waiter| waiter.applied);
+        tell(others, &result);
+        // The next confirmation need not wait until this index is applied.
+        self.spawn(|node| async move {
+            // Without a limit, these tasks would pile up on a member that applies nothing.
+            let applied = node.shared.applied.wait(index);
+            let applied = R::timeout(node.request_timeout(), applied).await;
+            tell(readers, &applied.map(|()| index).map_err(|_| Error::Timeout));
+        });
     }
 
     async fn confirm_read_index(&self) -> Confirmed {
@@ -174,7 +214,8 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// The index from this member's own Raft; `None` if it does not lead (any more).
     async fn read_index_here(&self) -> Result<Option<u64>, Error> {
-        match self.consensus.read_index(self.config.lease_reads).await {
+        let evidence = Evidence { lease: self.config.lease_reads, follower: None };
+        match self.consensus.read_index(evidence).await {
             Ok(index) => {
                 self.trace.emit(|| Event::ReadIndex { index });
                 Ok(Some(index))
@@ -184,11 +225,12 @@ impl<R: AsyncRuntime> Node<R> {
         }
     }
 
-    /// The index from `leader`, unless the leader changes meanwhile. It may take two round trips,
-    /// because the leader asks its quorum.
+    /// The index from `leader`, unless the leader changes meanwhile. With more than three
+    /// voters it takes two round trips, because the leader asks its quorum.
     async fn read_index_of(&self, leader: u64) -> Option<u64> {
         let ask = || -> BoxFuture<'_, _> {
-            let question = PeerMessage::ReadIndex(ReadIndex {});
+            let term = self.consensus.term_following(leader).unwrap_or(0);
+            let question = PeerMessage::ReadIndex(ReadIndex { term });
             Box::pin(self.call_peer(leader, question, self.request_timeout()))
         };
         let answer =
@@ -200,8 +242,14 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// Answers a follower's question for a linearizable read.
-    pub(super) async fn handle_read_index(&self) -> Result<u64, Error> {
-        match self.consensus.read_index(self.config.lease_reads).await {
+    pub(super) async fn handle_read_index(
+        &self,
+        from: u64,
+        asked: ReadIndex,
+    ) -> Result<u64, Error> {
+        let follower = Some((from, asked.term));
+        match self.consensus.read_index(Evidence { lease: self.config.lease_reads, follower }).await
+        {
             Ok(index) => Ok(index),
             Err(ProposeError::NotAccepted | ProposeError::Unknown) => Err(Error::NotLeader),
             Err(ProposeError::Stopped) => Err(Error::Stopped),

@@ -10,9 +10,12 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::impls::OneshotResponder;
 use openraft::raft::ClientWriteResult;
+use openraft::type_config::TypeConfigExt;
+use openraft::type_config::alias::WatchSenderOf;
 use openraft::{AsyncRuntime, Precondition, Raft};
 
 use super::context::{ConsensusHost, Context};
+use super::election::write_gate::WriteGate;
 use super::error::{ConsensusError, ProposeError};
 use super::network::NetworkFactory;
 use super::options::{ConsensusOptions, config};
@@ -20,6 +23,7 @@ use super::storage::log::LogStore;
 use super::storage::state_machine::StateMachine;
 use super::types::{Membership, Metrics, NO_MEMBER, Payload, ProposedCommand, TypeConfig};
 use crate::apply::Outcome;
+use crate::sync::Mutex;
 
 /// The Raft group of one member.
 pub struct Consensus<R: AsyncRuntime> {
@@ -27,6 +31,9 @@ pub struct Consensus<R: AsyncRuntime> {
     pub(super) own_id: u64,
     pub(super) context: Arc<Context<R>>,
     pub(super) metrics: Metrics<R>,
+    pub(super) writes: WriteGate,
+    /// Changes when the leader's process is found to have ended.
+    pub(super) leader_ended: Mutex<WatchSenderOf<TypeConfig<R>, ()>>,
     /// See [`StateMachine::progress`].
     pub(super) apply_progress: Box<dyn Fn() -> u64 + Send + Sync>,
 }
@@ -48,7 +55,9 @@ impl<R: AsyncRuntime> Consensus<R> {
         let raft = raft.await.map_err(ConsensusError::openraft)?;
         let metrics = context.metrics.get_or_init(|| raft.metrics()).clone();
         context.state().recovery.start(context.now());
-        Ok(Consensus { raft, own_id, context, metrics, apply_progress })
+        let writes = WriteGate::default();
+        let leader_ended = Mutex::new(TypeConfig::<R>::watch_channel(()).0);
+        Ok(Consensus { raft, own_id, context, metrics, writes, leader_ended, apply_progress })
     }
 
     /// Forms a new cluster of `voters`. Every voter may call this, with the same set.
@@ -64,11 +73,13 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Proposes an encoded command on the leader; returns its log index and the result of applying
     /// it.
     pub async fn propose(&self, command: Bytes) -> Result<(u64, Outcome), ProposeError> {
+        let entering = self.writes.enter().ok_or(ProposeError::NotAccepted)?;
         let (responder, receiver) = OneshotResponder::new_pair();
         self.raft
             .client_write_ff(ProposedCommand(command), Some(responder))
             .await
             .map_err(|_| ProposeError::Stopped)?;
+        drop(entering);
         outcome(receiver.await)
     }
 
@@ -78,9 +89,11 @@ impl<R: AsyncRuntime> Consensus<R> {
         term: u64,
         command: Bytes,
     ) -> Result<(u64, Outcome), ProposeError> {
+        let entering = self.writes.enter().ok_or(ProposeError::NotAccepted)?;
         let (responder, receiver) = OneshotResponder::new_pair();
         let write = self.raft.write(ProposedCommand(command)).responder(responder);
         write.with_leader(term).await.map_err(|_| ProposeError::Stopped)?;
+        drop(entering);
         outcome(receiver.await)
     }
 
@@ -94,6 +107,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         voters: BTreeSet<u64>,
         learners: BTreeSet<u64>,
     ) -> Result<(), ConsensusError> {
+        let _entering = self.writes.enter().ok_or(ConsensusError::Transferring)?;
         let mut metrics = self.raft.server_metrics();
         let last = metrics.borrow_and_update().membership_config.clone();
         let configs = match last.membership().get_joint_config().as_slice() {

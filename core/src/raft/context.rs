@@ -8,15 +8,17 @@ use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::election::ballot::Ballot;
+use super::election::link_speed::LinkHistory;
 use super::election::recovery::LogRecovery;
 use super::election::timer::ElectionTimer;
 use super::error::ConsensusError;
 use super::options::ConsensusOptions;
 use super::replication::acknowledged::Acknowledged;
+use super::replication::confirmations::Confirmations;
 use super::replication::followers::Followers;
 use super::storage::log::LogStore;
 use super::timeouts::Timeouts;
-use super::types::Metrics;
+use super::types::{LogId, Metrics};
 use crate::cluster::{MemberIdentity, Members};
 use crate::meters::Meters;
 use crate::platform::Transport;
@@ -42,6 +44,10 @@ pub(super) struct State {
     pub recovery: LogRecovery,
     pub followers: Followers,
     pub acknowledged: Acknowledged,
+    pub confirmations: Confirmations,
+    pub links: LinkHistory,
+    /// The end of the entries that this follower has last passed to openraft.
+    pub received: Option<LogId>,
 }
 
 /// Everything except openraft itself, which owns the connections.
@@ -63,11 +69,14 @@ impl<R: AsyncRuntime> Context<R> {
     ) -> Result<Context<R>, ConsensusError> {
         let timeouts = Timeouts::new(options.heartbeat_interval, options.election_timeout)?;
         let state = Mutex::new(State {
-            timer: ElectionTimer::start(host.meters.now()),
+            timer: ElectionTimer::start(host.meters.now(), options.former_promise),
             ballot: Ballot::default(),
             recovery: LogRecovery::new(log.is_new()),
             followers: Followers::default(),
             acknowledged: Acknowledged::default(),
+            confirmations: Confirmations::new(host.own.member_id),
+            links: LinkHistory::default(),
+            received: None,
         });
         Ok(Context { host, options, timeouts, log, metrics: OnceLock::new(), state })
     }

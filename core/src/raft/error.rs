@@ -31,6 +31,8 @@ pub enum PeerError {
     /// The member is still storing the first copy of a snapshot's chunk.
     #[error("this chunk is being worked on")]
     ChunkInProgress,
+    #[error("no majority has answered this member in time")]
+    NoMajority,
     /// A snapshot's transfer must begin again.
     #[error("{0}")]
     SnapshotAborted(&'static str),
@@ -73,6 +75,8 @@ pub enum ConsensusError {
         heartbeat.as_millis()
     )]
     ElectionTimeoutTooShort { heartbeat: Duration, election: Duration },
+    #[error("the leadership is being transferred")]
+    Transferring,
     #[error("raft has stopped")]
     Stopped,
     #[error(transparent)]

@@ -15,8 +15,7 @@
 //!   leader goes back until the logs agree. A message without entries is a *heartbeat*.
 //! - **Commit** (5.4). An entry of the leader's term is *committed*, with all before it, when a
 //!   majority has stored it. Any two majorities share a member, so every later leader has it.
-//! Members
-//!   *apply* committed entries to their state, and only then is the client answered.
+//!   Members *apply* committed entries to their state, and only then is the client answered.
 //! - **Reads** (the dissertation, 6.4). A leader may have been replaced without knowing it. So it
 //!   notes its commit index, asks a majority whether it still leads, and reads when that index is
 //!   applied.
@@ -27,7 +26,7 @@
 //! |---|---|---|
 //! | `election` | keeps term and vote; compares logs; counts votes | decides when to stand, |
 //! | | | when to withhold a vote, and when to stop leading |
-//! | `replication` | chooses entries; repairs logs; commits | times and sends the messages |
+//! | `replication` | chooses entries; repairs logs; commits | sends messages; confirms reads |
 //! | [`storage`] | says what to store and to apply | has the log, the state and snapshots |
 //!
 //! Only this module knows openraft, and the node uses it through [`Consensus`]. `context.rs` has
@@ -37,7 +36,8 @@
 //! # Rules that Coracle adds
 //!
 //! *T* is the election timeout. Their common aim: a majority that works keeps serving, whatever the
-//! other members do and for however long. So every wait for one member has a limit.
+//! other members do and for however long. So every wait for one member has a limit. Each rule has
+//! a script in `scripts/` that shows its messages.
 //!
 //! ## Standing for election
 //!
@@ -46,7 +46,8 @@
 //! 2. A member that lacks entries of another voter always waits the full time. Otherwise it would
 //!    raise the term before that voter can win. Without pre-votes, that voter stands in a term
 //!    above all in which it has refused its vote: openraft ignores the term of a candidate with a
-//!    shorter log, so two such candidates could stay ahead of it for ever.
+//!    shorter log, so two such candidates could stay ahead of it for ever. After three such
+//!    campaigns they ask for pre-votes, because over slow links it may still not catch up.
 //! 3. A voter that is being removed may stand for election until the removal is committed. It may
 //!    have the longest log, and the others may need its vote.
 //!
@@ -55,8 +56,8 @@
 //! 4. A member that has heard a leader within *T* grants no vote, except for a transfer. This keeps
 //!    a cut-off member from deposing the leader, and makes `--lease-reads` safe. It replaces
 //!    openraft's lease, which also refuses all writes if a round trip takes longer than *T*.
-//! 5. With `--lease-reads`, a member neither votes nor stands for *T* after its start, because it
-//!    has forgotten when it last heard the leader.
+//! 5. With `--lease-reads`, a member neither votes nor stands for *T* after its start, or for its
+//!    former *T* if that was longer. It has forgotten when it last heard the leader.
 //! 6. A member grants no pre-vote for *T* after it has voted, and of members with equal logs that
 //!    ask at once, only the highest ID continues. Otherwise they would split the vote.
 //! 7. A further vote for the same candidate does not restart the voter's timer. A candidate that
@@ -80,6 +81,27 @@
 //! 12. A restarted leader must be elected again, because the commit index is not synced.
 //! 13. A leader accepts writes only while Raft's voters are those of the member table
 //!     (`node/member_change.rs`).
+//!
+//! ## Waiting no longer than the network requires
+//!
+//! 14. A leader sends entries without waiting for the answers to earlier ones, within limits of
+//!     bytes and messages. A message without entries names only an acknowledged entry.
+//! 15. A read is confirmed only by answers to messages that were sent after it began. It sends its
+//!     own heartbeats, so that reads overlap.
+//! 16. A follower's request for a read index carries its term. If the two are a majority of a
+//!     committed membership, that confirms the reads for which it asks, and no others: both were
+//!     still in that term after these reads began, so no later leader existed then.
+//! 17. With `--lease-reads`, each answer says for how long the voter elects no other leader. The
+//!     lease lasts while the promises of a majority do, counted from the sending of each message.
+//! 18. A voter whose connections with the leader have all closed, and whose new one is refused, is
+//!     released from rule 4 and asks for pre-votes at once. Each voter needs this evidence itself,
+//!     so one broken link changes nothing. A voter that promises leases is never released.
+//! 19. A leader transfers its leadership only to a member that answers and has caught up. Writes
+//!     pause for at most *T* and a round trip until it has the last entry, and as long again until
+//!     it stands. Then the leader continues, without a lease: its request may still arrive.
+//! 20. A leader hands over if it needs three times as long to reach a majority as another voter
+//!     would need with the same load, and 35 ms longer (*T* / 30 if that is more). It measures
+//!     twice, 2 *T* apart, and does not repeat this for 30 *T*, a pause that doubles up to 960 *T*.
 
 pub(crate) mod ask;
 mod consensus;
@@ -100,6 +122,8 @@ pub use consensus::Consensus;
 pub use context::ConsensusHost;
 pub use error::{ConsensusError, PeerError, ProposeError};
 pub use options::ConsensusOptions;
+pub use replication::reads::Evidence;
+pub(crate) use replication::window::spacing;
 pub use status::{Progress, RaftStatus, Role, RoleWatch};
 pub use storage::force::force_single_voter;
 pub use storage::log::LogStore;

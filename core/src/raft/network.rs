@@ -3,22 +3,26 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, ready};
+use futures_util::stream::{BoxStream, Stream, StreamExt};
 use openraft::errors::{
     NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable,
 };
 use openraft::impls::EmptyNode;
 use openraft::network::{Backoff, RPCOption, RPCTypes};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AsyncRuntime, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use super::context::Context;
 use super::error::PeerError;
 use super::replication::acknowledged::Refusals;
+use super::replication::append::Append;
 use super::replication::followers::Contact;
+use super::replication::pipeline::{Pipeline, Report};
 use super::replication::snapshot::OutgoingSnapshot;
+use super::replication::window::Window;
 use super::storage::snapshot::RaftSnapshot;
 use super::types::{TypeConfig, Vote};
 use crate::api::coraclepb as pb;
@@ -35,6 +39,12 @@ pub(super) type RpcResult<R, T> = Result<T, RPCError<TypeConfig<R>>>;
 pub(super) struct Peer<R: AsyncRuntime> {
     pub context: Arc<Context<R>>,
     pub id: u64,
+}
+
+impl<R: AsyncRuntime> Clone for Peer<R> {
+    fn clone(&self) -> Self {
+        self.context.peer(self.id)
+    }
 }
 
 impl<R: AsyncRuntime> Context<R> {
@@ -72,11 +82,6 @@ impl<R: AsyncRuntime> Peer<R> {
         request: Request,
         timeout: Duration,
     ) -> Result<Response, TransportError> {
-        if let Request::AppendEntries(pb::AppendEntries { vote: Some(vote), .. }) = &request
-            && self.context.state().followers.has_resigned(vote.term)
-        {
-            return Err(TransportError::Unreachable("this leader has resigned".to_owned()));
-        }
         let Some(member) = self.context.host.members.raft_peer(self.id) else {
             return Err(TransportError::Unreachable(format!(
                 "member {:x} is not in the member table",
@@ -127,9 +132,11 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for NetworkFactory<R> {
     type Network = Network<R>;
 
     async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> Network<R> {
+        let round_trip = self.0.state().followers.votes.get(&target).map(|answer| answer.took);
         Network {
             peer: self.0.peer(target),
-            patience: self.0.timeouts.heartbeat,
+            window: Window::new(round_trip.unwrap_or_default(), &self.0.timeouts),
+            has_refused_tail: false,
             refusals: Refusals::default(),
             failed_transfers: 0,
         }
@@ -139,9 +146,9 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for NetworkFactory<R> {
 /// The connection of one of openraft's tasks to one member.
 pub(super) struct Network<R: AsyncRuntime> {
     pub peer: Peer<R>,
-    /// The time limit for the answer to entries: twice the time of the last answer, doubled each
-    /// time that none comes; at least a heartbeat interval. Their size adds to it.
-    pub patience: Duration,
+    pub window: Window,
+    /// Whether openraft has to search for the last entry that the member has.
+    pub has_refused_tail: bool,
     pub refusals: Refusals,
     /// The number of failed snapshot transfers in a row.
     pub failed_transfers: u32,
@@ -150,12 +157,30 @@ pub(super) struct Network<R: AsyncRuntime> {
 impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network<R> {
     type SnapshotData = RaftSnapshot;
 
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        _option: RPCOption,
+    ) -> BoxFuture<'s, RpcResult<R, BoxStream<'s, Report<R>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + OptionalSend + Unpin + 'static,
+    {
+        let messages = input.map(|request| Append {
+            vote: request.vote,
+            previous: request.prev_log_id,
+            entries: request.entries,
+            commit: request.leader_commit,
+            is_pipelined: false,
+        });
+        Box::pin(ready(Ok(Pipeline::run(self, messages.boxed()))))
+    }
+
     async fn append_entries(
         &mut self,
-        rpc: AppendEntriesRequest<TypeConfig<R>>,
-        option: RPCOption,
+        _rpc: AppendEntriesRequest<TypeConfig<R>>,
+        _option: RPCOption,
     ) -> RpcResult<R, AppendEntriesResponse<TypeConfig<R>>> {
-        self.append(rpc, option).await
+        unreachable!("only openraft's default `stream_append` calls this")
     }
 
     async fn vote(
@@ -183,23 +208,6 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network<R> {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
         self.transfer_snapshot(vote, snapshot, cancel).await
-    }
-
-    async fn transfer_leader(
-        &mut self,
-        request: TransferLeaderRequest<TypeConfig<R>>,
-        option: RPCOption,
-    ) -> RpcResult<R, TransferLeaderResponse<TypeConfig<R>>> {
-        let message = Request::TransferLeader(pb::TransferLeader {
-            from: Some((*request.from_leader()).into()),
-            to: *request.to_node_id(),
-            last_log_id: request.last_log_id().map(|id| (*id).into()),
-        });
-        let answer = self.peer.call(message, option.hard_ttl()).await;
-        match answer.map_err(|error| self.peer.rpc_error(RPCTypes::TransferLeader, error))? {
-            Response::TransferLeader(_) => Ok(Ok(())),
-            _ => Err(unexpected("not the answer to a leadership transfer")),
-        }
     }
 
     fn backoff(&self) -> Option<Backoff> {

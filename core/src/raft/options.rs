@@ -14,14 +14,25 @@ pub struct ConsensusOptions {
     pub snapshot_count: u64,
     pub snapshot_catchup_entries: u64,
     pub pre_vote: bool,
-    /// Whether this member, after a restart, does not vote until its leader's lease has ended.
-    pub keeps_leases: bool,
+    /// If this member promises leases: the longest promise that it may have made before its start.
+    pub former_promise: Option<Duration>,
+    /// Unanswered entries for one member, in bytes.
+    pub window_bytes: usize,
     /// Entries in one message to a follower.
     pub payload_entries: u64,
+    /// See [`Limits::separates_terms`](crate::node::Limits::separates_terms).
+    pub separates_terms: bool,
     /// One chunk of a snapshot for another member, in bytes.
     pub snapshot_chunk_bytes: usize,
     /// The log may grow to this size for a member that catches up after a snapshot.
     pub catchup_log_bytes: u64,
+}
+
+impl ConsensusOptions {
+    /// Whether a leader may answer reads by this member's promise not to vote (rule 17).
+    pub(super) fn keeps_leases(&self) -> bool {
+        self.former_promise.is_some()
+    }
 }
 
 /// openraft's options.

@@ -11,7 +11,7 @@ use openraft::{AsyncRuntime, ServerState};
 
 use super::consensus::Consensus;
 use super::context::Context;
-use super::types::{Membership, TypeConfig};
+use super::types::{LogId, Membership, TypeConfig};
 use crate::api::coraclepb as pb;
 use crate::trace;
 
@@ -127,12 +127,21 @@ impl<R: AsyncRuntime> Consensus<R> {
         applied.is_some_and(|last| last.leader_id.term == metrics.current_term)
     }
 
+    /// Waits until an entry of a later term than `term` is applied here, or Raft has stopped.
+    pub async fn wait_applied_after(&self, term: u64) {
+        self.wait_for_applied(|entry| entry.leader_id.term > term).await;
+    }
+
     /// Waits until Raft reports entry `index` as applied, or has stopped.
     pub async fn wait_applied(&self, index: u64) {
+        self.wait_for_applied(|entry| entry.index >= index).await;
+    }
+
+    async fn wait_for_applied(&self, is_enough: impl Fn(LogId) -> bool) {
         let mut metrics = self.metrics.clone();
         loop {
             let applied = metrics.borrow_and_update().last_applied;
-            if applied.is_some_and(|id| id.index >= index) || metrics.changed().await.is_err() {
+            if applied.is_some_and(&is_enough) || metrics.changed().await.is_err() {
                 return;
             }
         }

@@ -43,6 +43,22 @@ pub(super) struct Timeouts {
     pub openraft_lease: Duration,
     /// How long the log is kept for a silent member, which may be installing a snapshot.
     pub snapshot_silence: Duration,
+
+    /// A leader pipelines fewer messages if their answers take longer, and a follower waits no
+    /// longer for one that was overtaken (rule 14).
+    pub congestion: Duration,
+    /// The pause between the campaigns of two voters whose leader has ended (rule 18).
+    pub failover_stagger: Duration,
+    /// How long a voter waits to find for itself that the leader has ended.
+    pub failover_notice: Duration,
+    /// How often a leader checks the speed of its links (rule 20).
+    pub link_check: Duration,
+    /// A change of the leader must save at least this much of each write's time.
+    pub link_margin: Duration,
+    /// How long a measurement of the others' links counts, and the first pause between hand-overs.
+    pub link_memory: Duration,
+    /// For how long a member that has handed over because of its links does not stand.
+    pub stand_back: Duration,
 }
 
 impl Timeouts {
@@ -68,6 +84,13 @@ impl Timeouts {
             hung_disk: election * 5,
             openraft_lease: election * 12,
             snapshot_silence: election * 120,
+            congestion: election / 2,
+            failover_stagger: (election / 100).min(Duration::from_millis(10)),
+            failover_notice: election / 4,
+            link_check: election * 2,
+            link_margin: (election / 30).max(Duration::from_millis(35)),
+            link_memory: election * 30,
+            stand_back: election * 5,
         };
         timeouts.assert_order();
         Ok(timeouts)
@@ -89,6 +112,12 @@ impl Timeouts {
         assert!(self.log_stall < self.hung_disk);
         // A leader resigns before openraft refuses its writes.
         assert!(self.longest_round_trip * 2 + self.resign_without_quorum <= self.openraft_lease);
+        // Heartbeats that queue behind entries arrive before a follower stands.
+        assert!(self.congestion * 2 < self.campaign.start);
+        // A delayed answer to a pre-vote still counts.
+        assert!(self.failover_notice < self.campaign.start);
+        // The others get two attempts before a leader with slow links stands again.
+        assert!(self.campaign.end * 2 < self.stand_back);
     }
 
     /// etcd's defaults: heartbeats every 100 ms, and an election timeout of a second.

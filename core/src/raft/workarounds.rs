@@ -6,11 +6,14 @@
 #[cfg(test)]
 mod tests;
 
-use openraft::AsyncRuntime;
+use openraft::errors::RaftError;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
+use openraft::{AsyncRuntime, LinearizerOption};
 
+use super::network::Peer;
+use super::replication::append::Append;
 use super::types::{CommittedLeaderId, LogId, NO_MEMBER, TypeConfig, Vote};
-use super::{Consensus, PeerError};
+use super::{Consensus, PeerError, ProposeError};
 
 impl<R: AsyncRuntime> Consensus<R> {
     /// Votes by Raft's rules alone.
@@ -56,5 +59,46 @@ impl<R: AsyncRuntime> Consensus<R> {
         let longest = LogId { leader_id: CommittedLeaderId::new(term), index: u64::MAX };
         // Fails only if Raft has stopped, which is reported elsewhere.
         let _ = self.vote_ignoring_lease(Vote::new(term, NO_MEMBER), Some(longest)).await;
+    }
+
+    /// If openraft takes this member for the leader: its term and commit index, or the first entry
+    /// of its term if that is later. Another leader may exist.
+    ///
+    /// openraft's own confirmation of reads is unsafe with a pipeline, because it credits the
+    /// answer to entries to a later message that ends at the same entry. So this call accepts
+    /// answers of any age within openraft's lease, and rule 15 confirms the leader.
+    pub(super) async fn unconfirmed_read_index(&self) -> Result<LogId, ProposeError> {
+        let any_answers = LinearizerOption::new(Some(self.context.timeouts.openraft_lease), true);
+        match self.raft.get_read_log_id(any_answers).await {
+            Ok((read, _)) => Ok(*read.log_id()),
+            Err(RaftError::APIError(_)) => Err(ProposeError::NotAccepted),
+            Err(RaftError::Fatal(_)) => Err(ProposeError::Stopped),
+        }
+    }
+}
+
+impl<R: AsyncRuntime> Peer<R> {
+    /// The entries that this member probably lacks, in place of a new leader's first `message`.
+    ///
+    /// openraft searches the whole log for the last common entry by halving it, with a round trip
+    /// and up to a megabyte for each step. The paper begins at the end, where the logs usually
+    /// agree. If the member accepts this message, the pipeline answers all steps itself.
+    pub(super) fn tail_instead_of(&self, message: &Append) -> Option<Append> {
+        let (context, vote, commit) = (&self.context, message.vote, message.commit);
+        let before_last = context.log.last_log_id()?.index.checked_sub(1)?;
+        let after = {
+            let state = context.state();
+            if state.acknowledged.last(self.id, vote).is_some() {
+                return None;
+            }
+            let answer = state.followers.votes.get(&self.id);
+            answer.map_or(before_last, |answer| answer.last_index.min(before_last))
+        };
+        if message.previous.is_some_and(|previous| after < previous.index) {
+            return None;
+        }
+        let (previous, entries) =
+            context.log.read_after(vote, after, context.options.payload_entries)?;
+        Some(Append { vote, previous: Some(previous), entries, commit, is_pipelined: false })
     }
 }

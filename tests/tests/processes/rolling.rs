@@ -289,7 +289,7 @@ impl Mixed {
             client.member_remove(MemberRemoveRequest { id }).await?;
             anyhow::Ok(())
         })?;
-        self.cluster.wait_for_exit(index)
+        self.cluster.wait_for_exit(index).map(drop)
     }
 
     fn join(&mut self) -> Result<usize> {

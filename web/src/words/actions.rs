@@ -89,6 +89,10 @@ fn of_simulator(action: &Action) -> String {
         Action::Bandwidth(a, b, bytes) => {
             format!("The link between {} now carries {bytes} bytes a second.", ends(*a, *b))
         }
+        Action::Disconnect(a, b) => format!("Node {a}'s connections to node {b} close."),
+        Action::ElectionTimeout(n, millis) => {
+            format!("Node {n} will start with an election timeout of {millis} ms.")
+        }
         Action::AddVoter(_) => "You add a node that has a vote at once.".into(),
         Action::CancelChanges(Some(_)) => "Requests to add or remove nodes now end early.".into(),
         Action::CancelChanges(None) => "Requests to add or remove nodes wait again.".into(),

@@ -244,7 +244,7 @@ pub struct PeerRequest {
     pub asker: ::core::option::Option<Asker>,
     #[prost(
         oneof = "peer_request::Request",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16"
     )]
     pub request: ::core::option::Option<peer_request::Request>,
 }
@@ -279,13 +279,18 @@ pub mod peer_request {
         /// Asks for the member's state, for a console. The host answers it.
         #[prost(message, tag = "13")]
         Report(super::Empty),
+        /// Older releases answer these two with an error. For a ping, any answer will do.
+        #[prost(bytes, tag = "14")]
+        Ping(::prost::bytes::Bytes),
+        #[prost(message, tag = "16")]
+        MeasureLinks(super::MeasureLinks),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerResponse {
     #[prost(
         oneof = "peer_response::Response",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 13, 15"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 13, 14, 16, 15"
     )]
     pub response: ::core::option::Option<peer_response::Response>,
 }
@@ -318,6 +323,10 @@ pub mod peer_response {
         /// JSON: `coracle_api::console::Report`.
         #[prost(bytes, tag = "13")]
         Report(::prost::bytes::Bytes),
+        #[prost(message, tag = "14")]
+        Ping(super::Empty),
+        #[prost(message, tag = "16")]
+        MeasureLinks(super::LinkTimes),
         /// An error from the table in `error`, with its gRPC code and text.
         #[prost(message, tag = "15")]
         Error(super::Status),
@@ -348,6 +357,9 @@ pub struct AppendEntries {
     /// Asks the receiver to check whether it can call the leader, because another member cannot.
     #[prost(bool, tag = "6")]
     pub call_back: bool,
+    /// The previous entry is in a message that was still unanswered, and may arrive later.
+    #[prost(bool, tag = "7")]
+    pub pipelined: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendEntriesResponse {
@@ -357,13 +369,12 @@ pub struct AppendEntriesResponse {
     pub matching: ::core::option::Option<LogId>,
     #[prost(message, optional, tag = "3")]
     pub vote: ::core::option::Option<Vote>,
-    /// Whether the receiver does not vote in the first election timeout after a restart. The leader's
-    /// lease then remains valid during the restart.
-    #[prost(bool, tag = "4")]
-    pub keeps_leases: bool,
     /// Whether the receiver's own requests do not reach the leader.
     #[prost(bool, tag = "5")]
     pub cannot_call_leader: bool,
+    /// For this long the receiver elects no other leader, even if it restarts.
+    #[prost(uint64, tag = "6")]
+    pub lease_millis: u64,
 }
 /// Nested message and enum types in `AppendEntriesResponse`.
 pub mod append_entries_response {
@@ -418,6 +429,9 @@ pub struct VoteRequest {
     pub last_log_id: ::core::option::Option<LogId>,
     #[prost(bool, tag = "3")]
     pub leadership_transfer: bool,
+    /// The sender has found that the leader's process has ended. The receiver may soon find it too.
+    #[prost(bool, tag = "4")]
+    pub leader_ended: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteResponse {
@@ -487,7 +501,11 @@ pub struct ProposeResult {
     pub error: ::core::option::Option<Status>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReadIndex {}
+pub struct ReadIndex {
+    /// The term in which the sender followed the receiver after its reads had begun, or 0.
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexResponse {
     #[prost(uint64, tag = "1")]
@@ -529,6 +547,21 @@ pub struct MembersResponse {
     /// The newest protocol that the responding member knows. 0 from commit 0040950, which knows 1.
     #[prost(uint32, tag = "7")]
     pub newest_protocol: u32,
+}
+/// Asks how fast the receiver reaches a majority without the sender.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MeasureLinks {
+    #[prost(uint64, tag = "1")]
+    pub bytes: u64,
+}
+/// The time until a majority has answered a ping.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LinkTimes {
+    #[prost(uint64, tag = "1")]
+    pub empty_micros: u64,
+    /// With the requested number of bytes.
+    #[prost(uint64, tag = "2")]
+    pub padded_micros: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MoveLeader {

@@ -275,47 +275,9 @@ impl<R: AsyncRuntime> Node<R> {
             return Err(Error::BadLeaderTransferee);
         }
         if request.target_id != self.identity.member_id {
-            self.transfer_leadership(request.target_id, self.request_timeout()).await?;
+            self.transfer_leadership(&[request.target_id], self.request_timeout()).await?;
         }
         Ok(pb::MoveLeaderResponse { header: None })
-    }
-
-    /// Transfers leadership to `target` and waits until it leads, at most for `limit`.
-    pub(in crate::node) async fn transfer_leadership(
-        &self,
-        target: u64,
-        limit: Duration,
-    ) -> Result<(), Error> {
-        let begun = self.meters.now();
-        let local_member_id = format!("{:x}", self.identity.member_id);
-        let transferee = format!("{target:x}");
-        tracing::info!(
-            local_member_id,
-            target_leader_member_id = transferee,
-            "leadership transfer starting"
-        );
-        let moved = async {
-            while self.leadership.role().leader != Some(target) {
-                self.consensus.transfer_leadership(target).await;
-                let pause = self.config.election_timeout;
-                // If the target could not take over at once, the loop asks again.
-                let _ = R::timeout(pause, self.leadership.changed()).await;
-            }
-        };
-        let moved = R::timeout(limit, moved).await;
-        if moved.is_err() {
-            tracing::warn!(local_member_id, "leadership transfer failed");
-            return Err(Error::TimeoutLeaderTransfer);
-        }
-        let took = humanize_duration(self.meters.since(begun));
-        tracing::info!(
-            local_member_id,
-            former_leader_member_id = local_member_id,
-            new_leader_member_id = transferee,
-            took,
-            "leadership transfer finished"
-        );
-        Ok(())
     }
 
     /// Maintenance.Snapshot: a consistent copy of the state as an etcd database file, then its

@@ -36,6 +36,7 @@ impl<R: AsyncRuntime> Node<R> {
         self.spawn(|node| async move { node.flush_backend().await });
         self.spawn(|node| async move { node.compact_physically().await });
         self.spawn(|node| async move { node.confirm_reads().await });
+        self.spawn(|node| async move { node.forward_batches().await });
         self.spawn(|node| async move { node.watch_quota().await });
         self.spawn(|node| async move { node.reconcile_membership().await });
         self.spawn(|node| async move { node.publish().await });

@@ -46,13 +46,15 @@ pub(crate) struct Sent<'a> {
     pub is_answer: bool,
 }
 
-type Losing = Arc<dyn Fn(Sent<'_>) -> bool + Send + Sync>;
+/// Sees each message when it is sent, with the answer if it is one. Returns how much longer it
+/// takes, or `None` if it is lost.
+type Routing = Arc<dyn Fn(Sent<'_>, Option<&Response>) -> Option<Duration> + Send + Sync>;
 
 /// The running nodes, the messages to lose, and the slow disks.
 #[derive(Default)]
 struct Board {
     nodes: Mutex<BTreeMap<Tag, Weak<TestNode>>>,
-    losing: Mutex<Option<Losing>>,
+    routing: Mutex<Option<Routing>>,
     /// How much longer than [`LATENCY`] a message takes one way.
     delay: Mutex<Duration>,
     /// How long each job of a node's worker takes.
@@ -167,18 +169,17 @@ async fn deliver(
     request: PeerRequest,
 ) -> Result<PeerResponse, TransportError> {
     let content = request.request.clone();
-    let is_lost = |is_answer: bool| {
-        let losing = lock(&board.losing).clone();
-        let (from, to) = if is_answer { (to, from) } else { (from, to) };
-        losing
-            .zip(content.as_ref())
-            .is_some_and(|(losing, request)| losing(Sent { from, to, request, is_answer }))
+    let route = |answer: Option<&Response>| {
+        let routing = lock(&board.routing).clone();
+        let Some((routing, request)) = routing.zip(content.as_ref()) else {
+            return Some(Duration::ZERO);
+        };
+        let (from, to) = if answer.is_some() { (to, from) } else { (from, to) };
+        routing(Sent { from, to, request, is_answer: answer.is_some() }, answer)
     };
-    if is_lost(false) {
-        return std::future::pending().await;
-    }
+    let Some(more) = route(None) else { return std::future::pending().await };
     let delay = *lock(&board.delay);
-    StepRuntime::sleep(LATENCY + delay).await;
+    StepRuntime::sleep(LATENCY + delay + more).await;
     let node = lock(&board.nodes).get(&to).and_then(Weak::upgrade);
     let node = node.ok_or_else(|| TransportError::Unreachable("no process".to_owned()))?;
     let sender_id = lock(&board.nodes).get(&from).and_then(Weak::upgrade);
@@ -195,10 +196,8 @@ async fn deliver(
             members.server_version = (*release).to_owned();
         }
     }
-    if is_lost(true) {
-        return std::future::pending().await;
-    }
-    StepRuntime::sleep(LATENCY + delay).await;
+    let Some(more) = route(answer.response.as_ref()) else { return std::future::pending().await };
+    StepRuntime::sleep(LATENCY + delay + more).await;
     Ok(answer)
 }
 
@@ -254,6 +253,15 @@ impl Cluster {
 
     /// The same for a disk on which the start may fail.
     pub(crate) fn try_start(&mut self, tag: Tag) -> Result<(), StartError> {
+        self.start_with(tag, self.adjust)
+    }
+
+    /// The same with a configuration of its own.
+    pub(crate) fn start_with(
+        &mut self,
+        tag: Tag,
+        adjust: impl FnOnce(&mut NodeConfig),
+    ) -> Result<(), StartError> {
         let mut config = NodeConfig {
             initial_cluster: (1..=self.size.max(tag))
                 .map(|tag| (format!("n{tag}"), url(tag)))
@@ -270,7 +278,7 @@ impl Cluster {
         if self.added.contains(&tag) {
             config.initial_cluster_state = InitialClusterState::Existing;
         }
-        (self.adjust)(&mut config);
+        adjust(&mut config);
         let platform = TestPlatform {
             trace: self.trace.clone(),
             tag,
@@ -361,7 +369,15 @@ impl Cluster {
 
     /// Loses from now on the messages for which `losing` is true.
     pub(crate) fn lose(&self, losing: impl Fn(Sent<'_>) -> bool + Send + Sync + 'static) {
-        *lock(&self.board.losing) = Some(Arc::new(losing));
+        self.route(move |sent, _| (!losing(sent)).then_some(Duration::ZERO));
+    }
+
+    /// Replaces the [`Routing`].
+    pub(crate) fn route(
+        &self,
+        routing: impl Fn(Sent<'_>, Option<&Response>) -> Option<Duration> + Send + Sync + 'static,
+    ) {
+        *lock(&self.board.routing) = Some(Arc::new(routing));
     }
 
     /// Loses from now on all messages between the nodes of `left` and those of `right`.
@@ -388,7 +404,7 @@ impl Cluster {
 
     /// Loses nothing from now on.
     pub(crate) fn heal(&self) {
-        *lock(&self.board.losing) = None;
+        *lock(&self.board.routing) = None;
     }
 
     /// Starts `work` as a task of node `tag`; the receiver gets its result.

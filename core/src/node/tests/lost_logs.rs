@@ -280,6 +280,7 @@ fn a_snapshot_with_the_lost_entries_arrives_before_the_member_stops() {
     cluster.kill(follower);
     // These are no longer in the leader's log either, which therefore sends a snapshot.
     write(&cluster);
+    cluster.run(Duration::from_millis(500));
     put_back(cluster.disk(follower), &copy, "");
     // It records the loss before it stops.
     cluster.slow_down(follower, "wal", Duration::from_millis(90));

@@ -12,6 +12,7 @@ mod members;
 mod reads;
 mod requests;
 mod restarts;
+mod scripts;
 mod slow_disks;
 mod upkeep;
 mod versions;

@@ -3,24 +3,26 @@
 use std::time::Duration;
 
 use futures_util::future::join;
-use openraft::async_runtime::watch::WatchReceiver;
+use openraft::async_runtime::watch::{WatchReceiver, WatchSender};
 use openraft::metrics::RaftServerMetrics;
 use openraft::network::RPCTypes;
 use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::{AsyncRuntime, ServerState};
 
 use super::ballot::{Answer, Ballot};
-use super::timer::Next;
+use super::timer::{Failover, Next};
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::raft::Consensus;
 use crate::raft::network::{Peer, RpcResult, unexpected};
+use crate::raft::replication::followers::VoteAnswer;
 use crate::raft::types::{LogId, TypeConfig};
 use crate::trace::Event;
 
 /// How the wait before a campaign ends.
 enum Silence {
+    /// No leader was heard, or its process has ended.
     Long,
     /// A leader was heard during the wait.
     Broken,
@@ -32,7 +34,8 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// determines the waits.
     pub async fn hold_elections(&self, random: &(dyn Fn() -> u64 + Sync)) {
         let (context, options) = (&self.context, self.context.options);
-        let mut next = Next::after_start(options.pre_vote, options.keeps_leases, &context.timeouts);
+        let mut next =
+            Next::after_start(options.pre_vote, options.keeps_leases(), &context.timeouts);
         loop {
             if next != Next::AtOnce {
                 let wait = next.wait(random(), &context.timeouts);
@@ -47,15 +50,27 @@ impl<R: AsyncRuntime> Consensus<R> {
                     Silence::RaftStopped => return,
                 }
             }
+            let is_failover = context.state().timer.is_failing_over();
             let Some(outcome) = self.campaign(random).await else { return };
-            context.state().ballot = Ballot::default();
+            let mut state = context.state();
+            state.timer.futile_campaigns += u32::from(state.ballot.lacks_entries());
+            state.ballot = Ballot::default();
             next = outcome;
+            if is_failover {
+                state.timer.end_failover();
+                // The other voters may still hear the leader.
+                next = Next::AfterSilence;
+            }
         }
     }
 
-    /// Starts an election at once.
+    /// Starts an election at once, unless another leader may rely on this member's promise.
     pub async fn elect(&self) {
         self.leave_resigned_term().await;
+        let (voter, keeps_leases) = (self.voter(), self.context.options.keeps_leases());
+        if keeps_leases && (voter.hears_leader || voter.keeps_promise) && self.voters().len() > 1 {
+            return;
+        }
         // Fails only if Raft has stopped, which is reported elsewhere.
         let _ = self.raft.trigger().elect(false).await;
     }
@@ -63,6 +78,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Waits until no leader was heard for `wait`.
     async fn wait_for_silence(&self, wait: Duration, next: Next) -> Silence {
         let (context, mut metrics) = (&self.context, self.raft.server_metrics());
+        let mut leader_ended = self.leader_ended.lock().subscribe();
         let begun = context.state().timer.reset_at;
         loop {
             let (stands, leads) = {
@@ -79,15 +95,26 @@ impl<R: AsyncRuntime> Consensus<R> {
                 }
                 continue;
             }
-            let reset_at = context.state().timer.reset_at;
-            if reset_at != begun && next != Next::AfterSilence {
+            let failover = context.state().timer.failover();
+            if let Some(Failover::Replaces(leader)) = failover {
+                self.wait_for_turn(leader).await;
+                if context.knows_other_logs() && context.state().timer.is_failing_over() {
+                    return Silence::Long;
+                }
+            }
+            if failover.is_some() {
+                context.state().timer.end_failover();
+            }
+            let timer = context.state().timer;
+            if timer.reset_at != begun && next != Next::AfterSilence {
                 return Silence::Broken;
             }
-            let remaining = wait.saturating_sub(context.since(reset_at));
+            let remaining = timer.deadline(wait).saturating_sub(context.now());
             if remaining.is_zero() && context.knows_other_logs() {
                 return Silence::Long;
             }
-            R::sleep(remaining.max(context.timeouts.poll)).await;
+            // The loop finds out which of the two has ended the wait.
+            let _ = R::timeout(remaining.max(context.timeouts.poll), leader_ended.changed()).await;
         }
     }
 
@@ -101,7 +128,8 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Has openraft ask for votes. Returns `None` if Raft has stopped.
     async fn campaign(&self, random: &(dyn Fn() -> u64 + Sync)) -> Option<Next> {
-        let (context, pre_vote) = (&self.context, self.context.options.pre_vote);
+        let context = &self.context;
+        let pre_vote = context.options.pre_vote || context.state().timer.needs_pre_vote();
         tracing::info!("{:x} is starting a new election at term {}", self.own_id, self.term());
         let begun = context.now();
         context.state().timer.reset(begun);
@@ -110,9 +138,10 @@ impl<R: AsyncRuntime> Consensus<R> {
         let refused_term = context.state().timer.refused_term;
         if !pre_vote && refused_term > self.term() {
             self.enter_term_without_voting(refused_term).await;
-            if context.state().timer.reset_at != begun {
-                return Some(Next::AfterSilence);
-            }
+        }
+        // A leader that was heard meanwhile relies on this member.
+        if context.state().timer.reset_at != begun || self.voter().hears_leader {
+            return Some(Next::AfterSilence);
         }
         let is_recovering = !context.state().recovery.has_all_committed_entries();
         self.raft.trigger().elect(pre_vote || is_recovering).await.ok()?;
@@ -167,9 +196,14 @@ impl<R: AsyncRuntime> Peer<R> {
             vote: Some(rpc.vote.into()),
             last_log_id: rpc.last_log_id.map(Into::into),
             leadership_transfer: rpc.leadership_transfer,
+            leader_ended: context.state().timer.is_failing_over(),
         };
         let request = if pre_vote { Request::PreVote(message) } else { Request::Vote(message) };
-        let (answer, may_lead) = join(self.vote_call(request), context.may_elect(&message)).await;
+        let (mut answer, may_lead) =
+            join(self.vote_call(term, request), context.may_elect(&message)).await;
+        if pre_vote && context.state().timer.failover() == Some(Failover::Yielded) {
+            answer = Err(unexpected("this member supports another candidate"));
+        }
         let noted = match &answer {
             _ if !may_lead => Answer::MayLackEntries,
             Ok(answer) if answer.vote_granted => Answer::Granted,
@@ -180,15 +214,26 @@ impl<R: AsyncRuntime> Peer<R> {
         if may_lead { answer } else { Err(unexpected("another voter may have newer entries")) }
     }
 
-    async fn vote_call(&self, request: Request) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
-        let answer = self.call(request, self.context.timeouts.answer).await;
-        match answer.map_err(|error| self.rpc_error(RPCTypes::Vote, error))? {
-            Response::Vote(answer) | Response::PreVote(answer) => Ok(VoteResponse {
-                vote: answer.vote.ok_or_else(|| unexpected("an answer without a vote"))?.into(),
-                vote_granted: answer.granted,
-                last_log_id: answer.last_log_id.map(LogId::from),
-            }),
-            _ => Err(unexpected("not the answer to a vote request")),
+    async fn vote_call(
+        &self,
+        term: u64,
+        request: Request,
+    ) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
+        let (context, start) = (&self.context, self.context.now());
+        context.state().followers.votes.retain(|_, answer| answer.term == term);
+        let answer = self.call(request, context.timeouts.answer).await;
+        let answer = answer.map_err(|error| self.rpc_error(RPCTypes::Vote, error))?;
+        let (Response::Vote(answer) | Response::PreVote(answer)) = answer else {
+            return Err(unexpected("not the answer to a vote request"));
+        };
+        if let Some(last) = answer.last_log_id {
+            let known = VoteAnswer { term, last_index: last.index, took: context.since(start) };
+            context.state().followers.votes.insert(self.id, known);
         }
+        Ok(VoteResponse {
+            vote: answer.vote.ok_or_else(|| unexpected("an answer without a vote"))?.into(),
+            vote_granted: answer.granted,
+            last_log_id: answer.last_log_id.map(LogId::from),
+        })
     }
 }

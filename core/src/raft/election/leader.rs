@@ -7,9 +7,9 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::future::select;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, ServerState};
 
@@ -26,16 +26,18 @@ impl<R: AsyncRuntime> Consensus<R> {
         loop {
             while let Some(term) = self.elected_term() {
                 self.context.state().followers.contacts.clear();
-                if let Some(exit) = self.send_heartbeats(term).await {
-                    // The term may end earlier, and this member may soon lead the next one.
-                    let ending = pin!(self.end_leadership(term, exit, on_resigned));
-                    let ended = pin!(async {
-                        while self.elected_term() == Some(term) && metrics.changed().await.is_ok() {
-                        }
-                    });
-                    select(ending, ended).await;
-                }
-                self.context.state().followers.quorum_silence = Duration::ZERO;
+                let leading = async {
+                    let (beats, links) =
+                        (self.send_heartbeats(term), self.watch_links(term).map(|()| None));
+                    let exit = select(pin!(beats), pin!(links)).await.factor_first().0;
+                    if let Some(exit) = exit {
+                        self.end_leadership(term, exit, on_resigned).await;
+                    }
+                };
+                self.during_term(term, leading).await;
+                let mut state = self.context.state();
+                state.followers.note_quorum(Duration::ZERO, false);
+                state.confirmations.end_term(term);
             }
             if metrics.changed().await.is_err() {
                 return;
@@ -43,8 +45,22 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
     }
 
+    /// Runs `work` until it ends, or until this member is no longer openraft's leader in `term`.
+    pub(super) async fn during_term(&self, term: u64, work: impl Future<Output = ()>) {
+        let mut metrics = self.raft.server_metrics();
+        let ended = async {
+            while self.elected_term() == Some(term) {
+                if metrics.changed().await.is_err() {
+                    // Raft has stopped, and the node ends its tasks.
+                    std::future::pending::<()>().await;
+                }
+            }
+        };
+        select(pin!(ended), pin!(work)).await;
+    }
+
     /// The term in which this member is openraft's leader, whether it has resigned or not.
-    fn elected_term(&self) -> Option<u64> {
+    pub(super) fn elected_term(&self) -> Option<u64> {
         let metrics = self.metrics.borrow_watched();
         (metrics.state == ServerState::Leader).then_some(metrics.current_term)
     }
@@ -96,7 +112,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     /// On the leader: the other voter that has most of the log, among those that answer if any do.
-    pub fn successor(&self) -> Option<u64> {
+    pub(super) fn successor(&self) -> Option<u64> {
         let status = Some(self.status()).filter(|status| status.is_leader)?;
         let rank = |(id, contact): &(u64, Contact)| {
             let answers = contact.silence(self.context.now()) < self.context.timeouts.election;
@@ -109,12 +125,12 @@ impl<R: AsyncRuntime> Consensus<R> {
     async fn end_leadership(&self, term: u64, exit: Exit, on_resigned: &(dyn Fn() + Sync)) {
         let (Exit::HandOver(reason) | Exit::Resign(reason)) = exit;
         tracing::warn!("{:x} stepped down to follower since {reason}", self.own_id);
+        let _paused = self.writes.pause();
         if let (Exit::HandOver(_), Some(successor)) = (exit, self.successor()) {
-            self.transfer_leadership(successor).await;
-            // The successor may still need entries from this member.
-            R::sleep(self.context.timeouts.election).await;
+            self.ask_to_take_over(term, successor, self.context.log.last_log_id()).await;
         }
         self.context.state().followers.resign(term);
+        self.context.state().confirmations.end_term(term);
         on_resigned();
         while self.elected_term() == Some(term) {
             // This member may have the longest log, so it must be able to stand again.

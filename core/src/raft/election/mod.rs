@@ -2,18 +2,22 @@
 //!
 //! | role | decides, without side effects | waits and sends |
 //! |---|---|---|
-//! | candidate | [`timer`], [`ballot`] | [`candidate`] |
+//! | candidate | [`timer`], [`ballot`] | [`candidate`], [`failover`] |
 //! | voter | [`refusal`] | [`voter`] |
 //! | both, after a restart | [`recovery`] | [`compare_logs`] |
-//! | leader | [`health`] | [`leader`], [`transfer`] |
+//! | leader | [`health`], [`link_speed`] | [`leader`], [`compare_links`], [`transfer`] |
 
 pub(super) mod ballot;
 mod candidate;
+mod compare_links;
 mod compare_logs;
+mod failover;
 mod health;
 mod leader;
+pub(super) mod link_speed;
 pub(super) mod recovery;
 mod refusal;
 pub(super) mod timer;
 mod transfer;
 mod voter;
+pub(super) mod write_gate;

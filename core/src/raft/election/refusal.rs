@@ -25,7 +25,10 @@ impl Voter {
         asked: &VoteRequest,
         answer: &VoteResponse,
     ) -> Option<VoteRefusal> {
-        if !answer.granted || self.hears_leader || self.keeps_promise || self.has_voted {
+        if self.keeps_promise {
+            return Some(VoteRefusal::KeepsPromise);
+        }
+        if !answer.granted || self.hears_leader || self.has_voted {
             return Some(self.explain(asked, answer));
         }
         let has_precedence = asked.vote.unwrap_or_default().node_id < self.id;
@@ -69,7 +72,7 @@ mod tests {
             ("an equal log", free, 4, 10, None),
             ("a shorter log", free, 4, 9, Some(shorter)),
             ("4: a leader", follows, 4, 11, Some(HearsLeader { leader: 1 })),
-            ("5: a promise", promised, 4, 11, Some(HasVoted { candidate: 1 })),
+            ("5: a promise", promised, 4, 11, Some(KeepsPromise)),
             ("6: a vote", voted, 4, 11, Some(HasVoted { candidate: 1 })),
             ("6: a lower ID", stands, 4, 10, Some(StandsItself)),
             ("6: a higher ID", stands, 6, 10, None),

@@ -5,14 +5,22 @@ use std::time::Duration;
 
 use crate::raft::timeouts::Timeouts;
 
+/// After this many campaigns in which it lacked entries, a member asks for pre-votes (rule 2).
+const FUTILE_CAMPAIGNS: u32 = 3;
+
 /// Times are by the host's clock.
 #[derive(Clone, Copy)]
 pub(in crate::raft) struct ElectionTimer {
-    pub started: Duration,
+    /// Until then, a leader may rely on what this member promised before its start (rule 5).
+    pub promised_until: Duration,
+    /// Until then, this member leaves the leadership to the others (rule 20).
+    pub stands_back_until: Duration,
     /// When this member last had a reason not to stand for election.
     pub reset_at: Duration,
     /// The highest term in which this member has refused its vote (rule 2).
     pub refused_term: u64,
+    /// The campaigns since the last leader in which a voter had a longer log.
+    pub futile_campaigns: u32,
     supported: Supported,
 }
 
@@ -20,13 +28,43 @@ pub(in crate::raft) struct ElectionTimer {
 #[derive(Clone, Copy)]
 enum Supported {
     None,
-    Leader { term: u64, at: Duration },
+    Leader { id: u64, term: u64, at: Duration },
+    EndedLeader(Failover),
     Candidate { id: u64, at: Duration },
 }
 
+/// The state of the early campaign after the end of a leader's process (rule 18).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Failover {
+    /// This member stands, or is about to, in place of this leader.
+    Replaces(u64),
+    /// It has granted a pre-vote to a member with a longer log or a higher ID.
+    Yielded,
+    /// It has not replaced this leader, and the usual waits apply.
+    Failed(u64),
+}
+
 impl ElectionTimer {
-    pub(in crate::raft) fn start(now: Duration) -> ElectionTimer {
-        ElectionTimer { started: now, reset_at: now, refused_term: 0, supported: Supported::None }
+    pub(in crate::raft) fn start(now: Duration, former_promise: Option<Duration>) -> ElectionTimer {
+        ElectionTimer {
+            promised_until: now + former_promise.unwrap_or_default(),
+            stands_back_until: now,
+            reset_at: now,
+            refused_term: 0,
+            futile_campaigns: 0,
+            supported: Supported::None,
+        }
+    }
+
+    /// Whether this member asks for pre-votes even with `--pre-vote=false` (rules 2 and 18).
+    pub(super) fn needs_pre_vote(&self) -> bool {
+        let is_futile = self.futile_campaigns >= FUTILE_CAMPAIGNS;
+        is_futile || self.is_failing_over()
+    }
+
+    /// When a `wait` for a leader ends.
+    pub(super) fn deadline(&self, wait: Duration) -> Duration {
+        (self.reset_at + wait).max(self.promised_until).max(self.stands_back_until)
     }
 
     pub(in crate::raft) fn reset(&mut self, now: Duration) {
@@ -34,10 +72,11 @@ impl ElectionTimer {
     }
 
     /// Restarts the timer because a leader was heard.
-    pub(in crate::raft) fn follow(&mut self, term: u64, now: Duration) {
+    pub(in crate::raft) fn follow(&mut self, id: u64, term: u64, now: Duration) {
         // A late message of an earlier leader must not end the promise to the current one.
         if !matches!(self.supported, Supported::Leader { term: known, .. } if known > term) {
-            self.supported = Supported::Leader { term, at: now };
+            self.supported = Supported::Leader { id, term, at: now };
+            self.futile_campaigns = 0;
             self.reset(now);
         }
     }
@@ -47,7 +86,7 @@ impl ElectionTimer {
     pub(super) fn note_vote(&mut self, candidate: u64, asked: Duration, now: Duration) {
         assert!(asked <= now);
         let is_new = match self.supported {
-            Supported::None => true,
+            Supported::None | Supported::EndedLeader(_) => true,
             // A leader that was heard since the request arrived relies on this member.
             Supported::Leader { at, .. } => at < asked,
             Supported::Candidate { id, .. } => id != candidate,
@@ -60,8 +99,50 @@ impl ElectionTimer {
 
     /// Whether this member has recently heard a leader of `own_term` or a later one (rule 4).
     pub(super) fn follows(&self, own_term: u64, now: Duration, timeouts: &Timeouts) -> bool {
-        let Supported::Leader { term, at } = self.supported else { return false };
+        let Supported::Leader { term, at, .. } = self.supported else { return false };
         term >= own_term && now < at + timeouts.election
+    }
+
+    /// Stops following `member`, whose process has ended. Returns whether it led in `own_term`.
+    pub(super) fn note_ended(&mut self, member: u64, own_term: u64) -> bool {
+        let Supported::Leader { id, term, .. } = self.supported else { return false };
+        let has_led = id == member && term >= own_term;
+        if has_led {
+            self.supported = Supported::EndedLeader(Failover::Replaces(member));
+        }
+        has_led
+    }
+
+    pub(super) fn failover(&self) -> Option<Failover> {
+        let Supported::EndedLeader(failover) = self.supported else { return None };
+        Some(failover)
+    }
+
+    pub(super) fn is_failing_over(&self) -> bool {
+        matches!(self.failover(), Some(Failover::Replaces(_)))
+    }
+
+    pub(super) fn note_pre_vote(&mut self) {
+        if self.is_failing_over() {
+            self.supported = Supported::EndedLeader(Failover::Yielded);
+        }
+    }
+
+    pub(super) fn end_failover(&mut self) {
+        match self.failover() {
+            Some(Failover::Replaces(id)) => {
+                self.supported = Supported::EndedLeader(Failover::Failed(id))
+            }
+            Some(Failover::Yielded) => self.supported = Supported::None,
+            Some(Failover::Failed(_)) | None => {}
+        }
+    }
+
+    /// Called when a voter with a shorter log has found the leader's end too, and would now agree.
+    pub(super) fn repeat_failover(&mut self) {
+        if let Some(Failover::Failed(id)) = self.failover() {
+            self.supported = Supported::EndedLeader(Failover::Replaces(id));
+        }
     }
 
     /// Whether this member has recently voted for another one (rule 6).
@@ -137,7 +218,7 @@ mod tests {
 
     #[test]
     fn only_the_first_vote_for_a_candidate_restarts_the_timer() {
-        let mut timer = ElectionTimer::start(Duration::ZERO);
+        let mut timer = ElectionTimer::start(Duration::ZERO, None);
         for (second, candidate, reset_at) in [(1, 7, 1), (2, 7, 1), (3, 8, 3), (4, 7, 4)] {
             let now = Duration::from_secs(second);
             timer.note_vote(candidate, now, now);

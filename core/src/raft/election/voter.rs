@@ -51,16 +51,24 @@ impl<R: AsyncRuntime> Consensus<R> {
         self.voter().hears_leader.then_some(VoteRefusal::HearsLeader { leader })
     }
 
-    /// Answers a member that asks whether it would win an election. This changes nothing here.
+    /// Answers a member that asks whether it would win an election. Term and vote stay as they are.
     pub async fn pre_vote(&self, asked: pb::VoteRequest) -> Result<pb::VoteResponse, PeerError> {
+        if asked.leader_ended {
+            self.wait_for_leaders_end().await;
+        }
         let (vote, mut voter) = (asked.vote.ok_or(NO_VOTE)?, self.voter());
         let answer = self.pre_vote_ignoring_lease(vote.into(), asked.last_log_id.map(LogId::from));
         let mut answer = vote_response(answer.await?);
         // This member may have begun to stand meanwhile.
         voter.stands = self.voter().stands;
         if let Some(why) = voter.judge_pre_vote(&asked, &answer) {
+            if asked.leader_ended && matches!(why, VoteRefusal::OlderLog { .. }) {
+                self.repeat_failover();
+            }
             self.trace_refusal(&asked, true, why);
             answer.granted = false;
+        } else {
+            self.context.state().timer.note_pre_vote();
         }
         // A member that may lack entries needs this and the end of the log, also from a refusal.
         answer.committed = self.metrics.borrow_watched().local_committed.map(Into::into);
@@ -75,10 +83,9 @@ impl<R: AsyncRuntime> Consensus<R> {
             id: self.own_id,
             hears_leader: state.timer.follows(term, now, timeouts)
                 || (leads && state.followers.quorum_silence < timeouts.election),
-            keeps_promise: context.options.keeps_leases
-                && now < state.timer.started + timeouts.election,
+            keeps_promise: now < state.timer.promised_until,
             has_voted: state.timer.has_voted(now, timeouts),
-            stands: state.ballot.is_pre_vote(),
+            stands: state.ballot.is_pre_vote() || state.timer.is_failing_over(),
         }
     }
 

@@ -35,6 +35,11 @@ impl Acknowledged {
         }
     }
 
+    /// The last entry that `member` has acknowledged to the leader with this vote.
+    pub(in crate::raft) fn last(&self, member: u64, vote: Vote) -> Option<LogId> {
+        self.0.get(&member).filter(|known| known.vote == vote).map(|known| known.entry)
+    }
+
     /// Whether `member`, which says that it lacks `entry`, has acknowledged that entry to this
     /// leader. Logs this the first time.
     pub(super) fn was_lost(&mut self, member: u64, vote: Vote, entry: Option<LogId>) -> bool {

@@ -1,153 +1,128 @@
-//! The leader's side: sends entries and heartbeats.
+//! Sends one `AppendEntries` to a member, and records what the answer proves.
 
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::FutureExt;
 use openraft::AsyncRuntime;
-use openraft::errors::RPCError;
-use openraft::network::{RPCOption, RPCTypes};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::append_entries_response::Kind;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::platform::TransportError;
-use crate::raft::ConsensusOptions;
 use crate::raft::ask::ask_until_answered;
-use crate::raft::network::{Network, RpcResult, unexpected};
-use crate::raft::types::{LogId, TypeConfig};
+use crate::raft::network::Peer;
+use crate::raft::types::{Entry, LogId, Vote};
 use crate::trace::{Event, Note};
 
-/// Over a link of at least this many bytes a second, entries are sent only once.
-const SLOW_LINK_RATE: u64 = 64 * 1024;
-/// Down to this rate, the time limit for entries grows until they arrive.
-const SLOWEST_LINK_RATE: u64 = 1024;
+/// The paper's `AppendEntries`.
+#[derive(Clone)]
+pub(in crate::raft) struct Append {
+    pub vote: Vote,
+    pub previous: Option<LogId>,
+    pub entries: Vec<Entry>,
+    pub commit: Option<LogId>,
+    /// Whether `previous` is in a message that is still unanswered.
+    pub is_pipelined: bool,
+}
 
-impl<R: AsyncRuntime> Network<R> {
-    pub(in crate::raft) async fn append(
-        &mut self,
-        rpc: AppendEntriesRequest<TypeConfig<R>>,
-        option: RPCOption,
-    ) -> RpcResult<R, AppendEntriesResponse<TypeConfig<R>>> {
-        let (vote, previous) = (rpc.vote, rpc.prev_log_id);
-        let last = rpc.entries.last().map(|entry| entry.log_id);
-        let answer = self.send_append(rpc, option).await;
-        if matches!(answer, Ok(AppendEntriesResponse::Success)) {
-            self.peer.context.state().acknowledged.note(self.peer.id, vote, last.or(previous));
-            if let Some(LogId { index: upto, .. }) = last {
-                let member = self.peer.id;
-                self.peer
-                    .context
-                    .host
-                    .trace
-                    .emit(|| Event::Note(Note::Acknowledged { member, upto }));
-            }
-            self.refusals.end();
-            return answer;
-        }
-        let is_conflict = matches!(answer, Ok(AppendEntriesResponse::Conflict));
-        let is_refused = is_conflict || matches!(answer, Err(RPCError::Network(_)));
-        if is_refused && last.is_some() {
-            let pause = self.refusals.pause(vote, previous);
-            if !pause.is_zero() {
-                R::sleep(pause).await;
-            }
-        }
-        if is_conflict
-            && self.peer.context.state().acknowledged.was_lost(self.peer.id, vote, previous)
-        {
-            // openraft assumes that a member keeps what it has acknowledged.
-            return Err(unexpected("the member has lost entries that it had acknowledged"));
-        }
-        answer
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::raft) enum Answer {
+    /// The member has stored everything up to the end of the message.
+    Stored,
+    /// It lacks the previous entry.
+    Conflict,
+    HigherVote(Vote),
+}
+
+pub(in crate::raft) type Answered = Result<Answer, TransportError>;
+
+impl Append {
+    /// Removes the leader's own entries if older ones precede them. Returns whether it did.
+    pub(super) fn keep_older_terms(&mut self) -> bool {
+        let term = self.vote.leader_id.term;
+        let older = self.entries.partition_point(|entry| entry.log_id.leader_id.term < term);
+        older > 0 && self.entries.drain(older..).count() > 0
     }
 
-    async fn send_append(
-        &mut self,
-        rpc: AppendEntriesRequest<TypeConfig<R>>,
-        option: RPCOption,
-    ) -> RpcResult<R, AppendEntriesResponse<TypeConfig<R>>> {
-        let heartbeat = rpc.entries.is_empty();
-        self.peer.context.log.only_voter().tell(rpc.leader_commit.map_or(0, |commit| commit.index));
-        let silence = self.peer.context.state().followers.quorum_silence;
-        let request = Request::AppendEntries(pb::AppendEntries {
-            vote: Some(rpc.vote.into()),
-            prev_log_id: rpc.prev_log_id.map(Into::into),
-            entries: rpc.entries.into_iter().map(Into::into).collect(),
-            leader_commit: rpc.leader_commit.map(Into::into),
-            quorum_silence_millis: silence.as_millis() as u64,
-            call_back: self.peer.context.state().followers.call_back,
+    /// The last entry that the receiver has if it accepts this message.
+    pub(super) fn end(&self) -> Option<LogId> {
+        self.entries.last().map(|entry| entry.log_id).or(self.previous)
+    }
+}
+
+impl<R: AsyncRuntime> Peer<R> {
+    pub(super) async fn append(self, message: Append, timeout: Duration) -> Answered {
+        let (context, end, has_entries) =
+            (&self.context, message.end(), !message.entries.is_empty());
+        let Append { vote, previous, entries, commit, is_pipelined } = message;
+        assert_eq!(vote.leader_id.voted_for, context.host.own.member_id);
+        assert!(vote.committed, "only a leader sends entries");
+        context.log.only_voter().tell(commit.map_or(0, |commit| commit.index));
+        let mut request = pb::AppendEntries {
+            vote: Some(vote.into()),
+            prev_log_id: previous.map(Into::into),
+            entries: entries.into_iter().map(Into::into).collect(),
+            leader_commit: commit.map(Into::into),
+            pipelined: is_pipelined,
+            ..Default::default()
+        };
+        let ticket = {
+            let mut state = context.state();
+            if state.followers.has_resigned(vote.leader_id.term) {
+                return Err(TransportError::Unreachable("this leader has resigned".to_owned()));
+            }
+            request.quorum_silence_millis = state.followers.quorum_silence.as_millis() as u64;
+            request.call_back = state.followers.call_back;
+            state.confirmations.ticket(vote.leader_id.term, context.now())
+        };
+
+        let malformed = || TransportError::Broken("not the answer to append entries".to_owned());
+        let response = self.call(Request::AppendEntries(request), timeout).await?;
+        let Response::AppendEntries(response) = response else { return Err(malformed()) };
+        let answer = match (response.kind(), response.vote) {
+            (Kind::Success, _) => Answer::Stored,
+            (Kind::Conflict, _) => Answer::Conflict,
+            (Kind::HigherVote, Some(higher)) => Answer::HigherVote(higher.into()),
+            // Members of all releases store a message as a whole.
+            (Kind::HigherVote, None) | (Kind::PartialSuccess, _) => return Err(malformed()),
+        };
+
+        self.with_contact(|contact| {
+            contact.heard = context.now();
+            contact.cannot_call = response.cannot_call_leader;
         });
-        let start = self.peer.context.now();
-        let answer = match heartbeat {
-            true => self.send_heartbeat(request, option.hard_ttl()).await,
-            false => self.send_entries(request).await,
-        };
-        let Response::AppendEntries(answer) = answer? else {
-            return Err(unexpected("not the answer to append entries"));
-        };
-        let now = self.peer.context.now();
-        self.peer.with_contact(|contact| {
-            contact.heard = now;
-            contact.cannot_call = answer.cannot_call_leader;
-            if heartbeat {
-                contact.round_trip =
-                    (now - start).min(self.peer.context.timeouts.longest_round_trip);
+        if answer == Answer::Stored {
+            if let (true, Some(LogId { index: upto, .. })) = (has_entries, end) {
+                let note = Note::Acknowledged { member: self.id, upto };
+                context.host.trace.emit(|| Event::Note(note));
             }
-        });
-        let keepers = &mut self.peer.context.state().followers.lease_keepers;
-        match answer.keeps_leases {
-            true => keepers.insert(self.peer.id),
-            false => keepers.remove(&self.peer.id),
-        };
-        Ok(match answer.kind() {
-            Kind::Success => AppendEntriesResponse::Success,
-            Kind::PartialSuccess => {
-                AppendEntriesResponse::PartialSuccess(answer.matching.map(LogId::from))
-            }
-            Kind::Conflict => AppendEntriesResponse::Conflict,
-            Kind::HigherVote => match answer.vote {
-                Some(vote) => AppendEntriesResponse::HigherVote(vote.into()),
-                None => return Err(unexpected("a higher vote without a vote")),
-            },
-        })
-    }
-
-    /// Sends entries. They may be large, so they are sent again only when the first ones count as
-    /// lost.
-    async fn send_entries(&mut self, request: Request) -> RpcResult<R, Response> {
-        let start = self.peer.context.now();
-        let bytes = request.encoded_len() as u64;
-        let transfer = |rate: u64| Duration::from_millis(bytes * 1_000 / rate);
-        let answer = self.peer.call(request, self.patience + transfer(SLOW_LINK_RATE)).await;
-        let ConsensusOptions { heartbeat_interval: shortest, election_timeout, .. } =
-            self.peer.context.options;
-        let wanted = match &answer {
-            Ok(_) => self.peer.context.since(start) * 2,
-            Err(TransportError::Timeout(_)) => self.patience * 2,
-            Err(_) => shortest,
-        };
-        // While heartbeats are answered, the entries are probably still on their way, and a second
-        // copy would only delay them.
-        let contact = self.peer.with_contact(|contact| *contact);
-        let mut longest = election_timeout * 2;
-        if contact.silence(self.peer.context.now()) < election_timeout {
-            longest = longest.max(contact.round_trip * 2) + transfer(SLOWEST_LINK_RATE);
+            let promise = Duration::from_millis(response.lease_millis);
+            let mut state = context.state();
+            state.acknowledged.note(self.id, vote, end);
+            state.confirmations.note_answer(self.id, ticket, promise);
         }
-        self.patience = wanted.min(longest).max(shortest);
-        answer.map_err(|error| self.peer.rpc_error(RPCTypes::AppendEntries, error))
+        Ok(answer)
     }
 
-    /// Sends a heartbeat, and repeats it until there is an answer: otherwise one lost message would
-    /// silence the leader for the whole time limit. An answer to any of them counts.
-    async fn send_heartbeat(&self, request: Request, timeout: Duration) -> RpcResult<R, Response> {
-        let ask = || -> BoxFuture<'_, _> { Box::pin(self.peer.call(request.clone(), timeout)) };
-        let ConsensusOptions { heartbeat_interval, election_timeout, .. } =
-            self.peer.context.options;
-        // A follower must receive one of several heartbeats before it stands for election.
-        let longest = election_timeout / 4;
-        let answer = ask_until_answered::<R, _>(heartbeat_interval, longest, ask).await;
-        answer.map_err(|error| self.peer.rpc_error(RPCTypes::AppendEntries, error))
+    /// Sends a message without entries, and repeats it until there is an answer: otherwise one lost
+    /// message would silence the leader for the whole time limit.
+    pub(in crate::raft) async fn heartbeat(self, message: Append) -> Answered {
+        assert!(message.entries.is_empty());
+        let (timeouts, start) = (&self.context.timeouts, self.context.now());
+        let ask = || self.clone().append(message.clone(), timeouts.longest_round_trip).boxed();
+        let answer = ask_until_answered::<R, _>(timeouts.heartbeat, timeouts.repeat, ask).await?;
+        let round_trip = self.context.since(start).min(timeouts.longest_round_trip);
+        self.with_contact(|contact| contact.round_trip = round_trip);
+        Ok(answer)
+    }
+
+    /// A message without entries, from this member as the leader of `term`.
+    pub(in crate::raft) fn empty_append(&self, term: u64) -> Append {
+        let vote = Vote::new_committed(term, self.context.host.own.member_id);
+        // Until a leader has committed an entry of its own, its commit index may be outdated.
+        let commit = self.context.log.hard_state().1.filter(|entry| entry.leader_id.term == term);
+        let previous = self.context.state().acknowledged.last(self.id, vote);
+        Append { vote, previous, entries: Vec::new(), commit, is_pipelined: false }
     }
 }

@@ -1,6 +1,6 @@
 //! What a leader knows about its contact with the other members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::raft::timeouts::Timeouts;
@@ -9,8 +9,8 @@ use crate::raft::timeouts::Timeouts;
 #[derive(Default)]
 pub(in crate::raft) struct Followers {
     pub contacts: BTreeMap<u64, Contact>,
-    /// The members that keep a leader's lease during their own restart (rule 5).
-    pub lease_keepers: BTreeSet<u64>,
+    /// From this member's last campaign.
+    pub votes: BTreeMap<u64, VoteAnswer>,
     /// For how long a majority's answers were overdue at the last heartbeat.
     pub quorum_silence: Duration,
     /// Whether the followers are asked to check that they can call the leader.
@@ -30,13 +30,58 @@ pub(in crate::raft) struct Contact {
     pub cannot_call: bool,
     /// The index of the snapshot that it is receiving, or after which it still catches up.
     pub snapshot: Option<u64>,
+    /// When the oldest unanswered entries were sent, and the size of all unanswered ones.
+    backlog: Option<(Duration, usize)>,
+    /// Since the last [`Contact::take_load`].
+    load: Load,
+}
+
+/// The worst that the leader has seen of a link for some time.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::raft) struct Load {
+    /// The longest wait for an answer.
+    pub wait: Duration,
+    /// The most unanswered bytes.
+    pub bytes: usize,
+}
+
+/// What a new leader knows about a member before it has sent it entries.
+#[derive(Clone, Copy)]
+pub(in crate::raft) struct VoteAnswer {
+    pub term: u64,
+    pub last_index: u64,
+    pub took: Duration,
 }
 
 impl Contact {
     /// A member that has not answered yet. Its first answer needs a connection and a sync, so it is
     /// due after an election timeout.
     fn new(now: Duration, election_timeout: Duration) -> Contact {
-        Contact { heard: now, round_trip: election_timeout, cannot_call: false, snapshot: None }
+        Contact {
+            heard: now,
+            round_trip: election_timeout,
+            cannot_call: false,
+            snapshot: None,
+            backlog: None,
+            load: Load::default(),
+        }
+    }
+
+    pub(super) fn note_backlog(&mut self, backlog: Option<(Duration, usize)>, now: Duration) {
+        if let Some((sent, bytes)) = std::mem::replace(&mut self.backlog, backlog) {
+            self.note_load(now.saturating_sub(sent), bytes);
+        }
+    }
+
+    pub(super) fn note_load(&mut self, wait: Duration, bytes: usize) {
+        self.load = Load { wait: self.load.wait.max(wait), bytes: self.load.bytes.max(bytes) };
+    }
+
+    /// The load since the last call.
+    pub(in crate::raft) fn take_load(&mut self, now: Duration) -> Load {
+        self.note_backlog(self.backlog, now);
+        self.note_load(self.round_trip, 0);
+        std::mem::take(&mut self.load)
     }
 
     /// For how long its next answer is overdue. A heartbeat is sent when the previous one is

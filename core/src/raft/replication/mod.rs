@@ -1,11 +1,21 @@
-//! Copies the leader's log to the other members, and confirms the leader for reads.
+//! Copies the leader's log to the other members, and confirms the leader for reads. The rules and
+//! their reasons are in [the parent module](super).
+//!
+//! | | decides, without side effects | waits and sends |
+//! |---|---|---|
+//! | leader | [`window`], [`acknowledged`] | [`pipeline`], [`append`], [`snapshot`] |
+//! | follower | | [`receive`] |
+//! | reads | [`confirmations`], [`only_voter`] | [`reads`] |
 
 pub(super) mod acknowledged;
-mod append;
+pub(super) mod append;
+pub(super) mod confirmations;
 pub(super) mod followers;
 pub(super) mod only_voter;
-mod reads;
+pub(super) mod pipeline;
+pub(super) mod reads;
 mod receive;
 pub(super) mod snapshot;
 #[cfg(test)]
 mod tests;
+pub(super) mod window;

@@ -1,44 +1,78 @@
-//! The index that a linearizable read must wait for.
+//! The index that a linearizable read must wait for (rules 15 to 17).
 
-use std::time::Duration;
-
+use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::{LinearizableReadError, RaftError};
-use openraft::{AsyncRuntime, LinearizerOption};
 
+use super::confirmations::is_majority;
+use crate::raft::types::{LogId, Vote};
 use crate::raft::{Consensus, ProposeError};
 
+/// What may confirm the leader without further messages.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Evidence {
+    /// The voters' promises count. The read is then linearizable only if the clocks of all members
+    /// run at the same speed.
+    pub lease: bool,
+    /// The member at which the read began, and its [`Consensus::term_following`] after that.
+    pub follower: Option<(u64, u64)>,
+}
+
 impl<R: AsyncRuntime> Consensus<R> {
-    /// Confirms with a quorum that this member leads; returns the index that must be applied
-    /// before a linearizable read (Raft dissertation, section 6.4).
-    ///
-    /// With `by_lease`, the quorum is not asked if its last answer is more recent than the length
-    /// of a leader's lease, by this member's clock. This is linearizable only if the clocks of all
-    /// members run at the same speed, and this process is not paused before the read.
-    pub async fn read_index(&self, by_lease: bool) -> Result<u64, ProposeError> {
-        let term = self.term();
-        if self.context.state().followers.has_resigned(term) {
-            return Err(ProposeError::NotAccepted);
-        }
-        let lease = LinearizerOption::new(Some(self.context.timeouts.election), false);
-        let lease = lease.with_wait_timeout(Duration::ZERO);
-        if by_lease
-            && self.voters_keep_leases()
-            && let Ok((read_log_id, _)) = self.raft.get_read_log_id(lease).await
-        {
-            return Ok(read_log_id.index());
-        }
-        // The heartbeat that confirms the leader may have to wait for the previous one.
-        let quorum = LinearizerOption::new(Some(Duration::ZERO), true);
-        let quorum = quorum.with_wait_timeout(self.context.timeouts.longest_round_trip * 2);
-        match self.raft.get_read_log_id(quorum).await {
-            Ok((read_log_id, _)) => Ok(read_log_id.index()),
-            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_)))
-            | Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => {
-                Err(ProposeError::NotAccepted)
+    /// Confirms that this member leads; returns the index that must be applied before a
+    /// linearizable read that began before this call.
+    pub async fn read_index(&self, evidence: Evidence) -> Result<u64, ProposeError> {
+        let LogId { leader_id, index } = self.unconfirmed_read_index().await?;
+        let (context, term) = (&self.context, leader_id.term);
+        let (membership, is_settled) = {
+            let metrics = self.metrics.borrow_watched();
+            let last = metrics.membership_config.clone();
+            let is_committed = last.log_id() == metrics.committed_membership_config.log_id();
+            let is_joint = last.membership().get_joint_config().len() > 1;
+            (last, is_committed && !is_joint)
+        };
+        let follows =
+            |id| id == self.own_id || (is_settled && evidence.follower == Some((id, term)));
+        let confirmed = {
+            let (mut state, now) = (context.state(), context.now());
+            if state.followers.has_resigned(term) {
+                return Err(ProposeError::NotAccepted);
             }
-            Err(RaftError::Fatal(_)) => Err(ProposeError::Stopped),
+            if is_majority(&membership, follows)
+                || (evidence.lease && state.confirmations.has_lease(term, &membership, now))
+            {
+                return Ok(index);
+            }
+            state.confirmations.begin_read(term, membership.clone(), now)
+        };
+        for voter in membership.membership().voter_ids().filter(|id| *id != self.own_id) {
+            self.ask_to_confirm(voter, term);
         }
+        // If these messages are lost, the read needs the heartbeat after the one that is under way.
+        let confirmed = R::timeout(context.timeouts.longest_round_trip * 2, confirmed).await;
+        if matches!(confirmed, Ok(Ok(()))) { Ok(index) } else { Err(ProposeError::NotAccepted) }
+    }
+
+    /// Sends a heartbeat now. openraft would first wait for the answer to its previous one.
+    fn ask_to_confirm(&self, voter: u64, term: u64) {
+        if !self.context.state().confirmations.begin_asking(voter) {
+            return;
+        }
+        let peer = self.context.peer(voter);
+        drop(R::spawn(async move {
+            let limit = peer.context.timeouts.longest_round_trip;
+            // The call records a confirmation. openraft learns all else from its own heartbeats.
+            let _ = peer.clone().append(peer.empty_append(term), limit).await;
+            peer.context.state().confirmations.end_asking(voter);
+        }));
+    }
+
+    /// The term in which this member follows `leader` at this moment. `None` also while its disk
+    /// may be an older copy, which may lack a later vote.
+    pub fn term_following(&self, leader: u64) -> Option<u64> {
+        // The log has a vote before it is sent. openraft's metrics may get it later.
+        let Vote { leader_id, committed } = self.context.log.hard_state().0?;
+        let is_intact = self.context.state().recovery.has_all_committed_entries();
+        (committed && leader_id.voted_for == leader && is_intact).then_some(leader_id.term)
     }
 
     /// Whether a linearizable read needs no confirmation, because this member is the only voter and
@@ -55,12 +89,5 @@ impl<R: AsyncRuntime> Consensus<R> {
             let index = membership.log_id().map_or(0, |log_id| log_id.index);
             self.context.log.only_voter().confirm(index);
         }
-    }
-
-    fn voters_keep_leases(&self) -> bool {
-        let metrics = self.metrics.borrow_watched();
-        let voters = metrics.membership_config.membership().voter_ids();
-        let keepers = &self.context.state().followers.lease_keepers;
-        voters.filter(|voter| *voter != self.own_id).all(|voter| keepers.contains(&voter))
     }
 }

@@ -1,6 +1,7 @@
 //! The follower's side: stores the entries and snapshots that a leader sends.
 
 use openraft::AsyncRuntime;
+use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use openraft::storage::{Snapshot, SnapshotMeta};
 
@@ -10,7 +11,7 @@ use crate::backend::Restorer;
 use crate::raft::convert::Malformed;
 use crate::raft::election::recovery::reaches_commit;
 use crate::raft::storage::snapshot::RaftSnapshot;
-use crate::raft::types::{Entry, LogId, StoredMembership, Vote};
+use crate::raft::types::{Entry, LogId, StoredMembership, TypeConfig, Vote};
 use crate::raft::{Consensus, PeerError};
 
 impl<R: AsyncRuntime> Consensus<R> {
@@ -20,31 +21,43 @@ impl<R: AsyncRuntime> Consensus<R> {
         message: pb::AppendEntries,
     ) -> Result<pb::AppendEntriesResponse, PeerError> {
         let context = &self.context;
+        let previous = message.prev_log_id.map(LogId::from);
+        if message.pipelined && context.state().received != previous {
+            Box::pin(self.wait_for_entry(previous)).await;
+        }
         let is_complete = reaches_commit(&message);
         let entries: Result<Vec<Entry>, _> =
             message.entries.into_iter().map(Entry::try_from).collect();
         let vote: Vote = message.vote.ok_or(Malformed("append entries without a vote"))?.into();
         // The leader counts as heard now, however long storing the entries takes.
         if vote.leader_id.term >= self.term() {
-            context.state().timer.follow(vote.leader_id.term, context.now());
+            context.state().timer.follow(
+                vote.leader_id.voted_for,
+                vote.leader_id.term,
+                context.now(),
+            );
         }
         // Otherwise the leader's repeated messages would pile up in memory.
         if context.log.stalled_for() > context.timeouts.hung_disk {
             return Err(PeerError::DiskHangs);
         }
-        let request = AppendEntriesRequest {
+        let request = AppendEntriesRequest::<TypeConfig<R>> {
             vote,
-            prev_log_id: message.prev_log_id.map(LogId::from),
+            prev_log_id: previous,
             entries: entries?,
             leader_commit: message.leader_commit.map(LogId::from),
         };
+        if let Some(last) = request.entries.last() {
+            context.state().received = Some(last.log_id);
+        }
         let answer = self.raft.append_entries(request).await.map_err(PeerError::failed)?;
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
             // The leader may have waited for this answer before it sends its next message.
             context.state().timer.reset(context.now());
         }
-        let keeps_leases = context.options.keeps_leases;
-        let mut response = pb::AppendEntriesResponse { keeps_leases, ..Default::default() };
+        let promise = context.options.keeps_leases().then_some(context.timeouts.election);
+        let lease_millis = promise.unwrap_or_default().as_millis() as u64;
+        let mut response = pb::AppendEntriesResponse { lease_millis, ..Default::default() };
         match answer {
             AppendEntriesResponse::Success => {
                 response.set_kind(Kind::Success);
@@ -63,6 +76,15 @@ impl<R: AsyncRuntime> Consensus<R> {
             }
         }
         Ok(response)
+    }
+
+    /// Waits for an entry whose message was overtaken or lost.
+    async fn wait_for_entry(&self, entry: Option<LogId>) {
+        let (context, mut metrics) = (&self.context, self.metrics.clone());
+        let arrived =
+            async { while context.log.last_log_id() < entry && metrics.changed().await.is_ok() {} };
+        // After the limit, openraft refuses the later entries.
+        let _ = R::timeout(context.timeouts.congestion, arrived).await;
     }
 
     /// Switches to a received state, after its last chunk; returns this member's vote.

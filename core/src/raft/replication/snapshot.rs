@@ -157,6 +157,7 @@ impl<R: AsyncRuntime> Peer<R> {
         let meters = &self.context.host.meters;
         let mut heard = meters.now();
         loop {
+            self.with_contact(|contact| contact.note_load(Duration::ZERO, chunk.data.len()));
             match self.exchange_chunk(&chunk).await {
                 Ok(Response::Snapshot(answer)) => {
                     return answer.vote.ok_or_else(|| broken("a snapshot answer without a vote"));

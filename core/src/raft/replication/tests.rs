@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, StreamExt, stream};
 use openraft::impls::EmptyNode;
 use openraft::network::RPCOption;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
 
 use crate::api::coraclepb::append_entries_response::Kind;
@@ -120,8 +120,9 @@ fn a_member_that_refuses_the_same_entries_is_not_flooded_with_them() {
         let count = asked(answer, |mut network| async move {
             let option = RPCOption::new(Duration::from_millis(750));
             for _ in 0..1_000 {
-                let answer = network.append_entries(append(5, 3), option.clone()).await;
-                assert!(!matches!(answer, Ok(AppendEntriesResponse::Success)));
+                let input = stream::iter([append(5, 3)]);
+                let mut reports = network.stream_append(input, option.clone()).await.unwrap();
+                assert!(!matches!(reports.next().await.unwrap(), Ok(Ok(_))));
             }
         });
         assert!((10..100).contains(&count), "{count} messages in a minute");

@@ -65,7 +65,7 @@ use index::Index;
 use metrics::Counters;
 pub use metrics::LogMetrics;
 pub use record::LogOwner;
-use record::entry_bytes;
+pub(in crate::raft) use record::entry_bytes;
 use writer::{Request, Writer};
 
 /// Sizes, in bytes.
@@ -235,6 +235,10 @@ impl<R: AsyncRuntime> LogStore<R> {
     pub(in crate::raft) fn hard_state(&self) -> (Option<Vote>, Option<LogId>) {
         let state = lock(&self.shared.state);
         (state.vote, state.committed)
+    }
+
+    pub(in crate::raft) fn last_log_id(&self) -> Option<LogId> {
+        lock(&self.shared.state).index.last()
     }
 
     /// The index after the last purged entry.

@@ -1,9 +1,12 @@
 //! Each test first shows what openraft does by itself, and then what the workaround does.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
+use crate::api::coraclepb::peer_request::Request;
 use crate::node::tests::cluster::{Cluster, On};
+use crate::sync::Mutex;
 
 /// A cluster and one of its followers, with the request of a candidate whose log is complete.
 fn follower_and_candidate() -> (Cluster, u32, Vote, Option<LogId>) {
@@ -58,4 +61,45 @@ fn a_member_enters_a_term_only_by_a_vote() {
     leader.enter_term_without_voting(term).on(&cluster);
     assert_eq!((leader.term(), leader.leads()), (term, false));
     assert_eq!(leader.current_vote().node_id, NO_MEMBER);
+}
+
+#[test]
+fn the_read_index_needs_no_new_answers() {
+    let (cluster, follower, _, last) = follower_and_candidate();
+    let leader = cluster.raft(cluster.leader());
+    cluster.lose(|_| true);
+    assert_eq!(leader.unconfirmed_read_index().on(&cluster).ok(), last);
+    let refused = cluster.raft(follower).unconfirmed_read_index().on(&cluster);
+    assert_eq!(refused, Err(ProposeError::NotAccepted));
+    let fresh_answers = LinearizerOption::new(Some(Duration::ZERO), true);
+    assert!(leader.raft.get_read_log_id(fresh_answers).on(&cluster).is_err());
+}
+
+#[test]
+fn a_new_leader_searches_the_log_only_for_a_member_that_refuses_its_end() {
+    let mut cluster = Cluster::with(5, |config| config.limits.payload_entries = 4);
+    let former = cluster.leader();
+    let lagging = cluster.others(former)[0];
+    (0..200).for_each(|_| cluster.put(former, "a", "1"));
+    cluster.kill(lagging);
+    cluster.put(former, "a", "2");
+    cluster.run(Duration::from_secs(1));
+    cluster.kill(former);
+    // The senders of all answers to entries.
+    let answers = Arc::new(Mutex::new(Vec::new()));
+    let seen = answers.clone();
+    cluster.lose(move |sent| {
+        if matches!(sent.request, Request::AppendEntries(it) if !it.entries.is_empty()) {
+            seen.lock().extend(sent.is_answer.then_some(sent.from));
+        }
+        false
+    });
+    cluster.run(Duration::from_secs(1));
+    assert_eq!(answers.lock().len(), 2, "one message for each follower");
+    cluster.start(lagging);
+    cluster.run(Duration::from_secs(1));
+    assert!(
+        answers.lock().iter().filter(|from| **from == lagging).count() > 5,
+        "openraft searches"
+    );
 }

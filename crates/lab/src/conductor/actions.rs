@@ -125,18 +125,15 @@ impl Conductor {
             Action::Bandwidth(one, other, bytes) => self.links.limit(one, other, bytes),
             Action::Mend(one, other) => self.links.mend(one, other),
             Action::Link(one, other, change) => self.links.change_link(one, other, &change)?,
-            Action::Partition(groups) => {
-                // Clients reach all nodes, unless they are members of a group.
-                let clients = groups.iter().flatten().copied().filter(|it| is_client(*it));
-                let nodes: Vec<NodeNumber> = self.nodes.keys().copied().chain(clients).collect();
-                self.links.partition(&groups, &nodes);
-            }
+            Action::Partition(groups) => self.partition(&groups),
             Action::Network(change) => self.links.change_all(&change)?,
             Action::Heal(_) => self.heal(),
             Action::AddNode(_) => self.add_node(true, |node| Operation::Add { node }),
             Action::AddLearner(_) => self.add_node(false, |node| Operation::Add { node }),
             Action::AddVoter(_) => self.add_node(false, |node| Operation::AddVoter { node }),
             Action::CancelChanges(micros) => self.cancel_changes = micros,
+            Action::Disconnect(node, other) => self.disconnect(node, other),
+            Action::ElectionTimeout(node, millis) => self.node(node).election_ms = Some(millis),
             Action::Promote(node) => self.operate(Operation::Promote { node }, CLIENT),
             Action::RemoveNode(node) => self.operate(Operation::Remove { node }, node),
             Action::AddClient(setup) => self.add_client(setup),
@@ -179,6 +176,15 @@ impl Conductor {
         self.hashes.remove(&node);
     }
 
+    /// Loses the messages from `node` to `other`, and fails the calls of `other`.
+    fn disconnect(&mut self, node: NodeNumber, other: NodeNumber) {
+        let lost = self.parcels.iter().filter(|(_, it)| (it.from, it.to) == (node, other));
+        let lost: Vec<_> = lost.map(|((_, id), _)| *id).collect();
+        lost.into_iter().for_each(|id| self.drop_message(id));
+        let member = self.node(node).status.member;
+        self.input(other, Input::Disconnect { node, member });
+    }
+
     fn restart(&mut self, node: NodeNumber) {
         let is_lost = self.node(node).disk_lost;
         match is_lost {
@@ -198,6 +204,13 @@ impl Conductor {
             *at = now;
         }
         state.next = state.next.map(|at| at.max(now));
+    }
+
+    fn partition(&mut self, groups: &[Vec<NodeNumber>]) {
+        // Clients reach all nodes, unless they are members of a group.
+        let clients = groups.iter().flatten().copied().filter(|it| is_client(*it));
+        let nodes: Vec<NodeNumber> = self.nodes.keys().copied().chain(clients).collect();
+        self.links.partition(groups, &nodes);
     }
 
     fn isolate(&mut self, node: NodeNumber) {
@@ -389,11 +402,13 @@ fn nodes_of(action: &Action) -> Vec<NodeNumber> {
         | Action::Promote(node)
         | Action::RemoveNode(node)
         | Action::Fault(node, _)
+        | Action::ElectionTimeout(node, _)
         | Action::Failed { node, .. } => vec![*node],
         Action::Cut(one, other)
         | Action::CutOneWay(one, other)
         | Action::Mend(one, other)
         | Action::BlockCalls(one, other)
+        | Action::Disconnect(one, other)
         | Action::Bandwidth(one, other, _)
         | Action::Link(one, other, _) => vec![*one, *other],
         Action::Partition(groups) => groups.iter().flatten().copied().collect(),

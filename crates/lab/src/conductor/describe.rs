@@ -100,7 +100,7 @@ fn describe_request(request: &Request) -> Message {
         Request::Propose(propose) => {
             (MessageKind::Propose, fields.add("commands", propose.commands.len()))
         }
-        Request::ReadIndex(_) => (MessageKind::ReadIndex, fields),
+        Request::ReadIndex(read) => (MessageKind::ReadIndex, fields.add("term", read.term)),
         Request::LeaseKeepAlive(lease) => {
             (MessageKind::Other, fields.add("keep lease alive", format!("{:x}", lease.id)))
         }
@@ -108,6 +108,8 @@ fn describe_request(request: &Request) -> Message {
             (MessageKind::Other, fields.add("time to live of lease", format!("{:x}", lease.id)))
         }
         Request::Members(_) => (MessageKind::Other, fields.add("asks for", "the members")),
+        Request::Ping(bytes) => (MessageKind::Other, fields.add("ping of bytes", bytes.len())),
+        Request::MeasureLinks(_) => (MessageKind::Other, fields.add("asks for", "round trips")),
         Request::Report(_) => (MessageKind::Other, fields.add("asks for", "a report")),
         Request::HashKv(_) => (MessageKind::Other, fields.add("asks for", "a hash")),
         Request::MoveLeader(_) => (MessageKind::Other, fields.add("asks for", "another leader")),

@@ -542,7 +542,7 @@ impl Conductor {
             initial,
             existing: state.existing,
             heartbeat_ms,
-            election_ms,
+            election_ms: state.election_ms.unwrap_or(election_ms),
             snapshot_count,
             tuning,
             disk: state.disk,

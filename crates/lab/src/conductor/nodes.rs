@@ -28,6 +28,8 @@ pub(super) struct NodeState {
     pub(super) is_forced: bool,
     /// Its own quota, in place of that in the settings.
     pub(super) quota_bytes: Option<i64>,
+    /// The same for its election timeout.
+    pub(super) election_ms: Option<u32>,
     /// Whether its data belongs to a cluster that a restored or forced one has replaced.
     pub(super) is_superseded: bool,
     /// The node lost its disk. It can only start again as a new member.
@@ -60,6 +62,7 @@ impl NodeState {
             is_wiped: false,
             is_forced: false,
             quota_bytes: None,
+            election_ms: None,
             is_superseded: false,
             disk_lost: false,
             promote: false,

@@ -64,8 +64,13 @@ const CACHE_BYTES: usize = 4 * 1024 * 1024;
 /// All values stay in one file, so that saved experiments take the same course in every release.
 pub(crate) const LIMITS: Limits = Limits { large_value_bytes: usize::MAX, ..Limits::DEFAULT };
 /// See [`Tuning::low_limits`](crate::protocol::Tuning::low_limits).
-const LOW_LIMITS: Limits =
-    Limits { watch_ring_revisions: 8, snapshot_chunk_bytes: 512, payload_entries: 3, ..LIMITS };
+const LOW_LIMITS: Limits = Limits {
+    watch_ring_revisions: 8,
+    snapshot_chunk_bytes: 512,
+    payload_entries: 3,
+    separates_terms: true,
+    ..LIMITS
+};
 /// The low limits of the simulator, whose nodes also lose unsynced writes.
 const LOWEST_LIMITS: Limits = Limits { large_value_bytes: 24, long_apply_keys: 3, ..LOW_LIMITS };
 
@@ -110,7 +115,7 @@ pub(crate) struct State {
     /// waits for its latency before it begins.
     pub(crate) sync_time: Duration,
     /// Calls to other members that wait for an answer.
-    pub(crate) waiting: BTreeMap<u64, oneshot::Sender<PeerResponse>>,
+    pub(crate) waiting: BTreeMap<u64, (NodeNumber, oneshot::Sender<PeerResponse>)>,
     pub(crate) next_call: u64,
     pub(crate) node: Option<Arc<LabNode>>,
     /// All watchers, by client, call and watcher id.
@@ -254,6 +259,10 @@ impl NodeProcess {
             }
             Input::Fault(fault) => self.shared.lock().fault = Some(fault),
             Input::Clock { permille } => self.clock.set_rate(at, permille),
+            Input::Disconnect { node: peer, member } => {
+                self.shared.lock().waiting.retain(|_, (to, _)| *to != peer);
+                self.with_node(move |node| async move { node.peer_ended(member) });
+            }
             Input::Elect => self.with_node(|node| async move { node.campaign().await }),
             Input::Transfer { to } => self.with_node(move |node| async move {
                 if let Some(target_id) = member_named(&node, to).await {
@@ -366,7 +375,7 @@ impl NodeProcess {
                     state.answered.insert(from, now);
                     state.waiting.remove(&call)
                 };
-                if let (Some(waiting), Ok(answer)) =
+                if let (Some((_, waiting)), Ok(answer)) =
                     (waiting, PeerResponse::decode(Bytes::from(data)))
                 {
                     // Fails if the caller has stopped waiting.

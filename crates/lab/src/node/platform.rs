@@ -145,7 +145,7 @@ impl Transport for LabTransport {
                 let mut state = shared.lock();
                 state.next_call += 1;
                 let call = state.next_call;
-                state.waiting.insert(call, sender);
+                state.waiting.insert(call, (number, sender));
                 call
             };
             let sent = shared.lock().now;
@@ -155,8 +155,7 @@ impl Transport for LabTransport {
             shared.send(number, Body::PeerRequest { call, member, to: target.id, data });
             match within(timeout, answer).await {
                 Some(Ok(answer)) => Ok(answer),
-                // The sender exists until the process ends.
-                Some(Err(_)) => Err(TransportError::Broken("the process ended".to_owned())),
+                Some(Err(_)) => Err(TransportError::Broken("it was closed".to_owned())),
                 None => Err(TransportError::Timeout(timeout)),
             }
         })

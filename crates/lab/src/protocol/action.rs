@@ -9,7 +9,7 @@ use crate::looks::json::decimal;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
-    /// Kills the node (`kill -9`). The data on its disk remains.
+    /// Ends the node at once; the other nodes only notice its silence. Its disk keeps its data.
     Crash(NodeNumber),
     Restart(NodeNumber),
     /// Stops the node's process (`SIGSTOP`), until [`Action::Resume`].
@@ -96,6 +96,10 @@ pub enum Action {
     /// In each later change of the membership, the operator cancels its first requests after this
     /// number of microseconds. With `None`, it waits as usual.
     CancelChanges(Option<u32>),
+    /// The second node finds that the first one has closed its connections and refuses a new one.
+    Disconnect(NodeNumber, NodeNumber),
+    /// The node's election timeout from its next start on, in milliseconds.
+    ElectionTimeout(NodeNumber, u32),
 }
 
 /// The files of a disk that hang.

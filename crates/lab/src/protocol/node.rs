@@ -76,6 +76,11 @@ pub enum Input {
     /// Add [`NodeView::store_hash`] to the output.
     Hash,
     Fault(Fault),
+    /// The connections with this node have closed.
+    Disconnect {
+        node: NodeNumber,
+        member: u64,
+    },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -81,6 +81,20 @@ impl<R: AsyncRuntime> LogStore<R> {
         self.read_with_vote(bounds(&range), limit).map(|(_, entries)| entries)
     }
 
+    /// The log id at `index`, and entries after it for one message, while this member has `vote`.
+    pub(in crate::raft) fn read_after(
+        &self,
+        vote: Vote,
+        index: u64,
+        count: u64,
+    ) -> Option<(LogId, Vec<Entry>)> {
+        let previous = lock(&self.shared.state).index.log_id(index)?;
+        let range = index + 1..index + 1 + count;
+        let (current, entries) = self.read_with_vote(range, self.shared.options.read_bytes).ok()?;
+        let follows = entries.first()?.log_id.index == index + 1;
+        (current == Some(vote) && follows).then_some((previous, entries))
+    }
+
     /// As [`LogStore::read`]; also returns the vote at that time.
     fn read_with_vote(
         &self,

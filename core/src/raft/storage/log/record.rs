@@ -202,7 +202,7 @@ pub(super) fn decode_entry(mut payload: Bytes) -> Result<Entry, Malformed> {
 const ENTRY_OVERHEAD_BYTES: usize = 64;
 
 /// The approximate memory for an entry, in bytes.
-pub(super) fn entry_bytes(entry: &Entry) -> usize {
+pub(in crate::raft) fn entry_bytes(entry: &Entry) -> usize {
     let payload = match &entry.payload {
         EntryPayload::Normal(command) => command.0.len(),
         EntryPayload::Blank | EntryPayload::Membership(_) => 0,

@@ -1,0 +1,148 @@
+//! A follower's writes: sends them to the leader, those that arrive together in one message.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_channel::oneshot;
+use futures_util::future::{Either, select};
+
+use super::Node;
+use super::propose::Attempt;
+use crate::api::coraclepb::peer_request::Request;
+use crate::api::coraclepb::peer_response::Response;
+use crate::api::coraclepb::{Propose, Status};
+use crate::error::Error;
+use crate::notify::Notify;
+use crate::platform::TransportError;
+use crate::raft::types::AsyncRuntime;
+use crate::sync::Mutex;
+
+/// Commands share a message up to this size, in bytes. Larger messages would save little work.
+const BATCH_BYTES: usize = 16 * 1024;
+
+/// The commands that have arrived since the node's thread last ran.
+#[derive(Default)]
+pub(super) struct ForwardQueue {
+    waiting: Mutex<Vec<Queued>>,
+    arrived: Notify,
+}
+
+struct Queued {
+    leader: u64,
+    command: Bytes,
+    /// Dropped without a value if only applying the command can end the attempt.
+    failed: oneshot::Sender<Attempt>,
+}
+
+impl<R: AsyncRuntime> Node<R> {
+    /// Forwards the command to the leader and waits until it is applied on *this* member, so that
+    /// the client can read its own write here. The outcome is this member's own.
+    pub(super) async fn forward(&self, leader: u64, id: u64, command: Bytes) -> Attempt {
+        if self.stop.reason().is_some() {
+            return Attempt::Done(Err(Error::Stopped));
+        }
+        let applied_here = self.shared.forwarded.register(id);
+        let _forgotten = ForgetOnDrop { node: self, id };
+        let (failed, failure) = oneshot::channel();
+        self.forwards.waiting.lock().push(Queued { leader, command, failed });
+        self.forwards.arrived.notify();
+        let outcome = match select(applied_here, failure).await {
+            Either::Left((outcome, _)) => outcome,
+            Either::Right((Ok(attempt), _)) => return attempt,
+            Either::Right((Err(_), applied_here)) => applied_here.await,
+        };
+        Attempt::Done(outcome.unwrap_or(Err(Error::TimeoutDueToConnectionLost)))
+    }
+
+    /// Sends the queued commands until the node stops. No message waits for an earlier one.
+    pub(super) async fn forward_batches(self: &Arc<Self>) {
+        loop {
+            self.forwards.arrived.notified().await;
+            let mut queued =
+                std::mem::take(&mut *self.forwards.waiting.lock()).into_iter().peekable();
+            while let Some(first) = queued.next() {
+                let (leader, mut bytes, mut batch) =
+                    (first.leader, first.command.len(), vec![first]);
+                while let Some(next) = queued.next_if(|next| {
+                    next.leader == leader && bytes + next.command.len() <= BATCH_BYTES
+                }) {
+                    bytes += next.command.len();
+                    batch.push(next);
+                }
+                // `Node::spawn` takes time for each task that is running, and these are many.
+                let node = self.clone();
+                drop(R::spawn(async move { node.forward_batch(leader, batch).await }));
+            }
+        }
+    }
+
+    async fn forward_batch(&self, leader: u64, batch: Vec<Queued>) {
+        let term = self.leadership.term();
+        let (commands, callers): (Vec<_>, Vec<_>) =
+            batch.into_iter().map(|queued| (queued.command, queued.failed)).unzip();
+        let message = Request::Propose(Propose { commands });
+        let call = pin!(self.call_peer(leader, message, self.request_timeout()));
+        let silent = pin!(async {
+            self.wait_for_successor(term).await;
+            // After a transfer, the former leader's refusal may still be on its way.
+            R::sleep(self.config.election_timeout).await;
+            Err(TransportError::Timeout(self.config.election_timeout))
+        });
+        let answer = select(call, silent).await.factor_first().0;
+
+        // Sending to a caller fails if it has its outcome, or has given up.
+        let mut unknown = Vec::new();
+        for (place, caller) in callers.into_iter().enumerate() {
+            match leaders_error(&answer, place) {
+                None => {}
+                Some(Error::NotLeader) => _ = caller.send(Attempt::Refused),
+                Some(Error::TimeoutDueToLeaderFail | Error::Stopped) => unknown.push(caller),
+                Some(error) => _ = caller.send(Attempt::Done(Err(error))),
+            }
+        }
+        // The leader may have appended these commands, so they are never sent again. If the next
+        // leader has them, they are applied before its first entry, or come with a snapshot.
+        for mut caller in unknown {
+            select(caller.cancellation(), pin!(self.wait_for_successor(term))).await;
+            _ = caller.send(Attempt::Done(Err(Error::TimeoutDueToLeaderFail)));
+        }
+    }
+
+    /// Waits until an entry of a later leader than that of `term` is applied here.
+    async fn wait_for_successor(&self, term: u64) {
+        // Unlike the applied index, the role rarely changes.
+        loop {
+            let changed = self.leadership.changed();
+            if self.leadership.term() > term {
+                return self.consensus.wait_applied_after(term).await;
+            }
+            changed.await;
+        }
+    }
+}
+
+/// What the answer means for the command at `place`. `None` if it is committed.
+fn leaders_error(answer: &Result<Response, TransportError>, place: usize) -> Option<Error> {
+    let decode = |status: &Status| Error::from_wire(status.code, status.message.clone());
+    match answer {
+        Ok(Response::Propose(answer)) if place < answer.results.len() => {
+            answer.results[place].error.as_ref().map(decode)
+        }
+        Ok(Response::Error(status)) => Some(decode(status)),
+        Err(TransportError::Unreachable(_) | TransportError::Refused(_)) => Some(Error::NotLeader),
+        _ => Some(Error::TimeoutDueToLeaderFail),
+    }
+}
+
+/// Unregisters a forwarded proposal when its caller gives up waiting.
+struct ForgetOnDrop<'a, R: AsyncRuntime> {
+    node: &'a Node<R>,
+    id: u64,
+}
+
+impl<R: AsyncRuntime> Drop for ForgetOnDrop<'_, R> {
+    fn drop(&mut self) {
+        self.node.shared.forwarded.forget(self.id);
+    }
+}

@@ -1,0 +1,166 @@
+//! Routes a script's messages, and prints them and the changes of roles.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::api::coraclepb as pb;
+use crate::api::coraclepb::peer_request::Request;
+use crate::api::coraclepb::peer_response::Response;
+use crate::node::tests::cluster::Sent;
+use crate::platform::step::{Executor, Tag};
+use crate::sync::Mutex;
+use crate::trace::{self, Event, Note, Role, VoteRefusal};
+
+/// With the cluster's own millisecond, a message takes 10 ms.
+const DELAY: Duration = Duration::from_millis(9);
+
+/// A fault of some messages.
+pub(super) struct Link {
+    ends: [Option<Tag>; 2],
+    kinds: Vec<String>,
+    /// `None` if they are lost.
+    delay: Option<Duration>,
+}
+
+impl Link {
+    pub(super) fn new(from: &str, to: &str, kinds: Vec<String>, delay: Option<Duration>) -> Link {
+        Link { ends: [from, to].map(|name| (name != "*").then(|| super::tag(name))), kinds, delay }
+    }
+
+    fn affects(&self, sent: Sent<'_>, kind: &str) -> bool {
+        let is_named = |name: &String| name == kind || (name == "requests" && !sent.is_answer);
+        self.ends[0].is_none_or(|from| from == sent.from)
+            && self.ends[1].is_none_or(|to| to == sent.to)
+            && (self.kinds.is_empty() || self.kinds.iter().any(is_named))
+    }
+}
+
+pub(super) struct Transcript {
+    pub shown: Vec<String>,
+    pub links: Vec<Link>,
+    pub ids: BTreeMap<Tag, u64>,
+    executor: Executor,
+    begun: Duration,
+    roles: BTreeMap<Tag, Role>,
+    /// Why each member has refused the request that it is about to answer.
+    refusals: BTreeMap<(Tag, u64), VoteRefusal>,
+    text: String,
+}
+
+impl Transcript {
+    pub(super) fn new(executor: Executor) -> Transcript {
+        let (shown, links, ids, begun, roles, refusals, text) = Default::default();
+        Transcript { shown, links, ids, executor, begun, roles, refusals, text }
+    }
+
+    pub(super) fn begin(&mut self) {
+        (self.begun, self.text) = (self.executor.now(), String::new());
+        self.refusals.clear();
+    }
+
+    pub(super) fn print(&mut self, line: &str) {
+        self.text += &format!("{:5} {line}\n", (self.executor.now() - self.begun).as_millis());
+    }
+
+    pub(super) fn take(&mut self) -> String {
+        std::mem::take(&mut self.text)
+    }
+
+    pub(super) fn route(&mut self, sent: Sent<'_>, answer: Option<&Response>) -> Option<Duration> {
+        let (kind, fields) = describe(sent.request);
+        let link = self.links.iter().rfind(|link| link.affects(sent, kind));
+        let delay = link.map_or(Some(Duration::ZERO), |link| link.delay);
+        if self.shown.iter().any(|shown| shown == kind) {
+            let text = match answer {
+                Some(answer) => format!(": {}", self.describe_answer(sent, answer)),
+                None => fields,
+            };
+            let fate = match delay {
+                None => " (lost)".to_owned(),
+                Some(Duration::ZERO) => String::new(),
+                Some(delay) => format!(" (+{} ms)", delay.as_millis()),
+            };
+            self.print(&format!("n{} → n{} {kind}{text}{fate}", sent.from, sent.to));
+        }
+        Some(DELAY + delay?)
+    }
+
+    fn describe_answer(&mut self, sent: Sent<'_>, answer: &Response) -> String {
+        match answer {
+            Response::Vote(it) | Response::PreVote(it) if it.granted => "granted".to_owned(),
+            Response::Vote(it) | Response::PreVote(it) => {
+                let why = match self.refusals.remove(&(sent.from, self.ids[&sent.to])) {
+                    None => return format!("last={}", entry(it.last_log_id)),
+                    Some(VoteRefusal::OlderLog { .. }) => "has a longer log",
+                    Some(VoteRefusal::HasVoted { .. }) => "has voted",
+                    Some(VoteRefusal::OlderTerm { .. }) => "is in a later term",
+                    Some(VoteRefusal::HearsLeader { .. }) => "hears a leader",
+                    Some(VoteRefusal::KeepsPromise) => "keeps a promise from before its start",
+                    Some(VoteRefusal::MayLackEntries) => "may have lost entries",
+                    Some(VoteRefusal::StandsItself) => "stands itself",
+                };
+                format!("refused, {why}")
+            }
+            Response::AppendEntries(it) => {
+                let mut text = it.kind().as_str_name().to_lowercase();
+                if it.lease_millis > 0 {
+                    text += &format!(", promises {} ms", it.lease_millis);
+                }
+                text + if it.cannot_call_leader { ", cannot call the leader" } else { "" }
+            }
+            Response::ReadIndex(it) => it.index.to_string(),
+            Response::MeasureLinks(it) => format!("{} ms", it.padded_micros / 1_000),
+            Response::Error(status) => status.message.clone(),
+            _ => "ok".to_owned(),
+        }
+    }
+}
+
+fn entry(id: Option<pb::LogId>) -> String {
+    id.map_or("none".to_owned(), |id| format!("{}@{}", id.index, id.term))
+}
+
+/// The kind of a request, and its fields.
+fn describe(request: &Request) -> (&'static str, String) {
+    let term = |vote: Option<pb::Vote>| vote.unwrap_or_default().term;
+    let vote =
+        |it: &pb::VoteRequest| format!(" term={} last={}", term(it.vote), entry(it.last_log_id));
+    match request {
+        Request::AppendEntries(it) => {
+            let entries = it.entries.iter().map(|it| format!(" {}", entry(it.log_id)));
+            let (previous, commit) = (entry(it.prev_log_id), entry(it.leader_commit));
+            let kind = if it.entries.is_empty() { "Heartbeat" } else { "Append" };
+            (kind, format!("{} prev={previous} commit={commit}", entries.collect::<String>()))
+        }
+        Request::PreVote(it) if term(it.vote) == 0 => ("LogEnd", String::new()),
+        Request::PreVote(it) => ("PreVote", vote(it)),
+        Request::Vote(it) => ("Vote", vote(it)),
+        Request::TransferLeader(it) => ("TakeOver", format!(" last={}", entry(it.last_log_id))),
+        Request::ReadIndex(it) => ("ReadIndex", format!(" term={}", it.term)),
+        Request::Propose(_) => ("Propose", String::new()),
+        Request::MeasureLinks(_) => ("MeasureLinks", String::new()),
+        _ => ("Other", String::new()),
+    }
+}
+
+/// Receives the events of one member.
+pub(super) struct Listener(pub Tag, pub Arc<Mutex<Transcript>>);
+
+impl trace::Listener for Listener {
+    fn event(&self, event: Event) {
+        let (tag, mut transcript) = (self.0, self.1.lock());
+        match event {
+            // A member has this role for a moment while it starts.
+            Event::Role { role: Role::Learner, .. } => {}
+            Event::Role { role, term, .. } if transcript.roles.get(&tag) != Some(&role) => {
+                transcript.roles.insert(tag, role);
+                transcript.print(&format!("n{tag} becomes {} in term {term}", role.name()));
+            }
+            Event::Note(Note::VoteRefused { candidate, why, .. }) => {
+                transcript.refusals.insert((tag, candidate), why);
+            }
+            _ => {}
+        }
+    }
+}
