@@ -472,6 +472,7 @@ fn serve_peers(
             None => Box::pin(async move { member.handle_peer(from, request).await }),
         })
     });
+    Native::report_ended_peers(member);
     Native::of(member).set_identity(identity);
     for (listener, tls) in listeners {
         let (member, told, ruled) = (member.clone(), member.clone(), member.clone());

@@ -140,6 +140,20 @@ pub enum PlainStream {
     Unix(UnixStream),
 }
 
+/// Tries the addresses in order. A refusal outranks later errors, which often only say that this
+/// machine has no IPv6.
+async fn connect_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
+    let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
+    for address in addresses {
+        match TcpStream::connect(address).await {
+            Ok(stream) => return Ok(stream),
+            Err(_) if failure.kind() == io::ErrorKind::ConnectionRefused => {}
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}
+
 impl PlainStream {
     /// Connects to `address`.
     pub async fn connect(address: &Address) -> io::Result<PlainStream> {
@@ -149,8 +163,8 @@ impl PlainStream {
                 let this = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]
                     .map(|address: IpAddr| SocketAddr::new(address, *port));
                 PlainStream::Tcp(match host.as_str() {
-                    "" | "localhost" => TcpStream::connect(&this[..]).await?,
-                    host => TcpStream::connect((host, *port)).await?,
+                    "" | "localhost" => connect_any(this.to_vec()).await?,
+                    host => connect_any(lookup_host((host, *port)).await?.collect()).await?,
                 })
             }
             Address::Unix(path) => PlainStream::Unix(UnixStream::connect(path).await?),

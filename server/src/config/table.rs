@@ -222,9 +222,10 @@ pub(super) const FLAGS: &[Flag] = &[
         "How long clients wait at the start while the cluster has no quorum."),
     acts(Features, "lease-reads", Bool, "false",
         "Linearizable reads do not ask a quorum while the leader's lease lasts (not in etcd). Set \
-         this on every member; if a voter lacks it, reads ask a quorum. A member that has or had \
-         this flag does not vote in its first election timeout after a start. Reads can be stale \
-         if the members' clocks run at different speeds, or if the leader is paused."),
+         this on every member; unless a majority has it, reads ask a quorum. A member that has or \
+         had this flag waits an election timeout before it votes, after its start and after the \
+         end of the leader's process. Reads can be stale if the members' clocks run at different \
+         speeds, or if the leader is paused."),
     acts(Features, "snapshot-catchup-entries", Number, "5000",
         "Number of log entries before a snapshot that are kept for slow followers."),
     acts(Unsafe, "force-new-cluster", Bool, "false",

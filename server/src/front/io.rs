@@ -57,6 +57,15 @@ impl Socket {
         self.lock().outgoing.extend_from_slice(data);
     }
 
+    /// The same; a large buffer is not copied if nothing waits before it.
+    pub(crate) fn push_owned(&self, data: Bytes) {
+        let outgoing = &mut self.lock().outgoing;
+        match outgoing.is_empty() && data.len() > outgoing.capacity() {
+            true => *outgoing = data.into(),
+            false => outgoing.extend_from_slice(&data),
+        }
+    }
+
     /// Whether fewer than [`HIGH_WATER`] bytes are waiting.
     pub(crate) fn has_room(&self) -> bool {
         self.lock().pending() < HIGH_WATER

@@ -52,6 +52,17 @@ impl Native {
         self.transport.reverse()
     }
 
+    /// Tells `member` when the process of a peer has ended.
+    pub(crate) fn report_ended_peers(member: &Arc<Member>) {
+        // The member owns the transport, so the transport must not own the member.
+        let weak = Arc::downgrade(member);
+        Native::of(member).transport.on_ended(move |peer| {
+            if let Some(member) = weak.upgrade() {
+                member.peer_ended(peer);
+            }
+        });
+    }
+
     /// Tells the transport this member's identity, once the node knows it.
     pub(crate) fn set_identity(&self, identity: Identity) {
         self.transport.set_identity(identity);

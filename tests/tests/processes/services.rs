@@ -395,6 +395,27 @@ fn a_put_waits_for_the_next_leader() {
 }
 
 #[test]
+fn followers_find_that_the_leaders_process_has_ended() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Coracle, 3)?;
+    block_on(async {
+        let mut members = Vec::new();
+        for index in 0..3 {
+            members.push(RawClient::connect(cluster.endpoint(index)).await?);
+        }
+        let leader = leader_of(&members).await?;
+        cluster.kill(leader)?;
+        for follower in [(leader + 1) % 3, (leader + 2) % 3] {
+            eventually_async("the follower's notice", async || {
+                Ok(cluster.log(follower).contains("has closed its connections and refuses"))
+            })
+            .await?;
+        }
+        Ok(())
+    });
+    cluster.wait_healthy()
+}
+
+#[test]
 #[ignore = "needs etcd"]
 fn w_07_a_learner_answers_status_snapshots_and_serializable_ranges() {
     for kind in [Kind::Etcd, Kind::Coracle] {

@@ -40,7 +40,7 @@ impl Calls {
             return;
         }
         traffic.sent(request.frame.len());
-        socket.push(&request.frame);
+        socket.push_owned(request.frame);
         self.0.insert(request.id, request.answer);
     }
 

@@ -199,7 +199,7 @@ where
         let mut traffic = self.traffic.peer(0);
         let mut io = socket.io(Bytes::new());
         let (mut calls, mut answers) = (Calls::default(), FuturesUnordered::new());
-        let mut diverted = None;
+        let (mut diverted, mut open) = (None, None);
         loop {
             tokio::select! {
                 request = reader.next(&mut io, MAX_FRAME), if answers.len() < MAX_IN_FLIGHT => {
@@ -207,6 +207,7 @@ where
                     if known.is_none() && (self.knows)(from) {
                         traffic = self.traffic.peer(from);
                         traffic.status.established(ends, release_of(theirs));
+                        open.get_or_insert_with(|| traffic.presence.open());
                         *known = Some(traffic.clone());
                         diverted = theirs.answers_requests.then(|| self.reverse.register(from));
                     }

@@ -29,6 +29,7 @@ mod listener;
 mod nameless;
 mod page;
 mod peer;
+mod presence;
 mod reverse;
 mod status;
 #[cfg(test)]
@@ -38,6 +39,7 @@ mod traffic;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -60,7 +62,9 @@ use self::frame::FrameReader;
 pub(crate) use self::handshakes::Handshakes;
 pub(crate) use self::listener::PeerListener;
 use self::peer::{Dialler, Peer};
+use self::presence::OnEnded;
 pub(crate) use self::reverse::Reverse;
+use self::traffic::PeerTraffic;
 pub(crate) use self::traffic::Traffic;
 
 /// How long a process without a cluster may be silent.
@@ -68,7 +72,7 @@ const STRANGER_IDLE: Duration = Duration::from_secs(10);
 /// Requests on one connection that wait for an answer.
 const MAX_IN_FLIGHT: usize = 4096;
 /// Larger requests have their own connection. On a slow link they would hold up heartbeats, and the
-/// members would take each other for dead.
+/// members would take each other for dead. Entries count together with the unanswered ones.
 const BULK_BYTES: usize = 32 * 1024;
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Includes looking up the name of the caller's address.
@@ -114,6 +118,7 @@ struct Peers {
     local: Option<IpAddr>,
     traffic: Traffic,
     reverse: Reverse,
+    on_ended: OnEnded,
     by_key: Mutex<BTreeMap<PeerKey, Peer>>,
 }
 
@@ -142,8 +147,8 @@ impl TcpTransport {
         local: Option<IpAddr>,
     ) -> TcpTransport {
         let (identity, _) = watch::channel(None);
-        let (tls, (traffic, reverse, by_key)) = (Arc::new(tls), Default::default());
-        let peers = Peers { runtime, handshakes, tls, local, traffic, reverse, by_key };
+        let (tls, (traffic, reverse, on_ended, by_key)) = (Arc::new(tls), Default::default());
+        let peers = Peers { runtime, handshakes, tls, local, traffic, reverse, on_ended, by_key };
         TcpTransport { identity, peers: Arc::new(peers) }
     }
 
@@ -155,6 +160,12 @@ impl TcpTransport {
     /// The state of requests against the direction of a connection, which listeners also use.
     pub(crate) fn reverse(&self) -> &Reverse {
         &self.peers.reverse
+    }
+
+    /// Calls `tell` with each member whose process has probably ended ([`presence`]). Only the
+    /// first call has an effect.
+    pub(crate) fn on_ended(&self, tell: impl Fn(u64) + Send + Sync + 'static) {
+        self.peers.on_ended.get_or_init(|| Box::new(tell));
     }
 
     /// Sets this member's identity. Requests other than `Members` wait for it, because Raft may
@@ -179,11 +190,42 @@ impl Transport for TcpTransport {
                 // Fails only if the transport is dropped, and the node with it.
                 own = identity.wait_for(Option::is_some).await.map_or(None, |own| *own);
             }
-            peers.peer(target, own, request.encoded_len() > BULK_BYTES).call(&request).await
+            let bytes = request.encoded_len();
+            let has_entries = match &request.request {
+                Some(Request::AppendEntries(message)) => !message.entries.is_empty(),
+                _ => false,
+            };
+            let entries =
+                has_entries.then(|| Unanswered::add(peers.traffic.peer(target.id), bytes));
+            let is_bulk = entries.as_ref().map_or(bytes, Unanswered::total) > BULK_BYTES;
+            peers.peer(target, own, is_bulk).call(&request).await
         };
         Box::pin(async move {
             timeout(limit, call).await.unwrap_or(Err(TransportError::Timeout(limit)))
         })
+    }
+}
+
+/// Counts a request with entries until it is answered or given up.
+struct Unanswered {
+    traffic: Arc<PeerTraffic>,
+    bytes: usize,
+}
+
+impl Unanswered {
+    fn add(traffic: Arc<PeerTraffic>, bytes: usize) -> Unanswered {
+        traffic.unanswered_entries.fetch_add(bytes, Ordering::Relaxed);
+        Unanswered { traffic, bytes }
+    }
+
+    fn total(&self) -> usize {
+        self.traffic.unanswered_entries.load(Ordering::Relaxed)
+    }
+}
+
+impl Drop for Unanswered {
+    fn drop(&mut self) {
+        self.traffic.unanswered_entries.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -212,6 +254,8 @@ impl Peers {
             tls: self.tls.clone(),
             local: self.local,
             reverse: self.reverse.clone(),
+            is_bulk,
+            on_ended: self.on_ended.clone(),
         };
         let peer = Peer::start(&self.runtime, dialler, self.traffic.peer(key.id));
         by_key.insert(key, peer.clone());

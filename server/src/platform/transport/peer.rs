@@ -16,13 +16,15 @@ use coracle_net::tls::{self, Connector};
 use coracle_net::urls::Url;
 use futures_util::FutureExt;
 use futures_util::StreamExt;
+use futures_util::future::select;
 use futures_util::stream::FuturesUnordered;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use super::calls::{Answer, Calls, Outgoing, reply};
 use super::frame::{self, FrameReader, Kind, MAX_FRAME, MAX_HELLO};
+use super::presence::{OnEnded, is_refusal};
 use super::status::Ends;
 use super::traffic::PeerTraffic;
 use super::{
@@ -34,6 +36,10 @@ use crate::front::io::{Socket, flushing};
 /// After a failed attempt, requests fail at once for this long, which doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+
+/// When a second attempt to connect begins beside the first one. A listener that is just closing
+/// can drop the first packet, which TCP would repeat only after a second.
+const SECOND_ATTEMPT: Duration = Duration::from_millis(50);
 
 const NEEDS_TCP: &str = "members need a TCP connection to each other, without an HTTP proxy";
 
@@ -83,15 +89,33 @@ impl Peer {
     }
 }
 
-/// Dials when there is a request, and again after the connection breaks.
+/// Dials when there is a request, and when the last connection with the peer has closed.
 async fn run(mut requests: mpsc::Receiver<Outgoing>, dialler: Dialler, traffic: Arc<PeerTraffic>) {
     let mut pause = FIRST_PAUSE;
     let ends = Ends { local: dialler.hello.from, peer: dialler.hello.to, accepted: false };
     // While this process joins, it asks members that are not its peers yet.
     let is_peer = ends.local != 0 && ends.peer != 0;
-    let mut has_failed = false;
-    while let Some(first) = requests.recv().await {
-        let (mut first, mut attempt) = (Some(first), pin!(dialler.dial()));
+    let (mut has_failed, mut has_closed) = (false, false);
+    // One of the peer's two tasks checks whether its process has ended.
+    let mut checks = is_peer && !dialler.is_bulk;
+    let mut next_check = Instant::now();
+    loop {
+        let mut first = None;
+        if !std::mem::take(&mut has_closed) {
+            tokio::select! {
+                request = requests.recv() => match request {
+                    Some(request) => first = Some(request),
+                    None => return,
+                },
+                () = traffic.presence.all_closed(), if checks => {
+                    // Without a pause, a peer that closes each connection would be dialled
+                    // endlessly.
+                    sleep_until(next_check).await;
+                    next_check = Instant::now() + FIRST_PAUSE;
+                }
+            }
+        }
+        let mut attempt = pin!(dialler.dial());
         let dialled = loop {
             // An attempt can take seconds, and will probably fail like the last one.
             if has_failed {
@@ -106,9 +130,12 @@ async fn run(mut requests: mpsc::Receiver<Outgoing>, dialler: Dialler, traffic: 
             }
         };
         has_failed = dialled.is_err();
-        let error = match dialled {
+        let Failure { error, is_refusal } = match dialled {
             Ok((socket, reader, theirs)) => {
                 pause = FIRST_PAUSE;
+                // The first release reads by a lease without asking for promises.
+                checks = is_peer && !dialler.is_bulk && !theirs.release.is_empty();
+                let _open = traffic.presence.open();
                 if is_peer {
                     traffic.status.established(ends, release_of(&theirs));
                 }
@@ -121,21 +148,31 @@ async fn run(mut requests: mpsc::Receiver<Outgoing>, dialler: Dialler, traffic: 
                 }
                 continue;
             }
-            Err(error) => error,
+            Err(failure) => failure,
         };
         traffic.status.unreachable(ends.peer, &error);
-        // Fails at once instead of queueing: the callers repeat votes and entries anyway.
-        let divert_or_fail = |request| {
-            if let Some(request) = dialler.reverse.send(ends.peer, request) {
-                _ = request.answer.send(Err(error.clone()));
-            }
-        };
-        first.into_iter().for_each(divert_or_fail);
-        let until = Instant::now() + pause;
-        while let Ok(Some(request)) = timeout_at(until, requests.recv()).await {
-            divert_or_fail(request);
+        if checks && is_refusal && !traffic.presence.is_connected() {
+            dialler.on_ended.get().inspect(|tell| tell(ends.peer));
+        }
+        first.into_iter().for_each(|request| dialler.divert_or_fail(request, &error));
+        tokio::select! {
+            () = dialler.fail_for(pause, &mut requests, &error) => {}
+            () = traffic.presence.all_closed(), if checks => has_closed = true,
         }
         pause = (pause * 2).min(LONGEST_PAUSE);
+    }
+}
+
+/// Why there is no connection.
+struct Failure {
+    error: TransportError,
+    /// See [`is_refusal`].
+    is_refusal: bool,
+}
+
+impl From<TransportError> for Failure {
+    fn from(error: TransportError) -> Failure {
+        Failure { error, is_refusal: false }
     }
 }
 
@@ -148,44 +185,72 @@ pub(super) struct Dialler {
     /// The local address to dial from, if it matters.
     pub(super) local: Option<IpAddr>,
     pub(super) reverse: Reverse,
+    pub(super) is_bulk: bool,
+    pub(super) on_ended: OnEnded,
 }
 
 impl Dialler {
     /// Tries the URLs in order; returns the last one's error.
-    async fn dial(&self) -> Result<(Socket, FrameReader, Hello), TransportError> {
+    async fn dial(&self) -> Result<(Socket, FrameReader, Hello), Failure> {
         let mut error = TransportError::Unreachable("the peer has no URL".to_owned());
         let urls = self.urls.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut is_refusal = !urls.is_empty();
         for url in &urls {
-            let stream = match self.connect(url).await {
-                Ok(stream) => stream,
-                Err(cause) => {
-                    error = unreachable(url, &cause);
-                    continue;
+            match self.dial_url(url).await {
+                Ok(connection) => return Ok(connection),
+                Err(failure) => {
+                    (error, is_refusal) = (failure.error, is_refusal && failure.is_refusal)
                 }
-            };
-            let socket = Socket::new(stream);
-            let greeting = flushing(&socket, greet(&socket, url, &self.hello));
-            let Ok(said) = timeout(HELLO_TIMEOUT, greeting).await else {
-                // Some proxies wait for the end of a line, which a Hello does not have.
-                error = TransportError::Unreachable(format!(
-                    "{url}: i/o timeout after connecting: the member hangs, or a proxy waits for \
-                     a request; {NEEDS_TCP}"
-                ));
-                continue;
-            };
-            match said {
-                Ok(Ok((reader, theirs))) => return Ok((socket, reader, theirs)),
-                Ok(Err(refusal)) => error = refusal,
-                Err(cause) => error = unreachable(url, &cause),
             }
         }
-        Err(error)
+        Err(Failure { error, is_refusal })
+    }
+
+    async fn dial_url(&self, url: &str) -> Result<(Socket, FrameReader, Hello), Failure> {
+        let failure =
+            |cause| Failure { error: unreachable(url, &cause), is_refusal: is_refusal(&cause) };
+        let socket = Socket::new(self.connect(url).await.map_err(failure)?);
+        let greeting = flushing(&socket, greet(&socket, url, &self.hello));
+        // Some proxies wait for the end of a line, which a Hello does not have.
+        let said = timeout(HELLO_TIMEOUT, greeting).await.map_err(|_| {
+            TransportError::Unreachable(format!(
+                "{url}: i/o timeout after connecting: the member hangs, or a proxy waits for a \
+                 request; {NEEDS_TCP}"
+            ))
+        })?;
+        let (reader, theirs) = said.map_err(failure)??;
+        Ok((socket, reader, theirs))
+    }
+
+    /// Fails requests at once instead of queueing them: the callers repeat votes and entries
+    /// anyway.
+    async fn fail_for(
+        &self,
+        pause: Duration,
+        requests: &mut mpsc::Receiver<Outgoing>,
+        error: &TransportError,
+    ) {
+        let until = Instant::now() + pause;
+        while let Ok(Some(request)) = timeout_at(until, requests.recv()).await {
+            self.divert_or_fail(request, error);
+        }
+    }
+
+    fn divert_or_fail(&self, request: Outgoing, error: &TransportError) {
+        if let Some(request) = self.reverse.send(self.hello.to, request) {
+            _ = request.answer.send(Err(error.clone()));
+        }
     }
 
     async fn connect(&self, url: &str) -> io::Result<Stream> {
         let url = Url::parse(url).map_err(|error| frame::invalid(error.to_string()))?;
+        let connect = || PlainStream::connect_from(&url.address, self.local);
+        let again = async {
+            sleep(SECOND_ATTEMPT).await;
+            connect().await
+        };
         let stream =
-            timeout(DIAL_TIMEOUT, PlainStream::connect_from(&url.address, self.local)).await??;
+            timeout(DIAL_TIMEOUT, select(pin!(connect()), pin!(again))).await?.factor_first().0?;
         prepare(&stream)?;
         if !url.secure {
             return Ok(Stream::Plain(stream));
@@ -258,11 +323,7 @@ fn unreachable(url: &str, cause: &io::Error) -> TransportError {
 }
 
 /// Exchanges Hellos, and checks whether the peer accepts ours.
-async fn greet(
-    socket: &Socket,
-    url: &str,
-    hello: &Hello,
-) -> Result<(FrameReader, Hello), TransportError> {
+async fn greet(socket: &Socket, url: &str, hello: &Hello) -> Result<(FrameReader, Hello), Failure> {
     let mut reader = FrameReader::default();
     socket.push(&frame::encode(0, Kind::Hello, hello).unwrap_or_default());
     let answer = async {
@@ -273,14 +334,15 @@ async fn greet(
         frame::decode::<Hello>(answer.payload)
     };
     // A peer that closes without a Hello may be stopping, so this may be tried again.
-    let theirs = answer.await.map_err(|error| {
-        TransportError::Unreachable(match reader.rest() {
+    let theirs = answer.await.map_err(|error| Failure {
+        is_refusal: reader.rest().is_empty() && is_refusal(&error),
+        error: TransportError::Unreachable(match reader.rest() {
             [] => tls::go_error_text(&error),
             seen if page::is_http(seen) => {
                 format!("{url} answers with HTTP, so it is a proxy or etcd; {NEEDS_TCP}")
             }
             _ => format!("{url} does not answer like a member of Coracle; {NEEDS_TCP}"),
-        })
+        }),
     })?;
     if is_foreign(&theirs, hello) {
         tracing::warn!(
@@ -298,7 +360,8 @@ async fn greet(
         return Err(TransportError::Refused(format!(
             "member {:x} answers where member {:x} should",
             theirs.from, hello.to
-        )));
+        ))
+        .into());
     }
     Ok((reader, theirs))
 }

@@ -97,7 +97,7 @@ fn transport(cluster_id: u64) -> TcpTransport {
 }
 
 fn read_index() -> PeerRequest {
-    PeerRequest { request: Some(Request::ReadIndex(pb::ReadIndex {})), asker: None }
+    PeerRequest { request: Some(Request::ReadIndex(pb::ReadIndex::default())), asker: None }
 }
 
 /// A request of slightly more than `length` bytes.
@@ -391,4 +391,20 @@ async fn h_06_the_error_for_an_http_proxy_asks_for_a_tcp_connection() {
         let error = result.unwrap_err().to_string();
         assert!(error.contains("members need a TCP connection"), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_peer_has_ended_when_it_refuses_connections_and_has_none_open() {
+    let (target, stopping) = member_2().await;
+    let (transport, (tell, mut ended)) = (transport(CLUSTER), watch::channel(0));
+    transport.on_ended(move |id| _ = tell.send(id));
+    transport.call(target.clone(), read_index(), Duration::MAX).await.unwrap();
+    let accepted = transport.traffic().peer(2).presence.open();
+    stopping.cancel();
+    let call = || transport.call(target.clone(), read_index(), Duration::MAX);
+    while !matches!(call().await, Err(TransportError::Unreachable(_))) {}
+    assert_eq!(*ended.borrow(), 0, "the peer's own connection is still open");
+    // No further request is needed.
+    drop(accepted);
+    ended.wait_for(|id| *id == 2).await.unwrap();
 }

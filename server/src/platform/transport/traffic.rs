@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use coracle_gateway::metrics::PeerCounts;
 
+use super::presence::Presence;
 use super::status::PeerStatus;
 
 /// The counters of all peers, by member ID.
@@ -22,6 +23,9 @@ pub(crate) struct PeerTraffic {
     /// Messages that could not be read.
     receive_failures: AtomicU64,
     pub(super) status: PeerStatus,
+    pub(super) presence: Arc<Presence>,
+    /// Bytes in the requests with entries that wait for an answer.
+    pub(super) unanswered_entries: AtomicUsize,
 }
 
 impl Traffic {
