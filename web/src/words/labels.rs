@@ -126,7 +126,7 @@ pub(crate) mod inspector {
 pub(crate) mod node {
     pub(crate) const ISOLATE: (&str, &str) = ("Isolate", "Cuts all its links (i)");
     pub(crate) const CRASH: (&str, &str) =
-        ("Crash", "Ends the process at once, as kill -9 does (c)");
+        ("Crash", "Stops the machine at once; the others notice only its silence (c)");
     pub(crate) const RESTART: (&str, &str) = ("Start again", "With the data on its disk (c)");
     pub(crate) const PAUSE: (&str, &str) =
         ("Pause", "The process stands still for a while, as in a long garbage collection (p)");

@@ -409,24 +409,25 @@ const SNAPSHOT: Scenario = Scenario {
             script: &[
                 Exec("", "put count 1"),
                 Run(200),
-                Act(r#"{"pause": ONE}"#),
+                Act(r#"{"crash": ONE}"#),
                 Count(2, 20),
-                Run(200),
+                // The leader keeps its entries while it still waits for an answer.
+                Run(3_000),
             ],
             title: "The log does not grow for ever",
-            text: "Node ONE is paused, and 19 writes came after. The other nodes delete old log \
+            text: "Node ONE is down, and 19 writes came after. The other nodes delete old log \
                    entries, since their keys contain what these changed. Here they do it after 5 \
                    entries, so that you can see it; etcd does it after 10,000.",
             tab: Some(Tab::Logs),
         },
         Stop {
             script: &[
-                Act(r#"{"resume": ONE}"#),
+                Act(r#"{"restart": ONE}"#),
                 Until(r#"{"state": {"nodes": [{"id": ONE, "up": true, "revision": "21"}]}}"#),
                 Run(100),
             ],
             title: "All data instead of the entries",
-            text: "Node ONE goes on and needs the entries that it has missed. The leader no longer \
+            text: "Node ONE returns and needs the entries that it has missed. The leader no longer \
                    has all of them, so it sent a snapshot: a copy of all its data. Node ONE \
                    replaced its own data with it, and goes on from there with the log.",
             tab: Some(Tab::Logs),
