@@ -3,6 +3,7 @@
 //! The operator follows the documentation: it restarts a member that is down. If a member refuses
 //! to start because its disk was damaged, the operator removes it and adds a new one.
 
+mod actions;
 mod changes;
 mod majority;
 
@@ -264,73 +265,6 @@ impl Cluster {
         self.active.push((fault, node));
     }
 
-    fn actions(&self, fault: Fault, node: NodeNumber, others: &[NodeNumber]) -> Vec<Action> {
-        let amount = fault.amount;
-        let network = |change| vec![Action::Network(change)];
-        let each =
-            |action: &dyn Fn(NodeNumber) -> Action| others.iter().copied().map(action).collect();
-        let slow = NetworkChange { delay_ms: Some(amount.into()), ..Default::default() };
-        match fault.kind {
-            Kind::Crash => vec![Action::Crash(node)],
-            Kind::PowerLoss | Kind::Blackout => {
-                vec![Action::Fault(node, DiskFault::PowerLoss(amount))]
-            }
-            Kind::DiskError => vec![Action::Fault(node, DiskFault::DiskError(amount))],
-            Kind::FullDisk => vec![Action::FillDisk(node, true)],
-            Kind::SlowDisk => vec![Action::SlowDisk(node, amount.into())],
-            Kind::Pause => vec![Action::Pause(node)],
-            Kind::Isolate => vec![Action::Isolate(node)],
-            Kind::Partition => {
-                let is_with = |other: &NodeNumber| fault.amount >> *other & 1 == 1;
-                let (mut with, without): (Vec<NodeNumber>, Vec<NodeNumber>) =
-                    others.iter().copied().partition(is_with);
-                with.push(node);
-                let pairs = with.iter().flat_map(|one| without.iter().map(move |two| (*one, *two)));
-                pairs.map(|(one, two)| Action::Cut(one, two)).collect()
-            }
-            Kind::HalfIsolate => {
-                let rotated = others.iter().cycle().skip(amount as usize % others.len().max(1));
-                rotated.take(others.len() / 2).map(|other| Action::Cut(node, *other)).collect()
-            }
-            Kind::Split => vec![Action::Partition(Vec::new())],
-            Kind::Mute => each(&|other| Action::CutOneWay(node, other)),
-            Kind::Deaf => each(&|other| Action::CutOneWay(other, node)),
-            Kind::NotDialled => each(&|other| Action::BlockCalls(other, node)),
-            Kind::NotDialling => each(&|other| Action::BlockCalls(node, other)),
-            Kind::NarrowLinks => each(&|other| Action::Bandwidth(node, other, amount)),
-            Kind::SlowLinks => each(&|other| Action::Link(node, other, slow)),
-            Kind::SlowLink => {
-                let other = others.get(amount as usize % others.len().max(1));
-                other.map(|other| Action::Link(node, *other, slow)).into_iter().collect()
-            }
-            Kind::LossyNetwork => network(NetworkChange {
-                loss: Some(f64::from(amount) / 1000.0),
-                duplicate: Some(f64::from(amount) / 2000.0),
-                ..Default::default()
-            }),
-            Kind::Reordering => {
-                network(NetworkChange { jitter_ms: Some(amount.into()), ..Default::default() })
-            }
-            Kind::WrongClock => vec![Action::SkewClock(node, f64::from(amount) / 1000.0)],
-            Kind::JumpingClock => vec![Action::SkewClock(node, 10.0)],
-            Kind::Elect => vec![Action::Elect(node)],
-            Kind::Transfer => vec![Action::Transfer(node)],
-            Kind::AddNode => vec![Action::AddNode(true)],
-            Kind::RemoveNode => vec![Action::RemoveNode(node)],
-            Kind::LoseDisk => vec![Action::LoseDisk(node)],
-            Kind::PutBack => vec![Action::Fault(node, DiskFault::KeepCopy)],
-            Kind::FlipBit => vec![Action::Fault(node, DiskFault::FlipBit(amount))],
-            Kind::TearLog => vec![Action::TearLog(node)],
-            Kind::HungDisk => {
-                let hung = HungFiles { log: amount % 4 != 1, state: amount % 4 != 2 };
-                vec![Action::HangDisk(node, hung)]
-            }
-            Kind::AddVoter => vec![Action::AddVoter(true)],
-            // These consist of other faults.
-            Kind::FailedChange | Kind::CancelledChange => Vec::new(),
-        }
-    }
-
     /// Records how a fault of this kind affects the member.
     fn note(&mut self, kind: Kind, node: NodeNumber, state: &Lab) {
         let newest = newest_entry(state);
@@ -341,7 +275,7 @@ impl Cluster {
             member.damaged = view.member;
         }
         match kind {
-            Kind::Crash => member.held += 1,
+            Kind::Crash | Kind::Exit | Kind::OtherTimeout => member.held += 1,
             Kind::PowerLoss | Kind::DiskError | Kind::FullDisk => {
                 member.held += 1;
                 member.may_stop = true;
@@ -383,7 +317,7 @@ impl Cluster {
 
     fn end(&mut self, fault: Fault, node: NodeNumber) {
         match fault.kind {
-            Kind::Crash => self.release(node),
+            Kind::Crash | Kind::Exit | Kind::OtherTimeout => self.release(node),
             // The power may not have failed yet, if the disk has not done enough operations since.
             Kind::PowerLoss | Kind::DiskError => {
                 self.act([Action::Crash(node)]);
@@ -408,6 +342,8 @@ impl Cluster {
             }
             Kind::Isolate
             | Kind::HalfIsolate
+            | Kind::ClosedLink
+            | Kind::ClosedLinks
             | Kind::Mute
             | Kind::Deaf
             | Kind::SlowLink

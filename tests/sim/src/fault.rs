@@ -63,8 +63,8 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// `kill -9`. Like after all faults that end a process, the process is restarted when the fault
-    /// ends.
+    /// The others only notice its silence. Like after all faults that end a process, the process is
+    /// restarted when the fault ends.
     Crash "is killed"
     /// The amount is the number of disk operations before the power failure.
     PowerLoss "loses its power during a disk operation"
@@ -122,12 +122,22 @@ kinds! {
     /// The amount determines which of the others.
     HalfIsolate "loses its links to half of the others"
     Split "and all others lose all their links"
+    /// `kill -9`.
+    Exit "is killed, and its connections close"
+    /// The amount determines which link.
+    ClosedLink "loses a link, whose connections close"
+    /// As behind a proxy that has stopped.
+    ClosedLinks "loses all its links, whose connections close"
+    /// As behind a proxy that restarts: the messages under way are lost, and the links work.
+    Reconnect "has to open all its connections again"
+    /// The amount is the new timeout, in thousandths of the usual one.
+    OtherTimeout "is restarted with another election timeout"
 }
 
 impl Kind {
-    /// The kinds that any run may have. The others occur only in directed runs.
+    /// The kinds from which each run chooses. Later steps of a plan add the others.
     pub fn independent() -> impl Iterator<Item = Kind> {
-        Kind::ALL.iter().copied().filter(|kind| !matches!(kind, Kind::HalfIsolate | Kind::Split))
+        Kind::ALL.iter().copied().filter(|kind| *kind < Kind::HalfIsolate)
     }
 
     /// Whether the fault can destroy data that the member had acknowledged, so that the other
@@ -152,7 +162,7 @@ impl Kind {
     pub fn affects_links(self) -> bool {
         use Kind::*;
         matches!(self, Isolate | Partition | Mute | Deaf | NotDialled | NotDialling)
-            || matches!(self, HalfIsolate | Split)
+            || matches!(self, HalfIsolate | Split | ClosedLink | ClosedLinks)
             || matches!(self, SlowLink | SlowLinks | NarrowLinks | LossyNetwork | Reordering)
     }
 
@@ -161,7 +171,7 @@ impl Kind {
         use Kind::*;
         let is_request =
             matches!(self, Elect | Transfer | AddNode | AddVoter | RemoveNode | CancelledChange);
-        !is_request && !self.destroys()
+        !is_request && self != Reconnect && !self.destroys()
     }
 
     /// Draws a random amount for a fault of this kind.
@@ -172,6 +182,7 @@ impl Kind {
             Kind::SlowDisk | Kind::SlowLink | Kind::SlowLinks => {
                 logarithmic(random, 5, 2_000) as u32
             }
+            Kind::OtherTimeout => 800 + random.below(800) as u32,
             Kind::LossyNetwork => 10 + random.below(300) as u32,
             Kind::Reordering => logarithmic(random, 5, 1_000) as u32,
             Kind::WrongClock => match random.chance(50) {

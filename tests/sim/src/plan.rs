@@ -1,6 +1,8 @@
 //! What a seed determines before a run starts: the settings, the faults and the load.
 
+mod connections;
 mod directed;
+mod leaders;
 mod scenario;
 
 use coracle_core::platform::SplitMix64;
@@ -29,6 +31,16 @@ pub struct Plan {
     pub pause: u64,
     /// Whether authentication is enabled, with a user whose permissions change.
     pub has_users: bool,
+    /// What must be true at the end of each fault.
+    pub expects: Option<Expected>,
+}
+
+/// Which member must lead, compared with the beginning of a fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expected {
+    /// The same one, in the same term.
+    SameLeader,
+    OtherLeader,
 }
 
 impl Plan {
@@ -58,11 +70,23 @@ impl Plan {
         let clients = 2 + random.below(5) as u32;
         let pause = mostly_large(&mut random, 30, 600);
         let has_users = random.chance(15);
-        let mut plan =
-            Plan { seed, settings, millis, checks_liveness, faults, clients, pause, has_users };
+        let mut plan = Plan {
+            seed,
+            settings,
+            millis,
+            checks_liveness,
+            faults,
+            clients,
+            pause,
+            has_users,
+            expects: None,
+        };
         scenario::add(&mut plan, &mut random);
         if let Some(directed) = directed {
             directed.apply(&mut plan);
+        } else {
+            connections::add(&mut plan);
+            leaders::direct(&mut plan, nodes.is_none());
         }
         plan
     }

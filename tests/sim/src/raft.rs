@@ -214,6 +214,8 @@ impl RaftChecks {
         let (index, term) = match event {
             // Watchers receive the snapshot's changes while it is installed.
             Event::LogSynced { .. } | Event::WatchSent { .. } => None,
+            // The election timer runs beside Raft, and only begins another wait.
+            Event::ElectionTimeout { .. } => None,
             // A majority without this node has the snapshot's last entry, and so all earlier ones.
             Event::Stopped { .. } => dropped.take().and(None),
             Event::SnapshotInstalled { index } => dropped.take().filter(|last| last.0 > *index),

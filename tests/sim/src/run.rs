@@ -1,6 +1,7 @@
 //! One run: applies a plan, and then judges what was recorded.
 
 mod judge;
+mod leadership;
 mod liveness;
 
 use std::collections::BTreeMap;
@@ -11,6 +12,7 @@ use coracle_lab::protocol::{Condition, Lab, MILLISECOND, Nanos, NodeNumber, Node
 use crate::check::Report;
 use crate::cluster::Cluster;
 use crate::commands::{Command, Commands};
+use crate::fault::Fault;
 use crate::laboratory::Laboratory;
 use crate::load::Load;
 use crate::panics::catch;
@@ -58,6 +60,8 @@ pub struct Run<'a> {
     /// Answers to the commands that the run itself started.
     answers: BTreeMap<u64, Command>,
     next_fault: usize,
+    /// The current fault, and the leader when it began.
+    leader_before: Option<(Fault, leadership::Leader)>,
     next_round: Nanos,
     /// Memory of this thread before the run, in bytes; always 0 in programs that do not count
     /// allocations.
@@ -84,6 +88,7 @@ impl<'a> Run<'a> {
             users: plan.has_users.then(|| Users::new(plan.seed)),
             answers: BTreeMap::new(),
             next_fault: 0,
+            leader_before: None,
             next_round: 0,
             is_loaded: true,
             witness: None,
@@ -149,6 +154,7 @@ impl<'a> Run<'a> {
         self.cluster.lab.run_to(next.clamp(now + 1, now + GLANCE));
         self.listen();
         self.cluster.check_trigger();
+        self.check_leader();
         let now = self.now();
         if let Some((lease, follower)) = self.cluster.check_revocation() {
             self.load.renew_now(lease, follower, now);
@@ -157,6 +163,7 @@ impl<'a> Run<'a> {
             && fault.begin * MILLISECOND <= now
         {
             self.next_fault += 1;
+            self.note_leader(*fault);
             self.cluster.begin(*fault);
         }
         if now >= self.next_round {

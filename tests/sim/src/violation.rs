@@ -41,6 +41,7 @@ properties! {
     BoundedRetries "bounded retries";
     NoPanic "no panic";
     Liveness "liveness";
+    Leadership "leadership";
     Durability "durability";
     CancelledCalls "cancelled calls";
 }

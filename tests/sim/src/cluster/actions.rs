@@ -1,0 +1,97 @@
+//! The laboratory's actions with which each fault begins.
+
+use coracle_lab::protocol::{Action, Fault as DiskFault, HungFiles, NetworkChange, NodeNumber};
+
+use super::Cluster;
+use crate::fault::{Fault, Kind};
+
+impl Cluster {
+    pub(super) fn actions(
+        &self,
+        fault: Fault,
+        node: NodeNumber,
+        others: &[NodeNumber],
+    ) -> Vec<Action> {
+        let amount = fault.amount;
+        let network = |change| vec![Action::Network(change)];
+        let each =
+            |action: &dyn Fn(NodeNumber) -> Action| others.iter().copied().map(action).collect();
+        let slow = NetworkChange { delay_ms: Some(amount.into()), ..Default::default() };
+        let one = others.get(amount as usize % others.len().max(1)).copied().into_iter();
+        let close = |others: &[NodeNumber]| disconnect(node, others);
+        match fault.kind {
+            Kind::Crash => vec![Action::Crash(node)],
+            Kind::Exit => [vec![Action::Crash(node)], close(others)].concat(),
+            Kind::ClosedLinks => [vec![Action::Isolate(node)], close(others)].concat(),
+            Kind::ClosedLink => {
+                one.flat_map(|it| [vec![Action::Cut(node, it)], close(&[it])].concat()).collect()
+            }
+            Kind::Reconnect => close(others),
+            Kind::OtherTimeout => {
+                let millis = self.settings.election_ms * amount / 1_000;
+                vec![Action::ElectionTimeout(node, millis), Action::Crash(node)]
+            }
+            Kind::PowerLoss | Kind::Blackout => {
+                vec![Action::Fault(node, DiskFault::PowerLoss(amount))]
+            }
+            Kind::DiskError => vec![Action::Fault(node, DiskFault::DiskError(amount))],
+            Kind::FullDisk => vec![Action::FillDisk(node, true)],
+            Kind::SlowDisk => vec![Action::SlowDisk(node, amount.into())],
+            Kind::Pause => vec![Action::Pause(node)],
+            Kind::Isolate => vec![Action::Isolate(node)],
+            Kind::Partition => partition(node, others, amount),
+            Kind::HalfIsolate => {
+                let rotated = others.iter().cycle().skip(amount as usize % others.len().max(1));
+                rotated.take(others.len() / 2).map(|other| Action::Cut(node, *other)).collect()
+            }
+            Kind::Split => vec![Action::Partition(Vec::new())],
+            Kind::Mute => each(&|other| Action::CutOneWay(node, other)),
+            Kind::Deaf => each(&|other| Action::CutOneWay(other, node)),
+            Kind::NotDialled => each(&|other| Action::BlockCalls(other, node)),
+            Kind::NotDialling => each(&|other| Action::BlockCalls(node, other)),
+            Kind::NarrowLinks => each(&|other| Action::Bandwidth(node, other, amount)),
+            Kind::SlowLinks => each(&|other| Action::Link(node, other, slow)),
+            Kind::SlowLink => one.map(|other| Action::Link(node, other, slow)).collect(),
+            Kind::LossyNetwork => network(NetworkChange {
+                loss: Some(f64::from(amount) / 1000.0),
+                duplicate: Some(f64::from(amount) / 2000.0),
+                ..Default::default()
+            }),
+            Kind::Reordering => {
+                network(NetworkChange { jitter_ms: Some(amount.into()), ..Default::default() })
+            }
+            Kind::WrongClock => vec![Action::SkewClock(node, f64::from(amount) / 1000.0)],
+            Kind::JumpingClock => vec![Action::SkewClock(node, 10.0)],
+            Kind::Elect => vec![Action::Elect(node)],
+            Kind::Transfer => vec![Action::Transfer(node)],
+            Kind::AddNode => vec![Action::AddNode(true)],
+            Kind::RemoveNode => vec![Action::RemoveNode(node)],
+            Kind::LoseDisk => vec![Action::LoseDisk(node)],
+            Kind::PutBack => vec![Action::Fault(node, DiskFault::KeepCopy)],
+            Kind::FlipBit => vec![Action::Fault(node, DiskFault::FlipBit(amount))],
+            Kind::TearLog => vec![Action::TearLog(node)],
+            Kind::HungDisk => {
+                let hung = HungFiles { log: amount % 4 != 1, state: amount % 4 != 2 };
+                vec![Action::HangDisk(node, hung)]
+            }
+            Kind::AddVoter => vec![Action::AddVoter(true)],
+            // These consist of other faults.
+            Kind::FailedChange | Kind::CancelledChange => Vec::new(),
+        }
+    }
+}
+
+/// Each bit of `sides` says whether the node with its number stays with `node`.
+fn partition(node: NodeNumber, others: &[NodeNumber], sides: u32) -> Vec<Action> {
+    let is_with = |other: &NodeNumber| sides >> *other & 1 == 1;
+    let (mut with, without): (Vec<NodeNumber>, Vec<NodeNumber>) =
+        others.iter().copied().partition(is_with);
+    with.push(node);
+    let pairs = with.iter().flat_map(|one| without.iter().map(move |two| (*one, *two)));
+    pairs.map(|(one, two)| Action::Cut(one, two)).collect()
+}
+
+fn disconnect(node: NodeNumber, others: &[NodeNumber]) -> Vec<Action> {
+    let both_ends = |other| [Action::Disconnect(node, other), Action::Disconnect(other, node)];
+    others.iter().copied().flat_map(both_ends).collect()
+}

@@ -1,0 +1,36 @@
+//! Adds closed connections and unequal timeouts to half of the plans.
+//!
+//! This has its own random numbers, so a change here does not affect the other runs.
+
+use coracle_core::platform::SplitMix64;
+
+use super::{CALM_START, Plan, draw_victim};
+use crate::fault::{Fault, Kind, logarithmic};
+
+pub(super) fn add(plan: &mut Plan) {
+    use Kind::*;
+    let random = &mut SplitMix64(plan.seed ^ 0xc105);
+    if random.chance(50) || plan.settings.nodes < 3 {
+        return;
+    }
+    for fault in &mut plan.faults {
+        match fault.kind {
+            Crash if random.chance(70) => fault.kind = Exit,
+            Isolate if random.chance(50) => fault.kind = ClosedLinks,
+            _ => {}
+        }
+    }
+    if plan.faults.iter().any(|fault| fault.kind.deceives()) {
+        return;
+    }
+    let kinds = [Exit, ClosedLink, ClosedLinks, Reconnect, Reconnect, OtherTimeout];
+    for _ in 0..logarithmic(random, 2, 20) {
+        let kind = kinds[random.below(kinds.len() as u64) as usize];
+        let begin = CALM_START + random.below(plan.millis);
+        let (end, victim) = (begin + logarithmic(random, 20, 3_000), draw_victim(60, random));
+        if end < plan.millis {
+            plan.faults.push(Fault { kind, begin, end, victim, amount: kind.draw_amount(random) });
+        }
+    }
+    plan.faults.sort_by_key(|fault| fault.begin);
+}

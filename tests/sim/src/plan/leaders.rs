@@ -1,0 +1,98 @@
+//! Directed runs about changes of the leader. They repeat one fault in an otherwise healthy
+//! cluster, so the simulator knows which member must lead, or a replaced leader often gets reads.
+
+use coracle_core::platform::SplitMix64;
+
+use super::{Expected, Plan};
+use crate::fault::{Fault, Kind, Victim};
+
+/// The share of these runs among those that are not directed otherwise, in percent.
+const SHARE: u64 = 20;
+/// When the first fault begins.
+const FIRST: u64 = 8_000;
+
+/// A fault, its victim and its amount, and when it begins and ends within each period.
+type Step = (Kind, Victim, u32, u64, u64);
+
+/// Replaces the faults of some plans. `may_resize` allows another number of nodes.
+pub(super) fn direct(plan: &mut Plan, may_resize: bool) {
+    let random = &mut SplitMix64(plan.seed ^ 0x1ead);
+    if !random.chance(SHARE) || !may_resize || plan.settings.nodes < 3 {
+        return;
+    }
+    let settings = &mut plan.settings;
+    settings.nodes = if random.chance(30) { 5 } else { 3 };
+    (settings.heartbeat_ms, settings.election_ms) = (100, 1_000);
+    settings.network.delay_us = 1_000 + random.below(4_000) as u32;
+    settings.network.jitter_us = settings.network.delay_us / 4;
+    settings.disk_latency_us = 1_000;
+    let tuning = &mut settings.tuning;
+    (tuning.pre_vote, tuning.lease_reads, tuning.quota_bytes) = (true, false, 0);
+    plan.pause = plan.pause.max(150);
+    let (period, steps) =
+        if random.chance(50) { known_leader(plan, random) } else { stale_leader(plan, random) };
+    plan.faults.clear();
+    for start in (FIRST..plan.millis.saturating_sub(period)).step_by(period as usize) {
+        for &(kind, victim, amount, begin, end) in &steps {
+            plan.faults.push(Fault {
+                kind,
+                victim,
+                amount,
+                begin: start + begin,
+                end: start + end,
+            });
+        }
+    }
+}
+
+/// Faults that must change the leader, or must not. Returns their period in milliseconds.
+fn known_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<Step>) {
+    use {Expected::*, Kind::*, Victim::*};
+    let any = random.below(100) as u32;
+    let (expected, period, steps) = match random.below(5) {
+        // 100 ms and six round trips.
+        0 => {
+            (OtherLeader, 4_000, vec![(Exit, Leader, 0, 0, 100 + plan.round_trip_us() * 6 / 1_000)])
+        }
+        1 => (SameLeader, 4_000, vec![(ClosedLink, Leader, any, 0, 3_000)]),
+        2 => {
+            let transfer = (Transfer, Follower(0), 0, 100, 9_000);
+            (SameLeader, 12_000, vec![(Isolate, Follower(0), 0, 0, 9_000), transfer])
+        }
+        3 => (OtherLeader, 30_000, vec![(SlowLinks, Leader, 100 + 2 * any, 0, 12_000)]),
+        // All links are equally bad.
+        _ => {
+            plan.settings.network.delay_us = 20_000 + 500 * any;
+            let narrow = |place| (NarrowLinks, Node(place), 100_000, 0, 29_000);
+            (SameLeader, 30_000, (0..plan.settings.nodes).map(narrow).collect())
+        }
+    };
+    plan.expects = Some(expected);
+    (period, steps)
+}
+
+/// Faults after which a leader does not know yet that it has been replaced.
+fn stale_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<Step>) {
+    use {Kind::*, Victim::*};
+    (plan.clients, plan.pause) = (10, 200);
+    let (settings, case) = (&mut plan.settings, random.below(5));
+    if case == 0 {
+        // One follower often stays with the leader.
+        settings.nodes = 5;
+        return (4_000, vec![(Partition, Leader, 2 << random.below(5), 0, 3_000)]);
+    }
+    (settings.nodes, settings.election_ms, settings.tuning.lease_reads) = (3, 3_000, true);
+    let shorten = |place, at| (OtherTimeout, Follower(place), 150, at, at + 100);
+    let isolate = |at| (Isolate, Leader, 0, at, at + 4_000);
+    match case {
+        1 => (12_000, vec![shorten(0, 0), shorten(1, 1_000), isolate(5_000)]),
+        2 => (8_000, vec![isolate(0), shorten(0, 1), shorten(1, 2)]),
+        3 => (8_000, vec![(ClosedLinks, Leader, 0, 0, 4_000)]),
+        // The leader is cut off at about the time at which it asks the follower to take over.
+        _ => {
+            let asked = u64::from(settings.network.delay_us) * 7 / 2_000;
+            let fault = if random.chance(50) { Deaf } else { Mute };
+            (6_000, vec![(Transfer, Follower(0), 0, 0, 0), (fault, Leader, 0, asked, 3_000)])
+        }
+    }
+}
