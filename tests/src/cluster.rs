@@ -29,7 +29,7 @@ use tempfile::TempDir;
 
 use crate::member::Member;
 use crate::programs;
-use crate::wait::DEADLINE;
+use crate::wait::{DEADLINE, eventually};
 
 const EXISTING: &str = "--initial-cluster-state=existing";
 
@@ -103,6 +103,14 @@ impl Cluster {
     pub fn started(self) -> Result<Cluster> {
         let mut cluster = self.spawned()?;
         cluster.wait_healthy()?;
+        // A single member records the cluster's version just after it has become healthy. Calls
+        // about downgrades fail until then.
+        if cluster.size() == 1 {
+            eventually("the cluster's version", || {
+                let page = http_get(&cluster.client_address(0), "/version");
+                Ok(!page.is_ok_and(|page| page.contains("not_decided")))
+            })?;
+        }
         Ok(cluster)
     }
 
