@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_channel::oneshot;
@@ -26,6 +27,8 @@ const BATCH_BYTES: usize = 16 * 1024;
 pub(super) struct ForwardQueue {
     waiting: Mutex<Vec<Queued>>,
     arrived: Notify,
+    /// When another member last forwarded commands to this one.
+    pub(super) received_at: Mutex<Option<Duration>>,
 }
 
 struct Queued {

@@ -21,6 +21,20 @@ impl<R: AsyncRuntime> Node<R> {
         }
     }
 
+    /// Before a stop: waits until forwarded writes no longer arrive, for an election timeout at
+    /// most. A follower sends a refused write to the next leader, but must fail an unanswered one.
+    pub(super) async fn refuse_last_writes(&self) {
+        let (limit, quiet) = (self.config.election_timeout, self.config.heartbeat_interval * 3);
+        let received_at = || *self.forwards.received_at.lock();
+        let (begun, mut last) = (self.meters.now(), received_at());
+        while last.is_some_and(|at| self.meters.since(at) < limit * 2)
+            && self.meters.since(begun) + quiet <= limit
+        {
+            R::sleep(quiet).await;
+            last = received_at().filter(|at| Some(*at) != last);
+        }
+    }
+
     /// Transfers the leadership to one of `successors` and waits until it leads, at most for
     /// `limit`.
     pub(super) async fn transfer_leadership(
@@ -42,7 +56,9 @@ impl<R: AsyncRuntime> Node<R> {
         let local_member_id = format!("{:x}", self.identity.member_id);
         let leader = R::timeout(limit, moved).await.ok();
         let Some(leader) = leader.filter(|leader| successors.contains(leader)) else {
-            tracing::warn!(local_member_id, "leadership transfer failed");
+            let asked: Vec<String> = successors.iter().map(|id| format!("{id:x}")).collect();
+            let error = format!("{} did not answer, catch up and win in time", asked.join(", "));
+            tracing::warn!(local_member_id, error, "leadership transfer failed");
             return Err(Error::TimeoutLeaderTransfer);
         };
         tracing::info!(

@@ -357,6 +357,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// on it.
     pub async fn shutdown(&self) {
         self.hand_over().await;
+        self.refuse_last_writes().await;
         self.stop.stop(StopReason::Shutdown);
         self.state.hub.close();
         self.consensus.shutdown().await;

@@ -160,6 +160,7 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// Proposes the commands that another member forwarded. They are never forwarded again.
     pub(super) async fn handle_propose(&self, message: Propose) -> ProposeResponse {
+        *self.forwards.received_at.lock() = Some(self.meters.now());
         let proposals = message.commands.into_iter().map(|command| async move {
             match self.propose_forwarded(command).await {
                 Ok(index) => ProposeResult { index, error: None },

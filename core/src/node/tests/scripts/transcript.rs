@@ -109,6 +109,7 @@ impl Transcript {
                 }
                 text + if it.cannot_call_leader { ", cannot call the leader" } else { "" }
             }
+            Response::Propose(it) if it.results[0].error.is_some() => "refused".to_owned(),
             Response::ReadIndex(it) => it.index.to_string(),
             Response::MeasureLinks(it) => format!("{} ms", it.padded_micros / 1_000),
             Response::Error(status) => status.message.clone(),
