@@ -4,6 +4,13 @@ use std::time::Duration;
 
 /// Largest marshalled request, in bytes (`--max-request-bytes`).
 pub const MAX_REQUEST_BYTES: usize = 1_572_864;
+/// A larger `--max-request-bytes` counts as this: gRPC encodes a message's length in 32 bits, and
+/// its JSON is longer still.
+pub const LARGEST_REQUEST_BYTES: usize = 1 << 30;
+/// A message between members, in bytes: the largest request, and the entries that are sent with it.
+pub const PEER_MESSAGE_BYTES: usize = LARGEST_REQUEST_BYTES + (16 << 20);
+/// The largest request or answer that members of all releases can receive, in bytes.
+pub const PORTABLE_MESSAGE_BYTES: usize = 62 << 20;
 /// How much larger than [`MAX_REQUEST_BYTES`] a gRPC message may be, in bytes.
 pub const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 /// Operations or compares in one transaction (`--max-txn-ops`).
@@ -38,8 +45,15 @@ pub const RANGE_STEP_BYTES: usize = 256 * 1024;
 pub const RESPONSE_BUDGET_BYTES: usize = 256 * 1024 * 1024;
 /// A read that needs more memory than this is refused, in bytes. gRPC could not send its response.
 pub const LARGEST_RESPONSE_BYTES: usize = i32::MAX as usize;
+/// What a write may read, and the memory of a range that is sorted by value or of a transaction's
+/// several ranges, in bytes (`--max-buffered-read-bytes`).
+pub const BUFFERED_READ_BYTES: usize = 256 * 1024 * 1024;
+/// A write that reads at most this many single keys is not measured.
+pub const UNMEASURED_READS: usize = 8;
 /// A response that needs no more memory than this does not wait for the budget, in bytes.
 pub const UNBUDGETED_BYTES: usize = 1024 * 1024;
+/// How often a response that waits for the budget tries again.
+pub const BUDGET_RETRY: Duration = Duration::from_millis(5);
 /// How long a response waits for the budget before it is refused.
 pub const RESPONSE_BUDGET_WAIT: Duration = Duration::from_secs(60);
 /// A response of which the client takes nothing for this long is ended if others wait for its
@@ -52,6 +66,8 @@ pub const LARGE_VALUE_BYTES: usize = 1_500;
 /// An entry that takes as long as deleting this many keys is not applied on the thread that sends
 /// heartbeats. A shorter one stays there, because the other thread may be in a flush.
 pub const LONG_APPLY_KEYS: usize = 4_096;
+/// The same holds for an entry that reads this many bytes of values.
+pub const LONG_APPLY_BYTES: usize = 4 * 1024 * 1024;
 /// The changes of one revision whose events are kept while it is written. The events of a larger
 /// revision are made only if a watcher needs them.
 pub const KEPT_EVENTS: usize = 16 * 1024;
@@ -69,6 +85,9 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = 32 * 1024;
 pub const PEER_SNAPSHOT_CHUNK_BYTES: usize = 1024 * 1024;
 /// The newest entries of the log that stay in memory, in bytes.
 pub const LOG_CACHE_BYTES: usize = 12 * 1024 * 1024;
+/// A Raft snapshot is made whenever the log has grown by this many bytes, and at most as many bytes
+/// of entries are kept behind it. A smaller quota lowers this.
+pub const SNAPSHOT_LOG_BYTES: u64 = 256 * 1024 * 1024;
 /// Entries in one message to a follower.
 pub const PAYLOAD_ENTRIES: u64 = 1_024;
 /// A leader sends a member no further entries while this many bytes of them are unanswered.

@@ -515,6 +515,8 @@ pub(crate) fn config(settings: &Settings) -> NodeConfig {
         limits: Limits {
             large_value_bytes: LARGE_VALUE_BYTES,
             trusts_disk: true,
+            // `memory.rs` measures requests.
+            buffered_read_bytes: None,
             ..Limits::DEFAULT
         },
         ..NodeConfig::single(&name(settings.number), &peer_url(settings.number))

@@ -1,10 +1,11 @@
 //! Estimates how much work a command is, before it is applied, and avoids needless work.
 
-use super::Applier;
+use super::{Access, Applier, reads_little};
 use crate::api::coraclepb::command::Request;
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::api::etcdserverpb::{DeleteRangeRequest, TxnRequest};
 use crate::key_range::KeyRange;
+use crate::limits::LONG_APPLY_BYTES;
 
 /// The work for a live key, in units of skipping a deleted key in the index: to delete it or look
 /// at its revisions, and to read its value.
@@ -15,6 +16,7 @@ const VALUE: usize = 8 * KEY;
 /// waits for. Its effects and its errors stay the same.
 pub(super) fn omit_response(request: &mut Request) {
     match request {
+        Request::Put(put) => put.prev_kv = false,
         Request::DeleteRange(delete) => delete.prev_kv = false,
         Request::Txn(txn) => omit_txn_response(txn),
         _ => {}
@@ -24,10 +26,15 @@ pub(super) fn omit_response(request: &mut Request) {
 fn omit_txn_response(txn: &mut TxnRequest) {
     for op in txn.success.iter_mut().chain(&mut txn.failure) {
         match &mut op.request {
-            Some(OpRequest::RequestRange(range)) => range.count_only = true,
+            Some(OpRequest::RequestRange(range)) => {
+                // Only its revision can make the transaction fail.
+                range.count_only = true;
+                range.range_end.clear();
+            }
             Some(OpRequest::RequestDeleteRange(delete)) => delete.prev_kv = false,
             Some(OpRequest::RequestTxn(nested)) => omit_txn_response(nested),
-            Some(OpRequest::RequestPut(_)) | None => {}
+            Some(OpRequest::RequestPut(put)) => put.prev_kv = false,
+            None => {}
         }
     }
 }
@@ -47,7 +54,22 @@ impl Applier {
             }
             _ => {}
         }
-        left == 0
+        left == 0 || (!reads_little(request) && self.reads_much(request))
+    }
+
+    /// The same by the size of the values, for a request whose ranges have few keys.
+    fn reads_much(&self, request: &Request) -> bool {
+        let mut bytes = 0;
+        for succeeds in [true, false] {
+            Access::visit(request, succeeds, &mut |access| {
+                if access.reads_values() && bytes < LONG_APPLY_BYTES {
+                    let (key, range_end) = access.bounds();
+                    let stored = self.store.view().stored_bytes(&KeyRange::new(key, range_end));
+                    bytes += stored.unwrap_or(LONG_APPLY_BYTES);
+                }
+            });
+        }
+        bytes >= LONG_APPLY_BYTES
     }
 
     fn subtract_txn(&self, txn: &TxnRequest, left: &mut usize) {

@@ -90,7 +90,8 @@ impl Lab {
     fn holds(&self, compare: Vec<Compare>) -> bool {
         let request = TxnRequest { compare, ..default() };
         let written = self.txn(request.clone()).unwrap().succeeded;
-        let read = choose_reads(&self.store, self.store.view(), &request).unwrap().unwrap().0;
+        let holds = |compare| super::txn::holds(&self.store.view(), compare).unwrap().unwrap();
+        let read = request.compare.iter().all(holds);
         assert_eq!(written, read);
         written
     }
@@ -332,7 +333,7 @@ fn txn_10_which_transactions_only_read() {
     let reads = TxnRequest { failure: vec![put_op("a", "2")], ..only(vec![range_op("a", 0)]) };
     assert!(!is_read_only(&reads), "whichever way it goes");
     let (request, view) = (only(vec![range_op("a", 0)]), lab.store.view());
-    let (_, ranges) = choose_reads(&lab.store, view, &request).unwrap().unwrap();
+    let ranges = choose_reads(&lab.store, view, &request, 0).unwrap().unwrap();
     let range = view.range(ranges[0]).unwrap().unwrap();
     assert_eq!((range.count, range.header.unwrap().revision), (1, 2));
 }

@@ -19,6 +19,7 @@ mod key_tests;
 mod lease;
 mod permit;
 mod put;
+mod reads;
 #[cfg(test)]
 mod tests;
 mod txn;
@@ -28,7 +29,8 @@ pub use context::{ApplyContext, LeaseKeeper};
 pub use delete_range::delete_range;
 pub use permit::Permit;
 pub use put::put;
-pub use txn::{choose_reads, is_read_only, txn};
+pub(crate) use reads::{Access, reads_little};
+pub use txn::{Comparison, choose_reads, is_read_only, txn};
 
 use std::fmt;
 use std::sync::Arc;
@@ -90,6 +92,12 @@ impl Reply {
     fn token(token: String) -> Reply {
         Reply::Token(Token(token))
     }
+}
+
+/// A command whose permissions are checked.
+pub(crate) struct Permitted {
+    pub command: Result<Command, Error>,
+    refusal: Option<Error>,
 }
 
 /// The replicated state of a member. Only the applier writes to it.
@@ -167,35 +175,47 @@ impl Applier {
         index: u64,
         decoded: Result<Command, Error>,
     ) -> Result<(u64, &'static str, Outcome), Fatal> {
-        self.apply_for(index, decoded, true)
+        self.apply_permitted(index, self.permitted(decoded, true))
     }
 
-    /// As [`Applier::apply`]. Unless `is_awaited`, the outcome may lack its key-values.
-    pub fn apply_for(
+    /// Checks the permissions of the next command. Unless `is_awaited`, the command is then changed
+    /// so that it reads nothing for its response.
+    pub(crate) fn permitted(
+        &self,
+        mut command: Result<Command, Error>,
+        is_awaited: bool,
+    ) -> Permitted {
+        let mut refusal = None;
+        if let Ok(Command { request: Some(request), asker, .. }) = &mut command {
+            let who = Identity::from_asker(asker.take());
+            let permit = Permit { auth: &self.auth, leases: &*self.lessor, who: &who };
+            refusal = permit.command(request).err();
+            if !is_awaited {
+                cost::omit_response(request);
+            }
+        }
+        Permitted { command, refusal }
+    }
+
+    /// The second half of [`Applier::apply`].
+    pub(crate) fn apply_permitted(
         &self,
         index: u64,
-        decoded: Result<Command, Error>,
-        is_awaited: bool,
+        Permitted { command, refusal }: Permitted,
     ) -> Result<(u64, &'static str, Outcome), Fatal> {
         // Every member rejects the same bytes, and so does a member that replays them after a
         // restart.
-        let command = match decoded {
+        let command = match command {
             Ok(command) => command,
             Err(refused) => return Ok((0, UNDECODABLE, Err(refused))),
         };
         let id = command.id;
-        let Some(mut request) = command.request else {
+        let Some(request) = command.request else {
             return Err(unknown_kind());
         };
         let operation = name(&request);
-        let who = Identity::from_asker(command.asker);
-        let permit = Permit { auth: &self.auth, leases: &*self.lessor, who: &who };
-        if let Err(refused) = permit.command(&request) {
+        if let Some(refused) = refusal {
             return Ok((id, operation, Err(refused)));
-        }
-        // After the check of permissions, which depends on what the request reads.
-        if !is_awaited {
-            cost::omit_response(&mut request);
         }
         Ok((id, operation, self.carry_out(index, request)?))
     }

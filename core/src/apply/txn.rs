@@ -23,7 +23,7 @@ use crate::api::etcdserverpb::{
 use crate::api::mvccpb::KeyValue;
 use crate::error::{Answer, Error, Fatal};
 use crate::key_range::{KeyRange, KeySet};
-use crate::mvcc::{Committed, Store, View, WriteTxn};
+use crate::mvcc::{Committed, Store, View, VisitCursor, WriteTxn};
 
 /// Applies a validated transaction.
 pub fn txn(context: &ApplyContext<'_>, request: &TxnRequest) -> Answer<(TxnResponse, Committed)> {
@@ -46,24 +46,23 @@ pub fn txn(context: &ApplyContext<'_>, request: &TxnRequest) -> Answer<(TxnRespo
     Ok(Ok((response, txn.commit())))
 }
 
-/// Evaluates the compares of a transaction that [`is_read_only`] (TXN-10). Returns whether they
-/// hold, and the ranges to read at `view`.
+/// The ranges that a transaction which [`is_read_only`] reads at `view` (TXN-10), if the first
+/// `held` of its compares hold.
 pub fn choose_reads<'a>(
     store: &Store,
     view: View<'_>,
     request: &'a TxnRequest,
-) -> Answer<(bool, Vec<&'a RangeRequest>)> {
-    let path = match choose(&view, request)? {
-        Ok(path) => path,
-        Err(error) => return Ok(Err(error)),
-    };
-    store.count_ranges(path.reads() + path.ops.len() as u64);
-    let ranges = path.ops.iter().map(|op| match &op.request {
+    held: usize,
+) -> Answer<Vec<&'a RangeRequest>> {
+    let succeeded = held == request.compare.len();
+    let ops = if succeeded { &request.success } else { &request.failure };
+    store.count_ranges((held + usize::from(!succeeded) + ops.len()) as u64);
+    let ranges = ops.iter().map(|op| match &op.request {
         Some(Request::RequestRange(range)) => Ok(range),
         _ => Err(Fatal::Invariant("a read-only transaction that writes".into())),
     });
-    let ranges = ranges.collect::<Result<_, _>>()?;
-    Ok(check_ranges(&view, &path).map(|()| (path.succeeded, ranges)))
+    let ranges: Vec<_> = ranges.collect::<Result<_, _>>()?;
+    Ok(ranges.iter().try_for_each(|range| check_range(&view, range)).map(|()| ranges))
 }
 
 /// Whether a transaction only reads, whichever branch it takes. A nested one counts as a write.
@@ -127,22 +126,34 @@ fn choose<'a>(view: &View<'_>, request: &'a TxnRequest) -> Answer<Path<'a>> {
     Ok(Ok(Path { succeeded, ops, nested, compared }))
 }
 
-/// Whether `compare` holds for every key in its range. A range without keys counts as one key that
-/// does not exist (TXN-02, TXN-03).
-fn holds(view: &View<'_>, compare: &Compare) -> Answer<bool> {
-    let range = KeyRange::new(&compare.key, &compare.range_end);
-    let by_value = compare.target == CompareTarget::Value as i32;
-    let (mut any, mut all) = (false, true);
-    let visited = view.visit(&range, by_value, |kv| {
-        any = true;
-        all = compares(compare, kv);
-        all
-    })?;
-    Ok(visited.map(
-        |()| {
-            if any { all } else { !by_value && compares(compare, &KeyValue::default()) }
-        },
-    ))
+/// Finds out in steps whether a compare holds for every key in its range. A range without keys
+/// counts as one key that does not exist (TXN-02, TXN-03).
+#[derive(Default)]
+pub struct Comparison {
+    cursor: VisitCursor,
+    /// The result for the last key.
+    holds: Option<bool>,
+}
+
+impl Comparison {
+    /// Returns `None` if another step is needed, with the same arguments.
+    pub fn step(&mut self, view: &View<'_>, compare: &Compare) -> Answer<Option<bool>> {
+        let range = KeyRange::new(&compare.key, &compare.range_end);
+        let by_value = compare.target == CompareTarget::Value as i32;
+        let mut visit = |kv: &KeyValue| *self.holds.insert(compares(compare, kv));
+        let has_ended = view.visit_step(&mut self.cursor, &range, by_value, &mut visit)?;
+        let without_keys = || !by_value && compares(compare, &KeyValue::default());
+        Ok(has_ended.map(|has_ended| has_ended.then(|| self.holds.unwrap_or_else(without_keys))))
+    }
+}
+
+pub(super) fn holds(view: &View<'_>, compare: &Compare) -> Answer<bool> {
+    let mut comparison = Comparison::default();
+    loop {
+        if let Some(holds) = comparison.step(view, compare)?.transpose() {
+            return Ok(holds);
+        }
+    }
 }
 
 /// Whether `compare` holds for `kv`. If the compare's value belongs to another target, it counts as

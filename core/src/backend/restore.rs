@@ -10,15 +10,13 @@ use super::layer::Layer;
 use super::snapshot::{END, FRAME_HEADER, RECORD_HEADER};
 use super::{BackendOptions, Bucket, Entries, files, own};
 use crate::error::Fatal;
-use crate::limits::{MAX_REQUEST_BYTES, PEER_SNAPSHOT_CHUNK_BYTES};
+use crate::limits::PEER_MESSAGE_BYTES;
 use crate::platform::Disk;
 
 /// How many bytes are collected before they are written to the file.
 const STAGE_BYTES: usize = 8 << 20;
 /// redb's cache while a file is written front to back, in bytes.
 const CACHE_BYTES: usize = 32 << 20;
-/// The longest frame. A larger length cannot come from a member.
-const LONGEST_FRAME: usize = 64 * (PEER_SNAPSHOT_CHUNK_BYTES + MAX_REQUEST_BYTES);
 
 /// Writes a new database file. If it is dropped before [`Restorer::finish`], the file is removed.
 pub struct Restorer {
@@ -80,7 +78,7 @@ impl Restorer {
             let (length, checksum) = (header.get_u32_le(), header.get_u32_le());
             let end = length == END;
             let length = if end { 8 } else { length as usize };
-            if self.ended || length > LONGEST_FRAME {
+            if self.ended || length > PEER_MESSAGE_BYTES {
                 return Err(damaged("it goes on after its end, or has a frame too long"));
             }
             if self.partial.len() < FRAME_HEADER + length {

@@ -100,8 +100,6 @@ pub struct TimeToLive {
     /// Whole seconds left, rounded down; 0 after it has expired. On a member without the clock, the
     /// time with which it would start as leader.
     pub remaining: i64,
-    /// The attached keys, sorted.
-    pub keys: Vec<Bytes>,
 }
 
 /// The replicated part: the same calls in the same order on every member.
@@ -341,8 +339,12 @@ impl Lessor {
         Some(TimeToLive {
             granted: lease.ttl,
             remaining: i64::try_from(left.as_secs()).unwrap_or(i64::MAX),
-            keys: lease.keys.iter().cloned().collect(),
         })
+    }
+
+    /// The lease's keys, in order.
+    pub fn keys_of(&self, id: i64) -> Option<Vec<Bytes>> {
+        Some(self.lock().leases.get(&id)?.keys.iter().cloned().collect())
     }
 
     /// Returns all leases as they are at `now`, by identifier. Unlike the other calls with a time,

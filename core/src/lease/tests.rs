@@ -184,7 +184,7 @@ fn lease_06_time_to_live_counts_whole_seconds_and_sorts_keys() {
     lessor.attach(1, Bytes::from("a"));
     let known = lessor.time_to_live(1, Duration::from_millis(500)).unwrap();
     assert_eq!((known.granted, known.remaining), (10, 9));
-    assert_eq!(known.keys, ["a", "b"]);
+    assert_eq!(lessor.keys_of(1).unwrap(), ["a", "b"]);
     assert_eq!(remaining(&lessor, 1, Duration::from_millis(9_999)), 0);
     assert_eq!(remaining(&lessor, 1, at(20)), 0);
     assert_eq!(lessor.time_to_live(2, at(0)), None);
@@ -333,5 +333,5 @@ fn lease_restore_replaces_everything() {
     lessor.restore([LeaseRecord { id: 1, ttl: 30, remaining_ttl: 0 }], [(1, Bytes::from("new"))]);
     assert!(!lessor.is_primary());
     assert_eq!(lessor.leases(), [1]);
-    assert_eq!(lessor.time_to_live(1, at(0)).unwrap().keys, ["new"]);
+    assert_eq!(lessor.keys_of(1).unwrap(), ["new"]);
 }

@@ -10,6 +10,7 @@ use super::range_reader::RangeReader;
 use super::store::Store;
 use crate::api::etcdserverpb::{RangeRequest, RangeResponse};
 use crate::api::mvccpb::KeyValue;
+use crate::backend::Bucket;
 use crate::error::{Answer, Error};
 use crate::key_range::KeyRange;
 use crate::limits::{RANGE_SLICE_KEYS, RANGE_SLICE_VALUES};
@@ -94,29 +95,48 @@ impl View<'_> {
         values: bool,
         mut visit: impl FnMut(&KeyValue) -> bool,
     ) -> Answer<()> {
-        let mut after: Option<Box<[u8]>> = None;
+        let mut cursor = VisitCursor::default();
         loop {
-            let slice = match self.slice(range, after.as_deref(), usize::MAX, false) {
-                Ok(slice) => slice,
-                Err(error) => return Ok(Err(error)),
-            };
-            let mut found = &slice.found[..];
-            while !found.is_empty() {
-                let next = &found[..found.len().min(RANGE_SLICE_VALUES)];
-                let kvs = match self.store.key_values(next, self.revision, values)? {
-                    Ok((kvs, _)) => kvs,
-                    Err(error) => return Ok(Err(error)),
-                };
-                if !kvs.iter().all(&mut visit) {
-                    return Ok(Ok(()));
-                }
-                found = &found[kvs.len()..];
-            }
-            after = slice.last;
-            if after.is_none() {
-                return Ok(Ok(()));
+            match self.visit_step(&mut cursor, range, values, &mut visit)? {
+                Ok(false) => {}
+                end => return Ok(end.map(drop)),
             }
         }
+    }
+
+    /// A limited part of [`View::visit`]; returns true at its end.
+    pub fn visit_step(
+        &self,
+        cursor: &mut VisitCursor,
+        range: &KeyRange<&[u8]>,
+        values: bool,
+        visit: &mut dyn FnMut(&KeyValue) -> bool,
+    ) -> Answer<bool> {
+        if cursor.visited == cursor.found.len() {
+            match self.slice(range, cursor.after.as_deref(), usize::MAX, false) {
+                Ok(Slice { found, last }) => {
+                    *cursor = VisitCursor { found, visited: 0, after: last }
+                }
+                Err(error) => return Ok(Err(error)),
+            }
+        }
+        let found = &cursor.found[cursor.visited..];
+        let next = &found[..found.len().min(RANGE_SLICE_VALUES)];
+        Ok(self.store.key_values(next, self.revision, values)?.map(|(kvs, _)| {
+            cursor.visited += kvs.len();
+            !kvs.iter().all(visit) || (kvs.len() == found.len() && cursor.after.is_none())
+        }))
+    }
+
+    /// The size of the key-values in a short `range`, without reading large ones. `None` if it has
+    /// many keys or cannot be read.
+    pub(crate) fn stored_bytes(&self, range: &KeyRange<&[u8]>) -> Option<usize> {
+        let slice =
+            self.slice(range, None, usize::MAX, false).ok().filter(|it| it.last.is_none())?;
+        let length = |found: &Found| {
+            self.store.backend.length(Bucket::Key, found.change.stored_key().as_ref()).ok()?
+        };
+        slice.found.iter().map(length).sum()
     }
 
     /// Measures `range`. Its values are read only until they have more than `value_bytes`.
@@ -168,6 +188,14 @@ impl View<'_> {
             false => Ok(()),
         }
     }
+}
+
+/// How far [`View::visit_step`] has come.
+#[derive(Default)]
+pub struct VisitCursor {
+    found: Vec<Found>,
+    visited: usize,
+    after: Option<Box<[u8]>>,
 }
 
 /// The size of a range.

@@ -22,7 +22,7 @@ use crate::limits::{RANGE_SLICE_KEYS, RANGE_SLICE_VALUES, RANGE_STEP_BYTES};
 const INDEX_COST: usize = 32;
 const LOOKUP_COST: usize = 128;
 /// The memory for a key-value besides its key and value, in bytes.
-const KEY_VALUE_OVERHEAD: usize = 160;
+pub(crate) const KEY_VALUE_OVERHEAD: usize = 160;
 
 /// A range request that is being answered. Each method must get the same request.
 pub struct RangeReader {
@@ -94,6 +94,12 @@ impl RangeReader {
     /// The approximate memory of what was read so far, in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes + self.rest.as_ref().map_or(0, |(rest, _)| rest.memory())
+    }
+
+    /// What [`RangeReader::bytes`] would be without [`RangeReader::encode_rest`].
+    pub fn decoded_bytes(&self) -> usize {
+        let decoded = |rest: &EncodedKvs| rest.encoded_len() + rest.count() * KEY_VALUE_OVERHEAD;
+        self.bytes + self.rest.as_ref().map_or(0, |(rest, _)| decoded(rest))
     }
 
     /// Does a limited amount of work; returns true when the range is read. Fails with

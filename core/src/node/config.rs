@@ -104,7 +104,7 @@ pub struct NodeConfig {
     pub limits: Limits,
 }
 
-/// Internal limits without a flag. In tests, small ones make rare paths common.
+/// Internal limits, most without a flag. In tests, small ones make rare paths common.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Revisions that the watch hub keeps in memory.
@@ -124,6 +124,10 @@ pub struct Limits {
     pub response_budget_bytes: usize,
     /// A read that needs more memory than this is refused, and such a watcher ended, in bytes.
     pub largest_response_bytes: usize,
+    /// See [`limits::BUFFERED_READ_BYTES`]. `None` for a host that measures requests itself.
+    pub buffered_read_bytes: Option<usize>,
+    /// See [`limits::SNAPSHOT_LOG_BYTES`].
+    pub snapshot_log_bytes: u64,
     /// A revision with more events ends the watchers that need it.
     pub largest_revision_events: usize,
     /// An expired lease whose keys [weigh](crate::lease::key_weight) more loses them in several
@@ -151,6 +155,8 @@ impl Limits {
         long_apply_keys: limits::LONG_APPLY_KEYS,
         response_budget_bytes: limits::RESPONSE_BUDGET_BYTES,
         largest_response_bytes: limits::LARGEST_RESPONSE_BYTES,
+        buffered_read_bytes: Some(limits::BUFFERED_READ_BYTES),
+        snapshot_log_bytes: limits::SNAPSHOT_LOG_BYTES,
         largest_revision_events: usize::MAX,
         largest_lease_weight: None,
         watch_ring_bytes: limits::WATCH_RING_BYTES,

@@ -46,6 +46,8 @@ pub struct LongResponse<R: AsyncRuntime> {
     length: usize,
     count: i64,
     reservation: Reservation,
+    /// The error after the response was ended.
+    pub(super) ended: fn() -> Error,
 }
 
 /// The parts of a message that are not sent yet.
@@ -214,7 +216,7 @@ impl<R: AsyncRuntime> LongResponse<R> {
         let unsent = Arc::new(Mutex::new(Some(encoder)));
         let evicted = unsent.clone();
         reservation.begin_sending(node.meters.now(), move || drop(lock(&evicted).take()));
-        LongResponse { node, unsent, length, count, reservation }
+        LongResponse { node, unsent, length, count, reservation, ended: Error::read_too_slowly }
     }
 
     /// The length of all pieces together, in bytes.
@@ -231,7 +233,7 @@ impl<R: AsyncRuntime> LongResponse<R> {
     /// consists of whole fields, so it is such a message too.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
         let mut unsent = lock(&self.unsent);
-        let encoder = unsent.as_mut().ok_or_else(Error::read_too_slowly)?;
+        let encoder = unsent.as_mut().ok_or_else(self.ended)?;
         let piece = match encoder.next_piece() {
             Err(_) if encoder.view.as_ref().is_some_and(BackendView::is_revoked) => {
                 return Err(Error::read_too_slowly());

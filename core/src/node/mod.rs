@@ -9,6 +9,7 @@
 //! `raft::storage::state_machine` applies it, and the proposal returns the outcome. A read:
 //! `read_index` confirms the leader, then the store is read on the caller's own thread.
 
+mod admission;
 mod bootstrap;
 mod config;
 mod forward;
@@ -56,6 +57,7 @@ use self::member_change::MemberChanges;
 use self::read_index::ReadIndexQueue;
 use self::response_budget::ResponseBudget;
 use self::stop::StopSignal;
+use self::task::commit_stall::CommitStall;
 use self::task::leader_link::LeaderLink;
 use crate::api::etcdserverpb::{AlarmType, Member, ResponseHeader};
 use crate::apply::Applier;
@@ -104,6 +106,7 @@ pub struct Node<R: AsyncRuntime> {
     // Measurements.
     trace: Trace,
     counters: Counters,
+    commit_stall: CommitStall,
     meters: Arc<Meters>,
     /// When the node was started, by [`Platform::monotonic`].
     started: Duration,
@@ -123,7 +126,6 @@ struct Counters {
     finished_compaction: AtomicI64,
     proposals_pending: AtomicU64,
     proposals_failed: AtomicU64,
-    command_ids: AtomicU64,
 }
 
 impl<R: AsyncRuntime> Node<R> {
@@ -163,13 +165,15 @@ impl<R: AsyncRuntime> Node<R> {
         if !start.form.is_empty() {
             consensus.initialize(start.form.clone()).await?;
         }
+        shared.command_ids.begin_at(platform.random());
         let node = Arc::new(Node {
             identity: start.identity,
             state: applier,
             started: platform.monotonic(),
             lost_cluster: LostCluster { has_members: AtomicBool::new(forced), seeds: lost_seeds },
             response_budget: Arc::new(ResponseBudget::new(config.limits.response_budget_bytes)),
-            counters: Counters { command_ids: platform.random().into(), ..Counters::default() },
+            counters: Counters::default(),
+            commit_stall: CommitStall::default(),
             meters,
             leadership: Leadership::default(),
             incoming: IncomingSnapshot::default(),
@@ -371,10 +375,6 @@ impl<R: AsyncRuntime> Node<R> {
         }
     }
 
-    fn next_command_id(&self) -> u64 {
-        self.counters.command_ids.fetch_add(1, Ordering::Relaxed)
-    }
-
     fn committed_index(&self) -> u64 {
         self.consensus.committed()
     }
@@ -531,6 +531,12 @@ fn consensus_options(config: &NodeConfig, former_promise: Option<Duration>) -> C
         payload_entries: config.limits.payload_entries,
         separates_terms: config.limits.separates_terms,
         snapshot_chunk_bytes: config.limits.snapshot_chunk_bytes,
+        snapshot_log_bytes: match u64::try_from(config.quota_backend_bytes) {
+            Ok(quota @ 1..) => {
+                config.limits.snapshot_log_bytes.min(quota.max(config.wal.segment_bytes))
+            }
+            _ => config.limits.snapshot_log_bytes,
+        },
         catchup_log_bytes: match u64::try_from(config.quota_backend_bytes) {
             // Two segments may consist mostly of purged entries and unused space.
             Ok(quota @ 1..) => CATCHUP_LOG_BYTES.min(quota + 2 * config.wal.segment_bytes),
@@ -548,6 +554,7 @@ fn shared(
     StateMachineShared {
         applied: Default::default(),
         forwarded: Default::default(),
+        command_ids: Default::default(),
         worker: platform.worker("backend"),
         on_fatal: fatal_handler(stop),
         trace: platform.trace(),

@@ -55,12 +55,14 @@ impl<R: AsyncRuntime> Node<R> {
         let raft = |error: PeerError| Response::Error(error.to_wire());
         match request {
             Request::AppendEntries(message) => {
-                let silence = message.quorum_silence_millis;
+                let (silence, cannot_commit) =
+                    (message.quorum_silence_millis, message.cannot_commit);
                 if message.call_back {
                     self.leader_link.expect_answer();
                 }
                 let answer = self.append_entries(from, message).await;
                 if answer.as_ref().is_ok_and(|answer| answer.kind() != Kind::HigherVote) {
+                    self.commit_stall.of_leader.store(cannot_commit, Ordering::Relaxed);
                     let now = self.platform.monotonic().as_millis() as u64;
                     self.leadership
                         .heard_millis
@@ -132,6 +134,7 @@ impl<R: AsyncRuntime> Node<R> {
             cluster_version: self.state.version.get().map(Version::full).unwrap_or_default(),
             up_millis: self.time_up_here().as_millis() as u64,
             newest_protocol: self.state.members.protocol.newest(),
+            takes_large_messages: true,
         }
     }
 

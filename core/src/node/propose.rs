@@ -38,9 +38,12 @@ impl<R: AsyncRuntime> Node<R> {
     /// take place; the error names a leader's failure if the leader changed meanwhile), etcd's
     /// `context deadline exceeded` (no leader accepted it), `Stopped`, or the error of applying it.
     pub(super) async fn propose(&self, who: &Identity, request: CommandRequest) -> Outcome {
-        let id = self.next_command_id();
+        let id = self.shared.command_ids.next();
         let change = MemberChange::of(&request);
         let encoded = self.encode(id, who, request)?;
+        if encoded.len() > limits::PORTABLE_MESSAGE_BYTES {
+            Box::pin(self.check_large_command()).await?;
+        }
         let refused = AtomicBool::new(false);
         let leaders = self.leadership.changes_seen();
         let proposed = self.propose_until_accepted(id, encoded, change, &refused);
@@ -59,7 +62,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// Raft receives the request. It is tried once and not forwarded, because it follows from what
     /// only the leader of that term knows.
     pub(super) async fn propose_as_leader(&self, term: u64, request: CommandRequest) -> Outcome {
-        let encoded = self.encode(self.next_command_id(), &Identity::Internal, request)?;
+        let encoded = self.encode(self.shared.command_ids.next(), &Identity::Internal, request)?;
         let proposed = async {
             // Like a client's write, it waits for the end of a change of the voters.
             while !self.is_writable() {

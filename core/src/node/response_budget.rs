@@ -89,24 +89,33 @@ impl Reservation {
     pub(super) fn try_grow(&mut self, bytes: usize, now: Duration) -> bool {
         let is_plentiful = self.is_plentiful(bytes);
         let Some(number) = self.number.filter(|_| !is_plentiful) else { return true };
-        let mut state = self.budget.lock();
-        let holders = &mut state.holders;
+        let state = self.budget.lock();
+        let holders = &state.holders;
         let is_oldest = holders.range(..number).all(|(_, older)| older.sending.is_some());
         let counted = holders.values().filter(|holder| !is_oldest || holder.sending.is_some());
         if counted.map(|holder| holder.bytes).sum::<usize>() < self.budget.bytes {
             return true;
         }
-        let is_stalled = |_: &u64, holder: &mut Holder| {
-            holder.bytes > UNBUDGETED_BYTES
-                && holder.sending.as_ref().is_some_and(|sending| sending.is_too_slow(now))
-        };
-        let stalled = holders.extract_if(.., is_stalled).next();
-        drop(state);
-        if let Some((_, Holder { bytes, sending: Some(sending) })) = stalled {
-            tracing::warn!(bytes, "ended a response that its client reads too slowly; others wait");
-            (sending.evict)();
-        }
+        evict_stalled(state, now);
         false
+    }
+
+    /// Takes `bytes` at once, for the response to a write, which cannot wait while it is made.
+    /// Fails unless they fit beside all other responses, or there are none.
+    pub(super) fn try_take(&mut self, bytes: usize, now: Duration) -> bool {
+        if bytes <= UNBUDGETED_BYTES {
+            return true;
+        }
+        let mut state = self.budget.lock();
+        let taken: usize = state.holders.values().map(|holder| holder.bytes).sum();
+        if taken > UNBUDGETED_BYTES && taken + bytes > self.budget.bytes {
+            evict_stalled(state, now);
+            return false;
+        }
+        state.next += 1;
+        let number = *self.number.insert(state.next);
+        state.holders.insert(number, Holder { bytes, sending: None });
+        true
     }
 
     /// Records that the response is finished. `evict` must free its memory.
@@ -129,6 +138,20 @@ impl Reservation {
     fn change(&self, change: impl FnOnce(&mut Holder)) {
         let Some(number) = self.number else { return };
         self.budget.lock().holders.get_mut(&number).map(change);
+    }
+}
+
+/// Ends one response that its client reads too slowly, if there is one.
+fn evict_stalled(mut state: MutexGuard<'_, State>, now: Duration) {
+    let is_stalled = |_: &u64, holder: &mut Holder| {
+        holder.bytes > UNBUDGETED_BYTES
+            && holder.sending.as_ref().is_some_and(|sending| sending.is_too_slow(now))
+    };
+    let stalled = state.holders.extract_if(.., is_stalled).next();
+    drop(state);
+    if let Some((_, Holder { bytes, sending: Some(sending) })) = stalled {
+        tracing::warn!(bytes, "ended a response that its client reads too slowly; others wait");
+        (sending.evict)();
     }
 }
 
@@ -155,6 +178,13 @@ pub(super) fn too_large(largest: usize) -> Error {
         humanize_bytes(largest as u64)
     );
     Error::Other(Code::ResourceExhausted, text)
+}
+
+/// The error in place of the rest of a write's response. The client must not repeat the write.
+pub(super) fn write_read_too_slowly() -> Error {
+    let text = "etcdserver: the write was carried out, but its response was ended because the \
+                client read it too slowly";
+    Error::Other(Code::DeadlineExceeded, text.to_owned())
 }
 
 #[cfg(test)]

@@ -13,6 +13,8 @@ pub struct ConsensusOptions {
     pub election_timeout: Duration,
     pub snapshot_count: u64,
     pub snapshot_catchup_entries: u64,
+    /// See [`SNAPSHOT_LOG_BYTES`](crate::limits::SNAPSHOT_LOG_BYTES).
+    pub snapshot_log_bytes: u64,
     pub pre_vote: bool,
     /// If this member promises leases: the longest promise that it may have made before its start.
     pub former_promise: Option<Duration>,

@@ -152,6 +152,11 @@ impl<R: AsyncRuntime> Consensus<R> {
         self.context.state().followers.quorum_silence
     }
 
+    /// Sets whether this member, as the leader, tells its followers that it cannot commit.
+    pub fn note_commit_stall(&self, is_stalled: bool) {
+        self.context.state().followers.cannot_commit = is_stalled;
+    }
+
     /// Watches role and membership.
     pub fn watch_role(&self) -> RoleWatch<R> {
         RoleWatch { metrics: self.raft.server_metrics(), context: self.context.clone() }

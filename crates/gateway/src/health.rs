@@ -16,6 +16,9 @@ use crate::pages::{
     CONTENT_TYPE_OPTIONS, NO_SNIFF, Query, TEXT, content, error, method_not_allowed,
 };
 
+const CANNOT_COMMIT: &str = "reads work, but writes have not been committed for three election \
+                             timeouts; check the members' disks and the links between them";
+
 /// Whether `path` is a health check.
 pub fn knows(path: &str) -> bool {
     path == "/health" || checks(path).is_some()
@@ -201,7 +204,11 @@ async fn read<R: AsyncRuntime>(node: &Node<R>, serializable: bool) -> Result<(),
     let key = Bytes::from_static(b"a");
     let request = RangeRequest { key, limit: 1, serializable, ..RangeRequest::default() };
     let result = node.range(&Caller::Internal, request).await;
-    result.map(|_| ()).map_err(|error| error.message().to_owned())
+    result.map_err(|error| error.message().to_owned())?;
+    match !serializable && node.cannot_commit() {
+        true => Err(CANNOT_COMMIT.to_owned()),
+        false => Ok(()),
+    }
 }
 
 /// One check of a probe.

@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use coracle_api::go;
-use coracle_core::node::{AutoCompaction, InitialClusterState, NodeConfig};
+use coracle_core::limits::LARGEST_REQUEST_BYTES;
+use coracle_core::node::{AutoCompaction, InitialClusterState, Limits, NodeConfig};
 use coracle_native::logging::LogOutput;
 use coracle_net::tls::TlsFlags;
 use coracle_net::urls::Url;
@@ -23,9 +24,7 @@ const MAX_ELECTION_MS: u64 = 50_000;
 const MAX_CONCURRENT_STREAMS: u64 = 100_000;
 /// Upper limit for `--front-threads`.
 const MAX_FRONT_THREADS: usize = 1024;
-/// Upper limit for `--max-request-bytes`: gRPC encodes a message's length in 32 bits, and its JSON
-/// is longer still.
-const MAX_REQUEST_BYTES: usize = 1 << 30;
+
 /// etcd: `defaultBatchInterval`.
 const DEFAULT_BATCH_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a new member waits for each other member's answer whether it has started before
@@ -174,7 +173,11 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         snapshot_catchup_entries: values.number_or_default("snapshot-catchup-entries"),
         quota_backend_bytes: values.signed("quota-backend-bytes"),
         max_txn_ops: size("max-txn-ops")?,
-        max_request_bytes: size("max-request-bytes")?.min(MAX_REQUEST_BYTES),
+        max_request_bytes: size("max-request-bytes")?.min(LARGEST_REQUEST_BYTES),
+        limits: Limits {
+            buffered_read_bytes: Some(size("max-buffered-read-bytes")?).filter(|bytes| *bytes > 0),
+            ..Limits::DEFAULT
+        },
         strict_reconfig_check: values.boolean("strict-reconfig-check"),
         max_learners: size("max-learners")?,
         auth_token_ttl: Duration::from_secs(values.number_or_default("auth-token-ttl")),

@@ -54,7 +54,10 @@ pub(super) const FLAGS: &[Flag] = &[
         Accepted("applied state is made durable by time and size, not by number of operations")),
     acts(Member, "max-txn-ops", Number, "128", "Maximum number of operations in a transaction."),
     acts(Member, "max-request-bytes", Number, "1572864",
-        "Maximum size of a client request, in bytes."),
+        "Maximum size of a client request, in bytes; more than 1 GiB counts as 1 GiB."),
+    acts(Member, "max-buffered-read-bytes", Number, "268435456",
+        "How much a write may read and compare, and the memory of a read that sorts by value or \
+         has several ranges, in bytes; 0: no limit (not in etcd)."),
     acts(Member, "max-concurrent-streams", Unsigned32, "4294967295",
         "Maximum number of open streams of one connection."),
     flag(Member, "grpc-keepalive-min-time", Time, "5s", Acts)

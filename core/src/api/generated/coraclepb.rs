@@ -360,6 +360,9 @@ pub struct AppendEntries {
     /// The previous entry is in a message that was still unanswered, and may arrive later.
     #[prost(bool, tag = "7")]
     pub pipelined: bool,
+    /// The leader has had entries for several election timeouts without committing any.
+    #[prost(bool, tag = "8")]
+    pub cannot_commit: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendEntriesResponse {
@@ -547,6 +550,9 @@ pub struct MembersResponse {
     /// The newest protocol that the responding member knows. 0 from commit 0040950, which knows 1.
     #[prost(uint32, tag = "7")]
     pub newest_protocol: u32,
+    /// Whether the responding member accepts messages above 64 MiB.
+    #[prost(bool, tag = "8")]
+    pub takes_large_messages: bool,
 }
 /// Asks how fast the receiver reaches a majority without the sender.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

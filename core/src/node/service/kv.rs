@@ -8,6 +8,7 @@ use crate::auth::Caller;
 use crate::error::{Error, Fatal};
 use crate::node::Node;
 use crate::node::propose::mismatch;
+use crate::node::response_budget::Reservation;
 use crate::quota::{put_cost, txn_cost};
 use crate::raft::types::AsyncRuntime;
 
@@ -36,12 +37,22 @@ impl<R: AsyncRuntime> Node<R> {
         by: &Caller,
         request: pb::DeleteRangeRequest,
     ) -> Result<pb::DeleteRangeResponse, Error> {
+        Ok(self.write_deletion(by, request).await?.0)
+    }
+
+    /// Also returns the response's share of the memory, if it may be long.
+    pub(super) async fn write_deletion(
+        &self,
+        by: &Caller,
+        request: pb::DeleteRangeRequest,
+    ) -> Result<(pb::DeleteRangeResponse, Option<Reservation>), Error> {
         validate::check_delete_range(&request)?;
-        let who = self.identify(by).await?;
-        match self.propose(&who, CommandRequest::DeleteRange(request)).await? {
+        let (who, request) = (self.identify(by).await?, CommandRequest::DeleteRange(request));
+        let share = self.admit(&who, &request).await?;
+        match self.propose(&who, request).await? {
             Reply::DeleteRange(mut response) => {
                 response.header = Some(self.header(revision_of(&response.header)));
-                Ok(response)
+                Ok((response, share))
             }
             other => Err(mismatch(other)),
         }
@@ -55,7 +66,7 @@ impl<R: AsyncRuntime> Node<R> {
     ) -> Result<pb::TxnResponse, Error> {
         match apply::is_read_only(&request) {
             true => self.read_only_txn(by, &request).await,
-            false => self.write_txn(by, request).await,
+            false => Ok(self.write_txn(by, request).await?.0),
         }
     }
 
@@ -63,18 +74,19 @@ impl<R: AsyncRuntime> Node<R> {
         &self,
         by: &Caller,
         request: pb::TxnRequest,
-    ) -> Result<pb::TxnResponse, Error> {
+    ) -> Result<(pb::TxnResponse, Option<Reservation>), Error> {
         validate::check_txn(&request, self.config.max_txn_ops)?;
         // A transaction without puts may free space, so it passes without this check (MNT-02).
         let cost = txn_cost(&request);
         if cost > 0 {
             self.check_quota(cost).await?;
         }
-        let who = self.identify(by).await?;
-        match self.propose(&who, CommandRequest::Txn(request)).await? {
+        let (who, request) = (self.identify(by).await?, CommandRequest::Txn(request));
+        let share = self.admit(&who, &request).await?;
+        match self.propose(&who, request).await? {
             Reply::Txn(mut response) => {
                 response.header = Some(self.header(revision_of(&response.header)));
-                Ok(response)
+                Ok((response, share))
             }
             other => Err(mismatch(other)),
         }

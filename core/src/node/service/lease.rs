@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use prost::Message;
 
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
@@ -24,6 +25,8 @@ use crate::trace::Event;
 
 /// How long a renewal waits for the entry that may have granted its lease (etcd: `applyTimeout`).
 const APPLY_LIMIT: Duration = Duration::from_secs(1);
+const NO_LEASE: LeaseTimeToLiveReply =
+    LeaseTimeToLiveReply { ttl: -1, granted_ttl: 0, keys: Vec::new() };
 
 impl<R: AsyncRuntime> Node<R> {
     /// Lease.LeaseGrant. LEASE-01, LEASE-02.
@@ -212,17 +215,22 @@ impl<R: AsyncRuntime> Node<R> {
     ) -> Result<pb::LeaseTimeToLiveResponse, Error> {
         let (id, keys) = (request.id, request.keys);
         let who = self.identify(by).await?;
-        let ask = self.time_to_live_on_leader(&who, request);
-        let reply = R::timeout(self.request_timeout(), ask)
+        // Only the time comes from the leader. The keys may be many, and this member has them too.
+        let ask = self.time_to_live_on_leader(&who, pb::LeaseTimeToLiveRequest { id, keys: false });
+        let mut reply = R::timeout(self.request_timeout(), ask)
             .await
             .unwrap_or(Err(Error::Timeout))
             .map_err(|error| self.no_leader_after_timeout(error))?;
+        if keys {
+            self.linearize().await?;
+            reply = self.with_keys(&who, id, reply)?;
+        }
         Ok(pb::LeaseTimeToLiveResponse {
             header: Some(self.header(self.state.store.current_revision())),
             id,
             ttl: reply.ttl,
             granted_ttl: reply.granted_ttl,
-            keys: if keys { reply.keys } else { Vec::new() },
+            keys: reply.keys,
         })
     }
 
@@ -276,20 +284,34 @@ impl<R: AsyncRuntime> Node<R> {
         let now = self.platform.monotonic();
         self.state.lessor.tick(now);
         let lease = self.state.lessor.time_to_live(request.id, now + Duration::from_nanos(1));
+        let reply = lease.map_or(NO_LEASE, |lease| LeaseTimeToLiveReply {
+            ttl: lease.remaining,
+            granted_ttl: lease.granted,
+            keys: Vec::new(),
+        });
+        if !request.keys {
+            return self.state.auth.check_user(who).map(|()| reply);
+        }
+        // Only members of older releases ask for the keys, and they cannot receive more.
+        let reply = self.with_keys(who, request.id, reply)?;
+        if reply.encoded_len() > limits::PORTABLE_MESSAGE_BYTES {
+            let text = "etcdserver: the lease has too many keys for this member; ask the leader";
+            return Err(Error::Other(Code::ResourceExhausted, text.to_owned()));
+        }
+        Ok(reply)
+    }
+
+    fn with_keys(
+        &self,
+        who: &Identity,
+        id: i64,
+        reply: LeaseTimeToLiveReply,
+    ) -> Result<LeaseTimeToLiveReply, Error> {
+        let keys = self.state.lessor.keys_of(id).filter(|_| reply != NO_LEASE);
         // The check covers exactly the keys that are returned: others may be attached to the lease
         // at any moment. AUTH-07.
-        match request.keys {
-            true => self.permit(who).tell_keys(lease.iter().flat_map(|lease| &lease.keys))?,
-            false => self.state.auth.check_user(who)?,
-        }
-        Ok(match lease {
-            None => LeaseTimeToLiveReply { ttl: -1, granted_ttl: 0, keys: Vec::new() },
-            Some(lease) => LeaseTimeToLiveReply {
-                ttl: lease.remaining,
-                granted_ttl: lease.granted,
-                keys: if request.keys { lease.keys } else { Vec::new() },
-            },
-        })
+        self.permit(who).tell_keys(keys.iter().flatten())?;
+        Ok(keys.map_or(NO_LEASE, |keys| LeaseTimeToLiveReply { keys, ..reply }))
     }
 
     /// Lease.LeaseLeases: this member's list. LEASE-07.

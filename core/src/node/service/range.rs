@@ -8,6 +8,7 @@ use std::time::Duration;
 use prost::Message;
 
 use crate::api::etcdserverpb as pb;
+use crate::api::etcdserverpb::range_request::SortTarget;
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::{loggable, validate};
@@ -15,17 +16,18 @@ use crate::apply;
 use crate::auth::Caller;
 use crate::error::Error;
 use crate::key_range::KeyRange;
-use crate::limits::{RANGE_STEP_BYTES, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT};
+use crate::limits::{
+    BUDGET_RETRY, LARGEST_RESPONSE_BYTES, RANGE_STEP_BYTES, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT,
+};
 use crate::mvcc::{RangeReader, View};
 use crate::node::Node;
 use crate::node::long_response::{Encoder, LongResponse, Ranged, Response};
-use crate::node::response_budget::{Reservation, budget_exhausted, too_large};
+use crate::node::response_budget::{
+    Reservation, budget_exhausted, too_large, write_read_too_slowly,
+};
 use crate::platform::yield_now;
 use crate::raft::types::AsyncRuntime;
 use crate::trace::Event;
-
-/// How often a response that waits for the budget tries again.
-const BUDGET_RETRY: Duration = Duration::from_millis(5);
 
 /// What the ranges of one request share.
 struct Reading {
@@ -37,11 +39,23 @@ struct Reading {
     reservation: Option<Reservation>,
     /// How long it has waited for the budget so far.
     waited: Duration,
+    /// Whether its memory can far exceed that of the index: it sorts by value or has several
+    /// ranges.
+    is_buffered: bool,
+    /// The encoded length of the ranges that are finished, without their first steps.
+    length: u64,
 }
 
 impl Reading {
     fn new(in_pieces: bool) -> Reading {
-        Reading { in_pieces, bytes: 0, reservation: None, waited: Duration::ZERO }
+        Reading {
+            in_pieces,
+            bytes: 0,
+            reservation: None,
+            waited: Duration::ZERO,
+            is_buffered: false,
+            length: 0,
+        }
     }
 }
 
@@ -94,20 +108,22 @@ impl<R: AsyncRuntime> Node<R> {
         by: &Caller,
         request: pb::DeleteRangeRequest,
     ) -> Result<Response<pb::DeleteRangeResponse, R>, Error> {
-        Ok(self.written(self.delete_range(by, request).await?, Encoder::of_deletion))
+        Ok(self.written(self.write_deletion(by, request).await?, Encoder::of_deletion))
     }
 
-    /// The response to a write. It takes no part in the budget: it exists already, and if it were
-    /// ended, the client would not know that the write has happened.
+    /// The response to a write.
     fn written<T: Message>(
         self: &Arc<Self>,
-        response: T,
+        (response, share): (T, Option<Reservation>),
         encode: fn(T) -> Encoder,
     ) -> Response<T, R> {
-        match response.encoded_len() > RANGE_STEP_BYTES {
-            true => self.long_response(encode(response), self.response_budget.reserve()),
-            false => Response::Whole(response),
+        if response.encoded_len() <= RANGE_STEP_BYTES {
+            return Response::Whole(response);
         }
+        let share = share.unwrap_or_else(|| self.response_budget.reserve());
+        let mut long = LongResponse::new(self.clone(), encode(response), share);
+        long.ended = write_read_too_slowly;
+        Response::Long(Box::new(long))
     }
 
     /// Answers a transaction that [`apply::is_read_only`].
@@ -215,7 +231,9 @@ impl<R: AsyncRuntime> Node<R> {
         let mut attempts = 1;
         let answer = loop {
             match self.read_txn_at(self.state.store.view(), request, reading).await {
-                Err(Error::Compacted) if is_newest && attempts < READ_ATTEMPTS => reading.bytes = 0,
+                Err(Error::Compacted) if is_newest && attempts < READ_ATTEMPTS => {
+                    (reading.bytes, reading.length) = (0, 0)
+                }
                 answer => break answer?,
             }
             attempts += 1;
@@ -230,17 +248,41 @@ impl<R: AsyncRuntime> Node<R> {
         request: &pb::TxnRequest,
         reading: &mut Reading,
     ) -> Result<(pb::TxnResponse, Vec<Ranged>), Error> {
-        let (succeeded, requests) =
-            self.or_stop(apply::choose_reads(&self.state.store, view, request))??;
+        let held = self.count_holding(view, &request.compare).await?;
+        let succeeded = held == request.compare.len();
+        let requests =
+            self.or_stop(apply::choose_reads(&self.state.store, view, request, held))??;
+        reading.is_buffered = requests.len() > 1;
         let mut ranges = Vec::with_capacity(requests.len());
         for request in requests {
-            if reading.bytes > RANGE_STEP_BYTES {
+            let follows_range = !ranges.is_empty() && !request.range_end.is_empty();
+            if reading.bytes > RANGE_STEP_BYTES || follows_range {
                 Box::pin(self.pause(reading, None)).await?;
             }
             ranges.push(self.read_at(view, request, reading).await?);
         }
         let header = Some(self.header(view.revision()));
         Ok((pb::TxnResponse { header, succeeded, responses: Vec::new() }, ranges))
+    }
+
+    /// How many of `compares` hold before the first that does not.
+    async fn count_holding(
+        &self,
+        view: View<'_>,
+        compares: &[pb::Compare],
+    ) -> Result<usize, Error> {
+        let (mut held, mut comparison) = (0, apply::Comparison::default());
+        while let Some(compare) = compares.get(held) {
+            match self.or_stop(comparison.step(&view, compare))?? {
+                Some(true) => (held, comparison) = (held + 1, Default::default()),
+                Some(false) => break,
+                None => {}
+            }
+            if held < compares.len() {
+                yield_now().await;
+            }
+        }
+        Ok(held)
     }
 
     /// Reads one range in steps.
@@ -251,6 +293,7 @@ impl<R: AsyncRuntime> Node<R> {
         reading: &mut Reading,
     ) -> Result<Ranged, Error> {
         let mut reader = RangeReader::new(view, request)?;
+        reading.is_buffered |= request.sort_target() == SortTarget::Value;
         while !self.or_stop(reader.step(&self.state.store, request))?? {
             if reading.in_pieces {
                 reader.encode_rest(request, || self.state.backend.client_view());
@@ -259,7 +302,12 @@ impl<R: AsyncRuntime> Node<R> {
             Box::pin(self.pause(reading, Some(&mut reader))).await?;
         }
         reading.bytes += reader.bytes();
-        Ok(reader.finish(request))
+        let ranged = reader.finish(request);
+        reading.length += ranged.1.as_ref().map_or(0, |(rest, _)| rest.encoded_len() as u64);
+        if reading.length > LARGEST_RESPONSE_BYTES as u64 {
+            return Err(too_large(LARGEST_RESPONSE_BYTES));
+        }
+        Ok(ranged)
     }
 
     /// Lets other requests run, and waits until the budget allows more memory. A `reader` that can
@@ -272,7 +320,9 @@ impl<R: AsyncRuntime> Node<R> {
         yield_now().await;
         let share = reading.reservation.get_or_insert_with(|| self.response_budget.reserve());
         let bytes = reading.bytes + reader.as_ref().map_or(0, |reader| reader.bytes());
-        let largest = self.config.limits.largest_response_bytes;
+        let limits = &self.config.limits;
+        let buffered = limits.buffered_read_bytes.filter(|_| reading.is_buffered);
+        let largest = limits.largest_response_bytes.min(buffered.unwrap_or(usize::MAX));
         if bytes > largest {
             return Err(too_large(largest));
         }

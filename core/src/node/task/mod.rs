@@ -1,6 +1,7 @@
 //! The tasks that a node runs beside its requests. Each ends when the node stops.
 
 pub(super) mod auto_compaction;
+pub(super) mod commit_stall;
 mod corruption;
 pub(super) mod leader_link;
 mod leases;
@@ -48,6 +49,7 @@ impl<R: AsyncRuntime> Node<R> {
         self.spawn(|node| async move { node.finish_downgrades().await });
         self.spawn(|node| async move { node.raise_protocol().await });
         self.spawn(|node| async move { node.probe_peers().await });
+        self.spawn(|node| async move { node.watch_commits().await });
     }
 
     pub(in crate::node) fn spawn<F>(self: &Arc<Self>, task: impl FnOnce(Arc<Self>) -> F)

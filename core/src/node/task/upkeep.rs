@@ -20,6 +20,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// Makes applied state durable in the backend regularly. Replies do not wait for this; they
     /// rest on the WAL.
     pub(super) async fn flush_backend(self: &Arc<Self>) {
+        let mut logged_bytes = 0;
         loop {
             self.discard_abandoned_snapshot();
             let next = self.shared.applied.get() + 1;
@@ -43,6 +44,7 @@ impl<R: AsyncRuntime> Node<R> {
                 return;
             }
             self.trace.emit(|| Event::StateFlushed { applied });
+            self.consensus.snapshot_if_log_grew(&mut logged_bytes).await;
         }
     }
 

@@ -15,6 +15,8 @@ pub(in crate::raft) struct Followers {
     pub quorum_silence: Duration,
     /// Whether the followers are asked to check that they can call the leader.
     pub call_back: bool,
+    /// Whether they are told that entries have long waited for their commit.
+    pub cannot_commit: bool,
     /// The last term in which this member resigned.
     resigned: Option<u64>,
 }

@@ -82,6 +82,7 @@ fn asked<F: Future<Output = ()>>(
     let clock = executor.clone();
     let model = Cluster::new(1).raft(1).context.clone();
     let options = ConsensusOptions {
+        snapshot_log_bytes: u64::MAX,
         heartbeat_interval: Duration::from_millis(100),
         election_timeout: Duration::from_secs(1),
         ..model.options

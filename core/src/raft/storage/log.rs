@@ -246,6 +246,19 @@ impl<R: AsyncRuntime> LogStore<R> {
         lock(&self.shared.state).index.first()
     }
 
+    /// The first of the entries before `end` that together have at most `bytes`; `None` if all fit.
+    pub(in crate::raft) fn first_within(&self, end: u64, mut bytes: u64) -> Option<u64> {
+        let index = &lock(&self.shared.state).index;
+        for at in (index.first()..end.min(index.next())).rev() {
+            let length = index.get(at)?.position.map_or(0, |position| position.length);
+            match bytes.checked_sub(length.into()) {
+                Some(left) => bytes = left,
+                None => return Some(at + 1),
+            }
+        }
+        None
+    }
+
     /// For how long the current write has been waiting for the disk; zero without one.
     pub(crate) fn stalled_for(&self) -> Duration {
         let state = lock(&self.shared.state);

@@ -21,10 +21,12 @@ impl<R: AsyncRuntime> Consensus<R> {
         while snapshots.changed().await.is_ok() {
             loop {
                 let after_snapshot = snapshots.get().map_or(0, |id| id.index + 1);
-                let wanted =
-                    after_snapshot.saturating_sub(self.context.options.snapshot_catchup_entries);
+                let (log, options) = (&self.context.log, &self.context.options);
+                let by_count = after_snapshot.saturating_sub(options.snapshot_catchup_entries);
+                let by_bytes = log.first_within(after_snapshot, options.snapshot_log_bytes);
+                let wanted = by_count.max(by_bytes.unwrap_or(0));
                 let first = self.first_to_keep(wanted);
-                if first >= self.context.log.first_index() + batch {
+                if first >= log.first_index() + if by_bytes.is_some() { 1 } else { batch } {
                     // Fails only if Raft has stopped, which is reported elsewhere.
                     let _ = self.raft.trigger().purge_log(first - 1).await;
                 }
@@ -33,6 +35,17 @@ impl<R: AsyncRuntime> Consensus<R> {
                 }
                 R::sleep(self.context.timeouts.election).await;
             }
+        }
+    }
+
+    /// Makes a snapshot if the log has grown much since `written`, which is then updated. openraft
+    /// only counts entries.
+    pub async fn snapshot_if_log_grew(&self, written: &mut u64) {
+        let now = self.context.log.metrics().written_bytes;
+        if now - *written >= self.context.options.snapshot_log_bytes {
+            *written = now;
+            // Fails only if Raft has stopped, which is reported elsewhere.
+            let _ = self.raft.trigger().snapshot().await;
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot, SnapshotMeta
 use openraft::{AsyncRuntime, EntryPayload, OptionalSend, RaftSnapshotBuilder};
 
 use super::applied::AppliedIndex;
-use super::log::DurableEnd;
+use super::log::{DurableEnd, entry_bytes};
 use super::slow::{SlowApplies, succeeded};
 use super::snapshot::{self, RaftSnapshot};
 use crate::api::coraclepb::Command;
@@ -27,6 +27,8 @@ use crate::trace::{Change, Event, Trace, change_of_command};
 
 /// How many entries are applied under one lock of the backend and answered together.
 const APPLY_GROUP: usize = 256;
+/// A group also ends at this size, in bytes.
+const APPLY_GROUP_BYTES: usize = 8 << 20;
 
 type Group<R> = VecDeque<EntryResponder<TypeConfig<R>>>;
 type Meta = SnapshotMeta<crate::raft::types::CommittedLeaderId, u64, openraft::impls::EmptyNode>;
@@ -51,11 +53,33 @@ pub struct StateMachine {
 pub struct StateMachineShared {
     pub applied: AppliedIndex,
     pub forwarded: Forwarded,
+    pub command_ids: CommandIds,
     pub worker: Arc<dyn Worker>,
     pub on_fatal: Arc<dyn Fn(Fatal) + Send + Sync>,
     pub trace: Trace,
     pub slow: SlowApplies,
     pub meters: Arc<Meters>,
+}
+
+/// The IDs of the commands that this process has proposed. They are consecutive.
+#[derive(Default)]
+pub struct CommandIds {
+    first: AtomicU64,
+    count: AtomicU64,
+}
+
+impl CommandIds {
+    pub fn begin_at(&self, random: u64) {
+        self.first.store(random, Ordering::Relaxed);
+    }
+
+    pub fn next(&self) -> u64 {
+        self.first.load(Ordering::Relaxed).wrapping_add(self.count.fetch_add(1, Ordering::Relaxed))
+    }
+
+    fn contains(&self, id: u64) -> bool {
+        id.wrapping_sub(self.first.load(Ordering::Relaxed)) < self.count.load(Ordering::Relaxed)
+    }
 }
 
 /// Proposals of this member that the leader appended. Their outcome comes from applying the entry
@@ -87,16 +111,17 @@ impl Forwarded {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&command_id)
     }
 
-    fn complete(&self, command_id: u64, outcome: &Outcome) {
+    /// Passes `outcome` to the proposal that waits for it; returns it if there is none.
+    fn complete(&self, command_id: u64, outcome: Outcome) -> Outcome {
         if self.count.load(Ordering::Acquire) == 0 {
-            return;
+            return outcome;
         }
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(sender) = waiting.remove(&command_id) {
-            // Fails if the caller has given up.
-            let _ = sender.send(outcome.clone());
-        }
+        let Some(sender) = waiting.remove(&command_id) else { return outcome };
         self.count.store(waiting.len(), Ordering::Release);
+        // Fails if the caller has given up.
+        let _ = sender.send(outcome);
+        Ok(Reply::Empty)
     }
 }
 
@@ -179,8 +204,14 @@ impl StateMachine {
                     EntryPayload::Normal(command) => apply::decode(command.0.clone()),
                     _ => Ok(Command::default()),
                 };
+                // A leader also has a responder for the commands that others have forwarded.
+                let is_awaited = decoded.as_ref().is_ok_and(|Command { id, .. }| {
+                    self.shared.command_ids.contains(*id)
+                        && (responder.is_some() || self.shared.forwarded.awaits(*id))
+                });
+                let permitted = self.applier.permitted(decoded, is_awaited);
                 if let (Some(keys), Ok(Command { request: Some(request), .. })) =
-                    (long_keys, &decoded)
+                    (long_keys, &permitted.command)
                     && (self.applier.is_long(request, keys) || (has_begun && self.is_over_limit()))
                 {
                     group.push_front((entry, responder));
@@ -200,16 +231,11 @@ impl StateMachine {
                     EntryPayload::Normal(command) => {
                         let begin = self.shared.slow.now();
                         let start = self.shared.meters.now();
-                        // Only a long entry is worth the question.
-                        let is_awaited = long_keys.is_some()
-                            || responder.is_some()
-                            || decoded.as_ref().is_ok_and(|it| self.shared.forwarded.awaits(it.id));
                         let (id, operation, outcome) =
-                            self.applier.apply_for(log_id.index, decoded, is_awaited)?;
+                            self.applier.apply_permitted(log_id.index, permitted)?;
                         self.measure(operation, &outcome, start);
                         self.shared.slow.judge(begin, &command.0, &outcome);
-                        self.shared.forwarded.complete(id, &outcome);
-                        outcome
+                        self.shared.forwarded.complete(id, outcome)
                     }
                 };
                 if let Some(change) = change {
@@ -284,12 +310,17 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
         Strm:
             Stream<Item = Result<EntryResponder<TypeConfig<R>>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut group = Group::new();
+        let (mut group, mut bytes) = (Group::new(), 0);
         loop {
             let next = entries.try_next().await?;
             let done = next.is_none();
+            bytes += next.as_ref().map_or(0, |(entry, _)| entry_bytes(entry));
             group.extend(next);
-            if group.len() >= APPLY_GROUP || (done && !group.is_empty()) {
+            if group.len() >= APPLY_GROUP
+                || bytes >= APPLY_GROUP_BYTES
+                || (done && !group.is_empty())
+            {
+                bytes = 0;
                 self.apply_all(&mut group).await.map_err(|fatal| self.stop(fatal))?;
             }
             if done {
@@ -448,6 +479,7 @@ mod tests {
         let members = Arc::new(Members::open(backend.clone()).unwrap());
         let clock = || Duration::ZERO;
         let shared = StateMachineShared {
+            command_ids: Default::default(),
             applied: AppliedIndex::default(),
             forwarded: Forwarded::default(),
             worker: Arc::new(AtOnce),

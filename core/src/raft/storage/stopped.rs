@@ -114,7 +114,10 @@ pub fn recover(
                 EntryPayload::Blank => {}
                 EntryPayload::Membership(new) => membership = StoredMembership::new(applied, new),
                 EntryPayload::Normal(command) => {
-                    _ = applier.apply(entry.log_id.index, decode(command.0))?
+                    _ = applier.apply_permitted(
+                        entry.log_id.index,
+                        applier.permitted(decode(command.0), false),
+                    )?
                 }
             }
         }
@@ -155,7 +158,8 @@ fn try_out(applier: &Applier, entry: Entry) -> Result<Uncommitted, Fatal> {
         EntryPayload::Blank => Uncommitted::Blank,
         EntryPayload::Membership(_) => Uncommitted::Membership,
         EntryPayload::Normal(command) => {
-            let (_, _, outcome) = applier.apply(entry.log_id.index, decode(command.0.clone()))?;
+            let permitted = applier.permitted(decode(command.0.clone()), false);
+            let (_, _, outcome) = applier.apply_permitted(entry.log_id.index, permitted)?;
             let command = outcome.and_then(|_| decode(command.0));
             command.map_or(Uncommitted::Blank, |command| Uncommitted::Command(Box::new(command)))
         }

@@ -72,6 +72,6 @@ pub(super) fn reply(
         return Err(frame::invalid("an answer is too large".to_owned()));
     };
     traffic.sent(frame.len());
-    socket.push(&frame);
+    socket.push_owned(frame);
     Ok(())
 }

@@ -6,8 +6,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// The largest frame in bytes: many times the largest request or piece of a snapshot.
-pub(super) const MAX_FRAME: usize = 64 * 1024 * 1024;
+/// The largest frame in bytes.
+pub(super) const MAX_FRAME: usize = coracle_core::limits::PEER_MESSAGE_BYTES;
 /// The largest frame before the peer has identified itself.
 pub(super) const MAX_HELLO: usize = 1024;
 /// Length, request ID, kind.

@@ -1,0 +1,101 @@
+//! Lists what applying a write reads. A short request can name much data, and can name it often.
+
+use bytes::Bytes;
+
+use crate::api::coraclepb::command::Request;
+use crate::api::etcdserverpb::compare::CompareTarget;
+use crate::api::etcdserverpb::request_op::Request as OpRequest;
+use crate::api::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp};
+use crate::limits::UNMEASURED_READS;
+
+/// One access to the key space.
+#[derive(Clone, Copy)]
+pub(crate) enum Access<'a> {
+    Compare(&'a Compare),
+    Range(&'a RangeRequest),
+    Put(&'a PutRequest),
+    Delete(&'a DeleteRangeRequest),
+}
+
+impl<'a> Access<'a> {
+    /// Visits the accesses of `request` if its comparisons have the outcome `succeeds`. Both
+    /// branches of nested transactions count.
+    pub(crate) fn visit(request: &'a Request, succeeds: bool, visit: &mut dyn FnMut(Access<'a>)) {
+        match request {
+            // A single deletion is never refused for the number of its keys.
+            Request::DeleteRange(delete) if delete.prev_kv && succeeds => {
+                visit(Access::Delete(delete))
+            }
+            Request::Txn(txn) => {
+                txn.compare.iter().for_each(|compare| visit(Access::Compare(compare)));
+                Access::visit_ops(if succeeds { &txn.success } else { &txn.failure }, visit);
+            }
+            _ => {}
+        }
+    }
+
+    fn visit_ops(ops: &'a [RequestOp], visit: &mut dyn FnMut(Access<'a>)) {
+        for request in ops.iter().filter_map(|op| op.request.as_ref()) {
+            match request {
+                OpRequest::RequestRange(range) => visit(Access::Range(range)),
+                OpRequest::RequestPut(put) => visit(Access::Put(put)),
+                OpRequest::RequestDeleteRange(delete) => visit(Access::Delete(delete)),
+                OpRequest::RequestTxn(txn) => {
+                    txn.compare.iter().for_each(|compare| visit(Access::Compare(compare)));
+                    Access::visit_ops(&txn.success, visit);
+                    Access::visit_ops(&txn.failure, visit);
+                }
+            }
+        }
+    }
+
+    /// The key and the end of the range.
+    pub(crate) fn bounds(self) -> (&'a Bytes, &'a Bytes) {
+        static NO_END: Bytes = Bytes::new();
+        match self {
+            Access::Compare(compare) => (&compare.key, &compare.range_end),
+            Access::Range(range) => (&range.key, &range.range_end),
+            Access::Put(put) => (&put.key, &NO_END),
+            Access::Delete(delete) => (&delete.key, &delete.range_end),
+        }
+    }
+
+    /// Whether it may need more than the index.
+    pub(crate) fn reads_values(self) -> bool {
+        match self {
+            Access::Compare(compare) => compare.target == CompareTarget::Value as i32,
+            Access::Range(range) => !range.count_only,
+            Access::Put(put) => put.prev_kv || put.ignore_value || put.ignore_lease,
+            Access::Delete(delete) => delete.prev_kv,
+        }
+    }
+
+    /// A range request that takes as much work and memory; `None` for one lookup in the index.
+    pub(crate) fn as_range(self) -> Option<RangeRequest> {
+        let (key, range_end) = self.bounds();
+        let whole = || RangeRequest {
+            key: key.clone(),
+            range_end: range_end.clone(),
+            ..Default::default()
+        };
+        match self {
+            Access::Range(range) => Some(range.clone()),
+            _ if self.reads_values() => Some(whole()),
+            _ if range_end.is_empty() => None,
+            // No key passes this filter, so only the index is visited.
+            _ => Some(RangeRequest { min_mod_revision: i64::MAX, ..whole() }),
+        }
+    }
+}
+
+/// Whether `request` reads only a few single keys, as nearly all writes do.
+pub(crate) fn reads_little(request: &Request) -> bool {
+    [true, false].into_iter().all(|succeeds| {
+        let (mut values, mut has_range) = (0, false);
+        Access::visit(request, succeeds, &mut |access| {
+            values += usize::from(access.reads_values());
+            has_range |= !access.bounds().1.is_empty();
+        });
+        values <= UNMEASURED_READS && !has_range
+    })
+}

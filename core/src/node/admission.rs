@@ -1,0 +1,181 @@
+//! Refuses a write that would take too much memory or time, before it enters the log. Afterwards
+//! every member has to apply it, also at each restart.
+//!
+//! The member that was asked measures the write's reads on its current state. Writes that are
+//! applied in between can add to them.
+
+use futures_util::future::join_all;
+
+use super::Node;
+use super::response_budget::{Reservation, budget_exhausted};
+use crate::api::coraclepb::Members;
+use crate::api::coraclepb::command::Request;
+use crate::api::coraclepb::peer_request::Request as PeerMessage;
+use crate::api::coraclepb::peer_response::Response as PeerAnswer;
+use crate::api::etcdserverpb::RangeRequest;
+use crate::apply::{Access, reads_little};
+use crate::auth::Identity;
+use crate::error::{Code, Error};
+use crate::humanize::humanize_bytes;
+use crate::key_range::KeyRange;
+use crate::limits::{
+    BUDGET_RETRY, PORTABLE_MESSAGE_BYTES, RANGE_STEP_BYTES, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT,
+    UNMEASURED_READS,
+};
+use crate::mvcc::{KEY_VALUE_OVERHEAD, RangeReader};
+use crate::platform::yield_now;
+use crate::raft::types::AsyncRuntime;
+
+impl<R: AsyncRuntime> Node<R> {
+    /// Reserves the memory for what `request` reads; `None` if that is certainly little.
+    pub(super) async fn admit(
+        &self,
+        who: &Identity,
+        request: &Request,
+    ) -> Result<Option<Reservation>, Error> {
+        match self.config.limits.buffered_read_bytes.filter(|_| !reads_little(request)) {
+            // Boxed, so that the future of an ordinary write stays small.
+            Some(limit) => Box::pin(self.reserve_reads(who, request, limit)).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    async fn reserve_reads(
+        &self,
+        who: &Identity,
+        request: &Request,
+        limit: usize,
+    ) -> Result<Reservation, Error> {
+        let branches = [true, false].map(|succeeds| {
+            let mut accesses = Vec::new();
+            Access::visit(request, succeeds, &mut |access| accesses.push(access));
+            accesses
+        });
+        // A member that lags would measure too little, or miss a new permission. Locks and
+        // elections read only the first key of a range, and are spared the round trip.
+        let is_denied = self.permit(who).command(request).is_err();
+        if is_denied || !branches.iter().all(|accesses| returns_few_keys(accesses)) {
+            self.linearize().await?;
+            self.permit(who).command(request)?;
+        }
+        let mut bytes = 0;
+        for accesses in &branches {
+            bytes = self.measure(accesses, limit).await?.max(bytes);
+        }
+        let (mut share, begun) = (self.response_budget.reserve(), self.meters.now());
+        while !share.try_take(bytes, self.meters.now()) {
+            if self.meters.since(begun) > RESPONSE_BUDGET_WAIT {
+                return Err(budget_exhausted());
+            }
+            R::sleep(BUDGET_RETRY).await;
+        }
+        Ok(share)
+    }
+
+    /// The bytes that `accesses` read. Fails as soon as they exceed `limit`.
+    async fn measure(&self, accesses: &[Access<'_>], limit: usize) -> Result<usize, Error> {
+        let (own, mut bytes) = (OwnPuts::of(accesses), 0);
+        for access in accesses {
+            let Some(range) = access.as_range() else { continue };
+            bytes += self.measure_range(&range, limit - bytes).await?;
+            if let Access::Range(_) = access {
+                bytes += own.bytes_in(&range);
+            }
+            if bytes > limit {
+                return Err(reads_too_much(limit));
+            }
+            yield_now().await;
+        }
+        Ok(bytes)
+    }
+
+    /// The memory for the range, or its work in bytes if that is more. Stops above `limit`.
+    async fn measure_range(&self, range: &RangeRequest, limit: usize) -> Result<usize, Error> {
+        let store = &self.state.store;
+        for _ in 0..READ_ATTEMPTS {
+            // A future revision may exist when the write is applied.
+            let revision = range.revision.min(store.current_revision());
+            let range = &RangeRequest { revision, ..range.clone() };
+            let (mut reader, mut work) = (RangeReader::new(store.view(), range)?, 0);
+            while let Ok(is_read) = self.or_stop(reader.step(store, range))? {
+                let bytes = reader.decoded_bytes().max(work);
+                if is_read || bytes > limit {
+                    return Ok(bytes);
+                }
+                reader.encode_rest(range, || self.state.backend.client_view());
+                reader.save_memory();
+                work += RANGE_STEP_BYTES;
+                yield_now().await;
+            }
+            if (1..store.compact_revision()).contains(&revision) {
+                // Applying it fails before it reads anything.
+                return Ok(0);
+            }
+        }
+        Err(Error::Compacted)
+    }
+
+    /// Fails unless all members can receive a command above [`PORTABLE_MESSAGE_BYTES`]. One that
+    /// cannot would never get past its entry.
+    pub(super) async fn check_large_command(&self) -> Result<(), Error> {
+        let ask = |id| self.call_peer(id, PeerMessage::Members(Members {}), self.request_timeout());
+        let answers = join_all(self.others().into_iter().map(ask)).await;
+        if answers
+            .iter()
+            .all(|it| matches!(it, Ok(PeerAnswer::Members(it)) if it.takes_large_messages))
+        {
+            return Ok(());
+        }
+        let text = format!(
+            "etcdserver: a request above {} needs all members, and one of them does not answer or \
+             runs an older release; start or upgrade it",
+            humanize_bytes(PORTABLE_MESSAGE_BYTES as u64)
+        );
+        Err(Error::Other(Code::FailedPrecondition, text))
+    }
+}
+
+fn returns_few_keys(accesses: &[Access<'_>]) -> bool {
+    let is_one_key = |access: &Access<'_>| {
+        access.bounds().1.is_empty() || matches!(access, Access::Range(range) if range.limit == 1)
+    };
+    accesses.len() <= UNMEASURED_READS
+        && accesses.iter().all(|access| !access.reads_values() || is_one_key(access))
+}
+
+/// The keys that a transaction puts, which its ranges read too. They are sorted, and each has the
+/// total size up to it.
+struct OwnPuts<'a>(Vec<(&'a [u8], usize)>);
+
+impl<'a> OwnPuts<'a> {
+    fn of(accesses: &[Access<'a>]) -> OwnPuts<'a> {
+        let mut puts = Vec::new();
+        for access in accesses {
+            if let Access::Put(put) = access {
+                puts.push((&put.key[..], put.key.len() + put.value.len() + KEY_VALUE_OVERHEAD));
+            }
+        }
+        puts.sort_unstable();
+        for place in 1..puts.len() {
+            puts[place].1 += puts[place - 1].1;
+        }
+        OwnPuts(puts)
+    }
+
+    fn bytes_in(&self, request: &RangeRequest) -> usize {
+        let range = KeyRange::new(&request.key, &request.range_end);
+        let start = self.0.partition_point(|(key, _)| **key < request.key[..]);
+        let end = start + self.0[start..].partition_point(|(key, _)| range.contains(key));
+        let before = |place: usize| self.0[..place].last().map_or(0, |(_, total)| *total);
+        before(end) - before(start)
+    }
+}
+
+fn reads_too_much(limit: usize) -> Error {
+    let text = format!(
+        "etcdserver: nothing was written, because the request would read more than {}; read the \
+         keys with a request of their own, split the request, or raise --max-buffered-read-bytes",
+        humanize_bytes(limit as u64)
+    );
+    Error::Other(Code::ResourceExhausted, text)
+}
