@@ -24,16 +24,47 @@ pub enum Fatal {
          {known}): start that release again, or restore a snapshot"
     )]
     Newer { file: String, format: u64, known: u64 },
-    /// The member's log and database do not belong together or to its cluster, or one of them lacks
-    /// entries. The text says what to do.
+    /// The member's log and database do not belong together or to its cluster. The text says
+    /// what to do.
     #[error("{0}")]
     Incomplete(String),
+    /// The log or the database lacks entries that it once had. The text says what to do.
+    #[error("{1}")]
+    Lost(Damage, String),
     /// The state backend failed or contradicts itself.
     #[error("the state backend failed: {0}")]
     Backend(String),
     /// An invariant of this program does not hold.
     #[error("{0}")]
     Invariant(String),
+}
+
+/// What is damaged, in the order of what its repair needs from other members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Damage {
+    /// Large values.
+    Values,
+    Database,
+    Log,
+}
+
+impl Fatal {
+    /// `None` unless a file has lost its content. A failed write is not damage, because a repair
+    /// would have to write too.
+    pub fn damage(&self) -> Option<Damage> {
+        let file = match self {
+            Fatal::Lost(damage, _) => return Some(*damage),
+            Fatal::Corrupt { file, .. } => file,
+            Fatal::Io { file, source, .. } if source.kind() == io::ErrorKind::InvalidData => file,
+            _ => return None,
+        };
+        match file.split_once('-')?.0 {
+            "values" => Some(Damage::Values),
+            "db" => Some(Damage::Database),
+            "wal" => Some(Damage::Log),
+            _ => None,
+        }
+    }
 }
 
 /// A reply or the error that is one, unless the member must stop.

@@ -99,6 +99,15 @@ pub const MAX_PING_BYTES: usize = 256 * 1024;
 /// The size in bytes up to which the log is kept for a member that catches up after a snapshot,
 /// unless the backend's quota is smaller.
 pub const CATCHUP_LOG_BYTES: u64 = 2 * 1024 * 1024 * 1024;
+/// How fast a member reads its files to find damage, in bytes a second, and how much at a time.
+pub const SCRUB_RATE: u64 = 16 * 1024 * 1024;
+pub const SCRUB_STEP_BYTES: usize = 256 * 1024;
+/// A member stops for good if it needs more restarts than this without a scrub that finds nothing.
+pub const MAX_REPAIR_RESTARTS: u32 = 10;
+/// For how many election timeouts a damaged member looks for a peer that can repair it.
+pub const REPAIR_TIMEOUTS: u32 = 30;
+/// How long a write that exceeds the quota waits for a compaction or a defragmentation.
+pub const QUOTA_WAIT: Duration = Duration::from_secs(4);
 /// Changes of members that wait at the leader; further ones are tried again later.
 pub const MAX_QUEUED_MEMBER_CHANGES: usize = 16;
 /// Keys that a compaction removes in one step.

@@ -4,6 +4,8 @@
 //! A member checks its quota twice: for requests that it receives, and for entries that it applies,
 //! because the member that received them may have another quota.
 
+use std::sync::atomic::AtomicBool;
+
 use crate::api::coraclepb::command::Request;
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
@@ -19,6 +21,9 @@ pub struct Quota {
     bytes: i64,
     /// Notified when an applied entry exceeds the quota.
     pub(crate) exceeded: Notify,
+    /// Whether a client, not a full member, has last raised NOSPACE, as far as this process has
+    /// seen.
+    pub(crate) is_alarm_manual: AtomicBool,
 }
 
 impl Quota {
@@ -28,7 +33,7 @@ impl Quota {
             0 => limits::DEFAULT_QUOTA_BYTES,
             bytes => bytes,
         };
-        Quota { bytes, exceeded: Notify::default() }
+        Quota { bytes, exceeded: Notify::default(), is_alarm_manual: AtomicBool::new(false) }
     }
 
     /// In bytes; negative if there is no quota.

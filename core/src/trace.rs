@@ -156,6 +156,8 @@ pub enum Note {
     /// This new leader restarted the time of all leases. Each has an id and its remaining
     /// milliseconds.
     LeasesPassedOn { leases: Vec<(i64, u64)> },
+    /// What this member has found or done by itself, as in its [journal](crate::journal).
+    SelfHealing { text: String },
 }
 
 /// The reason why a member refuses its vote.

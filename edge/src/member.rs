@@ -493,7 +493,7 @@ async fn run(
         checked.health.fill(&served).await;
     });
     Ok(match node.stopped().await {
-        StopReason::Fatal(reason) => reason,
+        StopReason::Fatal(reason) | StopReason::Damaged(reason) => reason,
         StopReason::Removed => "the member was removed from its cluster".to_owned(),
         StopReason::Shutdown => "the member was shut down".to_owned(),
     })

@@ -190,7 +190,7 @@ impl Drop for Member {
 
 /// Runs a member until it is stopped. Sending fails only if the start was given up.
 async fn serve(config: Config, stop: CancellationToken, result: mpsc::Sender<Result<(), Error>>) {
-    let server = match stop.run_until_cancelled(Server::start(config)).await {
+    let mut server = match stop.run_until_cancelled(Server::start(config)).await {
         Some(Ok(server)) => server,
         Some(Err(error)) => return drop(result.send(Err(error.into()))),
         None => return,
@@ -198,9 +198,15 @@ async fn serve(config: Config, stop: CancellationToken, result: mpsc::Sender<Res
     _ = result.send(match server.stopped().now_or_never() {
         Some(StopReason::Removed) => Err(Error::Removed),
         Some(StopReason::Fatal(reason)) => Err(Error::Failed(reason)),
-        Some(StopReason::Shutdown) | None => Ok(()),
+        Some(StopReason::Shutdown | StopReason::Damaged(_)) | None => Ok(()),
     });
-    stop.run_until_cancelled(server.stopped()).await;
+    while let Some(StopReason::Damaged(_)) = stop.run_until_cancelled(server.stopped()).await {
+        server = match stop.run_until_cancelled(server.restart()).await {
+            Some(Ok(server)) => server,
+            Some(Err(error)) => return tracing::error!(%error, "the member must stop"),
+            None => return,
+        };
+    }
     server.stop().await;
 }
 

@@ -13,6 +13,7 @@ use coracle_native::logging::{self as logging, FATAL};
 use coracle_server::config::{self, Config, ConfigError, Parsed};
 use coracle_server::server::Server;
 use coracle_server::{demo, descriptors, links, outline, refusal, sd_notify};
+use futures_util::FutureExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use {coracle_tools::tcp_gateway, coracle_tools::utl};
 
@@ -183,19 +184,25 @@ fn run(config: Config) -> Result<ExitCode> {
     let (server, ended) = runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate()).context("cannot watch signals")?;
         let mut interrupt = signal(SignalKind::interrupt()).context("cannot watch signals")?;
-        // A joining member may wait for its cluster; a signal ends the wait.
-        let server = tokio::select! {
-            started = Server::start(config) => started?,
-            signal = first(&mut terminate, &mut interrupt) => {
-                return Ok((None, End::Signal(signal)));
+        let mut starting = Server::start(config).boxed_local();
+        loop {
+            // A joining or damaged member may wait for its cluster; a signal ends the wait.
+            let server = tokio::select! {
+                            started = starting => started?,
+                            signal = first(&mut terminate, &mut interrupt) => {
+                                return Ok((None, End::Signal(signal)));
+                            }
+            };
+            sd_notify::notify_ready();
+            let ended = tokio::select! {
+                            reason = server.stopped() => End::Node(reason),
+                            signal = first(&mut terminate, &mut interrupt) => End::Signal(signal),
+            };
+            match ended {
+                End::Node(StopReason::Damaged(_)) => starting = server.restart().boxed_local(),
+                ended => return anyhow::Ok((Some(server), ended)),
             }
-        };
-        sd_notify::notify_ready();
-        let ended = tokio::select! {
-            reason = server.stopped() => End::Node(reason),
-            signal = first(&mut terminate, &mut interrupt) => End::Signal(signal),
-        };
-        anyhow::Ok((Some(server), ended))
+        }
     })?;
     if let End::Node(StopReason::Fatal(reason)) = ended {
         // The storage cannot be trusted any more, so exit without answering further requests.

@@ -12,6 +12,8 @@
 //! cluster knows the member. A stop does this in reverse order, but first transfers leadership
 //! while clients are still served.
 
+mod repair;
+
 use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::io;
@@ -20,6 +22,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use coracle_core::journal::Journal;
 use coracle_core::limits::GRPC_OVERHEAD_BYTES;
 use coracle_core::node::{Node, StartError, StopReason};
 use coracle_native::disk::NativeDisk;
@@ -78,6 +81,8 @@ pub enum ServeError {
     Tracing(String),
     #[error("cannot serve the console: {0}")]
     Console(io::Error),
+    #[error("a file is damaged, and the disk hangs; check the disk and start the member again")]
+    StillWriting,
     #[error("cannot start a thread: {0}")]
     Thread(#[from] io::Error),
     #[error(transparent)]
@@ -96,6 +101,15 @@ fn unusable(data_dir: &Path, cause: &io::Error) -> String {
 
 /// A bound socket, and the settings for its connections.
 type Bound = (Listener, Settings);
+type PeerSocket = (Listener, Option<Arc<Acceptor>>);
+
+/// What a member keeps when it starts again within its process. The disk stays locked meanwhile.
+#[derive(Clone)]
+struct Restart {
+    config: Config,
+    disk: Arc<NativeDisk>,
+    journal: Arc<Journal>,
+}
 
 /// A member that serves its clients and peers.
 pub struct Server {
@@ -105,24 +119,48 @@ pub struct Server {
     node: NodeThread,
     serving: watch::Sender<bool>,
     traces: Option<Arc<Traces>>,
+    restart: Restart,
 }
 
 impl Server {
     /// Starts a server as `config` describes; returns when clients are served.
     pub async fn start(mut config: Config) -> Result<Server, ServeError> {
         announcements::starting(&config);
-        let secrets = Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
+        // Bad flags are reported before the data directory is made.
+        Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
         let (disk, is_new) = open_disk(&mut config).await?;
+        Server::start_or_repair(Restart { config, disk, journal: Arc::default() }, is_new).await
+    }
+
+    /// After [`StopReason::Damaged`]: stops, repairs the member's files, and starts again.
+    pub async fn restart(self) -> Result<Server, ServeError> {
+        let mut restart = self.restart.clone();
+        // The cluster may have new members by now.
+        restart.config.node.force_new_cluster = false;
+        if !self.stop_in_time().await {
+            return Err(ServeError::StillWriting);
+        }
+        Server::start_or_repair(restart, false).await
+    }
+
+    async fn start_or_repair(restart: Restart, is_new: bool) -> Result<Server, ServeError> {
+        loop {
+            match Server::start_once(restart.clone(), is_new).await {
+                Err(ServeError::Node(error)) if repair::run(&error, &restart).await? => {}
+                started => return started,
+            }
+        }
+    }
+
+    async fn start_once(restart: Restart, is_new: bool) -> Result<Server, ServeError> {
+        let config = restart.config.clone();
+        let secrets = Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
         let security = Security::new(&config).map_err(ServeError::Tls)?;
         let console = console::Settings::of(&config).map_err(ServeError::Console)?;
         let max_message_bytes = config.node.max_request_bytes + GRPC_OVERHEAD_BYTES;
         let max_concurrent_streams = config.max_concurrent_streams;
         let (clients, monitoring) = listen_for_clients(&config, &security, max_message_bytes)?;
-        let options = SocketOptions { reuse_port: config.socket_reuse_port };
-        let mut listeners = Vec::new();
-        for url in &config.listen_peer_urls {
-            listeners.push((listen(url, options)?, acceptor(url, security.peers.as_ref())?));
-        }
+        let listeners = listen_for_peers(&config, &security)?;
         let slow = Arc::new(SlowLog::new(config.warning_unary_request_duration));
         let reporter = Arc::new(Reporter { slow: slow.clone(), expiries: security.expiries });
         let dial = security.to_peers;
@@ -135,7 +173,7 @@ impl Server {
         let (http, gates) = (config.http.clone(), config.gates.clone());
         let traces = config.tracing.as_ref().map(Traces::start).transpose();
         let traces = traces.map_err(ServeError::Tracing)?.map(Arc::new);
-        let (node, member, outlook) = NodeThread::start(config, disk, secrets, peers).await?;
+        let (node, member, outlook) = NodeThread::start(restart.clone(), secrets, peers).await?;
         served.announce_peers();
         let (serving, is_serving) = watch::channel(true);
         let router = Arc::new(Router::new(
@@ -172,7 +210,7 @@ impl Server {
         let clients = Front::start(clients, threads, &services)?;
         tracing::info!("ready to serve client requests");
         served.announce_clients();
-        Ok(Server { member, fronts: [monitoring, clients], node, serving, traces })
+        Ok(Server { member, fronts: [monitoring, clients], node, serving, traces, restart })
     }
 
     /// Waits until the node stops by itself; returns the reason.
@@ -182,13 +220,19 @@ impl Server {
 
     /// Transfers leadership, lets current calls finish, and stops everything.
     pub async fn stop(self) {
+        self.stop_in_time().await;
+    }
+
+    /// Returns whether the node has released its files.
+    async fn stop_in_time(self) -> bool {
         let local_member_id = format!("{:x}", self.member.member_id());
         tracing::info!(local_member_id, "closing etcd server");
         // Clients that watch this server's health learn of the stop before calls fail.
         self.serving.send_replace(false);
         let member = self.member.clone();
         let shutdown = self.node.handle.spawn(async move { member.shutdown().await }.boxed());
-        if timeout(SHUTDOWN_LIMIT, shutdown).await.is_err() {
+        let has_stopped = matches!(timeout(SHUTDOWN_LIMIT, shutdown).await, Ok(Ok(())));
+        if !has_stopped {
             tracing::warn!("the node did not stop in time");
         }
         for front in self.fronts {
@@ -199,7 +243,14 @@ impl Server {
             traces.stop().await;
         }
         tracing::info!(local_member_id, "closed etcd server");
+        has_stopped
     }
+}
+
+fn listen_for_peers(config: &Config, security: &Security) -> Result<Vec<PeerSocket>, ServeError> {
+    let options = SocketOptions { reuse_port: config.socket_reuse_port };
+    let bind = |url| Ok((listen(url, options)?, acceptor(url, security.peers.as_ref())?));
+    config.listen_peer_urls.iter().map(bind).collect()
 }
 
 /// Binds the sockets for the API, and those for metrics and the console.
@@ -278,7 +329,7 @@ fn listen(url: &Url, options: SocketOptions) -> Result<Listener, ServeError> {
 
 /// The sockets and TLS settings for peers.
 struct Peers {
-    listeners: Vec<(Listener, Option<Arc<Acceptor>>)>,
+    listeners: Vec<PeerSocket>,
     dial: Connector,
     /// Whether to close peers' connections until this member has started.
     turn_away: bool,
@@ -344,8 +395,7 @@ type Started = (Arc<Member>, watch::Receiver<Outlook>);
 
 impl NodeThread {
     async fn start(
-        config: Config,
-        disk: Arc<NativeDisk>,
+        restart: Restart,
         secrets: Secrets,
         peers: Peers,
     ) -> Result<(NodeThread, Arc<Member>, watch::Receiver<Outlook>), ServeError> {
@@ -354,7 +404,7 @@ impl NodeThread {
         let stopping = CancellationToken::new();
         let (result, started) = oneshot::channel();
         let running = stopping.clone().drop_guard();
-        let run = move || run_node(&runtime, config, (disk, secrets), peers, stopping, result);
+        let run = move || run_node(&runtime, restart, secrets, peers, stopping, result);
         let thread = thread::Builder::new().name("node".to_owned()).spawn(run)?;
         let ended = || ServeError::Thread(io::Error::other("the node's thread ended"));
         let node = NodeThread { handle, running, thread };
@@ -377,8 +427,8 @@ impl NodeThread {
 
 fn run_node(
     runtime: &Runtime,
-    config: Config,
-    (disk, secrets): (Arc<NativeDisk>, Secrets),
+    Restart { config, disk, journal }: Restart,
+    secrets: Secrets,
     peers: Peers,
     stopping: CancellationToken,
     result: oneshot::Sender<Result<Started, ServeError>>,
@@ -391,7 +441,7 @@ fn run_node(
             let runtime = Handle::current();
             let transport =
                 TcpTransport::new(runtime, handshakes.clone(), peers.dial, config.local_address());
-            let native = Native::new(disk, Arc::new(transport), secrets);
+            let native = Native::new(disk, Arc::new(transport), secrets, journal);
             let listeners = peers.listeners.into_iter();
             let listeners = listeners
                 .map(|(listener, tls)| Ok((listener.into_async()?, tls)))

@@ -44,6 +44,13 @@ pub enum Kind {
     Released,
 }
 
+impl Kind {
+    /// The flags with which a member leaves damage and its quota to the operator.
+    pub fn like_etcd(self) -> &'static [&'static str] {
+        if self == Kind::Coracle { &["--self-healing=false"] } else { &[] }
+    }
+}
+
 /// A running cluster; see the module's documentation.
 pub struct Cluster {
     kind: Kind,
@@ -177,6 +184,13 @@ impl Cluster {
             member.flags.extend(flags.clone());
         }
         self.extra_flags.extend(flags);
+    }
+
+    /// Makes this program, with its arguments, run the members that are started from now on.
+    pub fn wrap(&mut self, wrapper: &[&str]) {
+        for member in &mut self.members {
+            member.wrapper = wrapper.iter().map(|word| (*word).to_owned()).collect();
+        }
     }
 
     /// Starts member `index` again with its data directory and ports; does not wait until it is

@@ -83,6 +83,10 @@ enum Part {
     Fuzz,
     /// Real members of Coracle and etcd under lasting faults
     Lasting,
+    /// Real members heal 200 damaged files of each kind
+    Healing,
+    /// The largest requests, on members with limited memory
+    Limits,
     /// Patroni and Kubernetes through a move from etcd and back
     Applications,
     /// The packages, installed and used
@@ -94,7 +98,7 @@ enum Part {
 /// The parts after this one run only by name or with `--long`.
 const LAST_DEFAULT: Part = Part::Sim;
 /// The part of a test in Rust, by the first prefix that its name has. All others are in `unit`.
-const PREFIXES: [(&str, Part); 11] = [
+const PREFIXES: [(&str, Part); 13] = [
     ("source::", Part::Source),
     ("processes::rolling::", Part::Upgrade),
     ("processes::conformance::long::sequences_1", Part::Conformance1),
@@ -102,6 +106,8 @@ const PREFIXES: [(&str, Part); 11] = [
     ("processes::conformance::long::sequences_3", Part::Conformance3),
     ("processes::conformance::long::sequences_4", Part::Conformance4),
     ("processes::long::lasting_faults::", Part::Lasting),
+    ("processes::healing::long::", Part::Healing),
+    ("processes::long::largest_requests::", Part::Limits),
     ("processes::long::applications::", Part::Applications),
     ("processes::", Part::Processes),
     ("edge::", Part::Edge),
@@ -205,6 +211,8 @@ impl Plan<'_> {
             }
             Part::Processes
             | Part::Lasting
+            | Part::Healing
+            | Part::Limits
             | Part::Conformance1
             | Part::Conformance2
             | Part::Conformance3
@@ -357,7 +365,7 @@ impl Plan<'_> {
         let (tools, coracle) = (setup::test_tools()?, build::tested("coracle")?);
         for test in &mut tests {
             tools.set_environment(test.command.env("CORACLE_BIN", &coracle));
-            let measures = matches!(self.part, Part::Lasting | Part::Applications)
+            let measures = matches!(self.part, Part::Lasting | Part::Limits | Part::Applications)
                 || (self.is_long && test.name.starts_with("processes::chaos::"));
             test.load = if measures { Load::Alone } else { Load::Waits };
         }

@@ -34,6 +34,7 @@ pub use txn::{Comparison, choose_reads, is_read_only, txn};
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use prost::Message;
@@ -43,6 +44,7 @@ use crate::api::coraclepb::command::Request;
 use crate::api::coraclepb::{AuthCommand, Command};
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::AlarmType;
+use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::auth::{AuthStore, Identity, LoadedAuth};
 use crate::backend::Backend;
@@ -190,6 +192,11 @@ impl Applier {
             let who = Identity::from_asker(asker.take());
             let permit = Permit { auth: &self.auth, leases: &*self.lessor, who: &who };
             refusal = permit.command(request).err();
+            if let (Request::Alarm(alarm), None) = (&*request, &refusal)
+                && (alarm.action(), alarm.alarm()) == (AlarmAction::Activate, AlarmType::Nospace)
+            {
+                self.quota.is_alarm_manual.store(who != Identity::Internal, Ordering::Relaxed);
+            }
             if !is_awaited {
                 cost::omit_response(request);
             }

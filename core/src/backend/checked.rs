@@ -32,6 +32,23 @@ impl CheckedFile {
         self.damage.get().copied()
     }
 
+    /// Fails if the file has lost a page that was written or read.
+    pub(super) fn check_length(&self) -> io::Result<u64> {
+        let length = self.file.len()?;
+        if self.checksums(0).iter().skip(page_at(length)).any(Option::is_some) {
+            self.damage.get_or_init(|| length);
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        Ok(length)
+    }
+
+    /// Checks up to `bytes` at `offset` on the medium; returns how many there were.
+    pub(super) fn scrub(&self, offset: u64, bytes: usize) -> io::Result<usize> {
+        self.check_length()?;
+        self.file.drop_cache(offset, bytes as u64);
+        self.read_at(offset, &mut vec![0; bytes])
+    }
+
     /// The checksums, with a place for at least `pages` of them.
     fn checksums(&self, pages: usize) -> MutexGuard<'_, Vec<Option<u32>>> {
         let mut checksums = self.checksums.lock().unwrap_or_else(PoisonError::into_inner);

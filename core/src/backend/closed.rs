@@ -29,7 +29,7 @@ const SEED: u32 = 1;
 
 /// Records what database file `number` contains. It must not change any more.
 pub(super) fn record(disk: &dyn Disk, number: u64, file: &CheckedFile) -> io::Result<()> {
-    if file.len()? <= LARGEST {
+    if file.check_length()? <= LARGEST {
         let summary = summary(file)?;
         let record = disk.open(&files::closed(number), true)?;
         record.set_len(0)?;

@@ -207,6 +207,14 @@ impl Database {
             .map_err(|error| file.failed(redb::Error::Io(error)))
     }
 
+    /// See [`CheckedFile::scrub`]. No commit may run meanwhile.
+    pub(super) fn scrub(&self, offset: u64, bytes: usize) -> Result<usize, Fatal> {
+        self.file
+            .file
+            .scrub(offset, bytes)
+            .map_err(|error| self.file.failed(redb::Error::Io(error)))
+    }
+
     pub(super) fn size(&self) -> &Size {
         &self.size
     }
@@ -426,8 +434,10 @@ impl DatabaseFile {
         options: BackendOptions,
     ) -> Result<Self, Fatal> {
         let name = files::name(number);
-        let file =
-            disk.open(&name, create).map_err(|error| files::failed("opening", &name, error))?;
+        let file = disk.open(&name, create).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound if !create => files::missing(&name),
+            _ => files::failed("opening", &name, error),
+        })?;
         let length = file.len().map_err(|error| files::failed("measuring", &name, error))?;
         if !create && length == 0 {
             let detail = "the file is empty".to_owned();
@@ -442,7 +452,10 @@ impl DatabaseFile {
         builder.set_cache_size(options.cache_bytes);
         builder.set_check_integrity_on_open(!is_unchanged && !options.trusts_disk);
         let opened = builder.create_with_backend(storage);
-        let redb = opened.map_err(|error| redb_failed(&name, error.into()))?;
+        let redb = opened.map_err(|error| match redb_failed(&name, error.into()) {
+            Fatal::Backend(detail) => Fatal::Corrupt { file: name.clone(), offset: 0, detail },
+            fatal => fatal,
+        })?;
         let (values, large_value_bytes) = (ValueFile::new(disk, number), options.large_value_bytes);
         Ok(DatabaseFile { redb, file, values, large_value_bytes, name, number })
     }
@@ -566,6 +579,15 @@ impl DatabaseFile {
 
 fn redb_failed(file: &str, error: redb::Error) -> Fatal {
     match error {
+        redb::Error::Io(source)
+            if matches!(
+                source.kind(),
+                io::ErrorKind::UnexpectedEof | io::ErrorKind::InvalidData
+            ) =>
+        {
+            let detail = format!("the file is cut off, unreadable, or not a database ({source})");
+            Fatal::Corrupt { file: file.to_owned(), offset: 0, detail }
+        }
         redb::Error::Io(source) => files::failed("using", file, source),
         redb::Error::Corrupted(detail) => {
             Fatal::Corrupt { file: file.to_owned(), offset: 0, detail }

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use super::database::Database;
 use super::layer::Layer;
 use super::reserve::ReservingDisk;
-use super::{Backend, Bucket, Restored, Restorer, files};
+use super::{Backend, BackendOptions, Bucket, Restored, Restorer, files};
 use crate::error::Fatal;
 
 /// Approximate number of bytes copied in one step.
@@ -64,11 +64,19 @@ impl Backend {
     /// Does nothing while a raft snapshot is being received, which will replace the file anyway. If
     /// a snapshot is installed meanwhile, the defragmentation ends.
     pub fn defragment_step(&self) -> Result<bool, DefragmentError> {
+        self.defragment_step_with(self.options)
+    }
+
+    /// The same with other options for a copy that this step begins.
+    pub(crate) fn defragment_step_with(
+        &self,
+        options: BackendOptions,
+    ) -> Result<bool, DefragmentError> {
         let mut writing = self.lock_writing();
         self.check_not_failed()?;
         let mut copy = match writing.take() {
             Some(copy) => copy,
-            None => match self.begin_copy(&mut writing)? {
+            None => match self.begin_copy(&mut writing, options)? {
                 Some(copy) => copy,
                 None => return Ok(false),
             },
@@ -86,14 +94,18 @@ impl Backend {
         Ok(false)
     }
 
-    fn begin_copy(&self, writing: &mut Writing<'_>) -> Result<Option<FileCopy>, DefragmentError> {
+    fn begin_copy(
+        &self,
+        writing: &mut Writing<'_>,
+        options: BackendOptions,
+    ) -> Result<Option<FileCopy>, DefragmentError> {
         self.flush_while(writing)?;
-        let restorer = self.create_copy().map_err(DefragmentError::Aborted)?;
+        let restorer = self.create_copy(options).map_err(DefragmentError::Aborted)?;
         Ok(restorer.map(|new| FileCopy { restorer: Ok(new), bucket: 0, from: Bytes::new() }))
     }
 
     /// Creates the file for a copy, unless another new file is being written.
-    fn create_copy(&self) -> Result<Option<Restorer>, Fatal> {
+    fn create_copy(&self, options: BackendOptions) -> Result<Option<Restorer>, Fatal> {
         let _numbering = self.numbering.lock().unwrap_or_else(PoisonError::into_inner);
         let database = self.state().database.clone();
         if files::highest(&*self.disk)? > database.number() {
@@ -101,7 +113,7 @@ impl Backend {
         }
         let name = files::name(database.number());
         let disk = ReservingDisk::new(self.disk.clone(), &name, database.size().entries())?;
-        Restorer::create(Arc::new(disk), self.options).map(Some)
+        Restorer::create(Arc::new(disk), options).map(Some)
     }
 
     /// Completes the copy and opens it, or else removes it.

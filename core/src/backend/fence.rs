@@ -74,6 +74,10 @@ impl Disk for FencedDisk {
         self.fence.pass(|| self.disk.remove(name))
     }
 
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.fence.pass(|| self.disk.rename(from, to))
+    }
+
     fn free_bytes(&self, name: &str) -> Option<u64> {
         self.disk.free_bytes(name)
     }
@@ -104,6 +108,10 @@ impl File for FencedFile {
 
     fn len(&self) -> io::Result<u64> {
         self.file.len()
+    }
+
+    fn drop_cache(&self, offset: u64, length: u64) {
+        self.file.drop_cache(offset, length);
     }
 
     fn allocated(&self) -> Option<u64> {

@@ -13,8 +13,8 @@
 
 use std::io;
 
-use crate::error::Fatal;
-use crate::platform::Disk;
+use crate::error::{Damage, Fatal};
+use crate::platform::{DAMAGED_PREFIX, Disk};
 
 const COMPLETE: &str = ".complete";
 const DATABASE: &str = "db-";
@@ -51,7 +51,9 @@ fn number_after(prefix: &str, name: &str) -> Option<u64> {
 
 /// The highest number of any database file, complete or not; 0 if there is none.
 pub(super) fn highest(disk: &dyn Disk) -> Result<u64, Fatal> {
-    Ok(list(disk)?.iter().filter_map(|name| number(name)).max().unwrap_or(0))
+    // A mark that has lost its file must not make a new file look complete.
+    let numbered = |name: &String| number(name.trim_end_matches(COMPLETE));
+    Ok(list(disk)?.iter().filter_map(numbered).max().unwrap_or(0))
 }
 
 /// The highest number of a complete database file. A mark whose file is missing counts only if
@@ -70,20 +72,36 @@ pub(super) fn mark_complete(disk: &dyn Disk, number: u64) -> Result<(), Fatal> {
     Ok(())
 }
 
-/// Removes all incomplete database files.
-pub(super) fn remove_incomplete(disk: &dyn Disk) -> Result<(), Fatal> {
-    let names = list(disk)?;
-    let complete =
-        |name: &str| names.iter().any(|other| other.strip_suffix(COMPLETE) == Some(name));
-    for number in names.iter().filter(|name| !complete(name)).filter_map(|name| number(name)) {
-        remove_database(disk, number)?;
-    }
-    Ok(())
+/// Removes the database files after `kept`. Only at start, when no other file is being written.
+pub(super) fn remove_above(disk: &dyn Disk, kept: u64) -> Result<(), Fatal> {
+    remove_all(disk, |number| number > kept)
 }
 
-/// Removes all database files except `kept`. Only at start, when no other file is being written.
-pub(super) fn remove_all_but(disk: &dyn Disk, kept: u64) -> Result<(), Fatal> {
-    remove_all(disk, |number| number != kept)
+/// Renames the files with the data of all databases before `kept`, and removes their marks.
+pub(super) fn set_aside_below(disk: &dyn Disk, kept: u64) -> Result<(), Fatal> {
+    for name in list(disk)? {
+        if number(&name).or(number_after(VALUES, &name)).is_some_and(|number| number < kept) {
+            let renamed = disk.rename(&name, &format!("{DAMAGED_PREFIX}{name}"));
+            renamed.map_err(|source| failed("renaming", &name, source))?;
+        }
+    }
+    remove_below(disk, kept)
+}
+
+/// The error for database `number`, which has data and no mark, if there is no other one.
+pub(super) fn unmarked(disk: &dyn Disk, number: u64) -> Fatal {
+    let name = name(number);
+    let text = format!(
+        "the database {name} in {} lacks the empty file {name}{COMPLETE}. If a copy or a clean-up \
+         has dropped that file, create it again. If a restore was interrupted, remove the data \
+         directory and restore again",
+        disk.folder_of(&name)
+    );
+    Fatal::Lost(Damage::Database, text)
+}
+
+pub(super) fn missing(file: &str) -> Fatal {
+    Fatal::Corrupt { file: file.to_owned(), offset: 0, detail: "the file is missing".to_owned() }
 }
 
 /// Removes the database files before `kept`. A later one may be being written.
@@ -122,7 +140,7 @@ pub(super) fn remove(disk: &dyn Disk, name: &str) -> Result<(), Fatal> {
     }
 }
 
-fn list(disk: &dyn Disk) -> Result<Vec<String>, Fatal> {
+pub(super) fn list(disk: &dyn Disk) -> Result<Vec<String>, Fatal> {
     disk.list().map_err(|source| failed("listing", "the data directory", source))
 }
 

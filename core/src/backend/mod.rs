@@ -28,7 +28,7 @@
 //!
 //! Opening a file verifies the checksum of every page or, after a clean stop, of the whole file,
 //! and the store then reads every large value. So damage that happened while the member was down
-//! stops it at start. Later damage is noticed when it is read from the disk, or at the next start.
+//! is found at start. Later damage is found when a request or a scrub reads it from the disk.
 
 mod checked;
 mod client_views;
@@ -38,6 +38,7 @@ mod defragment;
 mod fence;
 mod files;
 mod layer;
+mod open;
 pub mod own;
 mod recent;
 mod record;
@@ -45,6 +46,7 @@ mod replace;
 mod reserve;
 mod restore;
 pub mod salvage;
+mod scrub;
 mod size;
 mod snapshot;
 mod space;
@@ -72,6 +74,7 @@ use layer::{Layer, Overlay};
 use recent::Recent;
 pub use replace::{Replaced, Restored};
 pub use restore::Restorer;
+pub(crate) use scrub::DamagedValues;
 pub use snapshot::{BackendView, Chunks};
 pub use values::{Locator, Stored};
 
@@ -330,19 +333,25 @@ impl Backend {
     /// others.
     ///
     /// Fails if the file is damaged or has another format. A file whose writing was interrupted by
-    /// a crash is incomplete, and is removed.
+    /// a crash is incomplete, and is removed unless it has the only data.
     pub fn open(disk: Arc<dyn Disk>, options: BackendOptions) -> Result<Backend, Fatal> {
+        let backend = Backend::open_beside_older(disk, options)?;
+        backend.remove_older().map(|()| backend)
+    }
+
+    /// Removes the databases before the current one.
+    pub(crate) fn remove_older(&self) -> Result<(), Fatal> {
+        files::remove_below(&*self.disk, self.number())
+    }
+
+    /// As [`Backend::open`], but keeps older databases: the newest one may turn out to be damaged,
+    /// or a copy from another member.
+    pub(crate) fn open_beside_older(
+        disk: Arc<dyn Disk>,
+        options: BackendOptions,
+    ) -> Result<Backend, Fatal> {
         let disk = Arc::new(FencedDisk::new(disk));
-        let database = match files::newest_complete(&*disk)? {
-            Some(number) => Database::open(disk.clone(), number, options)?,
-            None => {
-                files::remove_incomplete(&*disk)?;
-                let database = Database::create(disk.clone(), 1, options)?;
-                files::mark_complete(&*disk, 1)?;
-                database
-            }
-        };
-        files::remove_all_but(&*disk, database.number())?;
+        let database = open::current_database(disk.clone(), options)?;
         let state = State {
             pending: Layer::default(),
             flushing: None,
@@ -612,6 +621,12 @@ impl Backend {
         flushed
     }
 
+    /// Releases the disk without writing to it, so that the next start checks every page.
+    pub(crate) fn abandon(&self) {
+        self.fail();
+        self.disk.fence_off();
+    }
+
     /// Adds the key values in `layer` to `recent`. Readers still use the layer as `flushing`
     /// meanwhile.
     fn remember(&self, layer: &Layer) {
@@ -642,6 +657,16 @@ impl Backend {
         let state = self.state();
         let flushing = state.flushing.as_ref().map_or(0, |layer| layer.revision_bytes());
         state.database.size().total_with(state.pending.revision_bytes() + flushing)
+    }
+
+    /// [`Backend::size`] at the last flush.
+    pub(crate) fn flushed_size(&self) -> u64 {
+        self.state().database.size().total_with(0)
+    }
+
+    /// Grows whenever the database is replaced.
+    pub(crate) fn number(&self) -> u64 {
+        self.state().database.number()
     }
 
     /// How many bytes of [`Backend::size`] contain data, at the last flush.
@@ -681,10 +706,16 @@ impl Backend {
     pub fn restorer(&self) -> Result<Restorer, Fatal> {
         let own = own::records(self)?;
         let _numbering = self.numbering.lock().unwrap_or_else(PoisonError::into_inner);
-        // A snapshot must not change the format, because an operator has not asked for it.
-        let large_value_bytes = self.state().database.large_value_bytes();
-        let options = BackendOptions { large_value_bytes, ..self.options };
-        Ok(Restorer::create(self.disk.clone(), options)?.keeping(own))
+        Ok(Restorer::create(self.disk.clone(), self.same_format())?.keeping(own))
+    }
+
+    /// The options for a new database that an operator has not asked for. It must keep the current
+    /// format, so that the member can return to an older release.
+    pub(crate) fn same_format(&self) -> BackendOptions {
+        BackendOptions {
+            large_value_bytes: self.state().database.large_value_bytes(),
+            ..self.options
+        }
     }
 
     fn state(&self) -> RwLockReadGuard<'_, State> {

@@ -23,7 +23,7 @@ pub(super) fn is_own(bucket: Bucket, key: &[u8]) -> bool {
 }
 
 /// The member's own records in `contents`.
-pub(super) fn records(contents: &dyn Contents) -> Result<Entries, Fatal> {
+pub(crate) fn records(contents: &dyn Contents) -> Result<Entries, Fatal> {
     let mut records = Vec::new();
     for key in OWN {
         if let Some(value) = contents.get(Bucket::Meta, key)? {

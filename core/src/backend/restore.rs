@@ -63,7 +63,7 @@ impl Restorer {
     }
 
     /// Replaces the sender's own records by `own`.
-    pub(super) fn keeping(mut self, own: Entries) -> Restorer {
+    pub(crate) fn keeping(mut self, own: Entries) -> Restorer {
         self.own = own;
         self
     }

@@ -208,6 +208,28 @@ impl ValueFile {
         }
     }
 
+    /// Checks these values on the medium.
+    pub(super) fn scrub(&self, locators: &[Locator]) -> Result<(), Fatal> {
+        for run in runs(locators) {
+            let length = run.iter().map(|locator| u64::from(locator.length)).sum();
+            self.file().inspect(|file| file.drop_cache(run[0].offset, length));
+        }
+        self.visit(locators, &mut Vec::new(), |_, _| Ok(()))
+    }
+
+    /// Writes those of `copies` that match their locators, durably. The caller keeps the locators'
+    /// commit, so that their space has no other use.
+    pub(super) fn repair(&self, copies: &[(Locator, Bytes)]) -> Result<(), Fatal> {
+        let file = self.file().ok_or_else(|| files::missing(&self.name))?;
+        let mut intact = copies
+            .iter()
+            .filter(|(at, value)| value.len() == at.length() && checksum(value) == at.checksum);
+        let written = intact.try_for_each(|(at, value)| file.write_at(at.offset, value));
+        written
+            .and_then(|()| file.sync())
+            .map_err(|error| files::failed("writing", &self.name, error))
+    }
+
     /// Appends the value at `locator` to `buffer`.
     pub(super) fn read_into(&self, locator: &Locator, buffer: &mut Vec<u8>) -> Result<(), Fatal> {
         let start = buffer.len();

@@ -90,6 +90,11 @@ pub struct NodeConfig {
     /// `--lease-reads`: linearizable reads rely on the leader's lease, and so on clocks of equal
     /// speed.
     pub lease_reads: bool,
+    /// `--self-healing`: the member repairs damage, defragments, and disarms NOSPACE by itself. Its
+    /// host must run a [`Repair`](super::Repair) when one is needed.
+    pub self_healing: bool,
+    /// `--scrub-interval`; zero: never.
+    pub scrub_interval: Duration,
     /// The newest protocol that this member knows; differs from [`protocol::NEWEST`] only in tests.
     pub newest_protocol: u32,
     /// `--force-new-cluster`
@@ -218,6 +223,8 @@ impl NodeConfig {
             fast_lease_keep_alive: true,
             warning_apply_duration: Duration::from_millis(100),
             lease_reads: false,
+            self_healing: false,
+            scrub_interval: Duration::ZERO,
             newest_protocol: protocol::NEWEST,
             force_new_cluster: false,
             bootstrap_defrag_threshold: 0,

@@ -2,6 +2,7 @@
 //! logs.
 
 use crate::api::etcdserverpb::AlarmMember;
+use crate::error::Damage;
 use crate::meters::Histogram;
 use crate::raft::ConsensusError;
 use crate::trace::Role;
@@ -72,6 +73,8 @@ pub struct NodeProgress {
 pub enum StopReason {
     /// Storage failed or an invariant broke: the process must end with an error.
     Fatal(String),
+    /// A file is damaged. The host should start the node again, and [repair](super::Repair) it.
+    Damaged(String),
     /// The member was removed from its cluster.
     Removed,
     /// [`super::Node::shutdown`] was called.
@@ -89,6 +92,16 @@ pub enum StartError {
     /// A joining member could not reach the cluster it should join.
     #[error("{0}")]
     Join(String),
+}
+
+impl StartError {
+    /// What a [`Repair`](super::Repair) would have to replace.
+    pub fn damage(&self) -> Option<Damage> {
+        match self {
+            StartError::Storage(fatal) => fatal.damage(),
+            _ => None,
+        }
+    }
 }
 
 impl From<ConsensusError> for StartError {

@@ -11,7 +11,7 @@ use crate::api::coraclepb::Empty;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::auth::{Caller, Identity, Rights};
-use crate::error::{Code, Error, Fatal};
+use crate::error::Error;
 use crate::key_range::{Interval, KeyRange};
 use crate::mvcc::{LatestEvents, Revision, Usage, UsageScan};
 use crate::platform::{TransportError, yield_now};
@@ -60,7 +60,7 @@ impl<R: AsyncRuntime> Node<R> {
     ) -> Result<LatestEvents, Error> {
         let who = self.identify(by).await?;
         let ranges = self.readable_by(&who, within)?;
-        let events = self.state.store.latest_events(&ranges, after, limit).map_err(unreadable)?;
+        let events = self.or_stop(self.state.store.latest_events(&ranges, after, limit))?;
         self.state.auth.check_unchanged(&who).map(|()| events)
     }
 
@@ -69,7 +69,7 @@ impl<R: AsyncRuntime> Node<R> {
         let who = self.identify(by).await?;
         let ranges = self.readable_by(&who, (Bytes::new(), None))?;
         let mut scan = UsageScan::new(&self.state.store, ranges, is_exact);
-        while !scan.step(&self.state.store).map_err(unreadable)? {
+        while !self.or_stop(scan.step(&self.state.store))? {
             yield_now().await;
         }
         self.state.auth.check_unchanged(&who).map(|()| scan.finish())
@@ -97,9 +97,4 @@ impl<R: AsyncRuntime> Node<R> {
             _ => None,
         })
     }
-}
-
-/// A damaged store stops the member when a client reads it, not here.
-fn unreadable(fatal: Fatal) -> Error {
-    Error::Other(Code::Internal, fatal.to_string())
 }

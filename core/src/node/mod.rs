@@ -14,6 +14,7 @@ mod bootstrap;
 mod config;
 mod forward;
 mod hand_over;
+mod healing;
 mod incoming;
 mod info;
 mod inspect;
@@ -40,6 +41,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 pub use config::{InitialClusterState, Limits, NodeConfig};
+pub use healing::{MEMBER_FILE, Repair};
 pub use info::{NodeInfo, NodeProgress, StartError, StopReason};
 pub use leadership::LeaderLoss;
 pub use long_response::{LongResponse, Response};
@@ -51,6 +53,7 @@ pub use superseded::{OTHER_CLUSTER_REMEDY, OTHER_CLUSTER_TEXT};
 pub use task::auto_compaction::AutoCompaction;
 
 use self::forward::ForwardQueue;
+use self::healing::{Healing, MemberFile};
 use self::incoming::IncomingSnapshot;
 use self::leadership::Leadership;
 use self::member_change::MemberChanges;
@@ -59,6 +62,7 @@ use self::response_budget::ResponseBudget;
 use self::stop::StopSignal;
 use self::task::commit_stall::CommitStall;
 use self::task::leader_link::LeaderLink;
+use self::task::space::Space;
 use crate::api::etcdserverpb::{AlarmType, Member, ResponseHeader};
 use crate::apply::Applier;
 use crate::backend::{Backend, DefragmentError};
@@ -101,6 +105,8 @@ pub struct Node<R: AsyncRuntime> {
     member_changes: MemberChanges,
     leader_link: LeaderLink,
     response_budget: Arc<ResponseBudget>,
+    healing: Arc<Healing>,
+    space: Space,
     stop: Arc<StopSignal>,
 
     // Measurements.
@@ -138,19 +144,28 @@ impl<R: AsyncRuntime> Node<R> {
         let backend = open_backend(&config, &platform)?;
         let members = Arc::new(Members::open_knowing(backend.clone(), config.newest_protocol)?);
         let start = bootstrap::bootstrap::<R>(&config, &*platform, &backend, &members).await?;
+        let healing = Healing::new(&config, &platform, &members, &stop);
+        let member_file = first_member_file(&config, &*platform, &start, &backend, &members)?;
         let applier = Arc::new(open_applier(&config, &*platform, &backend, &members)?);
         let meters = meters(&platform);
-        let shared = Arc::new(shared(&config, &platform, &stop, &meters));
+        let shared = Arc::new(shared(&config, &platform, &healing, &meters));
         let log = open_log(&config, &platform, &shared, &start, &backend)?;
+        if let Some(file) = member_file {
+            log.keep_end_file(!file.others.is_empty() && !config.force_new_cluster)?;
+            file.store(&*platform.disk())?;
+        }
+        backend.remove_older()?;
         log.enter_first_term(&backend).await?;
         let forced = config.force_new_cluster && force_new_cluster(&log, &start, &backend).await?;
         let lost_seeds =
             if forced { seed_alone(&config, start.identity, &members) } else { Vec::new() };
+        let reported = healing.clone();
         let host = ConsensusHost {
             members: members.clone(),
             transport: platform.transport(),
             own: start.identity,
             on_removed: removed_handler(&stop),
+            on_damage: Arc::new(move |fatal| _ = reported.report(fatal)),
             meters: meters.clone(),
             trace: platform.trace(),
         };
@@ -187,6 +202,8 @@ impl<R: AsyncRuntime> Node<R> {
             forwards: ForwardQueue::default(),
             member_changes: MemberChanges::default(),
             leader_link: LeaderLink::default(),
+            healing,
+            space: Space::default(),
             stop,
         });
         node.begin().await;
@@ -360,15 +377,24 @@ impl<R: AsyncRuntime> Node<R> {
     /// After this has returned, the node no longer writes to its disk: another node may be started
     /// on it.
     pub async fn shutdown(&self) {
-        self.hand_over().await;
-        self.refuse_last_writes().await;
+        let is_damaged = matches!(self.stop.reason(), Some(StopReason::Damaged(_)));
+        if !is_damaged {
+            self.hand_over().await;
+            self.refuse_last_writes().await;
+        }
         self.stop.stop(StopReason::Shutdown);
         self.state.hub.close();
         self.consensus.shutdown().await;
-        if let Err(error) = self.log.flush().await {
+        if let Err(error) = self.log.flush().await
+            && !is_damaged
+        {
             tracing::error!(%error, "the log could not be flushed");
         }
         let backend = self.state.backend.clone();
+        if is_damaged {
+            self.log.wait_until_idle().await;
+            return backend.abandon();
+        }
         let closed = crate::platform::on_worker(&self.shared.worker, move || backend.close()).await;
         if let Err(fatal) = closed {
             tracing::error!(%fatal, "the state could not be made durable; the WAL holds it");
@@ -386,8 +412,13 @@ impl<R: AsyncRuntime> Node<R> {
 }
 
 fn open_backend(config: &NodeConfig, platform: &Arc<dyn Platform>) -> Result<Arc<Backend>, Fatal> {
+    if config.self_healing
+        && let Some(file) = MemberFile::load(&*platform.disk())
+    {
+        file.check_files(config, platform.disk())?;
+    }
     check_database(platform.disk(), &config.wal)?;
-    let backend = Arc::new(Backend::open(platform.disk(), config.backend_options())?);
+    let backend = Arc::new(Backend::open_beside_older(platform.disk(), config.backend_options())?);
     if config.bootstrap_defrag_threshold > 0 {
         Store::finish_compaction(&backend)?;
         defragment_at_start(&backend, config.bootstrap_defrag_threshold)?;
@@ -548,28 +579,39 @@ fn consensus_options(config: &NodeConfig, former_promise: Option<Duration>) -> C
 fn shared(
     config: &NodeConfig,
     platform: &Arc<dyn Platform>,
-    stop: &Arc<StopSignal>,
+    healing: &Arc<Healing>,
     meters: &Arc<Meters>,
 ) -> StateMachineShared {
+    let healing = healing.clone();
     StateMachineShared {
         applied: Default::default(),
         forwarded: Default::default(),
         command_ids: Default::default(),
         worker: platform.worker("backend"),
-        on_fatal: fatal_handler(stop),
+        on_fatal: Arc::new(move |fatal| healing.fail(fatal)),
         trace: platform.trace(),
         slow: slow_applies(config, platform),
         meters: meters.clone(),
     }
 }
 
-/// Stops the member after a failure that it must not survive.
-fn fatal_handler(stop: &Arc<StopSignal>) -> Arc<dyn Fn(Fatal) + Send + Sync> {
-    let stop = stop.clone();
-    Arc::new(move |fatal| {
-        tracing::error!(%fatal, "the member stops");
-        stop.stop(StopReason::Fatal(fatal.to_string()));
-    })
+/// The member's file for repairs, if it makes any. An existing file is replaced only later, when
+/// the log has shown that the database is this member's.
+fn first_member_file(
+    config: &NodeConfig,
+    platform: &dyn Platform,
+    start: &bootstrap::Bootstrap,
+    backend: &Backend,
+    members: &Members,
+) -> Result<Option<MemberFile>, Fatal> {
+    if !config.self_healing {
+        return Ok(None);
+    }
+    let (file, disk) = (MemberFile::of(start.identity, backend, members)?, platform.disk());
+    if MemberFile::load(&*disk).is_none() {
+        file.store(&*disk)?;
+    }
+    Ok(Some(file))
 }
 
 fn removed_handler(stop: &Arc<StopSignal>) -> Arc<dyn Fn() + Send + Sync> {

@@ -55,23 +55,7 @@ impl<R: AsyncRuntime> Node<R> {
         let raft = |error: PeerError| Response::Error(error.to_wire());
         match request {
             Request::AppendEntries(message) => {
-                let (silence, cannot_commit) =
-                    (message.quorum_silence_millis, message.cannot_commit);
-                if message.call_back {
-                    self.leader_link.expect_answer();
-                }
-                let answer = self.append_entries(from, message).await;
-                if answer.as_ref().is_ok_and(|answer| answer.kind() != Kind::HigherVote) {
-                    self.commit_stall.of_leader.store(cannot_commit, Ordering::Relaxed);
-                    let now = self.platform.monotonic().as_millis() as u64;
-                    self.leadership
-                        .heard_millis
-                        .store(now.saturating_sub(silence), Ordering::Relaxed);
-                }
-                answer.map_or_else(raft, |mut answer| {
-                    answer.cannot_call_leader = self.leader_link.cannot_call(from);
-                    Response::AppendEntries(answer)
-                })
+                self.hear_leader(from, message).await.map_or_else(raft, Response::AppendEntries)
             }
             // A member that stops because it has lost entries must not elect a leader without them.
             Request::Vote(_) if self.stop.reason().is_some() => raft(PeerError::Stopping),
@@ -120,9 +104,37 @@ impl<R: AsyncRuntime> Node<R> {
                 let times = Box::pin(self.consensus.measure_links(from, message)).await;
                 times.map_or_else(raft, Response::MeasureLinks)
             }
+            Request::FetchValues(message) => {
+                reply(Box::pin(self.serve_values(from, message)).await, Response::FetchValues)
+            }
+            Request::FetchState(message) => {
+                reply(Box::pin(self.serve_state(from, message)).await, Response::FetchState)
+            }
+            Request::Space(_) => Response::Space(self.own_space()),
             Request::Report(_) => error(Code::Unimplemented, "this host makes no reports"),
             Request::MoveLeader(_) => error(Code::Unimplemented, "not a request between members"),
         }
+    }
+
+    async fn hear_leader(
+        &self,
+        from: u64,
+        message: pb::AppendEntries,
+    ) -> Result<pb::AppendEntriesResponse, PeerError> {
+        let (silence, cannot_commit) = (message.quorum_silence_millis, message.cannot_commit);
+        if message.call_back {
+            self.leader_link.expect_answer();
+        }
+        let answer = self.append_entries(from, message).await;
+        if answer.as_ref().is_ok_and(|answer| answer.kind() != Kind::HigherVote) {
+            self.commit_stall.of_leader.store(cannot_commit, Ordering::Relaxed);
+            let now = self.platform.monotonic().as_millis() as u64;
+            self.leadership.heard_millis.store(now.saturating_sub(silence), Ordering::Relaxed);
+        }
+        Ok(pb::AppendEntriesResponse {
+            cannot_call_leader: self.leader_link.cannot_call(from),
+            ..answer?
+        })
     }
 
     fn introduce(&self) -> pb::MembersResponse {

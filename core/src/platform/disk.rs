@@ -4,6 +4,9 @@
 use std::io;
 use std::sync::Arc;
 
+/// The name of a file that a repair has replaced begins with this.
+pub const DAMAGED_PREFIX: &str = "damaged-";
+
 /// A folder of files, without subfolders. It belongs to one member.
 pub trait Disk: Send + Sync + 'static {
     /// Opens `name` for reading and writing. If it is missing and `create` is set, creates it
@@ -18,6 +21,19 @@ pub trait Disk: Send + Sync + 'static {
 
     /// Removes `name`. This is durable when it returns.
     fn remove(&self, name: &str) -> io::Result<()>;
+
+    /// Renames `from`, replacing `to`. After a crash both may exist, with `to` incomplete.
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        let (source, target) = (self.open(from, false)?, self.open(to, true)?);
+        let (mut piece, mut offset) = (vec![0; 1 << 16], 0);
+        while let count @ 1.. = source.read_at(offset, &mut piece)? {
+            target.write_at(offset, &piece[..count])?;
+            offset += count as u64;
+        }
+        target.set_len(offset)?;
+        target.sync()?;
+        self.remove(from)
+    }
 
     /// How many more bytes fit into the folder of the file `name`; `None` if that is not known.
     fn free_bytes(&self, _name: &str) -> Option<u64> {
@@ -37,7 +53,8 @@ pub trait Disk: Send + Sync + 'static {
 /// state of unsynced writes is unknown: the caller must stop, and not try again.
 pub trait File: Send + Sync + 'static {
     /// Reads from `offset` into `buffer`; returns the number of bytes, which is less than the
-    /// buffer's length only at the end of the file.
+    /// buffer's length only at the end of the file. Bytes that the medium has lost cause
+    /// [`io::ErrorKind::InvalidData`].
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
 
     /// Writes all of `data` at `offset`, and extends the file if necessary (a gap reads as zeroes).
@@ -56,6 +73,9 @@ pub trait File: Send + Sync + 'static {
     fn allocated(&self) -> Option<u64> {
         None
     }
+
+    /// Asks that the next read of this part comes from the medium, not from a cache.
+    fn drop_cache(&self, _offset: u64, _length: u64) {}
 
     /// Makes all earlier writes and length changes durable (natively: `fdatasync`).
     fn sync(&self) -> io::Result<()>;

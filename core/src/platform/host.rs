@@ -10,6 +10,7 @@ use futures_util::future::BoxFuture;
 use super::Disk;
 use crate::api::coraclepb::{PeerRequest, PeerResponse};
 use crate::error::Error;
+use crate::journal::Journal;
 use crate::trace::Trace;
 
 /// Everything that a host provides to a node, except the runtime.
@@ -48,6 +49,12 @@ pub trait Platform: Any + Send + Sync {
     /// host stores these. It may be outdated.
     fn index_checkpoint(&self, _part: usize) -> Option<Vec<u8>> {
         None
+    }
+
+    /// A host that [repairs](crate::node::Repair) its member returns the same journal at each
+    /// start.
+    fn journal(&self) -> Arc<Journal> {
+        Arc::default()
     }
 
     /// Receives events from inside the node; by default nothing does.

@@ -10,7 +10,7 @@ mod memory_disk;
 mod password_hash;
 
 pub use blocking::{in_steps, on_worker, yield_now};
-pub use disk::{Disk, File};
+pub use disk::{DAMAGED_PREFIX, Disk, File};
 pub use faulty_disk::{Fault, FaultyDisk, SplitMix64, survivors};
 pub use memory_disk::MemoryDisk;
 pub use password_hash::{hash_password, is_password};

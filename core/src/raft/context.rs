@@ -20,6 +20,7 @@ use super::storage::log::LogStore;
 use super::timeouts::Timeouts;
 use super::types::{LogId, Metrics};
 use crate::cluster::{MemberIdentity, Members};
+use crate::error::Fatal;
 use crate::meters::Meters;
 use crate::platform::Transport;
 use crate::sync::Mutex;
@@ -32,6 +33,8 @@ pub struct ConsensusHost {
     pub transport: Arc<dyn Transport>,
     /// Called when a member answers that this one was removed from the cluster.
     pub on_removed: Arc<dyn Fn() + Send + Sync>,
+    /// Called when the state cannot be read for a snapshot.
+    pub on_damage: Arc<dyn Fn(Fatal) + Send + Sync>,
     pub meters: Arc<Meters>,
     pub trace: Trace,
 }

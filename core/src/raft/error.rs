@@ -28,6 +28,8 @@ pub enum PeerError {
     DiskHangs,
     #[error("the member is stopping")]
     Stopping,
+    #[error("it is repairing its own files")]
+    Repairing,
     /// The member is still storing the first copy of a snapshot's chunk.
     #[error("this chunk is being worked on")]
     ChunkInProgress,

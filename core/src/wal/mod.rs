@@ -44,6 +44,7 @@ use crate::platform::{Disk, File};
 
 pub use record::{Batch, Kind, Position};
 pub use recovery::{Recovered, Visit};
+pub(crate) use segment::set_aside;
 pub use segment::{Located, Segments};
 use segment::{create_segment, io_error, remove_segment, segment_numbers};
 
@@ -179,6 +180,21 @@ impl Wal {
         })
     }
 
+    /// The segment and the offset at which the durable records end.
+    pub(crate) fn durable_end(&self) -> (u64, u64) {
+        (self.newest, self.durable_to)
+    }
+
+    /// Fails if a segment was deleted, which stays readable while it is open.
+    pub(crate) fn check_listed(&self) -> Result<(), Fatal> {
+        let listed = segment_numbers(&*self.disk)?;
+        let mut open = self.segments.oldest().unwrap_or(self.newest)..=self.newest;
+        match open.find(|number| !listed.contains(number)) {
+            Some(number) => Err(segment::corrupt(number, 0u64, "the segment is missing")),
+            None => Ok(()),
+        }
+    }
+
     /// The reader of the log, for use on any thread.
     pub fn segments(&self) -> Segments {
         self.segments.clone()
@@ -260,6 +276,7 @@ impl Wal {
     fn sync_newest(&mut self) -> Result<(), Fatal> {
         self.file.sync().map_err(|error| io_error("sync", self.newest, error))?;
         self.durable_to = self.end;
+        self.segments.note_durable(self.newest, self.end);
         Ok(())
     }
 }

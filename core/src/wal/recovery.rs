@@ -77,6 +77,7 @@ pub(super) fn recover(
         hand_out(start, &mut scanner, visit)?;
         let tail = scanner.tail();
         segments.insert(*number, file.clone());
+        segments.note_durable(*number, tail.end);
         let unconfirmed = bytes[tail.durable_to as usize..tail.end as usize].to_vec();
         let length = bytes.len() as u64;
         last = Some(Opened { number: *number, file, length, tail, unconfirmed });

@@ -6,16 +6,21 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
 
-use super::record::{HEADER_BYTES, Header, Position};
+use super::record::{HEADER_BYTES, Header, Position, record_bytes};
 use crate::error::Fatal;
-use crate::platform::{Disk, File};
+use crate::limits::SCRUB_STEP_BYTES;
+use crate::platform::{DAMAGED_PREFIX, Disk, File};
+use crate::sync::Mutex;
 
 const PREFIX: &str = "wal-";
+const DAMAGED: &str = "a record that was written here is damaged";
 
 /// The reader of the log. Clones share the segments, and any thread may read.
 #[derive(Clone, Default)]
 pub struct Segments {
     files: Arc<RwLock<BTreeMap<u64, Arc<dyn File>>>>,
+    /// Where each segment's durable records end.
+    ends: Arc<Mutex<BTreeMap<u64, u64>>>,
 }
 
 impl Segments {
@@ -47,6 +52,45 @@ impl Segments {
         Ok((files.len(), bytes))
     }
 
+    pub(super) fn note_durable(&self, number: u64, end: u64) {
+        self.ends.lock().insert(number, end);
+    }
+
+    /// Checks the next durable records on the medium, and advances `at`, a segment and an offset.
+    /// Returns how many bytes it has read, 0 at the end.
+    ///
+    /// Purged entries count too, because a start reads whole segments.
+    pub(crate) fn scrub(&self, at: &mut (u64, u64)) -> Result<usize, Fatal> {
+        let ends = self.ends.lock().clone();
+        let Some((number, end)) = ends.into_iter().find(|end| end > at) else { return Ok(0) };
+        let start = if number == at.0 { at.1 } else { 0 };
+        let file = self.files.read().unwrap_or_else(PoisonError::into_inner).get(&number).cloned();
+        let Some(file) = file else { return self.scrub(at) };
+        let mut bytes = vec![0; SCRUB_STEP_BYTES.min((end - start) as usize)];
+        file.drop_cache(start, bytes.len() as u64);
+        let read =
+            file.read_at(start, &mut bytes).map_err(|error| io_error("read", number, error))?;
+        let mut checked = 0;
+        while checked == 0 || checked + HEADER_BYTES <= read {
+            let (rest, offset) = (&bytes[checked..read], start + checked as u64);
+            let header = Header::parse(rest, number, offset)
+                .ok_or_else(|| corrupt(number, offset, DAMAGED))?;
+            if header.payload(rest).is_none() {
+                // The record is damaged, or ends behind these bytes.
+                let position = Position {
+                    segment: number,
+                    offset: offset as u32,
+                    length: header.length as u32,
+                };
+                file.drop_cache(offset, position.record_bytes() as u64);
+                Located { file: file.clone(), position }.read()?;
+            }
+            checked += record_bytes(header.length);
+        }
+        *at = (number, start + checked as u64);
+        Ok(checked)
+    }
+
     pub(super) fn oldest(&self) -> Option<u64> {
         let files = self.files.read().unwrap_or_else(PoisonError::into_inner);
         files.keys().next().copied()
@@ -57,6 +101,7 @@ impl Segments {
     }
 
     pub(super) fn remove(&self, number: u64) {
+        self.ends.lock().remove(&number);
         self.files.write().unwrap_or_else(PoisonError::into_inner).remove(&number);
     }
 }
@@ -81,7 +126,7 @@ impl Located {
         let header = Header::parse(&bytes, segment, u64::from(offset));
         let valid = header.filter(|header| header.length == length);
         if valid.and_then(|header| header.payload(&bytes)).is_none() {
-            return Err(corrupt(segment, offset, "a record that was written here is damaged"));
+            return Err(corrupt(segment, offset, DAMAGED));
         }
         Ok(Bytes::from(bytes).slice(HEADER_BYTES..HEADER_BYTES + length))
     }
@@ -111,6 +156,15 @@ pub(super) fn create_segment(disk: &dyn Disk, number: u64) -> Result<NewestSegme
 
 pub(super) fn remove_segment(disk: &dyn Disk, number: u64) -> Result<(), Fatal> {
     disk.remove(&segment_name(number)).map_err(|error| io_error("remove", number, error))
+}
+
+/// Renames all segments, so that `disk` has no log.
+pub(crate) fn set_aside(disk: &dyn Disk) -> Result<(), Fatal> {
+    segment_numbers(disk)?.into_iter().try_for_each(|number| {
+        let name = segment_name(number);
+        let renamed = disk.rename(&name, &format!("{DAMAGED_PREFIX}{name}"));
+        renamed.map_err(|error| io_error("rename", number, error))
+    })
 }
 
 /// Opens an existing segment and replaces `bytes` by all of it.

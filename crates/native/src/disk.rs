@@ -9,14 +9,25 @@
 
 use std::fs::{self, DirBuilder, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use coracle_core::platform::{Disk, File};
+use coracle_core::platform::{DAMAGED_PREFIX, Disk, File};
+use coracle_core::raft::storage::log::LOG_END_FILE;
+use rustix::io::Errno;
 
 /// Files of the log have this prefix, and a folder of their own.
 const WAL_PREFIX: &str = "wal-";
+/// Network file systems pass the locks of files on to their server, but not those of folders. So
+/// the folders of the state and the log each have this file, which is locked too.
+const LOCK_FILE: &str = "lock";
+/// Clean-up jobs delete empty files.
+const LOCK_TEXT: &[u8] = b"Coracle locks this file while it uses this folder.\n";
+
+fn belongs_to_log(name: &str) -> bool {
+    name.trim_start_matches(DAMAGED_PREFIX).starts_with(WAL_PREFIX) || name == LOG_END_FILE
+}
 
 /// The open, locked folders of one member.
 pub struct NativeDisk {
@@ -31,18 +42,19 @@ struct Folder {
     path: PathBuf,
     /// Used to sync the folder, and holds its lock.
     open: fs::File,
+    lock_file: Option<fs::File>,
 }
 
 impl Folder {
     fn open(path: PathBuf) -> io::Result<Folder> {
         create_folders(&path)?;
         let open = fs::File::open(&path)?;
-        Ok(Folder { path, open })
+        Ok(Folder { path, open, lock_file: None })
     }
 
     /// Locks the folder for this process, unless it is one of `locked` under another path. If
     /// another process holds the lock, the error calls the folder `what`.
-    fn lock(&self, locked: &[&Folder], what: &str) -> io::Result<()> {
+    fn lock(&mut self, locked: &[&Folder], what: &str) -> io::Result<()> {
         let inode = |folder: &Folder| {
             folder.open.metadata().map(|metadata| (metadata.dev(), metadata.ino()))
         };
@@ -52,13 +64,17 @@ impl Folder {
                 return Ok(());
             }
         }
-        match self.open.try_lock() {
+        let mut result = self.open.try_lock();
+        if !locked.is_empty() && !matches!(result, Err(TryLockError::WouldBlock)) {
+            result = self.lock_file();
+        }
+        match result {
             Ok(()) => Ok(()),
             Err(TryLockError::WouldBlock) => {
                 let text = format!("{what} is in use by another process");
                 Err(io::Error::new(io::ErrorKind::WouldBlock, text))
             }
-            // Some file systems cannot lock folders, and the first release locked only one.
+            // Some file systems have no locks, and a full one has no room for the file.
             Err(TryLockError::Error(error)) if !locked.is_empty() => {
                 tracing::warn!(%error, "cannot lock {what}: no other member may use it");
                 Ok(())
@@ -67,16 +83,44 @@ impl Folder {
         }
     }
 
+    fn lock_file(&mut self) -> Result<(), TryLockError> {
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create(true).mode(0o600);
+        let file = options.open(self.path.join(LOCK_FILE)).map_err(TryLockError::Error)?;
+        file.try_lock()?;
+        if file.metadata().is_ok_and(|it| it.nlink() == 0) {
+            // Its former holder has just removed it.
+            return Err(TryLockError::WouldBlock);
+        }
+        // The lock holds even if these fail. Operators run tools as root, and servers as a user.
+        if let (Ok(0), Ok(folder)) = (file.metadata().map(|it| it.len()), self.open.metadata()) {
+            _ = fchown(&file, Some(folder.uid()), Some(folder.gid()));
+            _ = file.write_all_at(LOCK_TEXT, 0);
+        }
+        self.lock_file = Some(file);
+        Ok(())
+    }
+
     fn files(&self) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.path)? {
             let entry = entry?;
-            if entry.file_type()?.is_file() {
+            if entry.file_type()?.is_file() && entry.file_name() != LOCK_FILE {
                 // Names that are not UTF-8 are not ours.
                 names.extend(entry.file_name().into_string());
             }
         }
         Ok(names)
+    }
+}
+
+impl Drop for Folder {
+    /// Leaves an unused folder empty, because it may be the mount point of a missing disk.
+    fn drop(&mut self) {
+        if self.lock_file.is_some() && self.files().is_ok_and(|files| files.is_empty()) {
+            // If this fails, the file does no harm.
+            _ = fs::remove_file(self.path.join(LOCK_FILE));
+        }
     }
 }
 
@@ -91,11 +135,11 @@ impl NativeDisk {
 
     /// The same with the log in the folder `wal_dir`.
     pub fn open_with_wal(data_dir: &Path, wal_dir: &Path, fsync: bool) -> io::Result<NativeDisk> {
-        let member = Folder::open(data_dir.join("member"))?;
+        let mut member = Folder::open(data_dir.join("member"))?;
         member.lock(&[], &format!("the data directory {}", data_dir.display()))?;
-        let snap = Folder::open(data_dir.join("member/snap"))?;
+        let mut snap = Folder::open(data_dir.join("member/snap"))?;
         snap.lock(&[&member], &format!("the folder {}", snap.path.display()))?;
-        let wal = Folder::open(wal_dir.to_path_buf())?;
+        let mut wal = Folder::open(wal_dir.to_path_buf())?;
         wal.lock(&[&member, &snap], &format!("the log folder {}", wal.path.display()))?;
         Ok(NativeDisk { _member: member, snap, wal, fsync })
     }
@@ -106,7 +150,7 @@ impl NativeDisk {
     }
 
     fn folder(&self, name: &str) -> &Folder {
-        if name.starts_with(WAL_PREFIX) { &self.wal } else { &self.snap }
+        if belongs_to_log(name) { &self.wal } else { &self.snap }
     }
 
     fn sync_folder(&self, folder: &Folder) -> io::Result<()> {
@@ -149,7 +193,7 @@ impl Disk for NativeDisk {
 
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = self.snap.files()?;
-        names.extend(self.wal.files()?.into_iter().filter(|name| name.starts_with(WAL_PREFIX)));
+        names.extend(self.wal.files()?.into_iter().filter(|name| belongs_to_log(name)));
         names.sort();
         // The log and the state may be in the same folder.
         names.dedup();
@@ -160,6 +204,11 @@ impl Disk for NativeDisk {
         let folder = self.folder(name);
         fs::remove_file(folder.path.join(name))?;
         self.sync_folder(folder)
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        fs::rename(self.folder(from).path.join(from), self.folder(to).path.join(to))?;
+        self.sync_folder(self.folder(to))
     }
 
     fn free_bytes(&self, name: &str) -> Option<u64> {
@@ -186,6 +235,12 @@ impl File for NativeFile {
                 Ok(0) => break,
                 Ok(count) => filled += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                // A bad sector, or a failed checksum of the file system.
+                Err(error)
+                    if matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::BADMSG)) =>
+                {
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, error));
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -202,6 +257,17 @@ impl File for NativeFile {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
+    }
+
+    #[cfg(target_os = "linux")]
+    fn drop_cache(&self, offset: u64, length: u64) {
+        // If this fails, the cached copy is checked.
+        _ = rustix::fs::fadvise(
+            &self.file,
+            offset,
+            length.max(1).try_into().ok(),
+            rustix::fs::Advice::DontNeed,
+        );
     }
 
     fn allocated(&self) -> Option<u64> {
@@ -328,6 +394,18 @@ mod tests {
                 assert_eq!(disk.list().unwrap(), names);
             }
             fs::remove_dir_all(&path).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_lock_on_the_file_alone_excludes_a_member_as_from_another_machine() {
+        for name in ["member/snap", "member/wal"] {
+            let folder = tempfile::tempdir().unwrap();
+            fs::create_dir_all(folder.path().join(name)).unwrap();
+            let held = fs::File::create(folder.path().join(name).join(LOCK_FILE)).unwrap();
+            held.lock().unwrap();
+            let refused = NativeDisk::open(folder.path(), false).err().unwrap();
+            assert_eq!(refused.kind(), io::ErrorKind::WouldBlock);
         }
     }
 }

@@ -210,6 +210,8 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         fast_lease_keep_alive: values.gates.is_enabled("FastLeaseKeepAlive"),
         warning_apply_duration: values.duration("warning-apply-duration"),
         lease_reads: values.boolean("lease-reads"),
+        self_healing: values.boolean("self-healing"),
+        scrub_interval: values.duration("scrub-interval"),
         force_new_cluster: values.boolean("force-new-cluster"),
         advertise_peer_urls,
         ..NodeConfig::single(&name, "")
@@ -227,13 +229,11 @@ fn auto_compaction(values: &Values) -> Result<Option<AutoCompaction>, String> {
         None => go::parse_duration(retention)
             .map_err(|error| format!("error parsing CompactionRetention: {error}"))?,
     };
+    let hours = |number: i64| Duration::from_secs(number.unsigned_abs().saturating_mul(3600));
+    let time = plain.map_or(parsed, hours);
     match values.get("auto-compaction-mode") {
-        "periodic" => {
-            let hours =
-                |number: i64| Duration::from_secs(number.unsigned_abs().saturating_mul(3600));
-            let retention = plain.map_or(parsed, hours);
-            Ok((!retention.is_zero()).then_some(AutoCompaction::Periodic(retention)))
-        }
+        "periodic" => Ok((!time.is_zero()).then_some(AutoCompaction::Periodic(time))),
+        "space" => Ok(Some(AutoCompaction::Space(time))),
         "revision" => {
             let nanos = i64::try_from(parsed.as_nanos()).unwrap_or(i64::MAX);
             let revisions = plain.unwrap_or(nanos);

@@ -121,9 +121,11 @@ pub(super) const FLAGS: &[Flag] = &[
         "Before an election, ask the other members whether they would vote, which does not \
          disturb a leader."),
     acts(Clustering, "auto-compaction-mode", Text, "periodic",
-        "Unit of --auto-compaction-retention: 'periodic' (time) or 'revision'."),
+        "Unit of --auto-compaction-retention: 'periodic' (time) or 'revision'. 'space' keeps as \
+         much history as fits into the quota, and at least that time (not in etcd)."),
     acts(Clustering, "auto-compaction-retention", Text, "0",
-        "History to keep, e.g. '8' (hours), '30m', or a number of revisions; 0: all of it."),
+        "History to keep, e.g. '8' (hours), '30m', or a number of revisions; 0: all of it, or with \
+         'space' no minimum."),
     security("cert-file", Text, "", "Server certificate for clients."),
     security("key-file", Text, "", "Key of that certificate."),
     security("client-cert-file", Text, "",
@@ -223,6 +225,11 @@ pub(super) const FLAGS: &[Flag] = &[
         "Interval between checks whether all members run the version of a downgrade."),
     acts(Features, "wait-cluster-ready-timeout", Time, "5s",
         "How long clients wait at the start while the cluster has no quorum."),
+    acts(Features, "self-healing", Bool, "true",
+        "Repair damaged files from other members, defragment, and disarm NOSPACE without an \
+         operator (not in etcd). With false, the member behaves like etcd."),
+    acts(Features, "scrub-interval", Time, "24h",
+        "How often --self-healing reads all files to find damage; 0: never (not in etcd)."),
     acts(Features, "lease-reads", Bool, "false",
         "Linearizable reads do not ask a quorum while the leader's lease lasts (not in etcd). Set \
          this on every member; unless a majority has it, reads ask a quorum. A member that has or \

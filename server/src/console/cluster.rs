@@ -9,6 +9,7 @@ use coracle_core::api::coraclepb::peer_response::Response;
 use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
 use coracle_core::api::etcdserverpb::{self as pb, MemberListRequest};
 use coracle_core::auth::{Caller, Rights};
+use coracle_core::journal;
 use coracle_core::key_range::KeyRange;
 use coracle_core::trace::Change;
 use futures_util::future::join_all;
@@ -80,6 +81,7 @@ impl Reporter {
             },
             slow_requests: self.slow.latest(),
             certificates: self.expiries.get(),
+            self_healing: member.platform().journal().latest().into_iter().map(healed).collect(),
         }
     }
 }
@@ -127,6 +129,14 @@ fn order(member: &console::Member) -> (bool, &str, u64) {
     (member.name.is_empty(), &member.name, member.id)
 }
 
+fn healed(entry: journal::Entry) -> console::SelfHealing {
+    console::SelfHealing {
+        at_ms: entry.unix_millis,
+        follows_damage: entry.action.follows_damage(),
+        text: entry.text,
+    }
+}
+
 fn shortened(mut change: Change) -> Change {
     match &mut change {
         Change::Put { key, .. } => key.truncate(SHOWN_KEY_BYTES),
@@ -141,6 +151,10 @@ fn shortened(mut change: Change) -> Change {
 
 /// Removes what a user without the role root cannot find out through the API.
 fn redact(report: &mut Report, rights: &Rights) {
+    // The causes name the server's files.
+    for entry in &mut report.self_healing {
+        entry.text.truncate(entry.text.find(" because ").unwrap_or(usize::MAX));
+    }
     for slow in &mut report.slow_requests {
         (slow.key, slow.client) = (None, None);
     }

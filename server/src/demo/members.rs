@@ -253,6 +253,8 @@ fn arguments(index: usize, ports: MemberPorts, identity: &Identity, data: &Path)
         format!("--initial-cluster-token={}", identity.token),
         format!("--listen-console-urls={}", url(ports.console)),
         "--console-write".to_owned(),
+        "--auto-compaction-mode=space".to_owned(),
+        "--auto-compaction-retention=5m".to_owned(),
     ]
 }
 

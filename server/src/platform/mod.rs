@@ -8,6 +8,7 @@ use std::any::Any;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use coracle_core::journal::Journal;
 use coracle_core::platform::{Disk, Passwords, Platform, TokenSigner, Transport, Worker};
 use coracle_native::disk::NativeDisk;
 
@@ -24,6 +25,7 @@ pub(crate) struct Native {
     disk: Arc<NativeDisk>,
     transport: Arc<TcpTransport>,
     secrets: Secrets,
+    journal: Arc<Journal>,
     started: Instant,
 }
 
@@ -32,8 +34,9 @@ impl Native {
         disk: Arc<NativeDisk>,
         transport: Arc<TcpTransport>,
         secrets: Secrets,
+        journal: Arc<Journal>,
     ) -> Native {
-        Native { disk, transport, secrets, started: Instant::now() }
+        Native { disk, transport, secrets, journal, started: Instant::now() }
     }
 
     /// The platform that `member` was started with.
@@ -98,6 +101,10 @@ impl Platform for Native {
 
     fn token_signer(&self) -> Option<Arc<dyn TokenSigner>> {
         self.secrets.signer.clone()
+    }
+
+    fn journal(&self) -> Arc<Journal> {
+        self.journal.clone()
     }
 
     fn worker(&self, name: &str) -> Arc<dyn Worker> {

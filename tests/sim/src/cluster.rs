@@ -48,6 +48,7 @@ pub struct Cluster {
     revocation_fault: Option<Fault>,
     /// While the faults of all other nodes last: the nodes that were healed.
     healed: Option<BTreeSet<NodeNumber>>,
+    self_healing: bool,
 }
 
 /// What the simulator knows about a member.
@@ -126,7 +127,15 @@ impl Cluster {
             trigger: None,
             revocation_fault: None,
             healed: None,
+            self_healing: false,
         }
+    }
+
+    /// Starts all nodes again with `--self-healing`. The operator then replaces no damaged member.
+    pub fn enable_self_healing(&mut self) {
+        self.self_healing = true;
+        self.act([Action::SelfHealing(true)]);
+        self.act((1..=self.settings.nodes).flat_map(|it| [Action::Crash(it), Action::Restart(it)]));
     }
 
     /// The current state of all nodes.
@@ -144,6 +153,7 @@ impl Cluster {
                 && node.role != Role::Learner
                 && node.voters.contains(&node.member)
                 && Some(node.applied) == applied
+                && !self.checks.borrow().damage.may_remain(node.id)
                 && !self.lab.conductor.is_changing(node.id)
         };
         leader_of(&state).is_some() && state.nodes.iter().all(is_well)
@@ -285,6 +295,10 @@ impl Cluster {
                 member.lacks = newest;
                 self.checks.borrow_mut().tampered(node);
             }
+            Kind::Damage | Kind::DamageLog => {
+                member.lacks = newest;
+                self.checks.borrow_mut().damage.note(node);
+            }
             Kind::RemoveNode => member.is_leaving = true,
             _ => {}
         }
@@ -424,6 +438,7 @@ impl Cluster {
     }
 
     fn tend_running(&mut self, view: &NodeView, now: Nanos) {
+        let is_intact = !self.checks.borrow().damage.may_remain(view.id);
         let member = self.member(view.id);
         member.has_run = true;
         member.futile_starts = 0;
@@ -434,7 +449,10 @@ impl Cluster {
             }
             return;
         }
-        if view.leader.is_some() && member.lacks.is_some_and(|lacks| view.applied >= lacks) {
+        if is_intact
+            && view.leader.is_some()
+            && member.lacks.is_some_and(|lacks| view.applied >= lacks)
+        {
             member.lacks = None;
         }
         member.may_stop &= member.held > 0 || now < member.released + NOTICE;
@@ -458,7 +476,7 @@ impl Cluster {
         }
         member.next_attempt = now + ATTEMPT_PAUSE;
         member.futile_starts += 1;
-        if member.lacks.is_some() && member.futile_starts > FUTILE_STARTS {
+        if member.lacks.is_some() && member.futile_starts > FUTILE_STARTS && !self.self_healing {
             self.act([Action::LoseDisk(node)]);
         } else {
             self.act([Action::Restart(node)]);

@@ -132,6 +132,10 @@ kinds! {
     Reconnect "has to open all its connections again"
     /// The amount is the new timeout, in thousandths of the usual one.
     OtherTimeout "is restarted with another election timeout"
+    /// The amount determines the file, the place, whether a bit flips or the file is cut off, and
+    /// whether the member runs meanwhile. Only for members that heal, beside any other fault.
+    Damage "has a damaged file"
+    DamageLog "is killed, and a bit of its log flips"
 }
 
 impl Kind {
@@ -143,7 +147,7 @@ impl Kind {
     /// Whether the fault can destroy data that the member had acknowledged, so that the other
     /// members must have all entries.
     pub fn destroys(self) -> bool {
-        matches!(self, Kind::LoseDisk) || self.deceives()
+        matches!(self, Kind::LoseDisk | Kind::Damage | Kind::DamageLog) || self.deceives()
     }
 
     /// Whether the member may continue to vote although it has lost data that it had acknowledged.

@@ -20,6 +20,7 @@
 pub mod check;
 pub mod cluster;
 pub mod commands;
+mod damage;
 pub mod durability;
 pub mod fault;
 pub mod laboratory;

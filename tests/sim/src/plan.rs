@@ -2,6 +2,7 @@
 
 mod connections;
 mod directed;
+mod healing;
 mod leaders;
 mod scenario;
 
@@ -33,6 +34,8 @@ pub struct Plan {
     pub has_users: bool,
     /// What must be true at the end of each fault.
     pub expects: Option<Expected>,
+    /// Whether members must repair their files without the operator.
+    pub self_healing: bool,
 }
 
 /// Which member must lead, compared with the beginning of a fault.
@@ -80,13 +83,16 @@ impl Plan {
             pause,
             has_users,
             expects: None,
+            self_healing: false,
         };
         scenario::add(&mut plan, &mut random);
         if let Some(directed) = directed {
             directed.apply(&mut plan);
         } else {
             connections::add(&mut plan);
-            leaders::direct(&mut plan, nodes.is_none());
+            if !leaders::direct(&mut plan, nodes.is_none()) {
+                healing::add(&mut plan);
+            }
         }
         plan
     }

@@ -11,6 +11,7 @@ use coracle_core::trace::{Change, Event, Note, Role};
 use coracle_lab::protocol::{Body, Nanos, NodeNumber, Packet};
 use prost::Message;
 
+use crate::damage::Damage;
 use crate::renewals::Renewals;
 use crate::violation::{Property, Violation};
 
@@ -34,6 +35,7 @@ pub struct RaftChecks {
     /// The lease whose revocation a follower has last appended, and that follower.
     pub replicated_revocation: Option<(i64, NodeNumber)>,
     pub renewals: Renewals,
+    pub damage: Damage,
     pub violations: Vec<Violation>,
 }
 
@@ -90,6 +92,14 @@ impl RaftChecks {
 
     /// Checks one event of `node`.
     pub fn look(&mut self, node: NodeNumber, at: Nanos, event: &Event) {
+        self.damage.look(node, event);
+        if let Event::Note(Note::SelfHealing { text }) = event {
+            // It may now repeat a vote in a term in which its first candidate cannot win.
+            if text.starts_with("replaced its log") {
+                self.tampered(node);
+            }
+            return;
+        }
         let broken = self.replaced(node, event);
         self.note(at, broken);
         if let Event::Role { term, .. } | Event::Voted { term, .. } | Event::Appended { term, .. } =

@@ -77,10 +77,15 @@ pub type Witness<'a> = Box<dyn FnMut(&mut Laboratory) + 'a>;
 
 impl<'a> Run<'a> {
     pub fn new(plan: &'a Plan) -> Run<'a> {
+        let first_memory = thread_metrics().allocated_bytes;
+        let mut cluster = Cluster::new(plan.settings.clone());
+        if plan.self_healing {
+            cluster.enable_self_healing();
+        }
         Run {
-            first_memory: thread_metrics().allocated_bytes,
+            first_memory,
             plan,
-            cluster: Cluster::new(plan.settings.clone()),
+            cluster,
             commands: Commands { user: plan.has_users.then_some(ROOT), ..Commands::default() },
             load: Load::new(plan),
             watchers: Watchers::new(plan.seed, plan.settings.nodes),

@@ -6,7 +6,7 @@ use coracle_core::api::etcdserverpb::request_op::Request as Op;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::api::mvccpb::Event;
-use coracle_tests::cluster::Cluster;
+use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::grpc::WatchClient;
 use coracle_tests::http::HttpClient;
 use coracle_tests::raw::RawClient;
@@ -17,7 +17,7 @@ use serde_json::Value;
 
 const KEYS: usize = 600;
 
-async fn call<A: Message + Default>(
+pub(crate) async fn call<A: Message + Default>(
     to: &RawClient,
     method: &str,
     request: impl Message,
@@ -118,5 +118,27 @@ async fn kv_01_long_responses_and_hashes_of_large_values_equal_etcds() -> Result
         let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.parse::<f64>().ok());
         ensure!(value.is_some_and(|bytes| bytes > 2e6), "{name}: {value:?}");
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_request_above_64_mib_reaches_all_members() -> Result<()> {
+    // The long timeout also gives the request more time on a busy machine.
+    let mut cluster = Cluster::start_with(
+        Kind::Coracle,
+        3,
+        &["--max-request-bytes=100000000", "--election-timeout=20000"],
+    )?;
+    let client = RawClient::connect(cluster.endpoint(0)).await?;
+    let put = PutRequest { key: "large".into(), value: vec![1; 65 << 20].into(), ..<_>::default() };
+    call::<PutResponse>(&client, "KV/Put", put.clone()).await?;
+    for index in 0..3 {
+        let count = RangeRequest { key: "large".into(), count_only: true, ..<_>::default() };
+        let member = RawClient::connect(cluster.endpoint(index)).await?;
+        ensure!(call::<RangeResponse>(&member, "KV/Range", count).await?.count == 1);
+    }
+    cluster.kill(2)?;
+    let (_, text) = client.refusal("/etcdserverpb.KV/Put", &put).await;
+    ensure!(text.contains("needs all members"), "{text}");
     Ok(())
 }

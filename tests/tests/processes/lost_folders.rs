@@ -29,7 +29,7 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
 #[ignore = "needs etcd"]
 fn a_member_with_an_old_copy_of_its_data_stops_as_etcds_does() -> Result<()> {
     for kind in [Kind::Etcd, Kind::Coracle] {
-        let mut cluster = Cluster::start(kind, 3)?;
+        let mut cluster = Cluster::start_with(kind, 3, kind.like_etcd())?;
         etcdctl(&cluster, 0, &["put", "a", "old"])?;
         // Another member becomes the leader and keeps track of what this one acknowledges.
         cluster.stop(1)?;

@@ -17,6 +17,7 @@ mod discovery;
 mod durability;
 mod errors;
 mod gateway;
+mod healing;
 mod http2;
 mod large_data;
 mod lock_and_election;

@@ -4,7 +4,7 @@ use coracle_lab::protocol::Action;
 use serde_json::Value;
 
 /// All actions that `act` accepts, each with an example of its value.
-const ACTIONS: [(&str, &str); 28] = [
+const ACTIONS: [(&str, &str); 29] = [
     ("crash", "2"),
     ("restart", "2"),
     ("pause", "2"),
@@ -13,6 +13,7 @@ const ACTIONS: [(&str, &str); 28] = [
     ("lose_disk", "2"),
     ("tear_log", "2"),
     ("corrupt_log", "2"),
+    ("damage_disk", "2"),
     ("fill_disk", "[2, true]"),
     ("slow_disk", "[2, 20]"),
     ("skew_clock", "[2, 1.5]"),

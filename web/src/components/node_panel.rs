@@ -130,6 +130,7 @@ fn disk_and_clock(visitor: &Visitor, view: &NodeView) -> Html {
                 { one("lose-disk", text::LOSE_DISK, Action::LoseDisk(node)) }
                 { one("tear-log", text::TEAR_LOG, Action::TearLog(node)) }
                 { one("corrupt-log", text::CORRUPT_LOG, Action::CorruptLog(node)) }
+                { one("damage-disk", text::DAMAGE_DISK, Action::DamageDisk(node)) }
                 { one("fill-disk", fill, Action::FillDisk(node, !view.disk_full)) }
                 if view.disk_latency_us < 50_000 {
                     { one("slow-disk", text::SLOW_DISK, Action::SlowDisk(node, 80.0)) }

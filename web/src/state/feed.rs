@@ -108,6 +108,7 @@ impl Topic {
                 | Event::WatchSent { .. } => Topic::Client,
                 Event::LogSynced { .. } | Event::StateFlushed { .. } => Topic::Disk,
                 Event::Note(Note::VoteRefused { .. }) => Topic::Election,
+                Event::Note(Note::SelfHealing { .. }) => Topic::Fault,
                 Event::Note(Note::LeasesPassedOn { .. }) => Topic::Client,
                 // These events are not shown as lines.
                 Event::Note(_) => return None,

@@ -33,6 +33,9 @@ fn to_cluster(action: &Action) -> String {
         Action::Isolate(n) => format!("You cut all links of {}.", node(*n)),
         Action::LoseDisk(n) => format!("You delete node {n}'s disk with all its data."),
         Action::TearLog(n) => format!("You crash node {n} and cut off the end of its log."),
+        Action::DamageDisk(n) => {
+            format!("You change one bit in the log of node {n}, and restart it with self-healing.")
+        }
         Action::CorruptLog(n) => format!("You crash node {n} and change one bit in its log."),
         Action::FillDisk(n, true) => {
             format!("You fill node {n}'s disk: its writes fail from now on.")
@@ -93,6 +96,7 @@ fn of_simulator(action: &Action) -> String {
         Action::ElectionTimeout(n, millis) => {
             format!("Node {n} will start with an election timeout of {millis} ms.")
         }
+        Action::SelfHealing(is_on) => format!("Nodes will start with --self-healing={is_on}."),
         Action::AddVoter(_) => "You add a node that has a vote at once.".into(),
         Action::CancelChanges(Some(_)) => "Requests to add or remove nodes now end early.".into(),
         Action::CancelChanges(None) => "Requests to add or remove nodes wait again.".into(),

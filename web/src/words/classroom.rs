@@ -149,6 +149,7 @@ fn act(action: &str) -> String {
         "elect" => format!("Let {node} ask for votes"),
         "transfer" => format!("Make {node} the leader"),
         "promote" => format!("Give {node} a vote"),
+        "damage_disk" => format!("Damage the log of {node}, with self-healing"),
         "corrupt_log" => format!("Damage the log of {node}"),
         "fault" if value[1] == "put_back" => format!("Give {node} its old disk"),
         "skew_clock" => format!("Let the clock of {node} run at {} times its speed", value[1]),

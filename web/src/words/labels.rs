@@ -146,6 +146,8 @@ pub(crate) mod node {
         ("Cut off the log's end", "The last record is written only in part, as in a power failure");
     pub(crate) const CORRUPT_LOG: (&str, &str) =
         ("Damage the log", "One bit in the middle of the log changes");
+    pub(crate) const DAMAGE_DISK: (&str, &str) =
+        ("Damage, self-heal", "One bit of the log changes, and the node repairs itself");
     pub(crate) const FILL_DISK: (&str, &str) = ("Fill the disk", "Writes fail from now on (f)");
     pub(crate) const FREE_DISK: (&str, &str) = ("Free the disk", "Writes work again (f)");
     pub(crate) const SLOW_DISK: (&str, &str) =

@@ -20,6 +20,7 @@ pub(super) fn sentence(who: &str, note: &Note, names: &Names) -> String {
              each of them gets its full time again.",
             plural(leases.len() as u64, "lease")
         ),
+        Note::SelfHealing { text } => format!("{who} {text}."),
         Note::AskedToLead => format!("{who} is asked by the leader to take over."),
         // These notes are used only for the logs and the steps of requests.
         Note::LogOpened { .. }

@@ -244,7 +244,7 @@ pub struct PeerRequest {
     pub asker: ::core::option::Option<Asker>,
     #[prost(
         oneof = "peer_request::Request",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19"
     )]
     pub request: ::core::option::Option<peer_request::Request>,
 }
@@ -279,18 +279,24 @@ pub mod peer_request {
         /// Asks for the member's state, for a console. The host answers it.
         #[prost(message, tag = "13")]
         Report(super::Empty),
-        /// Older releases answer these two with an error. For a ping, any answer will do.
+        /// Older releases answer these with an error. For a ping, any answer will do.
         #[prost(bytes, tag = "14")]
         Ping(::prost::bytes::Bytes),
         #[prost(message, tag = "16")]
         MeasureLinks(super::MeasureLinks),
+        #[prost(message, tag = "17")]
+        FetchValues(super::FetchValues),
+        #[prost(message, tag = "18")]
+        FetchState(super::FetchState),
+        #[prost(message, tag = "19")]
+        Space(super::Empty),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerResponse {
     #[prost(
         oneof = "peer_response::Response",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 13, 14, 16, 15"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 13, 14, 16, 17, 18, 19, 15"
     )]
     pub response: ::core::option::Option<peer_response::Response>,
 }
@@ -327,6 +333,12 @@ pub mod peer_response {
         Ping(super::Empty),
         #[prost(message, tag = "16")]
         MeasureLinks(super::LinkTimes),
+        #[prost(message, tag = "17")]
+        FetchValues(super::FetchedValues),
+        #[prost(message, tag = "18")]
+        FetchState(super::FetchedState),
+        #[prost(message, tag = "19")]
+        Space(super::Space),
         /// An error from the table in `error`, with its gRPC code and text.
         #[prost(message, tag = "15")]
         Error(super::Status),
@@ -568,6 +580,50 @@ pub struct LinkTimes {
     /// With the requested number of bytes.
     #[prost(uint64, tag = "2")]
     pub padded_micros: u64,
+}
+/// Asks for stored key-values that are damaged at the sender.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchValues {
+    /// Keys of the bucket "key".
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub revisions: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchedValues {
+    /// In the order of the request; empty for one that this member lacks.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub values: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// Asks for a part of the receiver's state, which replaces the sender's. It may be repeated.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchState {
+    /// A random number for each transfer.
+    #[prost(uint64, tag = "1")]
+    pub transfer: u64,
+    /// Counts from 0.
+    #[prost(uint64, tag = "2")]
+    pub chunk: u64,
+    /// The state must contain this entry. If it is absent, the sender has lost its log, and the state
+    /// must contain an entry that is proposed after the request for chunk 0 has arrived.
+    #[prost(uint64, optional, tag = "3")]
+    pub oldest: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchedState {
+    #[prost(message, optional, tag = "1")]
+    pub applied: ::core::option::Option<LogId>,
+    /// As in a Raft snapshot; empty after its end.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Space {
+    /// Whether the member is well below its quota.
+    #[prost(bool, tag = "1")]
+    pub has_room: bool,
+    /// Whether it defragments, or asks the others whether it may.
+    #[prost(bool, tag = "2")]
+    pub defragments: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MoveLeader {

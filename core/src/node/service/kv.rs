@@ -111,12 +111,9 @@ impl<R: AsyncRuntime> Node<R> {
         Ok(response)
     }
 
-    /// Stops the node after a storage failure; the caller gets [`Error::Stopped`].
+    /// After a failed read of the storage, stops the node or has it repair the damage.
     pub(in crate::node) fn or_stop<T>(&self, result: Result<T, Fatal>) -> Result<T, Error> {
-        result.map_err(|fatal| {
-            self.fail(fatal);
-            Error::Stopped
-        })
+        result.map_err(|fatal| self.healing.report(fatal))
     }
 }
 

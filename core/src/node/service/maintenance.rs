@@ -13,13 +13,14 @@ use crate::api::etcdserverpb::AlarmType;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::apply::Reply;
 use crate::auth::{Caller, Identity};
-use crate::backend::DefragmentError;
+use crate::backend::{BackendOptions, DefragmentError};
 use crate::error::{Code, Error, Fatal};
 use crate::humanize::{humanize_bytes, humanize_duration};
 use crate::limits;
 use crate::meters::Meters;
 use crate::mvcc::{HashKv, HashSteps};
 use crate::node::Node;
+use crate::node::healing::Healing;
 use crate::node::propose::mismatch;
 use crate::platform::{Worker, in_steps, on_worker};
 use crate::quota::put_cost;
@@ -70,7 +71,9 @@ impl<R: AsyncRuntime> Node<R> {
         if self.state.alarms.is_raised(AlarmType::Nospace) {
             return Err(Error::NoSpace);
         }
-        if self.state.quota.admits(self.state.backend.size(), cost) {
+        if self.state.quota.admits(self.state.backend.size(), cost)
+            || Box::pin(self.wait_for_room(cost)).await
+        {
             return Ok(());
         }
         // If there is no leader to raise the alarm, the request is rejected all the same.
@@ -94,6 +97,9 @@ impl<R: AsyncRuntime> Node<R> {
     pub(in crate::node) async fn watch_quota(&self) {
         loop {
             self.state.quota.exceeded.notified().await;
+            if self.wait_for_room(put_cost(&pb::PutRequest::default())).await {
+                continue;
+            }
             while !self.state.alarms.is_raised(AlarmType::Nospace)
                 && self.raise_no_space().await.is_err()
             {
@@ -149,6 +155,15 @@ impl<R: AsyncRuntime> Node<R> {
         _request: pb::DefragmentRequest,
     ) -> Result<pb::DefragmentResponse, Error> {
         self.require_admin(by).await?;
+        self.defragment_with(self.state.backend.options()).await?;
+        Ok(pb::DefragmentResponse { header: None })
+    }
+
+    /// `options` determine the format of the new database.
+    pub(in crate::node) async fn defragment_with(
+        &self,
+        options: BackendOptions,
+    ) -> Result<(), Error> {
         let (backend, store) = (self.state.backend.clone(), self.state.store.clone());
         let measured = backend.clone();
         let (shared, stop, meters) = (self.shared.clone(), self.stop.clone(), self.meters.clone());
@@ -163,7 +178,7 @@ impl<R: AsyncRuntime> Node<R> {
                 store.compact_step(limits::COMPACTION_BATCH)?;
                 return Ok(None);
             }
-            match backend.defragment_step() {
+            match backend.defragment_step_with(options) {
                 Ok(continues) => Ok((!continues).then_some(Ok(()))),
                 Err(DefragmentError::Fatal(fatal)) => Err(fatal),
                 Err(error) => {
@@ -209,8 +224,7 @@ impl<R: AsyncRuntime> Node<R> {
             // The caller may be gone.
             let _ = sender.send(done);
         }));
-        done.await.unwrap_or(Err(Error::Stopped))?;
-        Ok(pb::DefragmentResponse { header: None })
+        done.await.unwrap_or(Err(Error::Stopped))
     }
 
     /// Maintenance.Hash: a hash of the whole backend. MNT-06.
@@ -288,7 +302,12 @@ impl<R: AsyncRuntime> Node<R> {
         let begin = move || backend.flush().and_then(|()| Export::new(backend.client_view()));
         let export = self.or_stop(on_worker(&self.shared.worker, begin).await)?;
         let (sender, blobs) = mpsc::channel(1);
-        drop(R::spawn(send_export(export, self.shared.worker.clone(), sender)));
+        drop(R::spawn(send_export(
+            export,
+            self.shared.worker.clone(),
+            self.healing.clone(),
+            sender,
+        )));
         let measured = Some((self.meters.clone(), self.meters.now()));
         Ok(MaintenanceSnapshot { blobs, total: 0, measured })
     }
@@ -342,7 +361,12 @@ type BlobSender = mpsc::Sender<Result<pb::SnapshotResponse, Error>>;
 
 /// Sends the snapshot in blobs as fast as the client reads them. Each step is a job of its own for
 /// the worker, which can flush in between.
-async fn send_export(mut export: Export, worker: Arc<dyn Worker>, mut sender: BlobSender) {
+async fn send_export(
+    mut export: Export,
+    worker: Arc<dyn Worker>,
+    healing: Arc<Healing>,
+    mut sender: BlobSender,
+) {
     let view = export.view().clone();
     loop {
         // The client may go away before the first blob, while the sizes are still being measured.
@@ -361,6 +385,7 @@ async fn send_export(mut export: Export, worker: Arc<dyn Worker>, mut sender: Bl
             Err(fatal) => {
                 let error = match view.is_revoked() {
                     true => Error::read_too_slowly(),
+                    false if fatal.damage().is_some() => healing.report(fatal),
                     false => Error::Other(Code::Internal, fatal.to_string()),
                 };
                 // If this fails, the client is gone.

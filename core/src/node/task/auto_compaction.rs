@@ -33,6 +33,8 @@ const REVISION_INTERVAL: Duration = Duration::from_secs(300);
 pub enum AutoCompaction {
     Periodic(Duration),
     Revision(i64),
+    /// Keeps as much history as fits, and at least this much (`space_compaction.rs`).
+    Space(Duration),
 }
 
 /// The schedule of one mode.
@@ -51,7 +53,7 @@ impl Schedule {
     fn new(mode: AutoCompaction, now: Duration) -> Schedule {
         let wait = match mode {
             AutoCompaction::Periodic(retention) => retention,
-            AutoCompaction::Revision(_) => REVISION_INTERVAL,
+            _ => REVISION_INTERVAL,
         };
         Schedule { mode, notes: VecDeque::new(), wait, last_success: now, last_revision: 0 }
     }
@@ -60,7 +62,7 @@ impl Schedule {
     fn interval(&self) -> Duration {
         match self.mode {
             AutoCompaction::Periodic(retention) => retention.min(HOUR) / NOTES_PER_INTERVAL,
-            AutoCompaction::Revision(_) => REVISION_INTERVAL,
+            _ => REVISION_INTERVAL,
         }
     }
 
@@ -81,6 +83,7 @@ impl Schedule {
                 (*self.notes.front()?, now.saturating_sub(self.last_success) >= self.wait)
             }
             AutoCompaction::Revision(retention) => (current - retention, true),
+            AutoCompaction::Space(_) => return None,
         };
         (waited && revision > 0 && revision != self.last_revision).then_some(revision)
     }
@@ -98,6 +101,9 @@ impl Schedule {
 impl<R: AsyncRuntime> Node<R> {
     pub(in crate::node) async fn compact_automatically(self: &Arc<Self>) {
         let Some(mode) = self.config.auto_compaction else { return };
+        if let AutoCompaction::Space(retention) = mode {
+            return self.compact_for_space(retention).await;
+        }
         let mut schedule = Schedule::new(mode, self.platform.monotonic());
         loop {
             schedule.note(self.state.store.current_revision());
@@ -117,7 +123,7 @@ impl<R: AsyncRuntime> Node<R> {
         let begin = self.platform.monotonic();
         let mode = match schedule.mode {
             AutoCompaction::Periodic(_) => "periodic",
-            AutoCompaction::Revision(_) => "revision",
+            _ => "revision",
         };
         tracing::info!(revision, "starting auto {mode} compaction");
         let request = CompactionRequest { revision, physical: false };

@@ -9,6 +9,8 @@ mod membership;
 mod probe;
 mod protocol;
 mod role;
+pub(super) mod space;
+mod space_compaction;
 mod upkeep;
 pub(super) mod version;
 
@@ -50,6 +52,13 @@ impl<R: AsyncRuntime> Node<R> {
         self.spawn(|node| async move { node.raise_protocol().await });
         self.spawn(|node| async move { node.probe_peers().await });
         self.spawn(|node| async move { node.watch_commits().await });
+        if self.config.self_healing {
+            self.spawn(|node| async move { node.heal().await });
+            self.spawn(|node| async move { node.scrub_regularly().await });
+            self.spawn(|node| async move { node.keep_member_file().await });
+            self.spawn(|node| async move { node.defragment_when_due().await });
+            self.spawn(|node| async move { node.disarm_no_space().await });
+        }
     }
 
     pub(in crate::node) fn spawn<F>(self: &Arc<Self>, task: impl FnOnce(Arc<Self>) -> F)

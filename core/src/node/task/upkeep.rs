@@ -23,6 +23,7 @@ impl<R: AsyncRuntime> Node<R> {
         let mut logged_bytes = 0;
         loop {
             self.discard_abandoned_snapshot();
+            self.discard_abandoned_transfers();
             let next = self.shared.applied.get() + 1;
             if self.state.backend.pending_bytes() == 0 {
                 // An idle member does not wake up for every interval.
@@ -74,7 +75,10 @@ impl<R: AsyncRuntime> Node<R> {
                 meters.compaction_pause.observe(millis(meters.since(start)));
                 Ok(left)
             });
-            self.or_stop(step.await)?;
+            if let Err(fatal) = step.await {
+                self.fail(fatal);
+                return Err(Error::Stopped);
+            }
             R::sleep(self.config.compaction_sleep_interval).await;
         }
         // Requests with `physical` wait here too, beside the task that does the work; only one of

@@ -18,7 +18,8 @@ use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{PeerRequest, PeerResponse};
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller;
-use crate::node::{InitialClusterState, Node, NodeConfig, StartError};
+use crate::journal::Journal;
+use crate::node::{InitialClusterState, Node, NodeConfig, Repair, StartError};
 use crate::platform::step::{Executor, StepRuntime, StepWorker, Tag};
 use crate::platform::{Disk, MemoryDisk, PeerTarget, Platform, Transport, TransportError, Worker};
 use crate::raft::Consensus;
@@ -54,6 +55,8 @@ type Routing = Arc<dyn Fn(Sent<'_>, Option<&Response>) -> Option<Duration> + Sen
 #[derive(Default)]
 struct Board {
     nodes: Mutex<BTreeMap<Tag, Weak<TestNode>>>,
+    repairs: Mutex<BTreeMap<Tag, Weak<Repair>>>,
+    journals: Mutex<BTreeMap<Tag, Arc<Journal>>>,
     routing: Mutex<Option<Routing>>,
     /// How much longer than [`LATENCY`] a message takes one way.
     delay: Mutex<Duration>,
@@ -127,6 +130,10 @@ impl Platform for TestPlatform {
         self.executor.enter(self.tag, || self.executor.random())
     }
 
+    fn journal(&self) -> Arc<Journal> {
+        lock(&self.board.journals).entry(self.tag).or_default().clone()
+    }
+
     fn trace(&self) -> Trace {
         self.trace.clone()
     }
@@ -181,9 +188,13 @@ async fn deliver(
     let delay = *lock(&board.delay);
     StepRuntime::sleep(LATENCY + delay + more).await;
     let node = lock(&board.nodes).get(&to).and_then(Weak::upgrade);
+    let repair = |tag| lock(&board.repairs).get(&tag).and_then(Weak::upgrade);
+    let sender_id = lock(&board.nodes).get(&from).and_then(Weak::upgrade).map(|it| it.member_id());
+    let sender_id = sender_id.or(repair(from).map(|it| it.identity().member_id)).unwrap_or(0);
+    if let Some(repair) = repair(to) {
+        return Ok(repair.answer(sender_id, request));
+    }
     let node = node.ok_or_else(|| TransportError::Unreachable("no process".to_owned()))?;
-    let sender_id = lock(&board.nodes).get(&from).and_then(Weak::upgrade);
-    let sender_id = sender_id.map_or(0, |node| node.member_id());
     let (sender, answer) = oneshot::channel();
     executor.spawn(to, async move {
         // Fails if the caller has given up.
@@ -262,6 +273,28 @@ impl Cluster {
         tag: Tag,
         adjust: impl FnOnce(&mut NodeConfig),
     ) -> Result<(), StartError> {
+        let (config, platform) = self.prepare(tag, adjust);
+        let node = self.run_on(tag, Node::start(config, platform))?;
+        node.check_before_serving().on(self).inspect_err(|_| self.executor.crash(tag))?;
+        lock(&self.board.nodes).insert(tag, Arc::downgrade(&node));
+        self.nodes.insert(tag, node);
+        Ok(())
+    }
+
+    /// Begins the repair of member `tag`, whose start must fail. `None` if there is no repair.
+    pub(crate) fn begin_repair(&mut self, tag: Tag) -> Option<oneshot::Receiver<bool>> {
+        let error = self.try_start(tag).expect_err("the start finds damage");
+        let (config, platform) = self.prepare(tag, self.adjust);
+        let repair = Arc::new(Repair::after(&error, config, platform)?);
+        lock(&self.board.repairs).insert(tag, Arc::downgrade(&repair));
+        Some(self.spawn_on(tag, async move { repair.run::<StepRuntime>().await }))
+    }
+
+    fn prepare(
+        &mut self,
+        tag: Tag,
+        adjust: impl FnOnce(&mut NodeConfig),
+    ) -> (NodeConfig, Arc<dyn Platform>) {
         let mut config = NodeConfig {
             initial_cluster: (1..=self.size.max(tag))
                 .map(|tag| (format!("n{tag}"), url(tag)))
@@ -286,11 +319,7 @@ impl Cluster {
             executor: self.executor.clone(),
             board: self.board.clone(),
         };
-        let node = self.run_on(tag, Node::start(config, Arc::new(platform)))?;
-        node.check_before_serving().on(self).inspect_err(|_| self.executor.crash(tag))?;
-        lock(&self.board.nodes).insert(tag, Arc::downgrade(&node));
-        self.nodes.insert(tag, node);
-        Ok(())
+        (config, Arc::new(platform))
     }
 
     /// Stops member `tag` cleanly.
@@ -506,7 +535,7 @@ impl Cluster {
     }
 
     /// Puts a key through node `tag`.
-    pub(crate) fn put(&self, tag: Tag, key: impl Into<Bytes>, value: &'static str) {
+    pub(crate) fn put(&self, tag: Tag, key: impl Into<Bytes>, value: impl Into<Bytes>) {
         let node = self.nodes[&tag].clone();
         let request = pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
         let put = self.run_on(tag, async move { node.put(&Caller::Internal, request).await });

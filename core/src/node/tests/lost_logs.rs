@@ -17,9 +17,9 @@ use crate::platform::{Disk, MemoryDisk};
 const LOG: &str = "wal-";
 const DATABASE: &str = "db-";
 
-type Files = BTreeMap<String, Vec<u8>>;
+pub(super) type Files = BTreeMap<String, Vec<u8>>;
 
-fn files(disk: &MemoryDisk) -> Files {
+pub(super) fn files(disk: &MemoryDisk) -> Files {
     let read = |name: String| {
         let file = disk.open(&name, false).unwrap();
         let mut bytes = vec![0; file.len().unwrap() as usize];
@@ -30,7 +30,7 @@ fn files(disk: &MemoryDisk) -> Files {
 }
 
 /// Makes `copy` the files of `disk` whose names begin with `prefix`.
-fn put_back(disk: &MemoryDisk, copy: &Files, prefix: &str) {
+pub(super) fn put_back(disk: &MemoryDisk, copy: &Files, prefix: &str) {
     for name in disk.list().unwrap().iter().filter(|name| name.starts_with(prefix)) {
         disk.remove(name).unwrap();
     }

@@ -3,6 +3,8 @@
 mod abandoned;
 pub(crate) mod cluster;
 mod elections;
+mod harmful_requests;
+mod healing;
 mod lasting_faults;
 mod leaders;
 mod leases;
@@ -14,6 +16,7 @@ mod requests;
 mod restarts;
 mod scripts;
 mod slow_disks;
+mod space;
 mod upkeep;
 mod versions;
 mod writes;

@@ -51,7 +51,8 @@ impl Acknowledged {
         if !std::mem::replace(&mut known.lost, true) {
             tracing::warn!(
                 "member {member:x} has lost entry {}, which it had acknowledged. Was its raft log \
-                 corrupted, truncated, or lost? Remove the member and add it again",
+                 corrupted, truncated, or lost? Unless it repairs itself, remove the member and \
+                 add it again",
                 entry.index
             );
         }

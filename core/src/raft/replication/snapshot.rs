@@ -100,9 +100,8 @@ impl<R: AsyncRuntime> Peer<R> {
             ..pb::SnapshotChunk::default()
         };
         // If its host is down, nothing refuses messages, and the time limit for a chunk is long.
-        if let Err(error @ (TransportError::Timeout(_) | TransportError::Unreachable(_))) =
-            self.exchange(Request::Members(pb::Members {}), self.answer_time()).await
-        {
+        // A member that repairs itself answers with an error.
+        if let Err(error) = self.call(Request::Members(pb::Members {}), self.answer_time()).await {
             return Err(StreamingError::Unreachable(Unreachable::new(&error)));
         }
         let mut offset = 0;
@@ -117,7 +116,11 @@ impl<R: AsyncRuntime> Peer<R> {
             let data = match chunks.next() {
                 None => None,
                 Some(Ok(data)) => Some(data),
-                Some(Err(fatal)) => return Err(network_error(&fatal.to_string())),
+                Some(Err(fatal)) => {
+                    let error = network_error(&fatal.to_string());
+                    (self.context.host.on_damage)(fatal);
+                    return Err(error);
+                }
             };
             let chunk = pb::SnapshotChunk {
                 offset,

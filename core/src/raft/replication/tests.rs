@@ -88,6 +88,7 @@ fn asked<F: Future<Output = ()>>(
         ..model.options
     };
     let host = ConsensusHost {
+        on_damage: Arc::new(|fatal| panic!("{fatal}")),
         trace: Trace::default(),
         members: Arc::new(members),
         transport: Arc::new(Stubborn { answer, asked: asked.clone() }),

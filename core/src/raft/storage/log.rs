@@ -30,11 +30,13 @@
 mod cache;
 mod check;
 mod drain;
+mod end_file;
 mod index;
 mod metrics;
 mod notes;
 mod read;
 mod record;
+mod repair;
 mod replay;
 #[cfg(test)]
 mod tests;
@@ -61,11 +63,13 @@ use crate::trace::{Event, Trace};
 use crate::wal::{Segments, WalOptions};
 use cache::Cache;
 pub use check::{DurableEnd, check_database};
+pub use end_file::LOG_END_FILE;
 use index::Index;
 use metrics::Counters;
 pub use metrics::LogMetrics;
 pub use record::LogOwner;
 pub(in crate::raft) use record::entry_bytes;
+pub(crate) use repair::StoppedLog;
 use writer::{Request, Writer};
 
 /// Sizes, in bytes.

@@ -85,6 +85,17 @@ pub struct Report {
     /// first.
     pub slow_requests: Vec<SlowRequest>,
     pub certificates: Vec<Certificate>,
+    /// What the member has lately done by itself, the newest first.
+    pub self_healing: Vec<SelfHealing>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SelfHealing {
+    /// Milliseconds since the Unix epoch.
+    pub at_ms: u64,
+    pub follows_damage: bool,
+    /// A sentence without its subject, which is the member.
+    pub text: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,5 +1,6 @@
 //! `etcd_disk_*`, `etcd_snap_*`, `etcd_mvcc_*`: files and the store.
 
+use coracle_core::journal::{Action, Journal};
 use coracle_core::meters::{Distribution, Histogram, Meters};
 use coracle_core::node::NodeInfo;
 
@@ -12,6 +13,14 @@ pub(super) fn write(page: &mut Page, info: &NodeInfo, meters: &Meters) {
     watchers(page, info);
     compaction(page, info, meters);
     absent(page);
+}
+
+pub(super) fn self_healing(page: &mut Page, journal: &Journal) {
+    let name = "coracle_self_healing_total";
+    page.family(name, "counter", "What this member has done by itself.");
+    for action in Action::ALL {
+        page.sample(name, &[("action", action.name())], journal.count(action));
+    }
 }
 
 fn disk(page: &mut Page, info: &NodeInfo, meters: &Meters) {

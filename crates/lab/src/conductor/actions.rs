@@ -104,6 +104,8 @@ impl Conductor {
             Action::LoseDisk(node) => self.lose_disk(node),
             Action::TearLog(node) => self.tamper(node, Tamper::TearLog),
             Action::CorruptLog(node) => self.tamper(node, Tamper::CorruptLog),
+            Action::DamageDisk(node) => self.damage_disk(node),
+            Action::SelfHealing(is_on) => self.self_healing = is_on,
             Action::FillDisk(node, full) => self.change_disk(node, |disk| disk.full = full),
             Action::HangDisk(node, hung) => self.change_disk(node, |disk| disk.hung = hung),
             Action::SlowDisk(node, millis) => {
@@ -157,9 +159,7 @@ impl Conductor {
             Action::Input { id, line } => self.client.input(id, line),
             Action::Interrupt { id } => self.client.interrupt(id),
             Action::Failed { node, reason } => self.crash(node, Condition::Stopped(reason)),
-            Action::Fault(node, Fault::PutBack) => self.tamper(node, Tamper::PutBack),
-            Action::Fault(node, Fault::FlipBit(bit)) => self.tamper(node, Tamper::FlipBit(bit)),
-            Action::Fault(node, fault) => self.input(node, Input::Fault(fault)),
+            Action::Fault(node, fault) => self.disk_fault(node, fault),
         }
         Ok(())
     }
@@ -253,6 +253,26 @@ impl Conductor {
     fn tamper(&mut self, node: NodeNumber, kind: Tamper) {
         self.crash(node, Condition::Down);
         self.node(node).tamper = Some(kind);
+        self.node(node).heals = false;
+    }
+
+    fn damage_disk(&mut self, node: NodeNumber) {
+        // Inverting the bit of a log that is still damaged would mend it.
+        if !self.node(node).heals || self.node(node).condition == Condition::Up {
+            self.tamper(node, Tamper::CorruptLog);
+        }
+        self.crash(node, Condition::Down);
+        self.node(node).heals = true;
+        self.restart(node);
+    }
+
+    fn disk_fault(&mut self, node: NodeNumber, fault: Fault) {
+        match fault {
+            Fault::PutBack => self.tamper(node, Tamper::PutBack),
+            Fault::FlipBit(bit) => self.tamper(node, Tamper::FlipBit(bit)),
+            Fault::CutFile(place) => self.tamper(node, Tamper::CutFile(place)),
+            fault => self.input(node, Input::Fault(fault)),
+        }
     }
 
     fn change_disk(&mut self, node: NodeNumber, change: impl FnOnce(&mut DiskFaults)) {
@@ -393,6 +413,7 @@ fn nodes_of(action: &Action) -> Vec<NodeNumber> {
         | Action::LoseDisk(node)
         | Action::TearLog(node)
         | Action::CorruptLog(node)
+        | Action::DamageDisk(node)
         | Action::FillDisk(node, _)
         | Action::SlowDisk(node, _)
         | Action::HangDisk(node, _)

@@ -110,6 +110,11 @@ fn describe_request(request: &Request) -> Message {
         Request::Members(_) => (MessageKind::Other, fields.add("asks for", "the members")),
         Request::Ping(bytes) => (MessageKind::Other, fields.add("ping of bytes", bytes.len())),
         Request::MeasureLinks(_) => (MessageKind::Other, fields.add("asks for", "round trips")),
+        Request::FetchState(fetch) => {
+            (MessageKind::Snapshot, fields.add("asks for chunk", fetch.chunk))
+        }
+        Request::FetchValues(_) => (MessageKind::Other, fields.add("asks for", "damaged values")),
+        Request::Space(_) => (MessageKind::Other, fields.add("asks for", "the free space")),
         Request::Report(_) => (MessageKind::Other, fields.add("asks for", "a report")),
         Request::HashKv(_) => (MessageKind::Other, fields.add("asks for", "a hash")),
         Request::MoveLeader(_) => (MessageKind::Other, fields.add("asks for", "another leader")),
@@ -139,6 +144,10 @@ fn describe_answer(response: &Response, asked: Option<MessageKind>) -> Message {
         Response::Snapshot(answer) => {
             (MessageKind::Snapshot, fields.vote("term", answer.vote.as_ref()))
         }
+        Response::FetchState(chunk) => (
+            MessageKind::Snapshot,
+            fields.log_id("up to entry", chunk.applied.as_ref()).add("bytes", chunk.data.len()),
+        ),
         Response::TransferLeader(_) => (MessageKind::TransferLeader, fields),
         Response::Propose(answer) => {
             (MessageKind::Propose, fields.add("accepted", answer.results.len()))

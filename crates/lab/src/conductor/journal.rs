@@ -63,6 +63,7 @@ pub(super) fn line(event: &Event, name: impl Fn(u64) -> String) -> Option<String
             format!("info: rejected a request for a vote from {}", name(*candidate))
         }
         Event::SnapshotInstalled { index } => format!("info: applied a snapshot at index {index}"),
+        Event::Note(Note::SelfHealing { text }) => format!("warn: self-healing: {text}"),
         Event::LeaseExpired { id } => format!("info: lease {id:016x} expired"),
         Event::WatchCanceled { compact_revision: revision @ 1.., .. } => {
             format!("warn: canceled a watch that begins before the compacted revision {revision}")

@@ -104,7 +104,10 @@ pub(super) fn is_line(event: &Event) -> bool {
         Event::Note(note) => {
             matches!(
                 note,
-                Note::VoteRefused { .. } | Note::LeasesPassedOn { .. } | Note::AskedToLead
+                Note::VoteRefused { .. }
+                    | Note::LeasesPassedOn { .. }
+                    | Note::AskedToLead
+                    | Note::SelfHealing { .. }
             )
         }
         _ => true,

@@ -120,6 +120,8 @@ pub struct Conductor {
     operations: Vec<Operation>,
     /// See [`Action::CancelChanges`].
     cancel_changes: Option<u32>,
+    /// See [`Action::SelfHealing`].
+    self_healing: bool,
     links: Links,
     /// Packets that have not arrived, by arrival time and number.
     parcels: BTreeMap<(Nanos, PacketId), Parcel>,
@@ -201,6 +203,7 @@ impl Conductor {
             clients: Clients::default(),
             operations: Vec::new(),
             cancel_changes: None,
+            self_healing: false,
             links: Links::new(seed, boot.settings.network),
             boots: memory.boots,
             boot,
@@ -529,6 +532,7 @@ impl Conductor {
         let settings = &self.boot.settings;
         let (heartbeat_ms, election_ms) = (settings.heartbeat_ms, settings.election_ms);
         let (snapshot_count, mut tuning) = (settings.snapshot_count, settings.tuning);
+        let all_heal = self.self_healing;
         let seed = mix(settings.seed, self.boots);
         let now = self.now;
         let state = self.node(node);
@@ -549,6 +553,7 @@ impl Conductor {
             tamper: state.tamper.take(),
             force_new_cluster: std::mem::take(&mut state.is_forced),
             is_wiped: state.is_wiped,
+            self_healing: all_heal || state.heals,
         };
         let permille = state.clock_permille;
         state.inputs.push((now, Input::Start(Box::new(setup))));

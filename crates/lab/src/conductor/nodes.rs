@@ -30,6 +30,8 @@ pub(super) struct NodeState {
     pub(super) quota_bytes: Option<i64>,
     /// The same for its election timeout.
     pub(super) election_ms: Option<u32>,
+    /// Whether it starts with `--self-healing`, until another fault damages its disk.
+    pub(super) heals: bool,
     /// Whether its data belongs to a cluster that a restored or forced one has replaced.
     pub(super) is_superseded: bool,
     /// The node lost its disk. It can only start again as a new member.
@@ -63,6 +65,7 @@ impl NodeState {
             is_forced: false,
             quota_bytes: None,
             election_ms: None,
+            heals: false,
             is_superseded: false,
             disk_lost: false,
             promote: false,

@@ -588,6 +588,10 @@ impl Conductor {
                 self.crash(node, Condition::Removed);
                 self.forget(node);
             }
+            Stopped::Damaged => {
+                self.crash(node, Condition::Down);
+                self.spawn(node, None);
+            }
             Stopped::Failed(reason) => self.crash(node, Condition::Stopped(reason)),
         }
     }

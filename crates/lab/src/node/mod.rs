@@ -27,9 +27,9 @@ use coracle_core::api::etcdserverpb::{HashKvRequest, MoveLeaderRequest};
 use coracle_core::auth::Caller;
 use coracle_core::error::Error;
 use coracle_core::limits::COMPACTION_BATCH;
-use coracle_core::node::{InitialClusterState, Limits, NodeConfig, StopReason};
+use coracle_core::node::{InitialClusterState, Limits, NodeConfig, Repair, StartError, StopReason};
 use coracle_core::platform::Disk;
-use coracle_core::platform::step::{Executor, Tag};
+use coracle_core::platform::step::{Executor, StepRuntime, Tag};
 use coracle_core::trace::{Event, Note, Role};
 use coracle_core::wal::WalOptions;
 use futures_channel::oneshot;
@@ -49,7 +49,7 @@ use crate::conductor::is_client;
 use crate::looks::Watch;
 use crate::protocol::{
     Body, ClientCall, DiskFaults, Fault, Input, Nanos, NodeNumber, NodeSetup, NodeStatus, Packet,
-    Refusal, StepInput, StepOutput, Stopped,
+    Refusal, StepInput, StepOutput, Stopped, Tamper,
 };
 
 /// The node that runs in a process.
@@ -118,6 +118,8 @@ pub(crate) struct State {
     pub(crate) waiting: BTreeMap<u64, (NodeNumber, oneshot::Sender<PeerResponse>)>,
     pub(crate) next_call: u64,
     pub(crate) node: Option<Arc<LabNode>>,
+    /// Takes the place of the node while its files are repaired.
+    repair: Option<Arc<Repair>>,
     /// All watchers, by client, call and watcher id.
     pub(crate) watches: BTreeMap<(NodeNumber, u64, i64), Watch>,
     stopped: Option<Stopped>,
@@ -130,6 +132,16 @@ pub(crate) struct State {
 }
 
 impl State {
+    /// 0 while it is not known.
+    pub(crate) fn member_id(&self) -> u64 {
+        let repaired = || self.repair.as_ref().map_or(0, |repair| repair.identity().member_id);
+        self.node.as_ref().map_or_else(repaired, |node| node.member_id())
+    }
+
+    fn take_node(&mut self) -> (Option<Arc<LabNode>>, Option<Arc<Repair>>) {
+        (self.node.take(), self.repair.take())
+    }
+
     /// Adds a line to the node's log.
     pub(crate) fn warn(&mut self, text: &str) {
         self.warnings.push((self.now, format!("warn: {text}")));
@@ -179,7 +191,7 @@ impl Drop for NodeProcess {
     /// Ends the tasks and the node. They refer to each other, so they would not be freed otherwise.
     fn drop(&mut self) {
         self.executor.crash(TAG);
-        let node = self.shared.lock().node.take();
+        let node = self.shared.lock().take_node();
         self.executor.enter(TAG, || drop(node));
         self.executor.enter(TAG, || drop(self.shared.take_held_jobs()));
     }
@@ -257,6 +269,13 @@ impl NodeProcess {
                 // If the disk has no space for the copy, there is none.
                 let _ = keep_copy(&*self.disk.below);
             }
+            // These fail only if the file is unusable anyway.
+            Input::Fault(Fault::FlipBitLive(bit)) => {
+                _ = tamper(&*self.disk.below, Tamper::FlipBit(bit))
+            }
+            Input::Fault(Fault::CutFileLive(at)) => {
+                _ = tamper(&*self.disk.below, Tamper::CutFile(at))
+            }
             Input::Fault(fault) => self.shared.lock().fault = Some(fault),
             Input::Clock { permille } => self.clock.set_rate(at, permille),
             Input::Disconnect { node: peer, member } => {
@@ -316,11 +335,12 @@ impl NodeProcess {
         self.setup = Some(setup);
         let shared = self.shared.clone();
         self.executor.spawn(TAG, async move {
-            let reason = match coracle_step_node::start(config, Arc::new(lab)).await {
+            let reason = match start_or_repair(config, Arc::new(lab), &shared).await {
                 Ok(node) => {
                     shared.lock().node = Some(node.clone());
                     match node.stopped().await {
                         StopReason::Removed => Stopped::Removed,
+                        StopReason::Damaged(_) => Stopped::Damaged,
                         StopReason::Fatal(reason) => Stopped::Failed(reason),
                         StopReason::Shutdown => Stopped::Failed("it was shut down".to_owned()),
                     }
@@ -341,12 +361,13 @@ impl NodeProcess {
         let reason = match &self.shared.lock().stopped {
             Some(Stopped::Removed) => "it was removed from the cluster".to_owned(),
             Some(Stopped::Failed(reason)) => reason.clone(),
+            Some(Stopped::Damaged) => "one of its files is damaged".to_owned(),
             None => return,
         };
         if self.setup.take().is_some() {
             self.calls.refuse_all(&self.shared);
             // Dropped after the lock is released, because its destructor may need the lock.
-            let node = self.shared.lock().node.take();
+            let node = self.shared.lock().take_node();
             drop(node);
             self.executor.crash(TAG);
             self.executor.enter(TAG, || drop(self.shared.take_held_jobs()));
@@ -365,7 +386,14 @@ impl NodeProcess {
             Body::PeerRequest { call, member, to, data } => {
                 // Messages to an earlier member with this node number are ignored.
                 if let Some(node) = node.filter(|node| [0, node.member_id()].contains(&to)) {
-                    self.answer_peer(node, from, call, member, data);
+                    return self.answer_peer(node, from, call, member, data);
+                }
+                let repair = self.shared.lock().repair.clone();
+                if let Some(repair) = repair.filter(|repair| repair.identity().member_id == to)
+                    && let Ok(request) = PeerRequest::decode(Bytes::from(data))
+                {
+                    let data = repair.answer(member, request).encode_to_vec();
+                    self.shared.send(from, Body::PeerAnswer { call, data });
                 }
             }
             Body::PeerAnswer { call, data } => {
@@ -474,6 +502,24 @@ pub fn step_bytes(process: &mut NodeProcess, input: &[u8]) -> Result<Vec<u8>, St
     crate::encode(&process.step(crate::decode(input)?))
 }
 
+async fn start_or_repair(
+    config: NodeConfig,
+    lab: Arc<Lab>,
+    shared: &Shared,
+) -> Result<Arc<LabNode>, StartError> {
+    loop {
+        let started = coracle_step_node::start(config.clone(), lab.clone()).await;
+        let after = |error| Repair::after(error, config.clone(), lab.clone()).map(Arc::new);
+        let Some(repair) = started.as_ref().err().and_then(after) else { return started };
+        shared.lock().repair = Some(repair.clone());
+        let is_repaired = repair.run::<StepRuntime>().await;
+        shared.lock().repair = None;
+        if !is_repaired {
+            return started;
+        }
+    }
+}
+
 fn config(setup: &NodeSetup) -> NodeConfig {
     let name = node_name(setup.number);
     let initial = setup.initial.iter().map(|number| (node_name(*number), member_url(*number)));
@@ -493,6 +539,9 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         quota_backend_bytes: tuning.quota_bytes,
         pre_vote: tuning.pre_vote,
         lease_reads: tuning.lease_reads,
+        self_healing: setup.self_healing,
+        // Only the simulator damages the files of a running node.
+        scrub_interval: Duration::from_secs(if tuning.loses_unsynced { 3 } else { 0 }),
         backend_batch_interval: Duration::from_millis(tuning.batch_interval_ms.into()),
         limits: match (tuning.low_limits, tuning.loses_unsynced) {
             (true, true) => LOWEST_LIMITS,

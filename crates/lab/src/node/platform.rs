@@ -7,6 +7,7 @@ use coracle_core::api::coraclepb::append_entries_response::Kind;
 use coracle_core::api::coraclepb::peer_request::Request;
 use coracle_core::api::coraclepb::peer_response::Response;
 use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
+use coracle_core::journal::Journal;
 use coracle_core::platform::step::{Executor, StepRuntime, StepWorker};
 use coracle_core::platform::{
     Disk, Passwords, PeerTarget, Platform, Transport, TransportError, Worker,
@@ -44,6 +45,7 @@ pub(crate) struct Lab {
     number: NodeNumber,
     started_millis: u64,
     passwords: Arc<LabPasswords>,
+    journal: Arc<Journal>,
 }
 
 impl Lab {
@@ -55,7 +57,15 @@ impl Lab {
     ) -> Lab {
         let started_millis = EPOCH_MILLIS + shared.lock().now / 1_000_000;
         let passwords = Arc::new(LabPasswords::new(executor.clone()));
-        Lab { executor, disk, shared, number: setup.number, started_millis, passwords }
+        Lab {
+            executor,
+            disk,
+            shared,
+            number: setup.number,
+            started_millis,
+            passwords,
+            journal: Arc::default(),
+        }
     }
 }
 
@@ -104,6 +114,10 @@ impl Platform for Lab {
         Some(self.passwords.clone())
     }
 
+    fn journal(&self) -> Arc<Journal> {
+        self.journal.clone()
+    }
+
     fn trace(&self) -> Trace {
         Trace::to(self.shared.clone())
     }
@@ -150,7 +164,7 @@ impl Transport for LabTransport {
             };
             let sent = shared.lock().now;
             let _forget = Forget { shared: shared.clone(), call, to: number, sent };
-            let member = shared.lock().node.as_ref().map_or(0, |node| node.member_id());
+            let member = shared.lock().member_id();
             let data = request.encode_to_vec();
             shared.send(number, Body::PeerRequest { call, member, to: target.id, data });
             match within(timeout, answer).await {

@@ -1,4 +1,4 @@
-//! Changes a node's disk while the node does not run.
+//! Changes a node's disk without the node's knowledge.
 
 use std::io;
 
@@ -15,13 +15,16 @@ const TORN_BYTES: u64 = 24;
 /// A damaged log is read this many bytes at a time.
 const CHUNK: usize = 64 * 1024;
 
-/// Changes a disk as requested, before the node opens it.
+/// Changes a disk as requested.
 pub(super) fn tamper(disk: &dyn Disk, kind: Tamper) -> io::Result<()> {
     let names = disk.list()?;
     match kind {
         Tamper::Wipe => return names.iter().try_for_each(|name| disk.remove(name)),
         Tamper::PutBack => return put_back(disk),
-        Tamper::FlipBit(bit) => return flip_bit(disk, bit),
+        Tamper::FlipBit(bit) => {
+            return at_place(disk, bit, |file, at| invert(file, at, 1 << (bit % 8)));
+        }
+        Tamper::CutFile(place) => return at_place(disk, place, |file, at| file.set_len(at)),
         Tamper::TearLog | Tamper::CorruptLog => {}
     }
     let Some(newest) = names.iter().rfind(|name| name.starts_with(LOG_PREFIX)) else {
@@ -61,8 +64,12 @@ fn written_end(file: &dyn File) -> io::Result<u64> {
     Ok(0)
 }
 
-/// Inverts a bit in the written part of one of the node's files.
-fn flip_bit(disk: &dyn Disk, bit: u32) -> io::Result<()> {
+/// Calls `damage` with a place in the written part of one of the node's files.
+fn at_place(
+    disk: &dyn Disk,
+    bit: u32,
+    damage: impl Fn(&dyn File, u64) -> io::Result<()>,
+) -> io::Result<()> {
     let names = own_files(disk)?;
     let Some(name) = names.get(bit as usize % names.len().max(1)) else { return Ok(()) };
     let file = disk.open(name, false)?;
@@ -70,7 +77,7 @@ fn flip_bit(disk: &dyn Disk, bit: u32) -> io::Result<()> {
     // Multiplies by a number without a pattern, so that consecutive values select distant bits.
     let place = u64::from(bit).wrapping_mul(0x9e37_79b9).checked_rem(end);
     match place {
-        Some(place) => invert(&*file, place, 1 << (bit % 8)),
+        Some(place) => damage(&*file, place),
         None => Ok(()),
     }
 }

@@ -100,6 +100,11 @@ pub enum Action {
     Disconnect(NodeNumber, NodeNumber),
     /// The node's election timeout from its next start on, in milliseconds.
     ElectionTimeout(NodeNumber, u32),
+    /// Whether all nodes have `--self-healing` from their next start on.
+    SelfHealing(bool),
+    /// For visitors too: as [`Action::CorruptLog`], and the node starts again with
+    /// `--self-healing`.
+    DamageDisk(NodeNumber),
 }
 
 /// The files of a disk that hang.
@@ -268,4 +273,9 @@ pub enum Fault {
     PutBack,
     /// Crashes the node, and inverts the bit on its disk that the number selects.
     FlipBit(u32),
+    /// Crashes the node, and cuts off a file at the place that the number selects.
+    CutFile(u32),
+    /// The last two without a crash.
+    FlipBitLive(u32),
+    CutFileLive(u32),
 }

@@ -27,6 +27,7 @@ pub struct NodeSetup {
     pub force_new_cluster: bool,
     /// Whether a command has deleted its data. It then asks the others if it has run before.
     pub is_wiped: bool,
+    pub self_healing: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +44,7 @@ pub enum Tamper {
     CorruptLog,
     PutBack,
     FlipBit(u32),
+    CutFile(u32),
 }
 
 /// The inputs of a process between two moments.
@@ -121,6 +123,8 @@ pub struct NodeStatus {
 pub enum Stopped {
     Removed,
     Failed(String),
+    /// It has found damage, and is started again.
+    Damaged,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -19,7 +19,7 @@ const EXAMPLE: &str = "a list of commands, such as `put /a 1`, and of actions, s
 /// The actions of `window.coracle.act`, with a letter for each part of their values: N a node, F a
 /// number, B true or false, T true, O changes of a network, G groups of nodes, X a fault, C a
 /// client.
-const ACTIONS: [(&str, &str, &str); 27] = [
+const ACTIONS: [(&str, &str, &str); 28] = [
     ("crash", "N", "leader"),
     ("restart", "N", "old-leader"),
     ("pause", "N", "leader"),
@@ -28,6 +28,7 @@ const ACTIONS: [(&str, &str, &str); 27] = [
     ("lose_disk", "N", "follower"),
     ("tear_log", "N", "follower"),
     ("corrupt_log", "N", "follower"),
+    ("damage_disk", "N", "follower"),
     ("fill_disk", "NB", "[leader, true]"),
     ("slow_disk", "NF", "[leader, 20]"),
     ("skew_clock", "NF", "[leader, 1.5]"),

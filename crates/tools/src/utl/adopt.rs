@@ -144,7 +144,7 @@ fn replace_etcd(dir: &DataDir, disk: Arc<dyn Disk>, node: &NodeConfig) -> Result
     })?;
     tracing::info!(path = %path.display(), "taking over the state of etcd");
     // These are left from a start that failed or was interrupted.
-    dir.set_aside(&dir.own_files()?, "former-coracle")?;
+    dir.set_own_files_aside()?;
     restore::import(&etcd.database, disk, &cluster)?;
     dir.claim()?;
     tracing::info!(

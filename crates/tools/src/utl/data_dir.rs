@@ -9,6 +9,9 @@ use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, chown};
 use std::path::{Path, PathBuf};
 
+use coracle_core::node::MEMBER_FILE;
+use coracle_core::raft::storage::log::LOG_END_FILE;
+
 /// Every release recognises a placeholder by this first line.
 const PLACEHOLDER: &str = "This file is a placeholder of Coracle and contains no data.\n";
 const EXPLANATION: &str = "It keeps etcd from starting on this directory. Do not remove it.\n\
@@ -69,6 +72,14 @@ impl DataDir {
         };
         let log = files(&self.wal, |name| name.starts_with("wal-"))?;
         Ok([files(&self.snap, is_state)?, log].concat())
+    }
+
+    /// Moves [`DataDir::own_files`] aside, after the small files that describe them.
+    pub(super) fn set_own_files_aside(&self) -> io::Result<()> {
+        let mut paths = vec![self.snap.join(MEMBER_FILE), self.wal.join(LOG_END_FILE)];
+        paths.retain(|path| path.is_file());
+        paths.extend(self.own_files()?);
+        self.set_aside(&paths, "former-coracle")
     }
 
     /// etcd's Raft snapshots and its log.

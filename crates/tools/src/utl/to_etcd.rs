@@ -69,7 +69,7 @@ fn convert(dir: &DataDir, disk: &Arc<dyn Disk>, is_dry_run: bool) -> Result<bool
     if is_dry_run {
         return Ok(true);
     }
-    dir.set_aside(&dir.own_files()?, "former-coracle")?;
+    dir.set_own_files_aside()?;
     if dir.log_placeholder().exists() {
         fs::remove_file(dir.log_placeholder())?;
     }

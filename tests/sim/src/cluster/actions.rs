@@ -69,6 +69,12 @@ impl Cluster {
             Kind::LoseDisk => vec![Action::LoseDisk(node)],
             Kind::PutBack => vec![Action::Fault(node, DiskFault::KeepCopy)],
             Kind::FlipBit => vec![Action::Fault(node, DiskFault::FlipBit(amount))],
+            Kind::Damage => {
+                use DiskFault::*;
+                let damage = [FlipBit, CutFile, FlipBitLive, CutFileLive][amount as usize % 4];
+                vec![Action::Fault(node, damage(amount / 4))]
+            }
+            Kind::DamageLog => vec![Action::CorruptLog(node)],
             Kind::TearLog => vec![Action::TearLog(node)],
             Kind::HungDisk => {
                 let hung = HungFiles { log: amount % 4 != 1, state: amount % 4 != 2 };

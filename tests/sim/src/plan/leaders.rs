@@ -14,11 +14,12 @@ const FIRST: u64 = 8_000;
 /// A fault, its victim and its amount, and when it begins and ends within each period.
 type Step = (Kind, Victim, u32, u64, u64);
 
-/// Replaces the faults of some plans. `may_resize` allows another number of nodes.
-pub(super) fn direct(plan: &mut Plan, may_resize: bool) {
+/// Replaces the faults of some plans, and returns whether it has. `may_resize` allows another
+/// number of nodes.
+pub(super) fn direct(plan: &mut Plan, may_resize: bool) -> bool {
     let random = &mut SplitMix64(plan.seed ^ 0x1ead);
     if !random.chance(SHARE) || !may_resize || plan.settings.nodes < 3 {
-        return;
+        return false;
     }
     let settings = &mut plan.settings;
     settings.nodes = if random.chance(30) { 5 } else { 3 };
@@ -43,6 +44,7 @@ pub(super) fn direct(plan: &mut Plan, may_resize: bool) {
             });
         }
     }
+    true
 }
 
 /// Faults that must change the leader, or must not. Returns their period in milliseconds.

@@ -7,7 +7,7 @@ mod usage;
 use std::cmp::Reverse;
 use std::rc::Rc;
 
-use coracle_api::console::{Member, Session, SlowRequest};
+use coracle_api::console::{Member, SelfHealing, Session, SlowRequest};
 use coracle_lab::protocol::Action;
 use yew::platform::spawn_local;
 use yew::prelude::*;
@@ -28,6 +28,7 @@ use crate::words::labels;
 
 /// The number of slow requests that are listed.
 const SLOW_MAX: usize = 8;
+const HEALING_MAX: usize = 12;
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
@@ -56,6 +57,7 @@ pub(super) fn Overview(props: &Props) -> Html {
                 </section>
                 { members::members(seen) }
                 { slow_requests(seen) }
+                { self_healing(seen) }
             </div>
             <div class="column">
                 <Picture is_demo={seen.is_demo()} nodes={seen.cluster.members.len()} />
@@ -171,5 +173,31 @@ fn slow_requests(seen: &Observation) -> Html {
                 { parts::table("slow", &text::SLOW_COLUMNS, all.iter().take(SLOW_MAX).map(row)) }
             }
         </section>
+    }
+}
+
+/// What the members have done by themselves. Repairs come first, so that they stay in the list.
+fn self_healing(seen: &Observation) -> Html {
+    let mut all = Vec::new();
+    for (member, report) in seen.reports() {
+        all.extend(report.self_healing.iter().map(|done| (member, done)));
+    }
+    all.sort_by_key(|(_, done)| Reverse((done.follows_damage, done.at_ms)));
+    let row = |(member, done): &(&Member, &SelfHealing)| {
+        html! {
+            <tr>
+                <td>{ text::ago(seen.cluster.now_ms.saturating_sub(done.at_ms)) }</td>
+                <td>{ words::name(member) }{ " " }{ &done.text }</td>
+            </tr>
+        }
+    };
+    let rows = all.iter().take(HEALING_MAX).map(row);
+    html! {
+        if !all.is_empty() {
+            <section class="box healing" aria-label={text::SELF_HEALING}>
+                <h2>{ text::SELF_HEALING }</h2>
+                { parts::table("healing", &text::HEALING_COLUMNS, rows) }
+            </section>
+        }
     }
 }

@@ -13,7 +13,7 @@ use super::super::snapshot;
 use super::{LogHost, LogOptions, LogStore, lock, replay};
 use crate::api::coraclepb as pb;
 use crate::backend::Backend;
-use crate::error::Fatal;
+use crate::error::{Damage, Fatal};
 use crate::platform::Disk;
 use crate::raft::types::{AsyncRuntime, LogId};
 use crate::wal::{self, WalOptions};
@@ -51,7 +51,7 @@ impl DurableEnd {
 
 /// Refuses a disk without a database whose log no longer has all entries.
 pub fn check_database(disk: Arc<dyn Disk>, options: &WalOptions) -> Result<(), Fatal> {
-    if Backend::is_on(&*disk)? || !wal::is_on(&*disk)? {
+    if Backend::has_files(&*disk)? || !wal::is_on(&*disk)? {
         return Ok(());
     }
     let (_, replay) = replay::open(disk.clone(), options.clone(), Default::default())?;
@@ -62,8 +62,8 @@ pub fn check_database(disk: Arc<dyn Disk>, options: &WalOptions) -> Result<(), F
 }
 
 impl<R: AsyncRuntime> LogStore<R> {
-    /// Opens the log whose entries `backend` has applied. Fails with [`Fatal::Incomplete`] if the
-    /// log on the disk is another one, or lacks entries.
+    /// Opens the log whose entries `backend` has applied. Fails if the log on the disk is another
+    /// one, or lacks entries.
     ///
     /// Missing entries at the end do not matter if the member continues `alone`.
     pub fn open_beside(
@@ -77,7 +77,7 @@ impl<R: AsyncRuntime> LogStore<R> {
         // A restored database has applied entries of term 0, which never were in a log.
         let had_log = applied.is_some_and(|applied| applied.leader_id.term > 0) && !alone;
         if had_log && !wal::is_on(&*host.disk)? {
-            return Err(log_is_empty(&*host.disk));
+            return Err(Fatal::Incomplete(log_is_empty(&*host.disk)));
         }
         let owner = options.owner;
         let log = LogStore::open(host, options)?;
@@ -89,7 +89,7 @@ impl<R: AsyncRuntime> LogStore<R> {
         let committed = log_state.committed.map_or(0, |committed| committed.index);
         let end = last.map_or(0, |last| last.index);
         if had_log && is_blank {
-            return Err(log_is_empty(disk));
+            return Err(Fatal::Lost(Damage::Log, log_is_empty(disk)));
         }
         let is_other = |applied: LogId| {
             let found = log_state.index.log_id(applied.index).or(purged);
@@ -128,24 +128,25 @@ impl<R: AsyncRuntime> LogStore<R> {
     }
 }
 
-fn log_is_empty(disk: &dyn Disk) -> Fatal {
-    Fatal::Incomplete(format!(
+pub(super) fn log_is_empty(disk: &dyn Disk) -> String {
+    format!(
         "there is no log in {}, and the database in {} was written from one. Is a disk not \
          mounted? Check --wal-dir, or put the log back. {OTHERWISE}",
         log_folder(disk),
         database_folder(disk)
-    ))
+    )
 }
 
 fn log_lacks(disk: &dyn Disk, end: u64, known: u64) -> Fatal {
-    Fatal::Incomplete(format!(
+    let text = format!(
         "the log in {} ends at entry {end}, and this member has acknowledged entry {known}. Was \
          the raft log corrupted, truncated, or lost? Put its newest copy back. {OTHERWISE}",
         log_folder(disk)
-    ))
+    );
+    Fatal::Lost(Damage::Log, text)
 }
 
-fn log_is_foreign(disk: &dyn Disk) -> Fatal {
+pub(super) fn log_is_foreign(disk: &dyn Disk) -> Fatal {
     Fatal::Incomplete(format!(
         "the log in {} and the database in {} are not of the same member: check --wal-dir and \
          --data-dir",
@@ -159,14 +160,15 @@ fn database_lacks(disk: &dyn Disk, applied: Option<LogId>, purged: LogId) -> Fat
         Some(applied) => format!("ends at entry {}", applied.index),
         None => "is missing".to_owned(),
     };
-    Fatal::Incomplete(format!(
+    let text = format!(
         "the database in {} {found}, and the log in {} begins after entry {}. Put the newest copy \
          of the database back. If it is lost, remove the member from the cluster, delete its data \
          and add it again",
         database_folder(disk),
         log_folder(disk),
         purged.index
-    ))
+    );
+    Fatal::Lost(Damage::Database, text)
 }
 
 fn log_folder(disk: &dyn Disk) -> String {

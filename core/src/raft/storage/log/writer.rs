@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::end_file::EndFile;
 use super::metrics::Counters;
 use super::record::{
     Change, LogBase, entry_bytes, push_committed, push_entry, push_purge, push_truncate, push_vote,
@@ -29,7 +30,8 @@ pub(super) enum Request {
 
 /// The WAL, and the state that its records result in.
 pub(super) struct Writer {
-    wal: Wal,
+    pub(super) wal: Wal,
+    pub(super) end_file: Option<EndFile>,
     base: LogBase,
     /// The highest entry in each segment, including truncated ones. A segment is needed until this
     /// entry is purged.
@@ -39,7 +41,7 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn new(wal: Wal, base: LogBase, highest: BTreeMap<u64, u64>) -> Writer {
-        Writer { wal, base, highest, batch: Batch::default() }
+        Writer { wal, end_file: None, base, highest, batch: Batch::default() }
     }
 
     /// The last written entry.
@@ -83,6 +85,8 @@ impl Writer {
         counters.count_written(self.batch.len(), clock().saturating_sub(start));
         let start = clock();
         self.wal.sync()?;
+        let candidate = |base: LogBase| base.vote.map(|vote| vote.leader_id);
+        self.record_end(candidate(before) != candidate(self.base))?;
         let took = clock().saturating_sub(start);
         counters.count_sync(took, count);
         if took > SLOW_SYNC {
@@ -96,6 +100,10 @@ impl Writer {
             *highest = id.index.max(*highest);
         }
         Ok(placed)
+    }
+
+    pub(super) fn record_end(&mut self, syncs: bool) -> Result<(), Fatal> {
+        self.end_file.as_mut().map_or(Ok(()), |file| file.record(self.wal.durable_end(), syncs))
     }
 
     fn push(&mut self, request: &Request, ids: &mut Vec<LogId>) {

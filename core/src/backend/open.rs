@@ -1,0 +1,53 @@
+//! Finds a member's current database among the files that a crash or an operator has left.
+
+use std::sync::Arc;
+
+use super::database::Database;
+use super::{Backend, BackendOptions, files};
+use crate::error::Fatal;
+use crate::platform::Disk;
+
+/// Opens the newest complete database, or creates the first one.
+pub(super) fn current_database(
+    disk: Arc<dyn Disk>,
+    options: BackendOptions,
+) -> Result<Database, Fatal> {
+    if let Some(number) = files::newest_complete(&*disk)? {
+        let database = Database::open(disk.clone(), number, options)?;
+        return files::remove_above(&*disk, number).map(|()| database);
+    }
+    match files::highest(&*disk)? {
+        0 => {}
+        1 if is_unused(&disk, options)? => files::remove_database(&*disk, 1)?,
+        number => return Err(files::unmarked(&*disk, number)),
+    }
+    let database = Database::create(disk.clone(), 1, options)?;
+    files::mark_complete(&*disk, 1).map(|()| database)
+}
+
+/// Whether the unmarked first database is what a crash during a member's first start leaves: it is
+/// the only file, and has no entries.
+fn is_unused(disk: &Arc<dyn Disk>, options: BackendOptions) -> Result<bool, Fatal> {
+    match Database::open(disk.clone(), 1, options) {
+        Ok(database) => Ok(database.size().entries() == 0 && files::list(&**disk)?.len() == 1),
+        Err(Fatal::Corrupt { .. } | Fatal::Backend(_)) => Ok(files::list(&**disk)?.len() == 1),
+        Err(fatal) => Err(fatal),
+    }
+}
+
+impl Backend {
+    /// Whether `disk` has a database, complete or not.
+    pub(crate) fn has_files(disk: &dyn Disk) -> Result<bool, Fatal> {
+        Ok(files::highest(disk)? > 0)
+    }
+
+    /// Removes what an interrupted repair has fetched.
+    pub(crate) fn remove_unfinished(disk: &dyn Disk) -> Result<(), Fatal> {
+        files::newest_complete(disk)?.map_or(Ok(()), |number| files::remove_above(disk, number))
+    }
+
+    /// Keeps the databases that a repair has replaced, under other names.
+    pub(crate) fn set_older_aside(disk: &dyn Disk) -> Result<(), Fatal> {
+        files::newest_complete(disk)?.map_or(Ok(()), |number| files::set_aside_below(disk, number))
+    }
+}

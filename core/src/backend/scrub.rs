@@ -1,0 +1,79 @@
+//! Checks the database's files in steps, and writes damaged large values again.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::database::Database;
+use super::values::locators;
+use super::{Backend, Bucket, PAGE_ENTRIES, Stored, files};
+use crate::error::{Damage, Fatal};
+use crate::limits::SCRUB_STEP_BYTES;
+
+/// The large values among some revisions that fail their checksums.
+pub(crate) struct DamagedValues {
+    database: Arc<Database>,
+    entries: Vec<(Bytes, Stored)>,
+    /// The error for the first of them; `None` if there are none.
+    pub cause: Option<Fatal>,
+    /// The size of all revisions that were checked.
+    pub checked_bytes: usize,
+    /// Where the next step begins.
+    pub next: Bytes,
+}
+
+impl Backend {
+    /// Checks the pages from `offset` on; returns how many bytes it has read, 0 at the end.
+    pub(crate) fn scrub_pages(&self, offset: u64) -> Result<usize, Fatal> {
+        let _writing = self.lock_writing();
+        let database = self.state().database.clone();
+        if offset == 0 {
+            // A deleted file stays readable while it is open.
+            let (names, number) = (files::list(&*self.disk)?, database.number());
+            let has_values =
+                database.values().file().is_none() || names.contains(&files::values(number));
+            if !has_values || !names.contains(&files::name(number)) {
+                let text = format!("a file of the database {} was deleted", files::name(number));
+                return Err(Fatal::Lost(Damage::Database, text));
+            }
+            files::mark_complete(&*self.disk, number)?;
+        }
+        database.scrub(offset, SCRUB_STEP_BYTES)
+    }
+
+    /// Checks the large values of the next revisions, from the stored key `from` on; `None` at the
+    /// end.
+    pub(crate) fn scrub_values(&self, from: &[u8]) -> Result<Option<DamagedValues>, Fatal> {
+        let database = self.state().database.clone();
+        let entries = database.scan_stored(Bucket::Key, from, PAGE_ENTRIES, SCRUB_STEP_BYTES)?;
+        let (Some((last, _)), Some(_)) = (entries.last(), database.values().file()) else {
+            return Ok(None);
+        };
+        let next = [last, &[0][..]].concat().into();
+        let checked_bytes = entries.iter().map(|(_, stored)| stored.length()).sum();
+        Ok(Some(DamagedValues { database, entries, cause: None, checked_bytes, next }.checked()))
+    }
+}
+
+impl DamagedValues {
+    fn checked(mut self) -> DamagedValues {
+        let values = self.database.values();
+        self.cause = values.scrub(&locators(&self.entries)).err();
+        self.entries
+            .retain(|(_, stored)| self.cause.is_some() && values.read(stored.clone()).is_err());
+        self
+    }
+
+    /// Their keys in [`Bucket::Key`], which are the same on all members.
+    pub(crate) fn keys(&self) -> Vec<Bytes> {
+        self.entries.iter().map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Takes another member's values for [`DamagedValues::keys`]. Returns those that are still
+    /// damaged.
+    pub(crate) fn repair(self, copies: Vec<Bytes>) -> Result<DamagedValues, Fatal> {
+        let copies: Vec<_> = locators(&self.entries).into_iter().zip(copies).collect();
+        self.database.values().repair(&copies)?;
+        Ok(self.checked())
+    }
+}

@@ -1,0 +1,131 @@
+//! A copy of what a repair must know when the database cannot be read.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::Peers;
+use crate::api::etcdserverpb::Member;
+use crate::backend::{Backend, BackendOptions, Restorer, own};
+use crate::cluster::{MemberIdentity, Members};
+use crate::error::{Damage, Fatal};
+use crate::node::{Node, NodeConfig};
+use crate::platform::{Disk, PeerTarget, Platform, on_worker};
+use crate::raft::storage::log::{LogOwner, StoppedLog};
+use crate::raft::types::AsyncRuntime;
+use crate::record_file;
+
+/// The file's name.
+pub const MEMBER_FILE: &str = "members";
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(in crate::node) struct MemberFile {
+    #[prost(message, required, tag = "1")]
+    pub owner: LogOwner,
+    #[prost(message, repeated, tag = "2")]
+    pub others: Vec<Member>,
+    #[prost(uint32, tag = "3")]
+    pub protocol: u32,
+    /// The database's [`own`] records, with the lease promise.
+    #[prost(btree_map = "string, bytes", tag = "4")]
+    own: BTreeMap<String, Vec<u8>>,
+    /// Whether the database must stay in format 1.
+    #[prost(bool, tag = "5")]
+    is_one_file: bool,
+}
+
+impl MemberFile {
+    pub(in crate::node) fn of(
+        identity: MemberIdentity,
+        backend: &Backend,
+        members: &Members,
+    ) -> Result<MemberFile, Fatal> {
+        let MemberIdentity { cluster_id, member_id } = identity;
+        let own = own::records(backend)?.into_iter();
+        Ok(MemberFile {
+            owner: LogOwner { cluster_id, member_id },
+            others: members.list().into_iter().filter(|member| member.id != member_id).collect(),
+            protocol: members.protocol.get(),
+            own: own
+                .map(|(key, value)| (String::from_utf8_lossy(&key).into(), value.into()))
+                .collect(),
+            is_one_file: backend.same_format().large_value_bytes == usize::MAX,
+        })
+    }
+
+    pub(in crate::node) fn load(disk: &dyn Disk) -> Option<MemberFile> {
+        record_file::read(disk, MEMBER_FILE)
+    }
+
+    /// Writes the file, unless it has this content.
+    pub(in crate::node) fn store(&self, disk: &dyn Disk) -> Result<(), Fatal> {
+        if MemberFile::load(disk).as_ref() == Some(self) {
+            return Ok(());
+        }
+        record_file::unless_full(record_file::store(disk, MEMBER_FILE, self))
+            .map_err(|source| Fatal::Io { action: "write", file: MEMBER_FILE.to_owned(), source })
+    }
+
+    /// Fails if the database or the log that this member once had is gone.
+    pub(in crate::node) fn check_files(
+        &self,
+        config: &NodeConfig,
+        disk: Arc<dyn Disk>,
+    ) -> Result<(), Fatal> {
+        if self.others.is_empty() || config.force_new_cluster {
+            return Ok(());
+        }
+        if !Backend::has_files(&*disk)? {
+            let text = format!(
+                "the database in {} is missing. Put its newest copy back. If it is lost, remove \
+                 the member from the cluster, delete its data and add it again",
+                disk.folder_of(MEMBER_FILE)
+            );
+            return Err(Fatal::Lost(Damage::Database, text));
+        }
+        self.log(config, disk).check_exists()
+    }
+
+    pub(super) fn log(&self, config: &NodeConfig, disk: Arc<dyn Disk>) -> StoppedLog {
+        StoppedLog { disk, options: config.wal.clone(), owner: self.owner }
+    }
+
+    pub(super) fn peers(&self, config: &NodeConfig, platform: &Arc<dyn Platform>) -> Peers {
+        let target = |it: &Member| PeerTarget {
+            id: it.id,
+            urls: it.peer_ur_ls.clone(),
+            protocol: self.protocol,
+        };
+        let targets = self.others.iter().map(target).collect();
+        Peers { platform: platform.clone(), targets, patience: config.election_timeout * 2 }
+    }
+
+    /// Begins a database with this member's identity and format.
+    pub(super) fn restorer(
+        &self,
+        disk: Arc<dyn Disk>,
+        mut options: BackendOptions,
+    ) -> Result<Restorer, Fatal> {
+        if self.is_one_file {
+            options.large_value_bytes = usize::MAX;
+        }
+        let own = self.own.clone().into_iter().map(|(key, value)| (key.into(), value.into()));
+        Ok(Restorer::create(disk, options)?.keeping(own.collect()))
+    }
+}
+
+impl<R: AsyncRuntime> Node<R> {
+    pub(super) fn member_file(&self) -> Result<MemberFile, Fatal> {
+        MemberFile::of(self.identity, &self.state.backend, &self.state.members)
+    }
+
+    /// Writes the file again when it is outdated or damaged.
+    pub(in crate::node) async fn keep_member_file(&self) {
+        loop {
+            R::sleep(self.config.election_timeout).await;
+            let (file, disk) = (self.member_file(), self.platform.disk());
+            if let Err(fatal) = on_worker(&self.shared.worker, move || file?.store(&*disk)).await {
+                return self.fail(fatal);
+            }
+        }
+    }
+}

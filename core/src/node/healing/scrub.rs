@@ -1,0 +1,79 @@
+//! Reads all files regularly, so that damage is found while the other members still have the data.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::error::Fatal;
+use crate::humanize::humanize_bytes;
+use crate::journal::{self, Action};
+use crate::limits::SCRUB_RATE;
+use crate::node::Node;
+use crate::platform::on_worker;
+use crate::raft::types::AsyncRuntime;
+
+/// Checks some bytes, and returns their number; 0 at the end.
+type Step = Box<dyn FnMut() -> Result<usize, Fatal> + Send>;
+
+impl<R: AsyncRuntime> Node<R> {
+    pub(in crate::node) async fn scrub_regularly(&self) {
+        let interval = self.config.scrub_interval;
+        if interval.is_zero() {
+            return;
+        }
+        // The start has just read everything. Members that started together scrub at other times.
+        let mut pause = interval / 2_000 * (1_000 + (self.platform.random() % 1_000) as u32);
+        loop {
+            R::sleep(pause).await;
+            let begun = self.meters.now();
+            pause = match self.scrub().await {
+                Ok(bytes) => {
+                    let text =
+                        format!("read {} of its files and found no damage", humanize_bytes(bytes));
+                    journal::record(&*self.platform, Action::Scrub, text);
+                    interval.saturating_sub(self.meters.since(begun))
+                }
+                Err(fatal) => {
+                    self.healing.report(fatal);
+                    interval
+                }
+            };
+        }
+    }
+
+    /// Returns the number of bytes. Values come last, because their repair checks all of them.
+    async fn scrub(&self) -> Result<u64, Fatal> {
+        let (segments, mut at) = (self.log.segments(), (0, 0));
+        let log_bytes = segments.size()?.1;
+        self.log.check_files();
+        let log = self.scrub_in_steps(log_bytes, Box::new(move || segments.scrub(&mut at))).await?;
+
+        let (backend, mut offset) = (self.state.backend.clone(), 0);
+        let pages = move || backend.scrub_pages(offset).inspect(|bytes| offset += *bytes as u64);
+        let pages = self.scrub_in_steps(u64::MAX, Box::new(pages)).await?;
+
+        let (backend, mut from) = (self.state.backend.clone(), Bytes::new());
+        let values = move || {
+            let Some(checked) = backend.scrub_values(&from)? else { return Ok(0) };
+            from = checked.next;
+            checked.cause.map_or(Ok(checked.checked_bytes), Err)
+        };
+        Ok(log + pages + self.scrub_in_steps(self.state.backend.size(), Box::new(values)).await?)
+    }
+
+    /// Ends after `most` bytes, because clients may write faster than this reads.
+    async fn scrub_in_steps(&self, most: u64, mut step: Step) -> Result<u64, Fatal> {
+        let mut total = 0;
+        while total <= most {
+            let bytes;
+            (bytes, step) =
+                on_worker(&self.shared.worker, move || Ok((step()? as u64, step))).await?;
+            if bytes == 0 {
+                break;
+            }
+            total += bytes;
+            R::sleep(Duration::from_micros(bytes * 1_000_000 / SCRUB_RATE)).await;
+        }
+        Ok(total)
+    }
+}

@@ -1,0 +1,136 @@
+//! The healthy side of a repair: sends values and states to the member that asks for them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::{ANSWER_TIME, values};
+use crate::api::coraclepb::command::Request as CommandRequest;
+use crate::api::coraclepb::{FetchState, FetchValues, FetchedState, FetchedValues};
+use crate::api::etcdserverpb::{AlarmRequest, AlarmType};
+use crate::auth::Identity;
+use crate::backend::{BackendView, Chunks};
+use crate::error::{Code, Error, Fatal};
+use crate::node::Node;
+use crate::platform::on_worker;
+use crate::raft::storage::snapshot::view_applied;
+use crate::raft::types::AsyncRuntime;
+use crate::sync::Mutex;
+
+/// At most one transfer for each member. Only the backend's worker locks this for long.
+#[derive(Default)]
+pub(super) struct Transfers(Mutex<BTreeMap<u64, Transfer>>);
+
+struct Transfer {
+    id: u64,
+    /// `None` after the last chunk.
+    state: Option<(BackendView, Chunks)>,
+    /// The number of chunks that were made, and the last of them, for a repeated request.
+    made: u64,
+    last: FetchedState,
+    asked_at: Duration,
+}
+
+impl Transfer {
+    fn chunk(&mut self, number: u64) -> Result<Option<FetchedState>, Fatal> {
+        if number == self.made
+            && let Some((view, mut chunks)) = self.state.take()
+        {
+            self.last.data = match chunks.next().transpose() {
+                Err(_) if view.is_revoked() => return Ok(None),
+                data => data?.unwrap_or_default(),
+            };
+            self.made += 1;
+            self.state = (!self.last.data.is_empty()).then_some((view, chunks));
+        }
+        Ok((self.made.checked_sub(1) == Some(number)).then(|| self.last.clone()))
+    }
+}
+
+impl<R: AsyncRuntime> Node<R> {
+    pub(in crate::node) async fn serve_values(
+        &self,
+        from: u64,
+        request: FetchValues,
+    ) -> Result<FetchedValues, Error> {
+        self.state.members.get(from).ok_or(Error::MemberNotFound)?;
+        let (backend, healing) = (self.state.backend.clone(), self.healing.clone());
+        let read =
+            move || Ok(values::serve(&backend, &request, &|fatal| _ = healing.report(fatal)));
+        self.or_stop(on_worker(&self.shared.worker, read).await)
+    }
+
+    pub(in crate::node) async fn serve_state(
+        &self,
+        from: u64,
+        request: FetchState,
+    ) -> Result<FetchedState, Error> {
+        self.state.members.get(from).ok_or(Error::MemberNotFound)?;
+        if request.chunk == 0 {
+            self.begin_transfer(from, request).await?;
+        }
+        let (healing, now) = (self.healing.clone(), self.meters.now());
+        let read = move || match healing.transfers.0.lock().get_mut(&from) {
+            Some(transfer) if transfer.id == request.transfer => {
+                transfer.asked_at = now;
+                transfer.chunk(request.chunk)
+            }
+            _ => Ok(None),
+        };
+        let chunk = self.or_stop(on_worker(&self.shared.worker, read).await)?;
+        chunk.ok_or_else(|| unavailable("it has ended the transfer"))
+    }
+
+    async fn begin_transfer(&self, from: u64, request: FetchState) -> Result<(), Error> {
+        // This member may be the one whose state differs.
+        if self.state.alarms.is_raised(AlarmType::Corrupt) {
+            return Err(Error::Corrupt);
+        }
+        match request.oldest {
+            Some(oldest) if self.shared.applied.get() >= oldest => {}
+            Some(_) => return Err(unavailable("its state is too old")),
+            None => self.commit_barrier().await?,
+        }
+        let (backend, healing) = (self.state.backend.clone(), self.healing.clone());
+        let (chunk_bytes, asked_at) = (self.config.limits.snapshot_chunk_bytes, self.meters.now());
+        let begin = move || {
+            backend.flush()?;
+            let (view, id) = (backend.client_view(), request.transfer);
+            let last = FetchedState {
+                applied: view_applied(&view)?.0.map(Into::into),
+                ..Default::default()
+            };
+            let state = Some((view.clone(), view.chunks_for(Vec::new(), chunk_bytes)));
+            let mut transfers = healing.transfers.0.lock();
+            if transfers.get(&from).is_none_or(|transfer| transfer.id != id) {
+                transfers.insert(from, Transfer { id, state, made: 0, last, asked_at });
+            }
+            Ok(())
+        };
+        self.or_stop(on_worker(&self.shared.worker, begin).await)
+    }
+
+    /// Commits and applies an entry that changes nothing; [`Repair`](super::Repair) explains why.
+    /// Leaders of all releases know the command, which lists the alarms.
+    async fn commit_barrier(&self) -> Result<(), Error> {
+        let barrier =
+            self.propose(&Identity::Internal, CommandRequest::Alarm(AlarmRequest::default()));
+        if !self.has_leader() || barrier.await.is_err() {
+            return Err(unavailable("the other members cannot commit without this one"));
+        }
+        Ok(())
+    }
+
+    /// Frees the views of members that no longer ask.
+    pub(in crate::node) fn discard_abandoned_transfers(&self) {
+        let is_abandoned =
+            |_: &u64, it: &mut Transfer| self.meters.since(it.asked_at) > ANSWER_TIME * 2;
+        let Some(mut transfers) = self.healing.transfers.0.try_lock() else { return };
+        for abandoned in transfers.extract_if(.., is_abandoned) {
+            self.shared.worker.submit(Box::new(move || drop(abandoned)));
+        }
+    }
+}
+
+fn unavailable(text: &str) -> Error {
+    Error::Other(Code::Unavailable, text.to_owned())
+}

@@ -1,0 +1,298 @@
+//! Members that repair their files from each other.
+
+use std::time::Duration;
+
+use super::cluster::{Cluster, On};
+use super::lost_logs::{files, put_back};
+use crate::api::coraclepb as peer;
+use crate::api::etcdserverpb as pb;
+use crate::auth::Caller::Internal;
+use crate::backend::{Bucket, own};
+use crate::error::Code;
+use crate::journal::Action;
+use crate::limits::MAX_REPAIR_RESTARTS;
+use crate::node::{NodeConfig, StopReason};
+use crate::platform::Disk;
+use crate::platform::step::Tag;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn healing(config: &mut NodeConfig) {
+    config.self_healing = true;
+}
+
+/// Three members with the large values `value-1` to `value-3`, and their tags with the leader
+/// first.
+fn filled(adjust: fn(&mut NodeConfig)) -> (Cluster, [Tag; 3]) {
+    let cluster = Cluster::with(3, adjust);
+    let leader = cluster.leader();
+    for number in 1..=3 {
+        cluster.put(leader, format!("key-{number}"), format!("value-{number}").repeat(400));
+    }
+    cluster.put(leader, "small", "small-value");
+    cluster.run(SECOND / 2);
+    let others = cluster.others(leader);
+    (cluster, [leader, others[0], others[1]])
+}
+
+/// Inverts a bit wherever `text` is in the files that begin with `prefix`.
+fn flip(cluster: &Cluster, tag: Tag, prefix: &str, text: &str) {
+    let disk = cluster.disk(tag);
+    for (name, bytes) in files(disk).iter().filter(|(name, _)| name.starts_with(prefix)) {
+        for (at, _) in
+            bytes.windows(text.len()).enumerate().filter(|(_, it)| *it == text.as_bytes())
+        {
+            disk.open(name, false).unwrap().write_at(at as u64, &[bytes[at] ^ 1]).unwrap();
+        }
+    }
+}
+
+fn repair(cluster: &mut Cluster, tag: Tag) {
+    let repaired = cluster.begin_repair(tag).unwrap();
+    assert!(cluster.wait(repaired));
+    cluster.start(tag);
+}
+
+pub(super) fn count(cluster: &Cluster, tag: Tag, action: Action) -> u64 {
+    cluster.nodes[&tag].platform().journal().count(action)
+}
+
+fn assert_equal_and_serving(cluster: &Cluster) {
+    cluster.run(SECOND);
+    assert!(cluster.nodes.keys().all(|tag| cluster.serves(*tag)));
+    cluster.run(SECOND / 10);
+    let hash =
+        |tag| cluster.nodes[tag].hash_kv(&Internal, Default::default()).on(cluster).unwrap().hash;
+    let hashes: Vec<u32> = cluster.nodes.keys().map(hash).collect();
+    assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
+}
+
+fn get(key: &'static str) -> pb::RangeRequest {
+    pb::RangeRequest { key: key.into(), ..Default::default() }
+}
+
+#[test]
+fn a_member_heals_after_each_file_is_cut_off_or_deleted_without_an_election() {
+    for (prefix, action) in [
+        ("wal-", Action::RepairLog),
+        ("db-", Action::RepairDatabase),
+        ("values-", Action::RepairValues),
+    ] {
+        for length in [Some(0), Some(5_000), None] {
+            let (mut cluster, [a, b, _]) = filled(healing);
+            let (id, term) = (cluster.nodes[&b].member_id(), cluster.nodes[&a].info().term);
+            cluster.kill(b);
+            let (disk, name) = (cluster.disk(b), format!("{prefix}{:016x}", 1));
+            match length {
+                Some(length) => disk.open(&name, false).unwrap().set_len(length).unwrap(),
+                None => disk.remove(&name).unwrap(),
+            }
+            repair(&mut cluster, b);
+            assert_equal_and_serving(&cluster);
+            assert_eq!((cluster.nodes[&b].member_id(), cluster.nodes[&a].info().term), (id, term));
+            assert!(length.is_none() || count(&cluster, b, action) == 1, "{prefix} {length:?}");
+        }
+    }
+}
+
+#[test]
+fn a_member_without_its_log_elects_no_leader_that_lacks_a_write() {
+    let (mut cluster, [a, b, c]) = filled(healing);
+    cluster.partition(&[a, b], &[c]);
+    cluster.put(a, "acknowledged", "by two");
+    cluster.kill(a);
+    cluster.kill(b);
+    cluster.heal();
+    flip(&cluster, b, "wal-", "by two");
+    let mut repaired = cluster.begin_repair(b).unwrap();
+    cluster.run(SECOND * 2);
+    assert_eq!((repaired.try_recv(), cluster.nodes[&c].has_leader()), (Ok(None), false));
+    cluster.start(a);
+    assert!(cluster.wait(repaired));
+    cluster.start(b);
+    assert_equal_and_serving(&cluster);
+    assert_eq!(
+        cluster.nodes[&b].range(&Internal, get("acknowledged")).on(&cluster).unwrap().count,
+        1
+    );
+}
+
+#[test]
+fn a_lost_vote_is_noticed_and_the_deposed_leader_is_no_source() {
+    let (mut cluster, [a, b, c]) = filled(healing);
+    let before_vote = files(cluster.disk(b));
+    cluster.partition(&[a], &[b, c]);
+    cluster.nodes[&c].campaign().on(&cluster);
+    cluster.until("another leader", |_| cluster.leader() != a);
+    let term = cluster.nodes[&b].info().term;
+    cluster.kill(b);
+    for prefix in ["wal-", "db-"] {
+        put_back(cluster.disk(b), &before_vote, prefix);
+    }
+    cluster.partition(&[a, b], &[c]);
+    let repaired = cluster.begin_repair(b).unwrap();
+    assert!(!cluster.wait(repaired));
+    cluster.heal();
+    repair(&mut cluster, b);
+    let last_log_id = Some(peer::LogId { term, node_id: 0, index: 1_000 });
+    let vote = Some(peer::Vote { term, node_id: cluster.nodes[&a].member_id(), committed: false });
+    let second =
+        peer::VoteRequest { vote, last_log_id, leadership_transfer: true, leader_ended: false };
+    assert!(!cluster.raft(b).vote(second).on(&cluster).unwrap().granted);
+    assert_equal_and_serving(&cluster);
+}
+
+#[test]
+fn an_old_copy_of_all_files_is_replaced_once_the_leader_notices_it() {
+    let (mut cluster, [a, b, _]) = filled(healing);
+    let copy = files(cluster.disk(b));
+    cluster.put(b, "newer", "");
+    cluster.run(SECOND / 10);
+    cluster.kill(b);
+    put_back(cluster.disk(b), &copy, "");
+    cluster.start(b);
+    assert!(matches!(cluster.nodes[&b].stopped().on(&cluster), StopReason::Damaged(_)));
+    cluster.stop(b);
+    repair(&mut cluster, b);
+    assert_equal_and_serving(&cluster);
+    assert_eq!(cluster.leader(), a);
+}
+
+#[test]
+fn a_database_heals_from_one_peer_and_keeps_log_promise_and_format() {
+    let (mut cluster, [a, b, _]) = filled(|config| {
+        (config.self_healing, config.lease_reads, config.limits.large_value_bytes) =
+            (true, true, usize::MAX);
+    });
+    cluster.adjust = healing;
+    cluster.kill(a);
+    for number in 1..=2 {
+        cluster.kill(b);
+        flip(&cluster, b, "db-", "small-value");
+        repair(&mut cluster, b);
+        assert_equal_and_serving(&cluster);
+        let mut names = cluster.disk(b).list().unwrap();
+        names.retain(|name| name.starts_with("damaged-") || name.starts_with("values-"));
+        assert_eq!(names, [format!("damaged-db-{number:016x}")]);
+    }
+    assert!(
+        cluster.nodes[&b].state.backend.get(Bucket::Meta, own::LEASE_PROMISE).unwrap().is_some()
+    );
+}
+
+#[test]
+fn a_majority_without_logs_stops_and_keeps_its_files() {
+    let (mut cluster, [_, b, c]) = filled(healing);
+    for tag in [b, c] {
+        cluster.kill(tag);
+        flip(&cluster, tag, "wal-", "value-2");
+    }
+    let names = cluster.disk(b).list().unwrap();
+    for repaired in [b, c].map(|tag| cluster.begin_repair(tag).unwrap()) {
+        assert!(!cluster.wait(repaired));
+    }
+    assert_eq!(cluster.disk(b).list().unwrap(), names);
+}
+
+#[test]
+fn two_of_five_members_heal_their_logs_at_once() {
+    let mut cluster = Cluster::with(5, healing);
+    cluster.put(1, "key", "logged");
+    cluster.run(SECOND / 2);
+    for tag in [1, 2] {
+        cluster.kill(tag);
+        flip(&cluster, tag, "wal-", "logged");
+    }
+    for (tag, repaired) in [1, 2].map(|tag| (tag, cluster.begin_repair(tag).unwrap())) {
+        assert!(cluster.wait(repaired));
+        cluster.start(tag);
+    }
+    assert_equal_and_serving(&cluster);
+}
+
+#[test]
+fn members_that_cannot_start_give_each_other_their_intact_values() {
+    let (mut cluster, tags) = filled(healing);
+    for tag in tags {
+        cluster.kill(tag);
+        flip(&cluster, tag, "values-", &format!("value-{tag}"));
+    }
+    for (tag, repaired) in tags.map(|tag| (tag, cluster.begin_repair(tag).unwrap())) {
+        assert!(cluster.wait(repaired));
+        cluster.start(tag);
+        assert_eq!(count(&cluster, tag, Action::RepairValues), 1);
+    }
+    assert_equal_and_serving(&cluster);
+}
+
+#[test]
+fn a_read_of_a_damaged_value_is_refused_and_the_running_member_fetches_it() {
+    let (mut cluster, [_, b, _]) = filled(healing);
+    // The value is no longer in memory then.
+    cluster.stop(b);
+    cluster.start(b);
+    flip(&cluster, b, "values-", "value-2");
+    let read = || cluster.nodes[&b].range(&Internal, get("key-2")).on(&cluster);
+    assert_eq!(read().unwrap_err().code(), Code::Unavailable);
+    cluster.until("the repair", |_| count(&cluster, b, Action::RepairValues) == 1);
+    assert_eq!(read().unwrap().kvs[0].value, "value-2".repeat(400));
+}
+
+#[test]
+fn a_scrub_finds_damage_that_no_request_reads_and_the_leader_hands_over_first() {
+    for prefix in ["wal-", "db-"] {
+        let (mut cluster, [a, ..]) =
+            filled(|config| (config.self_healing, config.scrub_interval) = (true, SECOND));
+        cluster.until("a scrub", |_| count(&cluster, a, Action::Scrub) > 0);
+        flip(&cluster, a, prefix, "small-value");
+        assert!(matches!(cluster.nodes[&a].stopped().on(&cluster), StopReason::Damaged(_)));
+        assert_ne!(cluster.leader(), a);
+        cluster.stop(a);
+        repair(&mut cluster, a);
+        assert_equal_and_serving(&cluster);
+    }
+}
+
+#[test]
+fn a_disk_that_keeps_failing_is_given_up() {
+    let (mut cluster, [_, b, _]) = filled(healing);
+    for round in 0..=MAX_REPAIR_RESTARTS {
+        cluster.kill(b);
+        flip(&cluster, b, "values-", "value-2");
+        match round < MAX_REPAIR_RESTARTS {
+            true => repair(&mut cluster, b),
+            false => assert!(cluster.begin_repair(b).is_none()),
+        }
+    }
+}
+
+#[test]
+fn without_healing_a_leader_that_cannot_read_its_snapshot_stops() {
+    let (mut cluster, [a, b, _]) =
+        filled(|config| (config.snapshot_count, config.snapshot_catchup_entries) = (5, 1));
+    cluster.kill(b);
+    (0..30).for_each(|_| cluster.put(a, "more", ""));
+    flip(&cluster, a, "values-", "value-2");
+    cluster.start(b);
+    assert!(matches!(cluster.nodes[&a].stopped().on(&cluster), StopReason::Fatal(_)));
+    cluster.kill(a);
+    assert_equal_and_serving(&cluster);
+    assert!(cluster.begin_repair(a).is_none());
+}
+
+#[test]
+fn a_refused_start_deletes_no_database() {
+    let (mut cluster, [a, b, _]) = filled(|_| ());
+    cluster.nodes[&a].defragment(&Internal, Default::default()).on(&cluster).unwrap();
+    cluster.stop(b);
+    let (own, mark) = (files(cluster.disk(b)), "db-0000000000000001.complete");
+    cluster.disk(b).remove(mark).unwrap();
+    assert!(cluster.try_start(b).unwrap_err().to_string().contains(mark));
+    put_back(cluster.disk(b), &own, mark);
+    // Another member's database, without its values.
+    put_back(cluster.disk(b), &files(cluster.disk(a)), "db-0000000000000002");
+    assert!(cluster.try_start(b).is_err());
+    put_back(cluster.disk(b), &own, "db-0000000000000002");
+    cluster.start(b);
+    assert_eq!(cluster.nodes[&b].info().keys, 4);
+}

@@ -1,0 +1,116 @@
+//! Members that compact, defragment and disarm NOSPACE by themselves.
+
+use std::time::Duration;
+
+use super::cluster::{Cluster, On};
+use super::healing::count;
+use crate::api::etcdserverpb as pb;
+use crate::auth::Caller::Internal;
+use crate::error::Error;
+use crate::journal::Action;
+use crate::node::{AutoCompaction, NodeConfig};
+use crate::platform::Disk;
+use crate::platform::step::Tag;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn small(config: &mut NodeConfig) {
+    (config.self_healing, config.quota_backend_bytes) = (true, 1_000_000);
+}
+
+fn put(cluster: &Cluster, tag: Tag) -> Result<i64, Error> {
+    let request =
+        pb::PutRequest { key: "key".into(), value: vec![1; 10_000].into(), ..Default::default() };
+    Ok(cluster.nodes[&tag].put(&Internal, request).on(cluster)?.header.unwrap().revision)
+}
+
+fn compact(cluster: &Cluster, tag: Tag) {
+    let request =
+        pb::CompactionRequest { revision: cluster.nodes[&tag].info().revision, physical: false };
+    cluster.nodes[&tag].compact(&Internal, request).on(cluster).unwrap();
+}
+
+fn fill(cluster: &Cluster) {
+    while put(cluster, 1).is_ok() {
+        cluster.run(SECOND / 20);
+    }
+    cluster.run(SECOND);
+    assert_eq!(put(cluster, 2), Err(Error::NoSpace));
+}
+
+#[test]
+fn after_a_compaction_members_defragment_in_turn_keep_their_format_and_accept_writes() {
+    let mut cluster = Cluster::with(3, |config| config.limits.large_value_bytes = usize::MAX);
+    (1..=3).for_each(|tag| cluster.stop(tag));
+    cluster.adjust = small;
+    cluster.start_all();
+    fill(&cluster);
+    (1..=3).for_each(|tag| cluster.slow_down(tag, "backend", SECOND / 50));
+    compact(&cluster, 1);
+    cluster.until("no alarm", |nodes| {
+        assert!(nodes.values().map(|node| node.meters.defrag_inflight.get()).sum::<u64>() <= 1);
+        nodes.values().all(|node| node.info().alarms.is_empty())
+    });
+    for tag in 1..=3 {
+        put(&cluster, tag).unwrap();
+        assert_eq!(count(&cluster, tag, Action::Defragment), 1);
+        assert!(!cluster.disk(tag).list().unwrap().iter().any(|name| name.starts_with("values-")));
+    }
+}
+
+#[test]
+fn a_majority_disarms_the_alarm_and_a_member_that_returns_full_raises_it() {
+    let mut cluster = Cluster::with(3, small);
+    fill(&cluster);
+    cluster.stop(3);
+    compact(&cluster, 1);
+    cluster.until("no alarm", |nodes| nodes[&1].info().alarms.is_empty());
+    cluster.start_with(3, |config| config.quota_backend_bytes = 500_000).unwrap();
+    put(&cluster, 1).unwrap();
+    cluster.run(SECOND * 2);
+    assert_eq!(put(&cluster, 1), Err(Error::NoSpace));
+}
+
+#[test]
+fn an_alarm_that_a_client_has_raised_stays() {
+    let cluster = Cluster::with(1, small);
+    let raise = pb::AlarmRequest { action: 1, member_id: 1, alarm: pb::AlarmType::Nospace as i32 };
+    cluster.nodes[&1]
+        .alarm(&crate::auth::Caller::Client(Default::default()), raise)
+        .on(&cluster)
+        .unwrap();
+    cluster.run(SECOND);
+    assert_eq!(put(&cluster, 1), Err(Error::NoSpace));
+}
+
+#[test]
+fn compaction_for_space_keeps_what_fits_and_at_least_the_retention() {
+    let cluster = Cluster::with(3, |config| {
+        small(config);
+        config.auto_compaction = Some(AutoCompaction::Space(SECOND));
+    });
+    let mut written = Vec::new();
+    for number in 0..400 {
+        let begun = cluster.executor.now();
+        written.push((put(&cluster, 1 + number % 3).unwrap(), begun));
+        // The second half writes more in a second than fits, and has to wait.
+        if number < 200 {
+            cluster.run(SECOND / 10);
+        }
+        let info = cluster.nodes[&1].info();
+        assert!(number >= 200 || info.revision - info.compact_revision >= info.revision.min(35));
+        let mut young = written.iter().filter(|(_, at)| *at + SECOND > cluster.executor.now());
+        assert!(young.all(|(revision, _)| *revision > info.compact_revision));
+    }
+}
+
+#[test]
+fn history_that_must_stay_and_does_not_fit_raises_the_alarm_until_it_is_old() {
+    let cluster = Cluster::with(2, |config| {
+        small(config);
+        config.auto_compaction = Some(AutoCompaction::Space(SECOND * 15));
+    });
+    fill(&cluster);
+    cluster.until("no alarm", |nodes| nodes[&1].info().alarms.is_empty());
+    put(&cluster, 1).unwrap();
+}

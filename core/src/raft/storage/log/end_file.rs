@@ -1,0 +1,84 @@
+//! A second file that says how far the log was synced.
+//!
+//! A log that is cut off looks like one that was never longer, and damage to its last records looks
+//! like a torn write. The member would then forget a vote, or entries that it has acknowledged.
+//!
+//! The file is written after each sync of the log, so it never claims too much. It is itself synced
+//! only after a vote: following a power loss it can lag by the latest entries, for which rule 8 and
+//! `node/lost_log.rs` remain.
+
+use std::io;
+use std::sync::Arc;
+
+use super::LogOwner;
+use crate::error::{Damage, Fatal};
+use crate::platform::{Disk, File};
+use crate::record_file;
+
+/// The file's name. It belongs in the log's folder.
+pub const LOG_END_FILE: &str = "log-end";
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct LogEnd {
+    #[prost(message, required, tag = "1")]
+    owner: LogOwner,
+    #[prost(fixed64, tag = "2")]
+    segment: u64,
+    #[prost(fixed64, tag = "3")]
+    offset: u64,
+}
+
+pub(super) struct EndFile {
+    disk: Arc<dyn Disk>,
+    owner: LogOwner,
+    file: Option<Arc<dyn File>>,
+}
+
+impl EndFile {
+    pub(super) fn new(disk: Arc<dyn Disk>, owner: LogOwner) -> EndFile {
+        EndFile { disk, owner, file: None }
+    }
+
+    /// Fails if the log was once synced beyond `end`.
+    pub(super) fn check(&self, end: (u64, u64)) -> Result<(), Fatal> {
+        let recorded = record_file::read::<LogEnd>(&*self.disk, LOG_END_FILE);
+        if recorded.is_none_or(|it| it.owner != self.owner || (it.segment, it.offset) <= end) {
+            return Ok(());
+        }
+        let text = format!(
+            "the log in {} has lost records at its end, which the file {LOG_END_FILE} lists as \
+             synced. Was the raft log corrupted, truncated, or lost? Put its newest copy back. If \
+             most members have lost records, start the one with the longest log with \
+             --force-new-cluster",
+            self.disk.folder_of(LOG_END_FILE)
+        );
+        Err(Fatal::Lost(Damage::Log, text))
+    }
+
+    /// With `syncs`, it also replaces a deleted file.
+    pub(super) fn record(
+        &mut self,
+        (segment, offset): (u64, u64),
+        syncs: bool,
+    ) -> Result<(), Fatal> {
+        let mut write = || {
+            let file = match &self.file {
+                Some(file) if !syncs => file,
+                _ => &*self.file.insert(self.disk.open(LOG_END_FILE, true)?),
+            };
+            record_file::write(&**file, &LogEnd { owner: self.owner, segment, offset })?;
+            if syncs { file.sync() } else { Ok(()) }
+        };
+        record_file::unless_full(write()).map_err(failed)
+    }
+
+    /// Makes [`EndFile::check`] fail for any log, until the next record.
+    pub(super) fn invalidate_log(&self) -> Result<(), Fatal> {
+        let beyond = LogEnd { owner: self.owner, segment: u64::MAX, offset: 0 };
+        record_file::store(&*self.disk, LOG_END_FILE, &beyond).map_err(failed)
+    }
+}
+
+fn failed(source: io::Error) -> Fatal {
+    Fatal::Io { action: "write", file: LOG_END_FILE.to_owned(), source }
+}

@@ -1,0 +1,132 @@
+//! Finds damage in the log, and fits the log to a state that a repair has fetched.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::check::{log_is_empty, log_is_foreign};
+use super::end_file::EndFile;
+use super::metrics::Counters;
+use super::record::LogBase;
+use super::replay::{self, Replay};
+use super::writer::{Request, Writer};
+use super::{LogOwner, LogStore, lock};
+use crate::api::coraclepb as pb;
+use crate::error::{Damage, Fatal};
+use crate::platform::{Disk, on_worker};
+use crate::raft::types::{AsyncRuntime, LogId, NO_MEMBER, Vote};
+use crate::wal::{self, Segments, Wal, WalOptions};
+
+impl<R: AsyncRuntime> LogStore<R> {
+    /// Keeps the [`EndFile`] from now on. With `checks`, first fails if the log has become shorter.
+    pub(crate) fn keep_end_file(&self, checks: bool) -> Result<(), Fatal> {
+        let file = EndFile::new(self.shared.host.disk.clone(), self.shared.options.owner);
+        let mut writer = lock(&self.shared.writer);
+        if checks {
+            file.check(writer.wal.durable_end())?;
+        }
+        writer.end_file = Some(file);
+        writer.record_end(true)
+    }
+
+    /// Waits until the log's worker has nothing to do. A failed log refuses a flush, but may still
+    /// be writing.
+    pub(crate) async fn wait_until_idle(&self) {
+        // If the worker is gone, it is idle too.
+        let _ = on_worker(&self.shared.host.worker, || Ok(())).await;
+    }
+
+    pub(crate) fn segments(&self) -> Segments {
+        self.shared.segments.clone()
+    }
+
+    /// Fails the log if a segment was deleted, and writes the [`EndFile`] again. This happens when
+    /// the log is next idle.
+    pub(crate) fn check_files(&self) {
+        let shared = self.shared.clone();
+        self.shared.host.worker.submit(Box::new(move || {
+            let mut writer = lock(&shared.writer);
+            if let Err(fatal) = writer.wal.check_listed().and_then(|()| writer.record_end(true)) {
+                shared.fail(fatal);
+            }
+        }));
+    }
+}
+
+/// The log of a member whose Raft does not run.
+#[derive(Clone)]
+pub(crate) struct StoppedLog {
+    pub disk: Arc<dyn Disk>,
+    pub options: WalOptions,
+    pub owner: LogOwner,
+}
+
+impl StoppedLog {
+    /// Fails if all segments are gone from a folder that is still the log's.
+    pub(crate) fn check_exists(&self) -> Result<(), Fatal> {
+        if wal::is_on(&*self.disk)? { Ok(()) } else { self.end_file().check((0, 0)) }
+    }
+
+    /// The index of the oldest state that the log continues; `None` if the log is damaged.
+    pub(crate) fn oldest_state(&self) -> Result<Option<u64>, Fatal> {
+        let opened = self.open().and_then(|(wal, replay)| {
+            self.end_file().check(wal.durable_end()).map(|()| replay.base)
+        });
+        let index = |id: Option<LogId>| id.map(|id| id.index);
+        match opened {
+            Ok(base) if base.owner.or(self.owner) != self.owner => Err(log_is_foreign(&*self.disk)),
+            Ok(base) if base.vote.is_none() || index(base.committed) > index(base.last) => Ok(None),
+            Ok(base) => Ok(Some(index(base.purged).unwrap_or(0))),
+            Err(fatal) if fatal.damage() == Some(Damage::Log) => Ok(None),
+            Err(fatal) => Err(fatal),
+        }
+    }
+
+    /// Makes an intact log continue the state at `applied`. Returns false if it has another entry
+    /// there, from a deposed leader.
+    pub(crate) fn fit(&self, applied: pb::LogId) -> Result<bool, Fatal> {
+        let ((wal, Replay { base, index, highest, .. }), applied) =
+            (self.open()?, LogId::from(applied));
+        if base.last.is_some_and(|last| last.index >= applied.index) {
+            return Ok(index.log_id(applied.index).or(base.purged) == Some(applied));
+        }
+        let own = base.vote.filter(|vote| vote.leader_id.term >= applied.leader_id.term);
+        let requests = [Request::Vote(own.unwrap_or(abstention(applied))), Request::Purge(applied)];
+        let mut writer = Writer::new(wal, base, highest);
+        writer.write(requests.iter(), Some(applied), &|| Duration::ZERO, &Counters::default())?;
+        Ok(true)
+    }
+
+    /// Replaces the log by an empty one after `applied`, once `install` has stored that state.
+    /// After a crash in between, the next start finds the log damaged again.
+    pub(crate) fn replace(
+        &self,
+        applied: pb::LogId,
+        install: impl FnOnce() -> Result<(), Fatal>,
+    ) -> Result<(), Fatal> {
+        self.end_file().invalidate_log()?;
+        install()?;
+        wal::set_aside(&*self.disk)?;
+        let (vote, last) = (Some(abstention(applied.into())), Some(applied.into()));
+        let base = LogBase { vote, purged: last, last, committed: last, owner: self.owner };
+        let wal =
+            Wal::open(self.disk.clone(), self.options.clone(), &base.encode(), &mut |_| Ok(()))?;
+        self.end_file().record(wal.durable_end(), true)
+    }
+
+    fn open(&self) -> Result<(Wal, Replay), Fatal> {
+        self.check_exists()?;
+        if !wal::is_on(&*self.disk)? {
+            return Err(Fatal::Incomplete(log_is_empty(&*self.disk)));
+        }
+        replay::open(self.disk.clone(), self.options.clone(), self.owner)
+    }
+
+    fn end_file(&self) -> EndFile {
+        EndFile::new(self.disk.clone(), self.owner)
+    }
+}
+
+/// The member may already have voted in the term of `applied`, so it votes for no member in it.
+fn abstention(applied: LogId) -> Vote {
+    Vote::new(applied.leader_id.term, NO_MEMBER)
+}
