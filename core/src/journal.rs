@@ -1,9 +1,8 @@
 //! What a member has done by itself, for its log, its metrics and the console.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::limits::MAX_REPAIR_RESTARTS;
+use crate::limits::MAX_REPAIR_ATTEMPTS;
 use crate::platform::Platform;
 use crate::sync::Mutex;
 use crate::trace::{Event, Note};
@@ -62,8 +61,9 @@ pub struct Entry {
 pub struct Journal {
     /// For each action: its count, and its latest entries.
     actions: Mutex<[(u64, VecDeque<Entry>); Action::ALL.len()]>,
-    /// Since the last scrub that found nothing.
-    restarts: AtomicU32,
+    /// When attempts at a repair began since the last scrub that found nothing, in Unix
+    /// milliseconds.
+    attempts: Mutex<Vec<u64>>,
 }
 
 impl Journal {
@@ -78,16 +78,18 @@ impl Journal {
         all.sort_by_key(|entry| std::cmp::Reverse(entry.unix_millis));
         all
     }
+}
 
-    /// Counts a start after damage. Returns false if there were so many that the disk keeps
-    /// failing.
-    pub(crate) fn allow_restart(&self) -> bool {
-        let is_allowed = self.restarts.fetch_add(1, Ordering::Relaxed) < MAX_REPAIR_RESTARTS;
-        if !is_allowed {
-            tracing::error!("the files are damaged again after each repair; replace the disk");
-        }
-        is_allowed
+/// Counts an attempt to repair the log or the database. Returns false if the disk keeps failing.
+pub(crate) fn allow_repair(platform: &dyn Platform) -> bool {
+    let (journal, now) = (platform.journal(), platform.unix_millis());
+    let mut attempts = journal.attempts.lock();
+    attempts.retain(|at| now.abs_diff(*at) < 3_600_000);
+    attempts.push(now);
+    if attempts.len() > MAX_REPAIR_ATTEMPTS {
+        tracing::error!("the files are damaged again after each repair; replace the disk");
     }
+    attempts.len() <= MAX_REPAIR_ATTEMPTS
 }
 
 /// Logs and counts an action of the member on `platform`.
@@ -98,7 +100,7 @@ pub(crate) fn record(platform: &dyn Platform, action: Action, text: String) {
     }
     let (journal, unix_millis) = (platform.journal(), platform.unix_millis());
     if action == Action::Scrub {
-        journal.restarts.store(0, Ordering::Relaxed);
+        journal.attempts.lock().clear();
     }
     platform.trace().emit(|| Event::Note(Note::SelfHealing { text: text.clone() }));
     let (count, kept) = &mut journal.actions.lock()[action as usize];

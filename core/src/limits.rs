@@ -102,8 +102,9 @@ pub const CATCHUP_LOG_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 /// How fast a member reads its files to find damage, in bytes a second, and how much at a time.
 pub const SCRUB_RATE: u64 = 16 * 1024 * 1024;
 pub const SCRUB_STEP_BYTES: usize = 256 * 1024;
-/// A member stops for good if it needs more restarts than this without a scrub that finds nothing.
-pub const MAX_REPAIR_RESTARTS: u32 = 10;
+/// A member stops after this many rewrites, restarts and repairs at a start within an hour, unless
+/// a scrub finds nothing in between.
+pub const MAX_REPAIR_ATTEMPTS: usize = 20;
 /// For how many election timeouts a damaged member looks for a peer that can repair it.
 pub const REPAIR_TIMEOUTS: u32 = 30;
 /// How long a write that exceeds the quota waits for a compaction or a defragmentation.

@@ -17,7 +17,7 @@ use crate::wait::{DEADLINE, eventually_async};
 
 /// A codec that passes bytes on unchanged.
 #[derive(Clone, Copy, Default)]
-struct Plain;
+pub struct Plain;
 
 impl Codec for Plain {
     type Encode = Bytes;

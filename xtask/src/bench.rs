@@ -30,6 +30,9 @@ pub(crate) struct Options {
     /// Measure what a closed and an open console cost instead.
     #[arg(long, group = "part")]
     console: bool,
+    /// Measure what reading all files in the background costs instead.
+    #[arg(long, group = "part")]
+    scrub: bool,
     /// Compare only the server CPU per operation under h2load, and write nothing.
     #[arg(long, group = "part")]
     h2load: bool,
@@ -70,13 +73,14 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         _ if options.distance => "distance",
         _ if options.growth => "growth",
         _ if options.console => "console",
+        _ if options.scrub => "scrub",
         _ if options.h2load => "h2load",
         _ if options.scale => "scale",
         true => "summary",
         false => "compare",
     };
     let h2load = match kind {
-        "compare" | "console" | "distance" | "growth" | "scale" => None,
+        "compare" | "console" | "distance" | "growth" | "scale" | "scrub" => None,
         _ => Some(steps.step("h2load", "the HTTP/2 load generator", setup::h2load)?),
     };
     let coracle = match &options.coracle {

@@ -90,7 +90,7 @@ impl Lab {
     fn holds(&self, compare: Vec<Compare>) -> bool {
         let request = TxnRequest { compare, ..default() };
         let written = self.txn(request.clone()).unwrap().succeeded;
-        let holds = |compare| super::txn::holds(&self.store.view(), compare).unwrap().unwrap();
+        let holds = |compare| txn::holds(&self.store.view(), compare).unwrap().unwrap();
         let read = request.compare.iter().all(holds);
         assert_eq!(written, read);
         written

@@ -70,6 +70,15 @@ impl<'a> Access<'a> {
         }
     }
 
+    /// Whether it reads values on members that give no answer too.
+    pub(crate) fn reads_values_everywhere(self) -> bool {
+        match self {
+            Access::Compare(_) => self.reads_values(),
+            Access::Put(put) => put.ignore_value || put.ignore_lease,
+            Access::Range(_) | Access::Delete(_) => false,
+        }
+    }
+
     /// A range request that takes as much work and memory; `None` for one lookup in the index.
     pub(crate) fn as_range(self) -> Option<RangeRequest> {
         let (key, range_end) = self.bounds();

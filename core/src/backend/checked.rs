@@ -34,8 +34,10 @@ impl CheckedFile {
 
     /// Fails if the file has lost a page that was written or read.
     pub(super) fn check_length(&self) -> io::Result<u64> {
+        // Locked first, because a page may be appended meanwhile.
+        let checksums = self.checksums(0);
         let length = self.file.len()?;
-        if self.checksums(0).iter().skip(page_at(length)).any(Option::is_some) {
+        if checksums.iter().skip(page_at(length)).any(Option::is_some) {
             self.damage.get_or_init(|| length);
             return Err(io::ErrorKind::InvalidData.into());
         }
@@ -73,7 +75,14 @@ fn whole_pages(offset: u64, data: &[u8]) -> impl Iterator<Item = (usize, u32)> {
 
 impl File for CheckedFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.file.read_at(offset, buffer)?;
+        let count = self.file.read_at(offset, buffer).inspect_err(|error| {
+            if error.kind() == io::ErrorKind::InvalidData {
+                self.damage.get_or_init(|| offset);
+            }
+        })?;
+        if count < buffer.len() {
+            self.check_length()?;
+        }
         for (page, checksum) in whole_pages(offset, &buffer[..count]) {
             if *self.checksums(page + 1)[page].get_or_insert(checksum) != checksum {
                 self.damage.get_or_init(|| page as u64 * PAGE as u64);

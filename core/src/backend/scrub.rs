@@ -30,13 +30,13 @@ impl Backend {
         if offset == 0 {
             // A deleted file stays readable while it is open.
             let (names, number) = (files::list(&*self.disk)?, database.number());
+            files::mark_complete(&*self.disk, number)?;
             let has_values =
                 database.values().file().is_none() || names.contains(&files::values(number));
             if !has_values || !names.contains(&files::name(number)) {
                 let text = format!("a file of the database {} was deleted", files::name(number));
                 return Err(Fatal::Lost(Damage::Database, text));
             }
-            files::mark_complete(&*self.disk, number)?;
         }
         database.scrub(offset, SCRUB_STEP_BYTES)
     }

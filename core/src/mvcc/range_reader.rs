@@ -49,6 +49,8 @@ pub struct RangeReader {
     rest: Option<(EncodedKvs, BackendView)>,
     /// Whether small values stay in that view too, and are read a second time.
     rereads: bool,
+    /// The cost of all steps so far.
+    pub(crate) work: usize,
 }
 
 impl RangeReader {
@@ -72,6 +74,7 @@ impl RangeReader {
             bytes: 0,
             rest: None,
             rereads: false,
+            work: 0,
         })
     }
 
@@ -123,7 +126,7 @@ impl RangeReader {
                 return Ok(Ok(true));
             };
             match done {
-                Ok(done) => cost += done,
+                Ok(done) => (cost, self.work) = (cost + done, self.work.saturating_add(done)),
                 Err(error) => return Ok(Err(error)),
             }
         }

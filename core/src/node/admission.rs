@@ -19,12 +19,14 @@ use crate::error::{Code, Error};
 use crate::humanize::humanize_bytes;
 use crate::key_range::KeyRange;
 use crate::limits::{
-    BUDGET_RETRY, PORTABLE_MESSAGE_BYTES, RANGE_STEP_BYTES, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT,
-    UNMEASURED_READS,
+    BUDGET_RETRY, PORTABLE_MESSAGE_BYTES, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT, UNMEASURED_READS,
 };
 use crate::mvcc::{KEY_VALUE_OVERHEAD, RangeReader};
 use crate::platform::yield_now;
 use crate::raft::types::AsyncRuntime;
+
+/// Values that every member must read count this many times.
+const EVERYWHERE: usize = 4;
 
 impl<R: AsyncRuntime> Node<R> {
     /// Reserves the memory for what `request` reads; `None` if that is certainly little.
@@ -58,18 +60,29 @@ impl<R: AsyncRuntime> Node<R> {
             self.linearize().await?;
             self.permit(who).command(request)?;
         }
-        let mut bytes = 0;
-        for accesses in &branches {
-            bytes = self.measure(accesses, limit).await?.max(bytes);
-        }
-        let (mut share, begun) = (self.response_budget.reserve(), self.meters.now());
-        while !share.try_take(bytes, self.meters.now()) {
-            if self.meters.since(begun) > RESPONSE_BUDGET_WAIT {
-                return Err(budget_exhausted());
+        let begun = self.meters.now();
+        let (mut share, mut taken) = (self.response_budget.reserve(), 0);
+        loop {
+            let mut bytes = 0;
+            for accesses in &branches {
+                bytes = self.measure(accesses, limit).await?.max(bytes);
             }
-            R::sleep(BUDGET_RETRY).await;
+            if bytes <= taken {
+                return Ok(share);
+            }
+            share = self.response_budget.reserve();
+            if share.try_take(bytes, self.meters.now()) {
+                return Ok(share);
+            }
+            while !share.try_take(bytes, self.meters.now()) {
+                if self.meters.since(begun) > RESPONSE_BUDGET_WAIT {
+                    return Err(budget_exhausted());
+                }
+                R::sleep(BUDGET_RETRY).await;
+            }
+            // The keys may have grown during the wait.
+            taken = bytes;
         }
-        Ok(share)
     }
 
     /// The bytes that `accesses` read. Fails as soon as they exceed `limit`.
@@ -77,7 +90,8 @@ impl<R: AsyncRuntime> Node<R> {
         let (own, mut bytes) = (OwnPuts::of(accesses), 0);
         for access in accesses {
             let Some(range) = access.as_range() else { continue };
-            bytes += self.measure_range(&range, limit - bytes).await?;
+            let weight = if access.reads_values_everywhere() { EVERYWHERE } else { 1 };
+            bytes += weight * self.measure_range(&range, (limit - bytes) / weight).await?;
             if let Access::Range(_) = access {
                 bytes += own.bytes_in(&range);
             }
@@ -96,15 +110,16 @@ impl<R: AsyncRuntime> Node<R> {
             // A future revision may exist when the write is applied.
             let revision = range.revision.min(store.current_revision());
             let range = &RangeRequest { revision, ..range.clone() };
-            let (mut reader, mut work) = (RangeReader::new(store.view(), range)?, 0);
+            let mut reader = RangeReader::new(store.view(), range)?;
             while let Ok(is_read) = self.or_stop(reader.step(store, range))? {
+                let work = if range.range_end.is_empty() { 0 } else { reader.work };
                 let bytes = reader.decoded_bytes().max(work);
                 if is_read || bytes > limit {
                     return Ok(bytes);
                 }
                 reader.encode_rest(range, || self.state.backend.client_view());
                 reader.save_memory();
-                work += RANGE_STEP_BYTES;
+
                 yield_now().await;
             }
             if (1..store.compact_revision()).contains(&revision) {
@@ -173,9 +188,11 @@ impl<'a> OwnPuts<'a> {
 
 fn reads_too_much(limit: usize) -> Error {
     let text = format!(
-        "etcdserver: nothing was written, because the request would read more than {}; read the \
-         keys with a request of their own, split the request, or raise --max-buffered-read-bytes",
-        humanize_bytes(limit as u64)
+        "etcdserver: nothing was written, because the request would read more than {}, or compare \
+         or copy more than {} of values; read the keys with a request of their own, split the \
+         request, or raise --max-buffered-read-bytes",
+        humanize_bytes(limit as u64),
+        humanize_bytes((limit / EVERYWHERE) as u64)
     );
     Error::Other(Code::ResourceExhausted, text)
 }

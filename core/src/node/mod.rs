@@ -151,7 +151,7 @@ impl<R: AsyncRuntime> Node<R> {
         let shared = Arc::new(shared(&config, &platform, &healing, &meters));
         let log = open_log(&config, &platform, &shared, &start, &backend)?;
         if let Some(file) = member_file {
-            log.keep_end_file(!file.others.is_empty() && !config.force_new_cluster)?;
+            log.keep_end_file()?;
             file.store(&*platform.disk())?;
         }
         backend.remove_older()?;

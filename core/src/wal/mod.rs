@@ -95,6 +95,7 @@ pub struct Wal {
     /// The offset after the newest segment's `Start`; 0 if the segment was opened, not begun.
     start_end: u64,
     failed: bool,
+    is_segment_ended: bool,
 }
 
 impl Wal {
@@ -126,6 +127,7 @@ impl Wal {
             zeroed_to: newest.length,
             start_end: 0,
             failed: false,
+            is_segment_ended: false,
         };
         if wal.end == 0 {
             wal.write_start(0, state)?;
@@ -144,7 +146,7 @@ impl Wal {
     ) -> Result<(), Fatal> {
         self.guarded(|wal| {
             let full = wal.end + batch.len() as u64 > wal.options.segment_bytes;
-            if full && wal.end > wal.start_end {
+            if std::mem::take(&mut wal.is_segment_ended) || (full && wal.end > wal.start_end) {
                 wal.rotate(&state())?;
             }
             wal.append(batch)
@@ -173,8 +175,8 @@ impl Wal {
         let limit = segment.min(self.newest);
         self.guarded(|wal| {
             while let Some(oldest) = wal.segments.oldest().filter(|oldest| *oldest < limit) {
-                remove_segment(&*wal.disk, oldest)?;
                 wal.segments.remove(oldest);
+                remove_segment(&*wal.disk, oldest)?;
             }
             Ok(())
         })
@@ -185,14 +187,9 @@ impl Wal {
         (self.newest, self.durable_to)
     }
 
-    /// Fails if a segment was deleted, which stays readable while it is open.
-    pub(crate) fn check_listed(&self) -> Result<(), Fatal> {
-        let listed = segment_numbers(&*self.disk)?;
-        let mut open = self.segments.oldest().unwrap_or(self.newest)..=self.newest;
-        match open.find(|number| !listed.contains(number)) {
-            Some(number) => Err(segment::corrupt(number, 0u64, "the segment is missing")),
-            None => Ok(()),
-        }
+    /// Makes the next write begin a new segment.
+    pub(crate) fn end_segment(&mut self) {
+        self.is_segment_ended = true;
     }
 
     /// The reader of the log, for use on any thread.

@@ -91,7 +91,20 @@ impl Segments {
         Ok(checked)
     }
 
-    pub(super) fn oldest(&self) -> Option<u64> {
+    /// Fails if a segment was deleted, which stays readable while it is open.
+    pub(crate) fn check_listed(&self, disk: &dyn Disk) -> Result<(), Fatal> {
+        let (newest, listed) = (self.newest(), segment_numbers(disk)?);
+        match (self.oldest().unwrap_or(u64::MAX)..=newest).find(|it| !listed.contains(it)) {
+            Some(number) => Err(corrupt(number, 0u64, "the segment is missing")),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn newest(&self) -> u64 {
+        self.ends.lock().keys().next_back().copied().unwrap_or(0)
+    }
+
+    pub(crate) fn oldest(&self) -> Option<u64> {
         let files = self.files.read().unwrap_or_else(PoisonError::into_inner);
         files.keys().next().copied()
     }
@@ -155,7 +168,12 @@ pub(super) fn create_segment(disk: &dyn Disk, number: u64) -> Result<NewestSegme
 }
 
 pub(super) fn remove_segment(disk: &dyn Disk, number: u64) -> Result<(), Fatal> {
-    disk.remove(&segment_name(number)).map_err(|error| io_error("remove", number, error))
+    match disk.remove(&segment_name(number)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(io_error("remove", number, error))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Renames all segments, so that `disk` has no log.

@@ -400,12 +400,13 @@ mod tests {
     #[test]
     fn a_lock_on_the_file_alone_excludes_a_member_as_from_another_machine() {
         for name in ["member/snap", "member/wal"] {
-            let folder = tempfile::tempdir().unwrap();
-            fs::create_dir_all(folder.path().join(name)).unwrap();
-            let held = fs::File::create(folder.path().join(name).join(LOCK_FILE)).unwrap();
+            let path = scratch("file-lock");
+            fs::create_dir_all(path.join(name)).unwrap();
+            let held = fs::File::create(path.join(name).join(LOCK_FILE)).unwrap();
             held.lock().unwrap();
-            let refused = NativeDisk::open(folder.path(), false).err().unwrap();
+            let refused = NativeDisk::open(&path, false).err().unwrap();
             assert_eq!(refused.kind(), io::ErrorKind::WouldBlock);
+            fs::remove_dir_all(path).unwrap();
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::cluster::{self, Cluster, Cores, Programs, Setup, System};
 use crate::load::{self, Load, Operation};
 use crate::{machine, process, report};
 
-const LOAD: Load = Load {
+pub(crate) const LOAD: Load = Load {
     operation: Operation::Put,
     clients: 200,
     connections: 10,
@@ -29,19 +29,19 @@ const LOAD: Load = Load {
 /// How often the page asks for the members and for changes.
 const POLL: Duration = Duration::from_millis(500);
 /// A turn includes this time after its load, in which the member writes its state.
-const SETTLE: Duration = Duration::from_millis(200);
+pub(crate) const SETTLE: Duration = Duration::from_millis(200);
 /// The rounds after which the members are replaced, because one process can be faster than another.
-const ROUNDS_PER_START: usize = 15;
+pub(crate) const ROUNDS_PER_START: usize = 15;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
     #[command(flatten)]
-    programs: Programs,
+    pub(crate) programs: Programs,
     /// How often three new members are started.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
-    rounds: u8,
+    pub(crate) rounds: u8,
     #[arg(long, default_value = "docs/results/benchmarks.md")]
-    output: PathBuf,
+    pub(crate) output: PathBuf,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,11 +80,11 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     report::write(&options.output, report::CONSOLE, &text)
 }
 
-fn mean(samples: &[f64]) -> f64 {
+pub(crate) fn mean(samples: &[f64]) -> f64 {
     samples.iter().sum::<f64>() / samples.len() as f64
 }
 
-fn standard_error(samples: &[f64]) -> f64 {
+pub(crate) fn standard_error(samples: &[f64]) -> f64 {
     let middle = mean(samples);
     let squares: Vec<f64> = samples.iter().map(|sample| (sample - middle).powi(2)).collect();
     (mean(&squares) / (samples.len() - 1) as f64).sqrt()

@@ -45,6 +45,7 @@ mod relay;
 mod report;
 mod scale;
 mod schedule;
+mod scrub;
 mod summary;
 mod watch;
 
@@ -71,6 +72,8 @@ enum Command {
     Growth(kubernetes::growth::Options),
     /// Measure what the console costs at 10,000 puts a second.
     Console(console::Options),
+    /// Measure what reading all files in the background costs.
+    Scrub(console::Options),
     /// Run one load against running members.
     Load(load::Options),
     /// Run the same loads on Coracle and etcd and write a report.
@@ -90,6 +93,7 @@ fn main() -> ExitCode {
         Command::Distance(options) => distance::main(&options),
         Command::Growth(options) => kubernetes::growth::main(&options),
         Command::Console(options) => console::main(&options),
+        Command::Scrub(options) => scrub::main(&options),
         Command::Load(options) => load::main(&options),
         Command::Compare(options) => compare::main(&options).map(drop),
         Command::H2load(options) => h2load::main(&options),

@@ -29,6 +29,7 @@ pub(crate) const DISTANCE: &str = "distance";
 pub(crate) const GROWTH: &str = "growth";
 /// The part about the console.
 pub(crate) const CONSOLE: &str = "console";
+pub(crate) const SCRUB: &str = "scrub";
 
 /// What applies to all figures of a report.
 pub(crate) struct Context {

@@ -53,6 +53,7 @@ fn a_majority_serves_while_a_fault_of_its_leader_lasts() {
         let fault = Fault { kind, begin: 2_900, end: LASTING, victim: Victim::Leader, amount: 0 };
         let plan = Plan {
             expects: None,
+            self_healing: false,
             seed: 1,
             settings: settings(3, 1),
             millis: 3_000,

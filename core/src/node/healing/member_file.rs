@@ -121,6 +121,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// Writes the file again when it is outdated or damaged.
     pub(in crate::node) async fn keep_member_file(&self) {
         loop {
+            *self.space.worker_seen.lock() = Some(self.meters.now());
             R::sleep(self.config.election_timeout).await;
             let (file, disk) = (self.member_file(), self.platform.disk());
             if let Err(fatal) = on_worker(&self.shared.worker, move || file?.store(&*disk)).await {

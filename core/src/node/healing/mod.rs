@@ -6,18 +6,20 @@
 //! | the database | fetches a whole state, and keeps the log | one member that is not behind |
 //! | the log | fetches a whole state, and begins a new log | a majority without this member |
 //!
-//! A running node repairs only values. For anything else it stops with [`StopReason::Damaged`], and
-//! its host starts it again. A start checks all files. If it fails, the host runs a [`Repair`] and
-//! starts once more. So Raft never runs on damaged files, and to the others a member that is being
-//! repaired is one that is down: it neither votes nor acknowledges.
+//! A running node first tries a repair without a stop (`online.rs`). If that fails, it stops with
+//! [`StopReason::Damaged`], and its host starts it again. A start checks all files. If it fails,
+//! the host runs a [`Repair`] and starts once more. So Raft never runs on damaged files, and to the
+//! others a member that is being repaired is one that is down: it neither votes nor acknowledges.
 
 mod member_file;
+mod online;
 mod repair;
 mod scrub;
 mod source;
 mod values;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -29,12 +31,12 @@ pub(super) use self::member_file::MemberFile;
 pub use self::repair::Repair;
 use self::source::Transfers;
 use super::stop::StopSignal;
-use super::{Node, NodeConfig, StopReason};
+use super::{NodeConfig, StopReason};
 use crate::api::coraclepb::PeerRequest;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::cluster::Members;
-use crate::error::{Code, Damage, Error, Fatal};
+use crate::error::{Code, Error, Fatal};
 use crate::journal::{self, Action};
 use crate::notify::Notify;
 use crate::platform::{PeerTarget, Platform};
@@ -42,8 +44,6 @@ use crate::raft::ask::ask_until_answered;
 use crate::raft::types::AsyncRuntime;
 use crate::sync::Mutex;
 
-/// How often a running member asks for damaged values, before it fetches a whole state.
-const VALUE_ATTEMPTS: u32 = 3;
 /// The time limit for an answer with data.
 const ANSWER_TIME: Duration = Duration::from_secs(30);
 
@@ -53,9 +53,10 @@ pub(super) struct Healing {
     platform: Arc<dyn Platform>,
     members: Arc<Members>,
     stop: Arc<StopSignal>,
-    /// The worst damage that reads have met, until [`Node::heal`] takes it.
+    /// The worst damage that reads have met, until a repair takes it.
     found: Mutex<Option<Fatal>>,
     wake: Notify,
+    is_repairing: AtomicBool,
     transfers: Transfers,
 }
 
@@ -73,6 +74,7 @@ impl Healing {
             stop: stop.clone(),
             found: Mutex::default(),
             wake: Notify::default(),
+            is_repairing: AtomicBool::new(false),
             transfers: Transfers::default(),
         })
     }
@@ -82,7 +84,13 @@ impl Healing {
         if let Some(StopReason::Damaged(_)) = self.stop.reason() {
             return;
         }
-        if self.may_heal(&fatal) && self.platform.journal().allow_restart() {
+        // After a flush has met damage, the backend only reports that it has failed before.
+        let follows_damage = self.is_repairing() && matches!(fatal, Fatal::Backend(_));
+        let may_heal = self.is_on && self.members.list().len() > 1;
+        if may_heal
+            && (fatal.damage().is_some() || follows_damage)
+            && journal::allow_repair(&*self.platform)
+        {
             journal::record(
                 &*self.platform,
                 Action::Restart,
@@ -97,7 +105,7 @@ impl Healing {
     /// Takes the failure of a read, which has left the state in memory intact. Returns the error
     /// for the client.
     pub(super) fn report(&self, fatal: Fatal) -> Error {
-        if !self.may_heal(&fatal) {
+        if !self.is_on || fatal.damage().is_none() {
             self.fail(fatal);
             return Error::Stopped;
         }
@@ -105,46 +113,14 @@ impl Healing {
         if found.as_ref().and_then(Fatal::damage) < fatal.damage() {
             *found = Some(fatal);
         }
+        self.is_repairing.store(true, Ordering::Relaxed);
         self.wake.notify();
         let text = "etcdserver: this member is repairing damaged data; try again or ask another";
         Error::Other(Code::Unavailable, text.to_owned())
     }
 
-    /// Even the only member recovers by a restart if the damaged page of its database is unused.
-    fn may_heal(&self, fatal: &Fatal) -> bool {
-        self.is_on
-            && fatal
-                .damage()
-                .is_some_and(|it| it == Damage::Database || self.members.list().len() > 1)
-    }
-}
-
-impl<R: AsyncRuntime> Node<R> {
-    /// Acts on the damage that reads and scrubs report.
-    pub(super) async fn heal(&self) {
-        loop {
-            self.healing.wake.notified().await;
-            let Some(fatal) = self.healing.found.lock().take() else { continue };
-            if let Err(fatal) = self.repair_in_place(fatal).await {
-                self.hand_over().await;
-                return self.fail(fatal);
-            }
-        }
-    }
-
-    async fn repair_in_place(&self, mut fatal: Fatal) -> Result<(), Fatal> {
-        for attempt in 0..VALUE_ATTEMPTS {
-            if fatal.damage() != Some(Damage::Values) {
-                break;
-            }
-            R::sleep(self.config.election_timeout * attempt).await;
-            let peers = self.member_file()?.peers(&self.config, &self.platform);
-            match values::repair::<R>(&self.state.backend, &self.shared.worker, &peers).await {
-                Ok(()) => return Ok(()),
-                Err(remaining) => fatal = remaining,
-            }
-        }
-        Err(fatal)
+    fn is_repairing(&self) -> bool {
+        self.is_repairing.load(Ordering::Relaxed)
     }
 }
 

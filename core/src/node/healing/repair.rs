@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::StreamExt;
 
@@ -57,7 +58,7 @@ impl Repair {
         let damage = error.damage().filter(|_| config.self_healing && !config.force_new_cluster)?;
         let (disk, cause) = (platform.disk(), without_advice(&error.to_string()));
         let member = MemberFile::load(&*disk).filter(|member| !member.others.is_empty())?;
-        if !platform.journal().allow_restart() {
+        if !journal::allow_repair(&*platform) {
             return None;
         }
         let text = format!("asks the other members for a copy because {cause}");
@@ -121,9 +122,12 @@ impl Repair {
         let mut oldest = log.oldest_state()?.filter(|_| self.damage != Damage::Log);
         let silent = |peer: &PeerTarget| (peer.id, "it does not answer".to_owned());
         let mut refusals: BTreeMap<_, _> = self.peers.targets.iter().map(silent).collect();
-        let deadline = platform.monotonic() + self.config.election_timeout * REPAIR_TIMEOUTS;
+        let (patience, mut progress_at) =
+            (self.config.election_timeout * REPAIR_TIMEOUTS, platform.monotonic());
         let removed = PeerError::Removed.to_string();
-        while platform.monotonic() < deadline && !refusals.values().any(|why| *why == removed) {
+        while platform.monotonic() < progress_at + patience
+            && !refusals.values().any(|why| *why == removed)
+        {
             if let Some(backend) = &self.backend {
                 match values::repair::<R>(backend, &self.worker, &self.peers).await {
                     Err(fatal) if fatal.damage().is_some() => {}
@@ -132,7 +136,7 @@ impl Repair {
             }
             let mut reachable = self.peers.reachable();
             while let Some(peer) = reachable.next().await {
-                match self.fetch_state::<R>(&peer, oldest).await? {
+                match self.fetch_state::<R>(&peer, oldest, &mut progress_at).await? {
                     Ok((_, applied)) if oldest.is_some() && !log.fit(applied)? => oldest = None,
                     Ok((state, applied)) => {
                         return self.install(state, applied, oldest.is_some(), peer.id);
@@ -152,6 +156,7 @@ impl Repair {
         &self,
         peer: &PeerTarget,
         oldest: Option<u64>,
+        progress_at: &mut Duration,
     ) -> Result<Result<(Restorer, LogId), String>, Fatal> {
         let mut request = FetchState { transfer: self.peers.platform.random(), chunk: 0, oldest };
         let mut begun = None;
@@ -169,6 +174,7 @@ impl Repair {
                 return Ok(Ok((state, applied)));
             }
             state.write_chunk(&data)?;
+            *progress_at = self.peers.platform.monotonic();
             (begun, request.chunk) = (Some(state), request.chunk + 1);
         }
     }

@@ -25,6 +25,9 @@ impl<R: AsyncRuntime> Node<R> {
         let mut pause = interval / 2_000 * (1_000 + (self.platform.random() % 1_000) as u32);
         loop {
             R::sleep(pause).await;
+            while self.healing.is_repairing() {
+                R::sleep(self.config.heartbeat_interval).await;
+            }
             let begun = self.meters.now();
             pause = match self.scrub().await {
                 Ok(bytes) => {
@@ -35,7 +38,8 @@ impl<R: AsyncRuntime> Node<R> {
                 }
                 Err(fatal) => {
                     self.healing.report(fatal);
-                    interval
+                    // The remaining files are checked after the repair.
+                    interval.min(self.config.election_timeout * 60)
                 }
             };
         }
@@ -44,9 +48,16 @@ impl<R: AsyncRuntime> Node<R> {
     /// Returns the number of bytes. Values come last, because their repair checks all of them.
     async fn scrub(&self) -> Result<u64, Fatal> {
         let (segments, mut at) = (self.log.segments(), (0, 0));
-        let log_bytes = segments.size()?.1;
-        self.log.check_files();
-        let log = self.scrub_in_steps(log_bytes, Box::new(move || segments.scrub(&mut at))).await?;
+        let (listed, disk) = (segments.clone(), self.platform.disk());
+        let measure = move || listed.check_listed(&*disk).and_then(|()| listed.size());
+        let (_, log_bytes) = on_worker(&self.shared.worker, measure).await?;
+        self.log.renew_end_file();
+        let log = self
+            .scrub_in_steps(
+                log_bytes + self.config.wal.segment_bytes,
+                Box::new(move || segments.scrub(&mut at)),
+            )
+            .await?;
 
         let (backend, mut offset) = (self.state.backend.clone(), 0);
         let pages = move || backend.scrub_pages(offset).inspect(|bytes| offset += *bytes as u64);

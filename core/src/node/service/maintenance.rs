@@ -165,7 +165,7 @@ impl<R: AsyncRuntime> Node<R> {
         options: BackendOptions,
     ) -> Result<(), Error> {
         let (backend, store) = (self.state.backend.clone(), self.state.store.clone());
-        let measured = backend.clone();
+        let (measured, healing) = (backend.clone(), self.healing.clone());
         let (shared, stop, meters) = (self.shared.clone(), self.stop.clone(), self.meters.clone());
         let compact_revision = store.compact_revision();
         let step = move || -> Result<Option<Result<(), Error>>, Fatal> {
@@ -200,10 +200,9 @@ impl<R: AsyncRuntime> Node<R> {
                 "defragmenting"
             );
             meters.defrag_inflight.add(1);
-            let done = in_steps(&shared.worker, step).await.unwrap_or_else(|fatal| {
-                (shared.on_fatal)(fatal);
-                Err(Error::Stopped)
-            });
+            let done = in_steps(&shared.worker, step)
+                .await
+                .unwrap_or_else(|fatal| Err(healing.report(fatal)));
             meters.defrag_inflight.subtract(1);
             let took = meters.since(start);
             meters.backend_defrag.took(took);

@@ -147,7 +147,7 @@ impl<R: AsyncRuntime> NodeWatch<R> {
                 Poll::Ready(Some(response))
             }
             Poll::Ready(Some(Err(fatal))) => {
-                self.node.fail(fatal);
+                self.node.healing.report(fatal);
                 Poll::Ready(None)
             }
         }

@@ -18,6 +18,7 @@ use crate::limits::QUOTA_WAIT;
 use crate::node::{AutoCompaction, Node};
 use crate::notify::Notify;
 use crate::raft::types::AsyncRuntime;
+use crate::sync::Mutex;
 
 /// Up to this share of the quota a member is well below it, in percent.
 const ROOMY: u64 = 80;
@@ -27,6 +28,8 @@ const WORTHWHILE_BYTES: u64 = 64 << 20;
 const ROUTINE_PAUSE: Duration = Duration::from_secs(3_600);
 /// The pause after a failure, usually for lack of space on the disk.
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
+/// A member whose disk hangs for this many election timeouts no longer holds the others up.
+const HUNG_TIMEOUTS: u32 = 30;
 const ROOM_POLL: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
@@ -35,6 +38,8 @@ pub(in crate::node) struct Space {
     has_turn: AtomicBool,
     /// A write waits for room.
     wake: Notify,
+    /// When the backend's worker last finished a regular job.
+    pub worker_seen: Mutex<Option<Duration>>,
 }
 
 /// Why a defragmentation is due.
@@ -79,6 +84,12 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     pub(in crate::node) fn own_space(&self) -> pb::Space {
+        let seen = *self.space.worker_seen.lock();
+        if seen
+            .is_some_and(|at| self.meters.since(at) > self.config.election_timeout * HUNG_TIMEOUTS)
+        {
+            return pb::Space { has_room: true, defragments: false };
+        }
         pb::Space {
             has_room: self.state.backend.size() <= self.space_usage().roomy(),
             defragments: self.space.has_turn.load(Ordering::SeqCst)

@@ -69,6 +69,10 @@ fn a_write_that_would_read_too_much_is_refused_before_it_is_logged() {
         txn([all()]),
         txn(vec![Op::RequestRange(range("k1", "")); 10]),
         txn((0..10).map(keep)),
+        TxnRequest {
+            compare: vec![Compare { target: 0, ..compare_all() }; 100],
+            ..Default::default()
+        },
         txn([vec![new], vec![Op::RequestRange(range("new", "")); 10]].concat()),
         txn([Op::RequestDeleteRange(delete.clone())]),
         TxnRequest { compare: vec![compare_all()], ..Default::default() },

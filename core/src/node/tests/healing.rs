@@ -10,7 +10,7 @@ use crate::auth::Caller::Internal;
 use crate::backend::{Bucket, own};
 use crate::error::Code;
 use crate::journal::Action;
-use crate::limits::MAX_REPAIR_RESTARTS;
+use crate::limits::MAX_REPAIR_ATTEMPTS;
 use crate::node::{NodeConfig, StopReason};
 use crate::platform::Disk;
 use crate::platform::step::Tag;
@@ -245,21 +245,48 @@ fn a_scrub_finds_damage_that_no_request_reads_and_the_leader_hands_over_first() 
             filled(|config| (config.self_healing, config.scrub_interval) = (true, SECOND));
         cluster.until("a scrub", |_| count(&cluster, a, Action::Scrub) > 0);
         flip(&cluster, a, prefix, "small-value");
-        assert!(matches!(cluster.nodes[&a].stopped().on(&cluster), StopReason::Damaged(_)));
+        cluster.until("a repair", |_| {
+            count(&cluster, a, Action::RepairLog) + count(&cluster, a, Action::RepairDatabase) == 1
+        });
         assert_ne!(cluster.leader(), a);
-        cluster.stop(a);
-        repair(&mut cluster, a);
+        cluster.kill(a);
+        cluster.start(a);
         assert_equal_and_serving(&cluster);
     }
 }
 
 #[test]
+fn a_running_member_without_a_cached_copy_of_the_page_stops_for_its_repair() {
+    let (mut cluster, [_, b, _]) = filled(|config| {
+        (config.self_healing, config.scrub_interval, config.backend_cache_bytes) = (true, SECOND, 0)
+    });
+    cluster.disk(b).open("db-0000000000000001", false).unwrap().set_len(4_096).unwrap();
+    assert!(matches!(cluster.nodes[&b].stopped().on(&cluster), StopReason::Damaged(_)));
+    cluster.stop(b);
+    repair(&mut cluster, b);
+    assert_equal_and_serving(&cluster);
+}
+
+#[test]
+fn the_only_member_writes_its_deleted_files_again() {
+    let mut cluster =
+        Cluster::with(1, |config| (config.self_healing, config.scrub_interval) = (true, SECOND));
+    cluster.put(1, "key", vec![1; 5_000]);
+    cluster.run(SECOND / 4);
+    put_back(cluster.disk(1), &Default::default(), "");
+    cluster.until("a scrub without damage", |_| count(&cluster, 1, Action::Scrub) > 0);
+    cluster.kill(1);
+    cluster.start(1);
+    assert_eq!(cluster.nodes[&1].range(&Internal, get("key")).on(&cluster).unwrap().count, 1);
+}
+
+#[test]
 fn a_disk_that_keeps_failing_is_given_up() {
     let (mut cluster, [_, b, _]) = filled(healing);
-    for round in 0..=MAX_REPAIR_RESTARTS {
+    for round in 0..=MAX_REPAIR_ATTEMPTS {
         cluster.kill(b);
         flip(&cluster, b, "values-", "value-2");
-        match round < MAX_REPAIR_RESTARTS {
+        match round < MAX_REPAIR_ATTEMPTS {
             true => repair(&mut cluster, b),
             false => assert!(cluster.begin_repair(b).is_none()),
         }

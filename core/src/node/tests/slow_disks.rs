@@ -22,9 +22,9 @@ fn one_needs_a_snapshot(seed: u64) -> (Cluster, Tag, Tag) {
     let away = cluster.others(leader)[0];
     cluster.run(Duration::from_secs(1));
     cluster.kill(away);
-    let value = "v".repeat(100_000).leak();
+    let value = "v".repeat(100_000);
     for number in 0..80 {
-        cluster.put(leader, format!("key{number}"), value);
+        cluster.put(leader, format!("key{number}"), value.clone());
     }
     (cluster, away, leader)
 }
@@ -119,9 +119,9 @@ fn a_member_whose_log_is_slow_is_sent_entries_few_times() {
         });
         // Thirty election timeouts for each sync.
         cluster.slow_down(slow, "wal", Duration::from_secs(3));
-        let value = "v".repeat(10_000).leak();
+        let value = "v".repeat(10_000);
         for number in 0..500 {
-            cluster.put(leader, format!("key{number}"), value);
+            cluster.put(leader, format!("key{number}"), value.clone());
             cluster.run(Duration::from_millis(10));
         }
         let begin = cluster.executor.now();

@@ -49,7 +49,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
     }
 
-    /// Removes all applied entries from the log. Only for the only member.
+    /// Removes all applied entries from the log. A member that lacks one then needs a snapshot.
     pub async fn purge_applied(&self) {
         let Some(applied) = self.metrics.borrow_watched().last_applied else { return };
         // These fail only if Raft has stopped, which is reported elsewhere.

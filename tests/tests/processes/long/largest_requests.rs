@@ -13,8 +13,7 @@ use coracle_core::api::etcdserverpb::request_op::Request as Op;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::*;
 use coracle_tests::cluster::{Cluster, Kind};
-use coracle_tests::codec::RawCodec;
-use coracle_tests::raw::RawClient;
+use coracle_tests::raw::{Plain, RawClient};
 use futures_util::{StreamExt, stream};
 use prost::Message;
 use tonic::{Code, Status};
@@ -116,7 +115,7 @@ fn writes() -> Vec<Case> {
     let small = || Op::RequestPut(put("put".into(), 1));
     let reading = |it, times| txn([vec![small()], vec![Op::RequestRange(it); times]].concat());
     let nested = |op: &dyn Fn(usize) -> Op| {
-        let inner = |first| Op::RequestTxn(txn((0..40).map(|n| op(first * 40 + n))));
+        let inner = |first: usize| Op::RequestTxn(txn((0..40).map(|n| op(first * 40 + n))));
         txn((0..40).map(|first| Op::RequestTxn(txn((0..40).map(|n| inner(first * 40 + n))))))
     };
     let delete = |end: &'static str, prev_kv| DeleteRangeRequest {
@@ -169,7 +168,7 @@ async fn send(client: &RawClient, method: &str, request: Vec<u8>) -> Result<Resu
     let (requests, path) = (stream::iter([Bytes::from(request)]), format!("/{method}").parse()?);
     let read = async {
         let (mut answers, mut bytes) =
-            (grpc.streaming(tonic::Request::new(requests), path, RawCodec).await?.into_inner(), 0);
+            (grpc.streaming(tonic::Request::new(requests), path, Plain).await?.into_inner(), 0);
         // A watch does not end.
         while (bytes < 1_000_000_000 || !method.ends_with("Watch"))
             && let Some(answer) = answers.next().await

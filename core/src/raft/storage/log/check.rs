@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::super::snapshot;
+use super::end_file::EndFile;
 use super::{LogHost, LogOptions, LogStore, lock, replay};
 use crate::api::coraclepb as pb;
 use crate::backend::Backend;
@@ -109,6 +110,9 @@ impl<R: AsyncRuntime> LogStore<R> {
             return Err(database_lacks(disk, applied, purged));
         }
         drop(log_state);
+        let end_file = EndFile::new(log.shared.host.disk.clone(), owner);
+        let end = lock(&log.shared.writer).end();
+        end_file.check(end).or_else(|lost| if alone { end_file.remove() } else { Err(lost) })?;
         log.tell_opened();
         Ok(log)
     }

@@ -11,9 +11,11 @@ use std::io;
 use std::sync::Arc;
 
 use super::LogOwner;
+use super::record::LogBase;
 use crate::error::{Damage, Fatal};
 use crate::platform::{Disk, File};
 use crate::record_file;
+use crate::wal::Wal;
 
 /// The file's name. It belongs in the log's folder.
 pub const LOG_END_FILE: &str = "log-end";
@@ -22,10 +24,27 @@ pub const LOG_END_FILE: &str = "log-end";
 struct LogEnd {
     #[prost(message, required, tag = "1")]
     owner: LogOwner,
+    #[prost(message, required, tag = "2")]
+    end: End,
+}
+
+/// The term comes first, because an older release may have begun a new log since, without removing
+/// the file.
+#[derive(Clone, Copy, PartialEq, PartialOrd, prost::Message)]
+pub(super) struct End {
+    #[prost(fixed64, tag = "1")]
+    term: u64,
     #[prost(fixed64, tag = "2")]
     segment: u64,
     #[prost(fixed64, tag = "3")]
     offset: u64,
+}
+
+impl End {
+    pub(super) fn of(wal: &Wal, base: &LogBase) -> End {
+        let (segment, offset) = wal.durable_end();
+        End { term: base.vote.map_or(0, |vote| vote.leader_id.term), segment, offset }
+    }
 }
 
 pub(super) struct EndFile {
@@ -40,33 +59,32 @@ impl EndFile {
     }
 
     /// Fails if the log was once synced beyond `end`.
-    pub(super) fn check(&self, end: (u64, u64)) -> Result<(), Fatal> {
+    pub(super) fn check(&self, end: End) -> Result<(), Fatal> {
         let recorded = record_file::read::<LogEnd>(&*self.disk, LOG_END_FILE);
-        if recorded.is_none_or(|it| it.owner != self.owner || (it.segment, it.offset) <= end) {
+        if recorded.is_none_or(|it| it.owner != self.owner || it.end <= end) {
             return Ok(());
         }
         let text = format!(
             "the log in {} has lost records at its end, which the file {LOG_END_FILE} lists as \
              synced. Was the raft log corrupted, truncated, or lost? Put its newest copy back. If \
-             most members have lost records, start the one with the longest log with \
-             --force-new-cluster",
+             no other member has more of the log, start this one once with --force-new-cluster",
             self.disk.folder_of(LOG_END_FILE)
         );
         Err(Fatal::Lost(Damage::Log, text))
     }
 
+    pub(super) fn remove(&self) -> Result<(), Fatal> {
+        self.disk.remove(LOG_END_FILE).map_err(failed)
+    }
+
     /// With `syncs`, it also replaces a deleted file.
-    pub(super) fn record(
-        &mut self,
-        (segment, offset): (u64, u64),
-        syncs: bool,
-    ) -> Result<(), Fatal> {
+    pub(super) fn record(&mut self, end: End, syncs: bool) -> Result<(), Fatal> {
         let mut write = || {
             let file = match &self.file {
                 Some(file) if !syncs => file,
                 _ => &*self.file.insert(self.disk.open(LOG_END_FILE, true)?),
             };
-            record_file::write(&**file, &LogEnd { owner: self.owner, segment, offset })?;
+            record_file::write(&**file, &LogEnd { owner: self.owner, end })?;
             if syncs { file.sync() } else { Ok(()) }
         };
         record_file::unless_full(write()).map_err(failed)
@@ -74,7 +92,7 @@ impl EndFile {
 
     /// Makes [`EndFile::check`] fail for any log, until the next record.
     pub(super) fn invalidate_log(&self) -> Result<(), Fatal> {
-        let beyond = LogEnd { owner: self.owner, segment: u64::MAX, offset: 0 };
+        let beyond = LogEnd { owner: self.owner, end: End { term: u64::MAX, ..End::default() } };
         record_file::store(&*self.disk, LOG_END_FILE, &beyond).map_err(failed)
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::check::{log_is_empty, log_is_foreign};
-use super::end_file::EndFile;
+use super::end_file::{End, EndFile};
 use super::metrics::Counters;
 use super::record::LogBase;
 use super::replay::{self, Replay};
@@ -17,13 +17,11 @@ use crate::raft::types::{AsyncRuntime, LogId, NO_MEMBER, Vote};
 use crate::wal::{self, Segments, Wal, WalOptions};
 
 impl<R: AsyncRuntime> LogStore<R> {
-    /// Keeps the [`EndFile`] from now on. With `checks`, first fails if the log has become shorter.
-    pub(crate) fn keep_end_file(&self, checks: bool) -> Result<(), Fatal> {
+    /// Keeps the [`EndFile`] from now on.
+    pub(crate) fn keep_end_file(&self) -> Result<(), Fatal> {
         let file = EndFile::new(self.shared.host.disk.clone(), self.shared.options.owner);
         let mut writer = lock(&self.shared.writer);
-        if checks {
-            file.check(writer.wal.durable_end())?;
-        }
+
         writer.end_file = Some(file);
         writer.record_end(true)
     }
@@ -39,13 +37,18 @@ impl<R: AsyncRuntime> LogStore<R> {
         self.shared.segments.clone()
     }
 
-    /// Fails the log if a segment was deleted, and writes the [`EndFile`] again. This happens when
-    /// the log is next idle.
-    pub(crate) fn check_files(&self) {
+    /// Begins a new segment; returns the number of the former one.
+    pub(crate) async fn rotate(&self) -> Option<u64> {
+        let former = self.shared.segments.newest();
+        self.submit_and_wait(|_| Ok(Request::Rotate)).await.ok().map(|()| former)
+    }
+
+    /// Writes the [`EndFile`] again when the log is next idle, in case it is damaged or deleted.
+    pub(crate) fn renew_end_file(&self) {
         let shared = self.shared.clone();
         self.shared.host.worker.submit(Box::new(move || {
             let mut writer = lock(&shared.writer);
-            if let Err(fatal) = writer.wal.check_listed().and_then(|()| writer.record_end(true)) {
+            if let Err(fatal) = writer.record_end(true) {
                 shared.fail(fatal);
             }
         }));
@@ -63,13 +66,13 @@ pub(crate) struct StoppedLog {
 impl StoppedLog {
     /// Fails if all segments are gone from a folder that is still the log's.
     pub(crate) fn check_exists(&self) -> Result<(), Fatal> {
-        if wal::is_on(&*self.disk)? { Ok(()) } else { self.end_file().check((0, 0)) }
+        if wal::is_on(&*self.disk)? { Ok(()) } else { self.end_file().check(End::default()) }
     }
 
     /// The index of the oldest state that the log continues; `None` if the log is damaged.
     pub(crate) fn oldest_state(&self) -> Result<Option<u64>, Fatal> {
         let opened = self.open().and_then(|(wal, replay)| {
-            self.end_file().check(wal.durable_end()).map(|()| replay.base)
+            self.end_file().check(End::of(&wal, &replay.base)).map(|()| replay.base)
         });
         let index = |id: Option<LogId>| id.map(|id| id.index);
         match opened {
@@ -89,11 +92,17 @@ impl StoppedLog {
         if base.last.is_some_and(|last| last.index >= applied.index) {
             return Ok(index.log_id(applied.index).or(base.purged) == Some(applied));
         }
-        let own = base.vote.filter(|vote| vote.leader_id.term >= applied.leader_id.term);
-        let requests = [Request::Vote(own.unwrap_or(abstention(applied))), Request::Purge(applied)];
-        let mut writer = Writer::new(wal, base, highest);
-        writer.write(requests.iter(), Some(applied), &|| Duration::ZERO, &Counters::default())?;
-        Ok(true)
+        if base.vote.is_none_or(|vote| vote.leader_id.term < applied.leader_id.term) {
+            let vote = [Request::Vote(abstention(applied))];
+            Writer::new(wal, base, highest).write(
+                vote.iter(),
+                None,
+                &|| Duration::ZERO,
+                &Counters::default(),
+            )?;
+        }
+        // At its start, openraft purges a log that ends before the state.
+        Ok(base.last < Some(applied))
     }
 
     /// Replaces the log by an empty one after `applied`, once `install` has stored that state.
@@ -110,7 +119,7 @@ impl StoppedLog {
         let base = LogBase { vote, purged: last, last, committed: last, owner: self.owner };
         let wal =
             Wal::open(self.disk.clone(), self.options.clone(), &base.encode(), &mut |_| Ok(()))?;
-        self.end_file().record(wal.durable_end(), true)
+        self.end_file().record(End::of(&wal, &base), true)
     }
 
     fn open(&self) -> Result<(Wal, Replay), Fatal> {

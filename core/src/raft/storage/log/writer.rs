@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::end_file::EndFile;
+use super::end_file::{End, EndFile};
 use super::metrics::Counters;
 use super::record::{
     Change, LogBase, entry_bytes, push_committed, push_entry, push_purge, push_truncate, push_vote,
@@ -26,11 +26,13 @@ pub(super) enum Request {
     Purge(LogId),
     /// Only syncs all earlier requests.
     Flush,
+    /// Begins a new segment.
+    Rotate,
 }
 
 /// The WAL, and the state that its records result in.
 pub(super) struct Writer {
-    pub(super) wal: Wal,
+    wal: Wal,
     pub(super) end_file: Option<EndFile>,
     base: LogBase,
     /// The highest entry in each segment, including truncated ones. A segment is needed until this
@@ -103,7 +105,12 @@ impl Writer {
     }
 
     pub(super) fn record_end(&mut self, syncs: bool) -> Result<(), Fatal> {
-        self.end_file.as_mut().map_or(Ok(()), |file| file.record(self.wal.durable_end(), syncs))
+        let end = self.end();
+        self.end_file.as_mut().map_or(Ok(()), |file| file.record(end, syncs))
+    }
+
+    pub(super) fn end(&self) -> End {
+        End::of(&self.wal, &self.base)
     }
 
     fn push(&mut self, request: &Request, ids: &mut Vec<LogId>) {
@@ -126,6 +133,10 @@ impl Writer {
             Request::Purge(upto) => {
                 push_purge(&mut self.batch, *upto);
                 self.base.apply(&Change::Purge(*upto));
+            }
+            Request::Rotate => {
+                self.wal.end_segment();
+                self.batch.push(Kind::Mark, |_| {});
             }
             Request::Flush => self.batch.push(Kind::Mark, |_| {}),
         }

@@ -1,0 +1,94 @@
+//! Repairs by a node that keeps running.
+//!
+//! It often still has in memory, or no longer needs, what its files have lost. It then writes new
+//! files by itself. That also works for a cluster's only member, and without risking a quorum that
+//! needs this member.
+
+use std::sync::atomic::Ordering;
+
+use super::{values, without_advice};
+use crate::error::{Damage, Fatal};
+use crate::journal::{self, Action};
+use crate::node::Node;
+use crate::raft::types::AsyncRuntime;
+
+/// How often it asks for damaged values, before it stops to fetch a whole state.
+const VALUE_ATTEMPTS: u32 = 3;
+/// For how many election timeouts it waits until the entries of a damaged log are applied.
+const LOG_TIMEOUTS: u32 = 10;
+
+impl<R: AsyncRuntime> Node<R> {
+    /// Acts on the damage that reads and scrubs report.
+    pub(in crate::node) async fn heal(&self) {
+        loop {
+            self.healing.wake.notified().await;
+            let Some(fatal) = self.healing.found.lock().take() else { continue };
+            let repaired = match fatal.damage() {
+                Some(Damage::Values) => self.fetch_values(fatal).await,
+                _ => self.rewrite(fatal).await,
+            };
+            if let Err(fatal) = repaired {
+                self.hand_over().await;
+                return self.fail(fatal);
+            }
+            let found = self.healing.found.lock();
+            self.healing.is_repairing.store(found.is_some(), Ordering::Relaxed);
+        }
+    }
+
+    async fn fetch_values(&self, mut fatal: Fatal) -> Result<(), Fatal> {
+        for attempt in 0..VALUE_ATTEMPTS {
+            let peers = self.member_file()?.peers(&self.config, &self.platform);
+            if peers.targets.is_empty() || fatal.damage() != Some(Damage::Values) {
+                break;
+            }
+            R::sleep(self.config.election_timeout * attempt).await;
+            match values::repair::<R>(&self.state.backend, &self.shared.worker, &peers).await {
+                Ok(()) => return Ok(()),
+                Err(remaining) => fatal = remaining,
+            }
+        }
+        Err(fatal)
+    }
+
+    async fn rewrite(&self, fatal: Fatal) -> Result<(), Fatal> {
+        if !journal::allow_repair(&*self.platform) {
+            return Err(fatal);
+        }
+        // Reading the damaged part would stop the node at once.
+        self.hand_over().await;
+        let (action, what) = match fatal.damage() {
+            Some(Damage::Log) if self.leave_segments().await => {
+                (Action::RepairLog, "began a new log")
+            }
+            Some(Damage::Database) if self.copy_database().await => {
+                (Action::RepairDatabase, "wrote its database again")
+            }
+            _ => return Err(fatal),
+        };
+        let text = format!("{what} because {}", without_advice(&fatal.to_string()));
+        journal::record(&*self.platform, action, text);
+        Ok(())
+    }
+
+    /// Continues in a new segment, which begins with the vote, and removes the others once the
+    /// database has their entries.
+    async fn leave_segments(&self) -> bool {
+        let deadline = self.meters.now() + self.config.election_timeout * LOG_TIMEOUTS;
+        let Some(damaged) = self.log.rotate().await else { return false };
+        while self.meters.now() < deadline {
+            self.consensus.purge_applied().await;
+            R::sleep(self.config.heartbeat_interval).await;
+            if self.log.segments().oldest() > Some(damaged) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Succeeds if the damaged pages are unused or cached. The copy checks all that it reads.
+    async fn copy_database(&self) -> bool {
+        let (backend, damaged) = (&self.state.backend, self.state.backend.number());
+        self.defragment_with(backend.same_format()).await.is_ok() && backend.number() > damaged
+    }
+}
