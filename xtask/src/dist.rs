@@ -157,6 +157,7 @@ fn lay_out(binary: &Path, dist: &Path) -> Result<()> {
     fs::create_dir_all(dist.join("kubernetes"))?;
     for file in [
         "Dockerfile",
+        "compaction.env",
         "coracle.env",
         "coracle.service",
         "kubernetes/static-pod.yaml",

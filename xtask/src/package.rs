@@ -35,6 +35,7 @@ pub(crate) fn package(dist: &Path) -> Result<[PathBuf; 2]> {
     lay_out(dist, &top)?;
     copy("coracle.service", &top)?;
     copy("coracle.env", &top)?;
+    copy("compaction.env", &top)?;
     tar(&work.join("archive"), &name, &archive)?;
 
     let root = work.join("data");
@@ -42,6 +43,7 @@ pub(crate) fn package(dist: &Path) -> Result<[PathBuf; 2]> {
     let unit = fs::read_to_string(paths::root().join("xtask/packaging/coracle.service"))?;
     write(&root.join("usr/lib/systemd/system/coracle.service"), &installed(&unit))?;
     copy("coracle.env", &root.join("etc/coracle"))?;
+    copy("compaction.env", &root.join("usr/share/coracle"))?;
     let control = work.join("control");
     write(&control.join("control"), &control_file(version, &root)?)?;
     write(&control.join("conffiles"), "/etc/coracle/coracle.env\n")?;

@@ -174,10 +174,7 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         quota_backend_bytes: values.signed("quota-backend-bytes"),
         max_txn_ops: size("max-txn-ops")?,
         max_request_bytes: size("max-request-bytes")?.min(LARGEST_REQUEST_BYTES),
-        limits: Limits {
-            buffered_read_bytes: Some(size("max-buffered-read-bytes")?).filter(|bytes| *bytes > 0),
-            ..Limits::DEFAULT
-        },
+        limits: limits(size("max-buffered-read-bytes")?),
         strict_reconfig_check: values.boolean("strict-reconfig-check"),
         max_learners: size("max-learners")?,
         auth_token_ttl: Duration::from_secs(values.number_or_default("auth-token-ttl")),
@@ -217,6 +214,13 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         ..NodeConfig::single(&name, "")
     };
     Ok((node, fault))
+}
+
+fn limits(buffered_read_bytes: usize) -> Limits {
+    Limits {
+        buffered_read_bytes: Some(buffered_read_bytes).filter(|bytes| *bytes > 0),
+        ..Limits::DEFAULT
+    }
 }
 
 /// A plain number counts hours or revisions, depending on the mode. Any other value is a duration;

@@ -80,6 +80,8 @@ spec:
             - --initial-advertise-peer-urls=http://$(POD).coracle-peers:2380
             - --initial-cluster=coracle-0=http://coracle-0.coracle-peers:2380,coracle-1=http://coracle-1.coracle-peers:2380,coracle-2=http://coracle-2.coracle-peers:2380
             - --initial-cluster-token=coracle
+            - --auto-compaction-mode=space
+            - --auto-compaction-retention=5m
           ports:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }

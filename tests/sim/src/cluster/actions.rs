@@ -69,11 +69,7 @@ impl Cluster {
             Kind::LoseDisk => vec![Action::LoseDisk(node)],
             Kind::PutBack => vec![Action::Fault(node, DiskFault::KeepCopy)],
             Kind::FlipBit => vec![Action::Fault(node, DiskFault::FlipBit(amount))],
-            Kind::Damage => {
-                use DiskFault::*;
-                let damage = [FlipBit, CutFile, FlipBitLive, CutFileLive][amount as usize % 4];
-                vec![Action::Fault(node, damage(amount / 4))]
-            }
+            Kind::Damage => vec![Action::Fault(node, damage(amount))],
             Kind::DamageLog => vec![Action::CorruptLog(node)],
             Kind::TearLog => vec![Action::TearLog(node)],
             Kind::HungDisk => {
@@ -100,4 +96,9 @@ fn partition(node: NodeNumber, others: &[NodeNumber], sides: u32) -> Vec<Action>
 fn disconnect(node: NodeNumber, others: &[NodeNumber]) -> Vec<Action> {
     let both_ends = |other| [Action::Disconnect(node, other), Action::Disconnect(other, node)];
     others.iter().copied().flat_map(both_ends).collect()
+}
+
+fn damage(amount: u32) -> DiskFault {
+    use DiskFault::*;
+    [FlipBit, CutFile, FlipBitLive, CutFileLive][amount as usize % 4](amount / 4)
 }
