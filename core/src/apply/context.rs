@@ -23,4 +23,7 @@ pub trait LeaseKeeper {
 pub struct ApplyContext<'a> {
     pub store: &'a Store,
     pub leases: &'a dyn LeaseKeeper,
+    /// False if no client of this member waits for the response, so that `prev_kv` reads nothing.
+    /// The metrics count the read all the same, as in etcd.
+    pub is_awaited: bool,
 }

@@ -12,18 +12,9 @@ use crate::limits::LONG_APPLY_BYTES;
 const KEY: usize = 16;
 const VALUE: usize = 8 * KEY;
 
-/// Changes `request` so that it reads no values for its response, which no client of this member
-/// waits for. Its effects and its errors stay the same.
-pub(super) fn omit_response(request: &mut Request) {
-    match request {
-        Request::Put(put) => put.prev_kv = false,
-        Request::DeleteRange(delete) => delete.prev_kv = false,
-        Request::Txn(txn) => omit_txn_response(txn),
-        _ => {}
-    }
-}
-
-fn omit_txn_response(txn: &mut TxnRequest) {
+/// Changes `txn` so that its ranges read nothing, because no client of this member waits for them.
+/// Its effects and its errors stay the same.
+pub(super) fn omit_ranges(txn: &mut TxnRequest) {
     for op in txn.success.iter_mut().chain(&mut txn.failure) {
         match &mut op.request {
             Some(OpRequest::RequestRange(range)) => {
@@ -31,10 +22,8 @@ fn omit_txn_response(txn: &mut TxnRequest) {
                 range.count_only = true;
                 range.range_end.clear();
             }
-            Some(OpRequest::RequestDeleteRange(delete)) => delete.prev_kv = false,
-            Some(OpRequest::RequestTxn(nested)) => omit_txn_response(nested),
-            Some(OpRequest::RequestPut(put)) => put.prev_kv = false,
-            None => {}
+            Some(OpRequest::RequestTxn(nested)) => omit_ranges(nested),
+            _ => {}
         }
     }
 }

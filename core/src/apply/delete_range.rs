@@ -26,13 +26,13 @@ pub(super) fn delete_range_in(
     request: &DeleteRangeRequest,
 ) -> Answer<DeleteRangeResponse> {
     let mut prev_kvs = Vec::new();
-    if request.prev_kv {
+    if let Some(view) = request.prev_kv.then(|| txn.read()).filter(|_| context.is_awaited) {
         let victims = RangeRequest {
             key: request.key.clone(),
             range_end: request.range_end.clone(),
             ..Default::default()
         };
-        prev_kvs = match txn.read().range(&victims)? {
+        prev_kvs = match view.range(&victims)? {
             Ok(response) => response.kvs,
             Err(error) => return Ok(Err(error)),
         };

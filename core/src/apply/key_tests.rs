@@ -56,7 +56,7 @@ impl Lab {
     }
 
     fn context(&self) -> ApplyContext<'_> {
-        ApplyContext { store: &self.store, leases: &self.leases }
+        ApplyContext { store: &self.store, leases: &self.leases, is_awaited: true }
     }
 
     fn attached(&self, id: i64) -> Vec<Bytes> {

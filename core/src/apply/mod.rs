@@ -100,6 +100,7 @@ impl Reply {
 pub(crate) struct Permitted {
     pub command: Result<Command, Error>,
     refusal: Option<Error>,
+    is_awaited: bool,
 }
 
 /// The replicated state of a member. Only the applier writes to it.
@@ -197,18 +198,18 @@ impl Applier {
             {
                 self.quota.is_alarm_manual.store(who != Identity::Internal, Ordering::Relaxed);
             }
-            if !is_awaited {
-                cost::omit_response(request);
+            if let (Request::Txn(txn), false) = (request, is_awaited) {
+                cost::omit_ranges(txn);
             }
         }
-        Permitted { command, refusal }
+        Permitted { command, refusal, is_awaited }
     }
 
     /// The second half of [`Applier::apply`].
     pub(crate) fn apply_permitted(
         &self,
         index: u64,
-        Permitted { command, refusal }: Permitted,
+        Permitted { command, refusal, is_awaited }: Permitted,
     ) -> Result<(u64, &'static str, Outcome), Fatal> {
         // Every member rejects the same bytes, and so does a member that replays them after a
         // restart.
@@ -224,15 +225,15 @@ impl Applier {
         if let Some(refused) = refusal {
             return Ok((id, operation, Err(refused)));
         }
-        Ok((id, operation, self.carry_out(index, request)?))
+        Ok((id, operation, self.carry_out(index, request, is_awaited)?))
     }
 
-    fn carry_out(&self, index: u64, request: Request) -> Result<Outcome, Fatal> {
+    fn carry_out(&self, index: u64, request: Request, is_awaited: bool) -> Result<Outcome, Fatal> {
         if let Err(refused) = self.check_alarms(&request) {
             return Ok(Err(refused));
         }
         self.quota.judge_applied(self.backend.size(), &request);
-        let context = ApplyContext { store: &self.store, leases: &*self.lessor };
+        let context = ApplyContext { store: &self.store, leases: &*self.lessor, is_awaited };
         Ok(match request {
             Request::Put(request) => self.publish(put(&context, &request)?)?.map(Reply::Put),
             Request::DeleteRange(request) => {

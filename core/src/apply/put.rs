@@ -30,8 +30,9 @@ pub(super) fn put_in(
 ) -> Answer<PutResponse> {
     let needs_previous = request.ignore_value || request.ignore_lease;
     let mut previous = None;
-    if needs_previous || request.prev_kv {
-        previous = match txn.read().get(&request.key)? {
+    let view = (needs_previous || request.prev_kv).then(|| txn.read());
+    if let Some(view) = view.filter(|_| needs_previous || context.is_awaited) {
+        previous = match view.get(&request.key)? {
             Ok(previous) => previous,
             Err(error) => return Ok(Err(error)),
         };

@@ -149,7 +149,7 @@ impl<R: AsyncRuntime> Node<R> {
         let applier = Arc::new(open_applier(&config, &*platform, &backend, &members)?);
         let meters = meters(&platform);
         let shared = Arc::new(shared(&config, &platform, &healing, &meters));
-        let log = open_log(&config, &platform, &shared, &start, &backend)?;
+        let log = open_log(&config, &platform, &shared, &start, &applier)?;
         if let Some(file) = member_file {
             log.keep_end_file()?;
             file.store(&*platform.disk())?;
@@ -480,7 +480,7 @@ fn open_log<R: AsyncRuntime>(
     platform: &Arc<dyn Platform>,
     shared: &StateMachineShared,
     start: &bootstrap::Bootstrap,
-    backend: &Backend,
+    Applier { backend, members, .. }: &Applier,
 ) -> Result<LogStore<R>, Fatal> {
     let clock = platform.clone();
     let host = LogHost {
@@ -492,8 +492,13 @@ fn open_log<R: AsyncRuntime>(
     };
     let MemberIdentity { cluster_id, member_id } = start.identity;
     let (owner, cache_bytes) = (LogOwner { cluster_id, member_id }, config.limits.log_cache_bytes);
-    let options =
-        LogOptions { wal: config.wal.clone(), owner, cache_bytes, ..LogOptions::default() };
+    let options = LogOptions {
+        wal: config.wal.clone(),
+        owner,
+        cache_bytes,
+        is_only_member: members.list().len() == 1,
+        ..LogOptions::default()
+    };
     LogStore::open_beside(backend, host, options, config.force_new_cluster)
 }
 

@@ -300,7 +300,7 @@ fn key(number: u64) -> Bytes {
 
 /// Applies a command. A rejected command is a normal result.
 fn apply_command(store: &Store, command: &Command) -> Result<(), Fatal> {
-    let context = ApplyContext { store, leases: &NoLeases };
+    let context = ApplyContext { store, leases: &NoLeases, is_awaited: true };
     match &command.request {
         Some(Request::Put(request)) => apply::put(&context, request)?.map(drop).ok(),
         Some(Request::DeleteRange(request)) => {

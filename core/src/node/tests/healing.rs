@@ -299,6 +299,7 @@ fn without_healing_a_leader_that_cannot_read_its_snapshot_stops() {
         filled(|config| (config.snapshot_count, config.snapshot_catchup_entries) = (5, 1));
     cluster.kill(b);
     (0..30).for_each(|_| cluster.put(a, "more", ""));
+    cluster.run(SECOND);
     flip(&cluster, a, "values-", "value-2");
     cluster.start(b);
     assert!(matches!(cluster.nodes[&a].stopped().on(&cluster), StopReason::Fatal(_)));

@@ -46,14 +46,15 @@ fn after_a_compaction_members_defragment_in_turn_keep_their_format_and_accept_wr
     cluster.start_all();
     fill(&cluster);
     (1..=3).for_each(|tag| cluster.slow_down(tag, "backend", SECOND / 50));
+    let before = [1, 2, 3].map(|tag| (tag, count(&cluster, tag, Action::Defragment)));
     compact(&cluster, 1);
     cluster.until("no alarm", |nodes| {
         assert!(nodes.values().map(|node| node.meters.defrag_inflight.get()).sum::<u64>() <= 1);
         nodes.values().all(|node| node.info().alarms.is_empty())
     });
-    for tag in 1..=3 {
+    for (tag, before) in before {
         put(&cluster, tag).unwrap();
-        assert_eq!(count(&cluster, tag, Action::Defragment), 1);
+        assert_eq!(count(&cluster, tag, Action::Defragment), before + 1);
         assert!(!cluster.disk(tag).list().unwrap().iter().any(|name| name.starts_with("values-")));
     }
 }

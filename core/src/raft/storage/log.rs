@@ -83,6 +83,8 @@ pub struct LogOptions {
     /// The approximate size of what a reader gets at once, if it accepts part of the entries.
     pub read_bytes: usize,
     pub owner: LogOwner,
+    /// Whether the cluster has no other member.
+    pub is_only_member: bool,
 }
 
 impl Default for LogOptions {
@@ -93,6 +95,7 @@ impl Default for LogOptions {
             batch_bytes: 8 * 1024 * 1024,
             read_bytes: 1024 * 1024,
             owner: LogOwner::default(),
+            is_only_member: false,
         }
     }
 }

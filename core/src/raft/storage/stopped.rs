@@ -83,7 +83,8 @@ pub fn recover(
         trace: Trace::default(),
     };
     let owner = LogOwner { cluster_id: own.cluster_id, member_id: own.member_id };
-    let options = LogOptions { owner, ..LogOptions::default() };
+    let options =
+        LogOptions { owner, is_only_member: members.list().len() == 1, ..LogOptions::default() };
     let log = LogStore::<StepRuntime>::open_beside(backend, host, options, false)?;
     let (vote, committed) = log.hard_state();
     let applier =

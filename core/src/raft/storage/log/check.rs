@@ -112,7 +112,15 @@ impl<R: AsyncRuntime> LogStore<R> {
         drop(log_state);
         let end_file = EndFile::new(log.shared.host.disk.clone(), owner);
         let end = lock(&log.shared.writer).end();
-        end_file.check(end).or_else(|lost| if alone { end_file.remove() } else { Err(lost) })?;
+        if let Err(lost) = end_file.check(end) {
+            // The only member has no vote to forget and no better copy to fetch. Its directory may
+            // also be a backup that was copied while it ran.
+            if !alone && !log.shared.options.is_only_member {
+                return Err(lost);
+            }
+            tracing::error!("the log has lost synced records at its end; writes may be missing");
+            end_file.remove()?;
+        }
         log.tell_opened();
         Ok(log)
     }
