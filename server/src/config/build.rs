@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use coracle_api::go;
 use coracle_core::limits::LARGEST_REQUEST_BYTES;
-use coracle_core::node::{AutoCompaction, InitialClusterState, Limits, NodeConfig};
+use coracle_core::node::{AutoCompaction, InitialClusterState, NodeConfig};
 use coracle_native::logging::LogOutput;
 use coracle_net::tls::TlsFlags;
 use coracle_net::urls::Url;
 
-use super::auth;
 use super::cluster::{
     advertised_client_urls, advertised_peer_urls, discovery_config, initial_cluster,
 };
 use super::log::log_config;
 use super::settings::{Config, HttpConfig, KeepaliveConfig, TlsConfig, TracingConfig, Warning};
 use super::sources::Values;
+use super::{auth, memory};
 
 /// Longest election timeout, in milliseconds (etcd: `maxElectionMs`).
 const MAX_ELECTION_MS: u64 = 50_000;
@@ -174,7 +174,7 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         quota_backend_bytes: values.signed("quota-backend-bytes"),
         max_txn_ops: size("max-txn-ops")?,
         max_request_bytes: size("max-request-bytes")?.min(LARGEST_REQUEST_BYTES),
-        limits: limits(size("max-buffered-read-bytes")?),
+        limits: memory::limits(values),
         strict_reconfig_check: values.boolean("strict-reconfig-check"),
         max_learners: size("max-learners")?,
         auth_token_ttl: Duration::from_secs(values.number_or_default("auth-token-ttl")),
@@ -214,13 +214,6 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         ..NodeConfig::single(&name, "")
     };
     Ok((node, fault))
-}
-
-fn limits(buffered_read_bytes: usize) -> Limits {
-    Limits {
-        buffered_read_bytes: Some(buffered_read_bytes).filter(|bytes| *bytes > 0),
-        ..Limits::DEFAULT
-    }
 }
 
 /// A plain number counts hours or revisions, depending on the mode. Any other value is a duration;

@@ -12,6 +12,7 @@ mod flags;
 pub mod gates;
 mod getters;
 mod log;
+mod memory;
 mod outline;
 mod row;
 pub mod settings;

@@ -57,7 +57,8 @@ pub(super) const FLAGS: &[Flag] = &[
         "Maximum size of a client request, in bytes; more than 1 GiB counts as 1 GiB."),
     acts(Member, "max-buffered-read-bytes", Number, "268435456",
         "How much a write may read and compare, and the memory of a read that sorts by value or \
-         has several ranges, in bytes; 0: no limit (not in etcd)."),
+         has several ranges, in bytes; 0: no limit. A memory limit below 2 GiB lowers the default \
+         (not in etcd)."),
     acts(Member, "max-concurrent-streams", Unsigned32, "4294967295",
         "Maximum number of open streams of one connection."),
     flag(Member, "grpc-keepalive-min-time", Time, "5s", Acts)

@@ -126,6 +126,7 @@ fn writes() -> Vec<Case> {
     vec![
         case("KV/Put", "1.5 MB", PutRequest { prev_kv: true, ..put("l000".into(), LARGEST) }),
         case("KV/Txn", "a put and 127 ranges", reading(range("a", "z"), 127)),
+        case("KV/Txn", "a put and 65 MB", reading(range("l", "l065"), 1)),
         case("KV/Txn", "a put and 250 MB", reading(range("l", "l250"), 1)),
         case("KV/Txn", "a put and 200,000 values", reading(range("s", "t"), 1)),
         case("KV/Txn", "a put after comparing all", comparing(txn([small()]))),
@@ -133,9 +134,10 @@ fn writes() -> Vec<Case> {
         case("KV/Txn", "64,000 puts", nested(&|n| Op::RequestPut(put(format!("n{n}"), 0)))),
         case("KV/DeleteRange", "all, with values", delete("z", true)),
         case("KV/DeleteRange", "250 MB, with values", delete("l250", true)),
+        case("KV/DeleteRange", "65 MB, with values", delete("l065", true)),
         case("KV/DeleteRange", "165,000 keys", delete("s100000", false)),
         case("Lease/LeaseRevoke", "100,000 keys", LeaseRevokeRequest { id: LEASE }),
-        case("KV/Compact", "all", CompactionRequest { revision: 2_408, physical: true }),
+        case("KV/Compact", "all", CompactionRequest { revision: 2_406, physical: true }),
     ]
 }
 
