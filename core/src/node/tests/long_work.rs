@@ -18,7 +18,7 @@ use crate::limits::{KEPT_EVENTS, RANGE_STEP_BYTES, WATCH_INDEX_LOOKS, WATCH_RESP
 use crate::node::{LongResponse, Response};
 use crate::platform::step::StepRuntime;
 use crate::platform::step::Tag;
-use crate::platform::yield_now;
+use crate::platform::{Disk, yield_now};
 
 const BY: &Caller = &Caller::Internal;
 
@@ -274,17 +274,22 @@ fn del_01_a_large_deletion_is_applied_by_the_worker() {
 
 #[test]
 fn del_02_only_the_member_with_the_client_reads_the_previous_values_of_a_long_entry() {
-    let cluster = Cluster::with(3, |config| config.limits.long_apply_keys = 200);
+    let cluster = Cluster::with(3, |config| {
+        (config.limits.long_apply_keys, config.backend_cache_bytes) = (200, 90_000)
+    });
     let leader = cluster.leader();
     let [asked, other] = cluster.others(leader)[..] else { panic!("not three members") };
-    fill(&cluster, leader, "k", 300, |_| 1);
+    fill(&cluster, leader, "k", 300, |n| if n < 3 { 100_000 } else { 1 });
+    flush(&cluster);
+    // Reading one of the large values would stop this member.
+    cluster.disk(other).open("values-0000000000000001", false).unwrap().set_len(0).unwrap();
     let (node, request) =
         (cluster.nodes[&asked].clone(), pb::DeleteRangeRequest { prev_kv: true, ..delete("k") });
     let deleted = cluster.run_on(asked, async move { node.delete_range(BY, request).await });
     assert_eq!(deleted.unwrap().prev_kvs.len(), 300);
     flush(&cluster);
-    let info = |tag| cluster.nodes[&tag].info();
-    assert_eq!([asked, other].map(|tag| (info(tag).keys, info(tag).ranges)), [(0, 1), (0, 0)]);
+    assert!(cluster.nodes[&other].stopped().now_or_never().is_none());
+    assert_eq!([asked, other].map(|tag| cluster.nodes[&tag].info().keys), [0, 0]);
 }
 
 #[test]
