@@ -4,12 +4,14 @@
 
 use std::fs;
 
-use coracle_api::text;
-use serde_yaml_ng::{Mapping, Number, Value};
+use coracle_api::{go, text};
+use serde::Deserialize;
+use serde_yaml_ng::{Deserializer, Number};
 
 use super::flags;
 use super::row::{Flag, Kind};
 use super::sources::Values;
+use super::yaml::{Entry, Yaml};
 use super::{ConfigError, Warning};
 
 /// Reads the file. Flags and environment variables are ignored then.
@@ -27,7 +29,10 @@ pub(super) fn read(path: &str) -> Result<Values, ConfigError> {
     let yaml = std::str::from_utf8(&yaml).map_err(|error| {
         ConfigError::verify(format!("{path} must be saved in UTF-8 or UTF-16 ({error})"))
     })?;
-    let parsed: Value = serde_yaml_ng::from_str(yaml)
+    let mut documents = Deserializer::from_str(yaml).map(Yaml::deserialize);
+    let parsed = documents
+        .next()
+        .unwrap_or(Ok(Yaml::Null))
         .map_err(|error| ConfigError::verify(format!("error converting YAML to JSON: {error}")))?;
     let mut values = Values::default();
     values.from_file = true;
@@ -35,9 +40,14 @@ pub(super) fn read(path: &str) -> Result<Values, ConfigError> {
         "loaded server configuration from {path}: other configuration command line flags and \
          environment variables will be ignored if provided"
     )));
+    if documents.any(|document| !matches!(document, Ok(Yaml::Null))) {
+        values.warnings.push(Warning::Text(format!(
+            "{path} has settings after `---`; as in etcd, only its first document counts"
+        )));
+    }
     match parsed {
-        Value::Mapping(entries) => take(&mut values, entries, ""),
-        Value::Null => Ok(()),
+        Yaml::Mapping(entries) => take(&mut values, entries, ""),
+        Yaml::Null => Ok(()),
         _ => Err("expected flag names with values".to_owned()),
     }
     .map_err(|error| ConfigError::verify(format!("{path}: {error}")))?;
@@ -45,28 +55,58 @@ pub(super) fn read(path: &str) -> Result<Values, ConfigError> {
 }
 
 /// Reads the entries of a group; the outermost group has no name.
-fn take(values: &mut Values, entries: Mapping, group: &str) -> Result<(), String> {
-    for (key, value) in entries {
-        let written = key.as_str().unwrap_or_default();
+fn take(values: &mut Values, mut entries: Vec<Entry>, group: &str) -> Result<(), String> {
+    // A group's settings override the same flags outside of it, which etcd does not read.
+    entries.sort_by_key(|entry| is_group(group, &entry.key.to_ascii_lowercase()));
+    let mut entries = entries.into_iter();
+    while let Some(Entry { key: written, value, is_merged }) = entries.next() {
         let key = written.to_ascii_lowercase();
+        let dotted = if group.is_empty() { written.clone() } else { format!("{group}.{written}") };
+        if let Some(last) = entries.as_slice().iter().rfind(|later| later.key == written) {
+            if !is_merged && last.value != value {
+                values.warnings.push(Warning::Text(format!(
+                    "{dotted} is set again further down in the configuration file, or by a later \
+                     `<<`; as in etcd, the last value counts"
+                )));
+            }
+            continue;
+        }
         if is_group(group, &key) {
             match value {
-                Value::Mapping(entries) => take(values, entries, &key)?,
-                Value::Null => {}
+                Yaml::Mapping(entries) => take(values, entries, &key)?,
+                Yaml::Null => {}
                 _ => return Err(format!("invalid {written}")),
             }
             continue;
         }
-        let dotted =
-            if group.is_empty() { written.to_owned() } else { format!("{group}.{written}") };
         let Some(flag) = flags::find(&flag_name(group, &key)) else {
             let text = format!("unknown key {dotted:?} in the configuration file");
             values.warnings.push(Warning::Text(text));
             continue;
         };
-        let Some(value) = flag_value(flag, value) else { continue };
+        let is_null = value == Yaml::Null;
+        let value = flag_value(flag, value).ok_or_else(|| {
+            format!(
+                "invalid value for {dotted}: write it as for the flag --{}, not as a mapping",
+                flag.name
+            )
+        })?;
+        if value.is_empty() {
+            if !is_null && !flag.today().default.is_empty() {
+                values.warnings.push(Warning::Text(format!(
+                    "{dotted} is empty in the configuration file, so its default applies"
+                )));
+            }
+            continue;
+        }
         flag.check(&value)
             .map_err(|error| format!("invalid value {value:?} for {dotted}: {error}"))?;
+        if values.is_given(flag.name) && values.get(flag.name) != value {
+            values.warnings.push(Warning::Text(format!(
+                "{dotted} overrides another key of the configuration file for --{}",
+                flag.name
+            )));
+        }
         values.set(flag, value)?;
     }
     Ok(())
@@ -117,18 +157,36 @@ fn number_text(kind: Kind, number: &Number) -> String {
     if kind == Kind::Duration { text + "ns" } else { text }
 }
 
-/// A value as the flag expects it; `None` for an empty one.
-fn flag_value(flag: &'static Flag, value: Value) -> Option<String> {
-    let text = match value {
-        Value::String(text) => flag.meant(&text).to_owned(),
-        Value::Bool(value) => value.to_string(),
-        Value::Number(number) => number_text(flag.today().kind, &number),
-        Value::Sequence(items) => {
-            let texts: Vec<_> =
-                items.into_iter().filter_map(|item| flag_value(flag, item)).collect();
+/// A value as the flag expects it; `None` for a mapping with entries.
+fn flag_value(flag: &'static Flag, value: Yaml) -> Option<String> {
+    Some(match value {
+        Yaml::Text(text) => yaml_1_1(flag.today().kind, flag.meant(&text)),
+        Yaml::Number(number) => number_text(flag.today().kind, &number),
+        Yaml::List(items) => {
+            let mut texts =
+                items.into_iter().map(|item| flag_value(flag, item)).collect::<Option<Vec<_>>>()?;
+            texts.retain(|text| !text.is_empty());
             texts.join(",")
         }
-        Value::Null | Value::Mapping(_) | Value::Tagged(_) => return None,
-    };
-    (!text.is_empty()).then_some(text)
+        Yaml::Mapping(entries) if !entries.is_empty() => return None,
+        Yaml::Null | Yaml::Mapping(_) => String::new(),
+    })
+}
+
+/// Translates the booleans and numbers that only YAML 1.1 has, which etcd reads.
+fn yaml_1_1(kind: Kind, text: &str) -> String {
+    let digits = text.replace('_', "");
+    let number = go::parse_i64(&digits, 0)
+        .map(Number::from)
+        .or_else(|_| digits.parse::<f64>().map(Number::from));
+    match (kind, text.to_ascii_lowercase().as_str(), number) {
+        (Kind::Bool, "y" | "yes" | "on", _) => "true".to_owned(),
+        (Kind::Bool, "n" | "no" | "off", _) => "false".to_owned(),
+        (Kind::Number | Kind::Unsigned32 | Kind::Signed | Kind::Duration, _, Ok(number))
+            if digits != text =>
+        {
+            number_text(kind, &number)
+        }
+        _ => text.to_owned(),
+    }
 }

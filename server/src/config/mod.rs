@@ -20,6 +20,7 @@ mod sources;
 mod table;
 #[cfg(test)]
 mod tests;
+mod yaml;
 
 pub use self::auth::{AuthConfig, JwtConfig, TokenConfig};
 pub use self::outline::outline;
@@ -96,4 +97,25 @@ pub fn parse(
         }
         Err(parsed) => Ok(parsed),
     }
+}
+
+/// The warnings about the command line in etcd's page `/debug/vars`, or why a member would not
+/// start with it.
+pub fn check_etcds_flags(vars: &str) -> Result<Vec<String>, String> {
+    let vars: serde_json::Value = serde_json::from_str(vars).unwrap_or_default();
+    let words = vars["cmdline"].as_array().into_iter().flatten().skip(1);
+    let words: Vec<_> = words.filter_map(|word| word.as_str().map(str::to_owned)).collect();
+    // The file is on another machine.
+    if words.iter().any(|word| word.trim_start_matches('-').starts_with("config-file")) {
+        return Ok(vec![
+            "the settings in --config-file were not checked; compare them with flags.md".to_owned(),
+        ]);
+    }
+    let values =
+        sources::gather(&words, &[]).map_err(|error| error.to_string())?.unwrap_or_default();
+    let texts = values
+        .warnings
+        .into_iter()
+        .filter_map(|warning| if let Warning::Text(text) = warning { Some(text) } else { None });
+    Ok(texts.chain(values.gates.warnings()).collect())
 }

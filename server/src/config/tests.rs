@@ -194,6 +194,8 @@ fn cfg_02_a_file_replaces_flags_and_environment_variables() {
         ("max-txn-ops: many", "invalid value \"many\" for max-txn-ops: parse error"),
         ("peer-transport-security: foo", "invalid peer-transport-security"),
         ("[1]", "expected flag names with values"),
+        ("client-cert-auth: {value: true}", "not as a mapping"),
+        ("<<: 1", "map merge requires map"),
         ("a: b: c", "mapping values are not allowed in this context"),
         ("{\"heartbeat-interval\": 5, \"election-timeout\": 10}", "at least as 5 times as"),
     ] {
@@ -702,4 +704,40 @@ fn cfg_02_a_file_may_come_from_any_editor() {
     std::fs::write(&path, b"name: J\xfcrgen").unwrap();
     let (_, refused) = error(&[&format!("--config-file={}", path.display())], &[]);
     assert!(refused.contains("must be saved in UTF-8"), "{refused}");
+}
+
+#[test]
+fn cfg_02_a_file_is_read_as_yaml_1_1() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let read = |text: &str| {
+        std::fs::write(&file, text).unwrap();
+        config(&["--config-file", file.path().to_str().unwrap()], &[])
+    };
+    for text in [
+        "client-cert-auth: yes\n---\n",
+        "client-cert-auth: !custom On",
+        "client-transport-security: {client-cert-auth: true}\nclient-cert-auth: false",
+        "client-cert-auth: !!bool true",
+        "a: &a {client-cert-auth: y}\nb: &b {<<: *a}\nclient-transport-security: {<<: *b}",
+        "<<: [{client-cert-auth: on}, {client-cert-auth: off}]",
+        "<<: {client-cert-auth: no}\nclient-cert-auth: true",
+    ] {
+        assert!(read(text).tls.client.client_cert_auth, "{text}");
+    }
+    let node =
+        read("quota-backend-bytes: 8_589_934_592\ncorrupt-check-time: 5_000_000_000\nname: no")
+            .node;
+    assert_eq!(
+        (node.quota_backend_bytes, node.corrupt_check_time.as_secs(), &*node.name),
+        (8 << 30, 5, "no")
+    );
+    for (text, warning) in [
+        ("pre-vote: off\n<<: {pre-vote: on}", "the last value counts"),
+        ("pre-vote: off\npre-vote: on", "the last value counts"),
+        ("name: a\n---\npre-vote: off", "only its first document counts"),
+        ("pre-vote: []", "its default applies"),
+    ] {
+        let config = read(text);
+        assert!(config.node.pre_vote && texts(&config).concat().contains(warning), "{text}");
+    }
 }

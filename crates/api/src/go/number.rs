@@ -39,7 +39,9 @@ fn error(function: &str, text: &str, what: &str) -> String {
 }
 
 fn magnitude(digits: &str, radix: u32) -> Result<u64, &'static str> {
+    let is_grouped = radix == 0 && !digits.split('_').any(str::is_empty);
     let (digits, radix) = if radix == 0 { prefixed(digits) } else { (digits, radix) };
+    let digits = &if is_grouped { digits.replace('_', "") } else { digits.to_owned() };
     if digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix)) {
         return Err(INVALID_SYNTAX);
     }
@@ -67,6 +69,12 @@ mod tests {
         assert_eq!(parse_i64("-12", 0), Ok(-12));
         assert_eq!(parse_i64("0x1f", 0), Ok(31));
         assert_eq!(parse_i64("010", 0), Ok(8));
+        assert_eq!(parse_i64("8_589_934_592", 0), Ok(8 << 30));
+        assert!(
+            [("1__0", 0), ("_1", 0), ("1_", 0), ("1_0", 10)]
+                .iter()
+                .all(|(text, radix)| parse_i64(text, *radix).is_err())
+        );
         assert_eq!(parse_i64("0", 0), Ok(0));
         assert_eq!(parse_i64("-9223372036854775808", 10), Ok(i64::MIN));
         assert_eq!(

@@ -139,7 +139,7 @@ fn scan_parts(input: &[u8]) -> Parts {
     let mut parts = Parts::default();
     let Some((key, rest)) = scan_quoted(input) else { return parts };
     parts.key = key;
-    let Some(rest) = rest.strip_prefix(b") ") else { return parts };
+    let [b')', b' ' | b'\t', rest @ ..] = rest else { return parts };
     let rest = rest.trim_ascii_start();
     let end = rest.iter().position(u8::is_ascii_whitespace).unwrap_or(rest.len());
     parts.operator = String::from_utf8_lossy(&rest[..end]).into_owned();
@@ -246,6 +246,7 @@ mod tests {
             (r#"lease("k") = "1f""#, TargetUnion::Lease(31)),
             (r#"val("k\"q") = "a\tb""#, TargetUnion::Value("a\tb".into())),
             ("value(`k`) = `x`", TargetUnion::Value("x".into())),
+            ("value(\t`k`)\t=\t`x`", TargetUnion::Value("x".into())),
         ] {
             assert_eq!(compare(line).target_union, Some(union), "{line}");
         }
