@@ -6,6 +6,7 @@
 //! everything, `front` reads calls from sockets, `rpc` and `http` translate them for
 //! [`coracle_core::node::Node`], and `platform` provides the node's files and transport.
 //! `console` serves the page for a live cluster, and [`demo`] runs three members behind it.
+//! [`proxy`] puts the same front before other members.
 //!
 //! What a request does is decided in core.
 
@@ -31,5 +32,6 @@ pub mod demo;
 pub mod descriptors;
 pub mod links;
 pub mod outline;
+pub mod proxy;
 pub mod refusal;
 pub mod sd_notify;

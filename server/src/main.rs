@@ -1,5 +1,5 @@
-//! The `coracle` command: `demo`, `serve`, `ctl`, `utl`, `gateway`, `links`. Called as `etcd`,
-//! `etcdctl` or `etcdutl`, it behaves as that program.
+//! The `coracle` command: `demo`, `serve`, `ctl`, `utl`, `gateway`, `grpc-proxy`, `links`. Called
+//! as `etcd`, `etcdctl` or `etcdutl`, it behaves as that program.
 
 use std::env;
 use std::ffi::OsString;
@@ -12,7 +12,7 @@ use coracle_core::node::{ETCD_VERSION, StopReason};
 use coracle_native::logging::{self as logging, FATAL};
 use coracle_server::config::{self, Config, ConfigError, Parsed};
 use coracle_server::server::Server;
-use coracle_server::{demo, descriptors, links, outline, refusal, sd_notify};
+use coracle_server::{demo, descriptors, links, outline, proxy, refusal, sd_notify};
 use futures_util::FutureExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use {coracle_tools::tcp_gateway, coracle_tools::utl};
@@ -25,12 +25,13 @@ const COMMANDS: &str = "\
 Coracle is a key-value store with etcd's API.
 
 Commands:
-  demo     Start three members, and a page in which you can watch and break them
-  serve    Run a member, with etcd's flags
-  ctl      Use a cluster, as etcdctl does
-  utl      Work on a member's files and on snapshots, as etcdutl does
-  gateway  Forward TCP connections to members
-  links    Make links to this program called etcd, etcdctl and etcdutl
+  demo        Start three members, and a page in which you can watch and break them
+  serve       Run a member, with etcd's flags
+  ctl         Use a cluster, as etcdctl does
+  utl         Work on a member's files and on snapshots, as etcdutl does
+  gateway     Forward TCP connections to members
+  grpc-proxy  Pass calls on to members, with failover, TLS and a namespace
+  links       Make links to this program called etcd, etcdctl and etcdutl
 
 `coracle COMMAND --help` describes a command, and `coracle --version` prints the version.
 ";
@@ -48,7 +49,7 @@ fn main() -> ExitCode {
             return gateway(&arguments[1..]);
         }
         "etcd" if arguments.first().is_some_and(|first| first == "grpc-proxy") => {
-            return grpc_proxy();
+            return grpc_proxy(&arguments[1..]);
         }
         "etcd" => return serve(&arguments),
         "etcdctl" => return ctl(&arguments, given),
@@ -59,7 +60,7 @@ fn main() -> ExitCode {
         Some("demo") => run_demo(&arguments[1..]),
         Some("serve") => serve(&arguments[1..]),
         Some("gateway") => gateway(&arguments[1..]),
-        Some("grpc-proxy") => grpc_proxy(),
+        Some("grpc-proxy") => grpc_proxy(&arguments[1..]),
         Some("ctl") => ctl(&arguments[1..], given.split_off(1)),
         Some("utl") => utl::run(&arguments[1..]),
         Some("links") => match links::make(&arguments[1..]) {
@@ -134,7 +135,7 @@ fn serve(arguments: &[String]) -> ExitCode {
 /// text.
 fn ctl(arguments: &[String], given: Vec<OsString>) -> ExitCode {
     match utl::from_etcdctl_arguments(arguments) {
-        None => coracle_tools::ctl::run(given),
+        None => coracle_tools::ctl::run(given, config::check_etcds_flags),
         Some(words) => {
             print_error("Deprecated: this is a command of `etcdutl` now.\n");
             utl::run(&words)
@@ -162,13 +163,15 @@ fn gateway(arguments: &[String]) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// etcd's only command that is missing here.
-fn grpc_proxy() -> ExitCode {
-    print_error(
-        "Error: there is no grpc-proxy in this program: watchers and leases cost a member little \
-         enough without one. etcd's own works in front of it, with the same flags.",
-    );
-    ExitCode::FAILURE
+fn grpc_proxy(arguments: &[String]) -> ExitCode {
+    match proxy::parse(arguments).and_then(|flags| flags.map(proxy::run).transpose()) {
+        Ok(Some(())) => ExitCode::SUCCESS,
+        Ok(None) => print(&proxy::usage()),
+        Err(error) => {
+            print_error(&format!("Error: {error:#}"));
+            ExitCode::FAILURE
+        }
+    }
 }
 
 const REMOVED_AND_FORCED: &str = "--force-new-cluster cannot continue with a removed member. To \

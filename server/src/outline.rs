@@ -1,10 +1,10 @@
 //! `coracle outline`: prints all programs, commands and flags as JSON. `xtask/generate` makes
 //! manual pages and completions from it, so that they match the program.
 
-use coracle_ctl::{FlagOutline, Outline, completion_script};
+use coracle_ctl::{FlagOutline, Outline, completion_script, describe_flag};
 use serde_json::{Value, json};
 
-use crate::config;
+use crate::{config, proxy};
 
 /// All programs: `coracle` itself, and etcd's names for it.
 pub fn programs() -> String {
@@ -15,6 +15,12 @@ pub fn programs() -> String {
     };
     let gateway =
         command("gateway", "Forwards TCP connections to members: see `coracle gateway --help`");
+    let start = Outline {
+        flags: proxy::flags::FLAGS.iter().map(describe_flag).collect(),
+        ..command("start", "Starts the proxy")
+    };
+    let proxy =
+        Outline { commands: vec![start], ..command("grpc-proxy", "Passes calls on to members") };
     let links = Outline {
         usage: "[FOLDER]",
         long: "Makes links to this program called etcd, etcdctl and etcdutl, in FOLDER or beside \
@@ -40,11 +46,12 @@ pub fn programs() -> String {
             Outline { name: "ctl", ..coracle_ctl::outline() },
             Outline { name: "utl", ..coracle_tools::utl::outline() },
             gateway.clone(),
+            proxy.clone(),
             links,
         ],
         ..command("coracle", "A key-value store that speaks etcd's API")
     };
-    let server = Outline { name: "etcd", commands: vec![gateway], ..server };
+    let server = Outline { name: "etcd", commands: vec![gateway, proxy], ..server };
     let all = [program, server, coracle_ctl::outline(), coracle_tools::utl::outline()];
     let programs = all.iter().map(|program| {
         let scripts = SHELLS.map(|shell| (shell, completion_script(program, shell)));

@@ -12,7 +12,9 @@
 //! cluster knows the member. A stop does this in reverse order, but first transfers leadership
 //! while clients are still served.
 
+mod peer_ports;
 mod repair;
+mod takeover;
 
 use std::convert::Infallible;
 use std::future::{pending, ready};
@@ -29,7 +31,7 @@ use coracle_native::disk::NativeDisk;
 use coracle_net::socket::{AsyncListener, Listener, SocketOptions};
 use coracle_net::tls::{Acceptor, Connector, SetupError, go_system_error_text};
 use coracle_net::urls::Url;
-use coracle_tools::utl::{AdoptError, DataDir, adopt};
+use coracle_tools::utl::{AdoptError, DataDir};
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::runtime::{Handle, Runtime};
@@ -128,8 +130,17 @@ impl Server {
         announcements::starting(&config);
         // Bad flags are reported before the data directory is made.
         Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
-        let (disk, is_new) = open_disk(&mut config).await?;
-        Server::start_or_repair(Restart { config, disk, journal: Arc::default() }, is_new).await
+        let disk = open_disk(&config)?;
+        let was_etcd = takeover::run(&config, &disk).await?;
+        let is_new = find_cluster_if_new(&mut config, &disk).await?;
+        let server =
+            Server::start_or_repair(Restart { config, disk, journal: Arc::default() }, is_new)
+                .await?;
+        if was_etcd {
+            let member = server.member.clone();
+            server.node.handle.spawn(async move { member.check_after_takeover().await }.boxed());
+        }
+        Ok(server)
     }
 
     /// After [`StopReason::Damaged`]: stops, repairs the member's files, and starts again.
@@ -250,7 +261,7 @@ impl Server {
 fn listen_for_peers(config: &Config, security: &Security) -> Result<Vec<PeerSocket>, ServeError> {
     let options = SocketOptions { reuse_port: config.socket_reuse_port };
     let bind = |url| Ok((listen(url, options)?, acceptor(url, security.peers.as_ref())?));
-    config.listen_peer_urls.iter().map(bind).collect()
+    in_binding_order(&config.listen_peer_urls).map(bind).collect()
 }
 
 /// Binds the sockets for the API, and those for metrics and the console.
@@ -283,6 +294,13 @@ fn listen_for_clients(
     Ok((clients, monitoring))
 }
 
+/// `0.0.0.0` comes last, because it takes its port on all IPv6 addresses if it can.
+fn in_binding_order(urls: &[Url]) -> impl Iterator<Item = &Url> {
+    let (wildcards, others): (Vec<_>, Vec<_>) =
+        urls.iter().partition(|url| url.host() == "0.0.0.0");
+    others.into_iter().chain(wildcards)
+}
+
 fn listen_all(
     urls: &[Url],
     settings: &Settings,
@@ -290,7 +308,7 @@ fn listen_all(
 ) -> Result<Vec<Bound>, ServeError> {
     // One address may be listed twice, with TLS and without.
     let mut places: Vec<(&Url, bool)> = Vec::new();
-    for url in urls {
+    for url in in_binding_order(urls) {
         match places.iter_mut().find(|(place, _)| place.address == url.address) {
             Some((place, plain)) => {
                 *plain |= !url.secure;
@@ -336,28 +354,30 @@ struct Peers {
     reporter: Arc<Reporter>,
 }
 
-/// Opens the member's folders, and takes over etcd's data if that is what they contain. A new
-/// member then finds the other members of its cluster. Also returns whether the member is new.
-async fn open_disk(config: &mut Config) -> Result<(Arc<NativeDisk>, bool), ServeError> {
+/// Opens and locks the member's folders.
+fn open_disk(config: &Config) -> Result<Arc<NativeDisk>, ServeError> {
     if config.memory_mlock {
         lock_memory().map_err(ServeError::Memory)?;
     }
-    let unusable = |path: &PathBuf, cause| ServeError::DataDir { path: path.clone(), cause };
     let disk = match &config.wal_dir {
         None => NativeDisk::open(&config.data_dir, config.fsync),
         Some(wal_dir) => NativeDisk::open_with_wal(&config.data_dir, wal_dir, config.fsync),
     };
-    let disk = Arc::new(disk.map_err(|cause| unusable(&config.data_dir, cause))?);
-    let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
-    adopt(&dir, disk.clone(), &config.node).map_err(ServeError::Adoption)?;
-    let is_new = !disk.is_used().map_err(|cause| unusable(&config.data_dir, cause))?;
+    disk.map(Arc::new).map_err(|cause| ServeError::DataDir { path: config.data_dir.clone(), cause })
+}
+
+/// Returns whether the member is new. It has then found the other members of its cluster.
+async fn find_cluster_if_new(config: &mut Config, disk: &NativeDisk) -> Result<bool, ServeError> {
+    let is_new = !disk
+        .is_used()
+        .map_err(|cause| ServeError::DataDir { path: config.data_dir.clone(), cause })?;
     if is_new {
         if let Some(fault) = config.initial_cluster_fault.take() {
             return Err(ServeError::InitialCluster(fault));
         }
         discover(&config.discovery, &mut config.node).await?;
     }
-    Ok((disk, is_new))
+    Ok(is_new)
 }
 
 /// Makes etcd refuse the member's folders. The node must have accepted them first: an empty log
@@ -439,8 +459,13 @@ fn run_node(
         let started = async {
             let handshakes = Handshakes::start()?;
             let runtime = Handle::current();
-            let transport =
-                TcpTransport::new(runtime, handshakes.clone(), peers.dial, config.local_address());
+            let transport = TcpTransport::new(
+                runtime,
+                handshakes.clone(),
+                peers.dial,
+                config.local_address(),
+                election_timeout,
+            );
             let native = Native::new(disk, Arc::new(transport), secrets, journal);
             let listeners = peers.listeners.into_iter();
             let listeners = listeners

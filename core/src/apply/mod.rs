@@ -181,6 +181,11 @@ impl Applier {
         self.apply_permitted(index, self.permitted(decoded, true))
     }
 
+    /// Applies a command for whose reply no client waits; returns only whether it has succeeded.
+    pub fn apply_unawaited(&self, index: u64, command: Command) -> Answer<()> {
+        Ok(self.apply_permitted(index, self.permitted(Ok(command), false))?.2.map(drop))
+    }
+
     /// Checks the permissions of the next command. Unless `is_awaited`, the command is then changed
     /// so that it reads nothing for its response.
     pub(crate) fn permitted(

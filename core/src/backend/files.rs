@@ -65,6 +65,11 @@ pub(super) fn newest_complete(disk: &dyn Disk) -> Result<Option<u64>, Fatal> {
     Ok(whole.max().or_else(|| marked.max()))
 }
 
+/// How many databases are marked as complete.
+pub(super) fn count_complete(disk: &dyn Disk) -> Result<usize, Fatal> {
+    Ok(list(disk)?.iter().filter_map(|name| number(name.strip_suffix(COMPLETE)?)).count())
+}
+
 /// Marks file `number`, which is durable, as complete.
 pub(super) fn mark_complete(disk: &dyn Disk, number: u64) -> Result<(), Fatal> {
     let mark = name(number) + COMPLETE;

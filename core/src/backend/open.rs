@@ -41,6 +41,11 @@ impl Backend {
         Ok(files::highest(disk)? > 0)
     }
 
+    /// Whether `disk` has a complete database from before the current one.
+    pub(crate) fn has_older(disk: &dyn Disk) -> Result<bool, Fatal> {
+        Ok(files::count_complete(disk)? > 1)
+    }
+
     /// Removes what an interrupted repair has fetched.
     pub(crate) fn remove_unfinished(disk: &dyn Disk) -> Result<(), Fatal> {
         files::newest_complete(disk)?.map_or(Ok(()), |number| files::remove_above(disk, number))

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::join::{adopt, ask_for_members, join};
+use super::join::{adopt, ask_for_members, join, listed_urls};
 use super::task::version::OWN_VERSION;
 use super::{InitialClusterState, NodeConfig, StartError, lease_promise};
 use crate::api::coraclepb as pb;
@@ -54,6 +54,11 @@ pub(super) async fn bootstrap<R: AsyncRuntime>(
     check_initial_cluster(config)?;
     let (identity, form) = match config.initial_cluster_state {
         InitialClusterState::New => {
+            let (listed, mut config) = (listed_urls(config), config.clone());
+            if platform.transport().are_same_urls(&listed, &config.advertise_peer_urls).await {
+                config.advertise_peer_urls = listed;
+            }
+            let config = &config;
             let (own, voters) = form_new(config, initial, members)?;
             let mut answers = refuse_a_second_start(config, platform, own).await?.into_iter();
             match answers.find(|answer| is_restored(answer, own)) {

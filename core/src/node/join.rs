@@ -36,9 +36,15 @@ pub(super) async fn join<R: AsyncRuntime>(
 ) -> Result<MemberIdentity, StartError> {
     let begin = platform.monotonic();
     let mut answers = Answers::default();
+    let config = &mut config.clone();
     loop {
         answers.collect::<R>(config, platform).await;
         let waited = platform.monotonic().saturating_sub(begin);
+        if answers.find_own(config).is_err()
+            && let Some(urls) = answers.other_names(config, platform).await
+        {
+            config.advertise_peer_urls = urls;
+        }
         match answers.find_own(config) {
             Ok((table, own)) => {
                 // A record with a name is that of the member that this one replaces, or of this
@@ -60,6 +66,16 @@ pub(super) async fn join<R: AsyncRuntime>(
         }
         R::sleep(JOIN_PAUSE).await;
     }
+}
+
+/// This member's URLs in `--initial-cluster`.
+pub(super) fn listed_urls(config: &NodeConfig) -> Vec<String> {
+    config
+        .initial_cluster
+        .iter()
+        .filter(|(name, _)| *name == config.name)
+        .map(|(_, url)| url.clone())
+        .collect()
 }
 
 fn unconfirmed(own: &Member) -> StartError {
@@ -127,6 +143,30 @@ impl Answers {
                 self.failures.join("; ")
             ))
         }))
+    }
+
+    /// This member's peer URLs as a table has them, if they have other host names than its flags.
+    async fn other_names(
+        &self,
+        config: &NodeConfig,
+        platform: &dyn Platform,
+    ) -> Option<Vec<String>> {
+        let (transport, listed) = (platform.transport(), listed_urls(config));
+        let members = self.tables.values().flat_map(|table| &table.members);
+        let mut comparisons = FuturesUnordered::new();
+        for Member { peer_ur_ls: urls, .. } in
+            members.filter(|it| it.name.is_empty() || it.name == config.name)
+        {
+            for own in [&listed, &config.advertise_peer_urls] {
+                let are_same = transport.are_same_urls(own, urls);
+                comparisons.push(async move { are_same.await.then(|| urls.clone()) });
+            }
+        }
+        loop {
+            if let Some(urls) = comparisons.next().await? {
+                return Some(urls);
+            }
+        }
     }
 
     /// Whether a majority of the table's voters has answered. This member and other unstarted ones

@@ -149,7 +149,7 @@ impl<R: AsyncRuntime> Node<R> {
         let applier = Arc::new(open_applier(&config, &*platform, &backend, &members)?);
         let meters = meters(&platform);
         let shared = Arc::new(shared(&config, &platform, &healing, &meters));
-        let log = open_log(&config, &platform, &shared, &start, &applier)?;
+        let log = open_log(&config, &platform, &shared, &start, &applier).await?;
         if let Some(file) = member_file {
             log.keep_end_file()?;
             file.store(&*platform.disk())?;
@@ -475,13 +475,13 @@ fn open_applier(
     Ok(applier)
 }
 
-fn open_log<R: AsyncRuntime>(
+async fn open_log<R: AsyncRuntime>(
     config: &NodeConfig,
     platform: &Arc<dyn Platform>,
     shared: &StateMachineShared,
     start: &bootstrap::Bootstrap,
     Applier { backend, members, .. }: &Applier,
-) -> Result<LogStore<R>, Fatal> {
+) -> Result<LogStore<R>, StartError> {
     let clock = platform.clone();
     let host = LogHost {
         disk: platform.disk(),
@@ -499,7 +499,21 @@ fn open_log<R: AsyncRuntime>(
         is_only_member: members.list().len() == 1,
         ..LogOptions::default()
     };
-    LogStore::open_beside(backend, host, options, config.force_new_cluster)
+    // kubeadm copies a backup over the directory. That replaces the log, but leaves a database that
+    // was defragmented since.
+    let is_overwritten = options.is_only_member
+        && Backend::has_older(&*host.disk)?
+        && crate::wal::is_on(&*host.disk)?;
+    let log =
+        LogStore::open_beside(backend, host, options, config.force_new_cluster || is_overwritten)?;
+    if is_overwritten && log.ends_before(backend)? {
+        tracing::error!(
+            "older files were copied over the data directory; the member continues with its newest \
+             database"
+        );
+        force_new_cluster(&log, start, backend).await?;
+    }
+    Ok(log)
 }
 
 fn meters(platform: &Arc<dyn Platform>) -> Arc<Meters> {

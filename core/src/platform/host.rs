@@ -121,6 +121,12 @@ pub trait Transport: Send + Sync + 'static {
         request: PeerRequest,
         timeout: Duration,
     ) -> BoxFuture<'static, Result<PeerResponse, TransportError>>;
+
+    /// Whether two lists of peer URLs with different texts name the same addresses. A host with DNS
+    /// may wait some time for a name to appear.
+    fn are_same_urls<'a>(&self, _these: &'a [String], _those: &'a [String]) -> BoxFuture<'a, bool> {
+        Box::pin(std::future::ready(false))
+    }
 }
 
 /// Why there is no answer.

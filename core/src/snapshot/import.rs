@@ -69,8 +69,11 @@ pub struct NewCluster {
 #[derive(Clone, Copy)]
 pub struct Predecessor {
     pub cluster_id: u64,
+    /// The highest term that the member has known.
     pub term: u64,
+    /// The last entry that the database contains, and its term.
     pub index: u64,
+    pub index_term: u64,
 }
 
 impl NewCluster {
@@ -202,14 +205,15 @@ impl Import {
             true => restored_cluster_id(&cluster.members, self.checksum),
             false => cluster_id(&cluster.members),
         };
-        let new = Predecessor { cluster_id, term: self.term, index: 0 };
-        let Predecessor { cluster_id, term, index } = cluster.continues.unwrap_or(new);
+        let index = cluster.members.len() as u64;
+        let new = Predecessor { cluster_id, term: self.term, index, index_term: 0 };
+        let Predecessor { cluster_id, term, index, index_term } = cluster.continues.unwrap_or(new);
         let (name, record) = first_term_record(term.max(self.term));
         self.restorer.record(Bucket::Meta, name, record)?;
         let own = MemberIdentity { member_id: cluster.own, cluster_id };
         let (name, record) = own.record();
         self.restorer.record(Bucket::Meta, name, record)?;
-        let (name, record) = applied_record(&first_state(&cluster.members, index));
+        let (name, record) = applied_record(&first_state(&cluster.members, index_term, index));
         self.restorer.record(Bucket::Meta, name, record)?;
         for member in &cluster.members {
             let (key, record) = member_record(member);
@@ -268,16 +272,17 @@ fn check_lease(key: &[u8], value: &Bytes) -> Result<(), String> {
     Ok(())
 }
 
-/// The applied state in a restored cluster: `entries` entries, and at least one for each member.
-fn first_state(members: &[Member], entries: u64) -> pb::AppliedState {
-    let ids: Vec<u64> = members.iter().map(|member| member.id).collect();
-    let log_id = |index| Some(pb::LogId { term: 0, node_id: 0, index });
+/// The applied state up to the entry `index` of `term`, which is 0 after a restore.
+fn first_state(members: &[Member], term: u64, index: u64) -> pb::AppliedState {
+    let voters = members.iter().filter(|member| !member.is_learner).map(|member| member.id);
+    let log_id = |index| Some(pb::LogId { term, node_id: 0, index });
     pb::AppliedState {
-        last_applied: log_id(entries.max(ids.len() as u64)),
+        last_applied: log_id(index),
         membership: Some(pb::Membership {
-            log_id: log_id(0),
-            configs: vec![pb::VoterSet { voters: ids.clone() }],
-            nodes: ids,
+            // After a takeover, a member that lags must accept a later membership from a snapshot.
+            log_id: log_id(if term == 0 { 0 } else { index }),
+            configs: vec![pb::VoterSet { voters: voters.collect() }],
+            nodes: members.iter().map(|member| member.id).collect(),
         }),
         ..pb::AppliedState::default()
     }

@@ -155,6 +155,12 @@ pub trait Environment {
         Box::pin(std::future::ready(Err("nothing can be fetched by HTTP here".into())))
     }
 
+    /// The server's warnings about the command line in etcd's page `/debug/vars`, or why it would
+    /// not start with it.
+    fn check_server_flags(&self, _vars: &str) -> Result<Vec<String>, String> {
+        Ok(Vec::new())
+    }
+
     /// Resolves when the system asks the program to end (`SIGTERM`). Only commands that have
     /// something to clean up then wait for it.
     fn terminated(&self) -> LocalBoxFuture<'static, ()> {

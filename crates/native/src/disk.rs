@@ -115,9 +115,10 @@ impl Folder {
 }
 
 impl Drop for Folder {
-    /// Leaves an unused folder empty, because it may be the mount point of a missing disk.
+    /// Leaves an unused folder as it was: it may be etcd's, or the mount point of a missing disk.
     fn drop(&mut self) {
-        if self.lock_file.is_some() && self.files().is_ok_and(|files| files.is_empty()) {
+        let is_own = |name: &String| name.starts_with("db-") || belongs_to_log(name);
+        if self.lock_file.is_some() && self.files().is_ok_and(|files| !files.iter().any(is_own)) {
             // If this fails, the file does no harm.
             _ = fs::remove_file(self.path.join(LOCK_FILE));
         }

@@ -5,7 +5,7 @@
 
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::net as unix;
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -15,9 +15,10 @@ use std::{fs, net};
 
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream, lookup_host};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio_rustls::TlsStream;
 
+use crate::dial::Resolved;
 use crate::urls::{self, Address};
 
 const LISTEN_BACKLOG: i32 = 1024;
@@ -52,7 +53,9 @@ impl Listener {
     pub fn bind(address: &Address, options: SocketOptions) -> io::Result<Listener> {
         match address {
             Address::Tcp { host, port } => {
-                bind_tcp(urls::bind_address(host, *port)?, options).map(Listener::Tcp)
+                let address = urls::bind_address(host, *port)?;
+                let bind = if address.ip().is_unspecified() { bind_wildcard } else { bind_tcp };
+                bind(address, options).map(Listener::Tcp)
             }
             Address::Unix(path) => bind_unix(path.into()),
         }
@@ -67,6 +70,18 @@ impl Listener {
             }
         })
     }
+}
+
+/// As in Go, `0.0.0.0` and `::` both mean all addresses of both families, or IPv4 alone on a
+/// machine without IPv6.
+fn bind_wildcard(address: SocketAddr, options: SocketOptions) -> io::Result<net::TcpListener> {
+    bind_tcp((Ipv6Addr::UNSPECIFIED, address.port()).into(), options).or_else(|error| {
+        // Beside `0.0.0.0`, the flags may list one IPv6 address with the same port.
+        if address.is_ipv6() && error.kind() == io::ErrorKind::AddrInUse {
+            return Err(error);
+        }
+        bind_tcp((Ipv4Addr::UNSPECIFIED, address.port()).into(), options)
+    })
 }
 
 fn bind_tcp(address: SocketAddr, options: SocketOptions) -> io::Result<net::TcpListener> {
@@ -140,56 +155,10 @@ pub enum PlainStream {
     Unix(UnixStream),
 }
 
-/// Tries the addresses in order. A refusal outranks later errors, which often only say that this
-/// machine has no IPv6.
-async fn connect_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
-    let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
-    for address in addresses {
-        match TcpStream::connect(address).await {
-            Ok(stream) => return Ok(stream),
-            Err(_) if failure.kind() == io::ErrorKind::ConnectionRefused => {}
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
-}
-
 impl PlainStream {
-    /// Connects to `address`.
+    /// Connects to `address`. The caller needs a time limit.
     pub async fn connect(address: &Address) -> io::Result<PlainStream> {
-        Ok(match address {
-            Address::Tcp { host, port } => {
-                // Without /etc/hosts the resolver would ask a DNS server for these names.
-                let this = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()]
-                    .map(|address: IpAddr| SocketAddr::new(address, *port));
-                PlainStream::Tcp(match host.as_str() {
-                    "" | "localhost" => connect_any(this.to_vec()).await?,
-                    host => connect_any(lookup_host((host, *port)).await?.collect()).await?,
-                })
-            }
-            Address::Unix(path) => PlainStream::Unix(UnixStream::connect(path).await?),
-        })
-    }
-
-    /// Connects to `address` from `local`, an address of this machine. Without `local`, and for
-    /// unix sockets, the system chooses.
-    pub async fn connect_from(address: &Address, local: Option<IpAddr>) -> io::Result<PlainStream> {
-        let (Address::Tcp { host, port }, Some(local)) = (address, local) else {
-            return PlainStream::connect(address).await;
-        };
-        let mut failure = io::ErrorKind::AddrNotAvailable.into();
-        for remote in lookup_host((host.as_str(), *port)).await? {
-            if remote.is_ipv4() != local.is_ipv4() {
-                continue;
-            }
-            let socket = if local.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-            socket.bind(SocketAddr::new(local, 0))?;
-            match socket.connect(remote).await {
-                Ok(stream) => return Ok(PlainStream::Tcp(stream)),
-                Err(error) => failure = error,
-            }
-        }
-        Err(failure)
+        Resolved::of(address).await?.connect(None).await
     }
 
     /// The TCP socket; `None` for a unix socket.
@@ -222,7 +191,10 @@ impl PlainStream {
 
     /// The other side's address; `None` for a unix socket.
     pub fn remote_address(&self) -> Option<SocketAddr> {
-        self.tcp()?.peer_addr().ok()
+        let mut address = self.tcp()?.peer_addr().ok()?;
+        // A listener for both families sees IPv4 as ::ffff:a.b.c.d.
+        address.set_ip(address.ip().to_canonical());
+        Some(address)
     }
 }
 

@@ -25,6 +25,13 @@ pub enum Address {
     Unix(String),
 }
 
+impl Address {
+    /// Parses `host:port`. The host may be empty.
+    pub fn parse(text: &str) -> Result<Address, UrlError> {
+        Url::parse_host(text, text)
+    }
+}
+
 /// What is wrong with a URL, which each variant contains.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
@@ -136,7 +143,7 @@ impl Url {
     /// The host for which certificates are made and checked.
     pub fn host(&self) -> &str {
         match &self.address {
-            Address::Tcp { host, .. } => host,
+            Address::Tcp { host, .. } => host.split('%').next().unwrap_or_default(),
             // As in etcd's clients, the file's name without what looks like a port.
             Address::Unix(path) => {
                 let name = path.rsplit('/').next().unwrap_or_default();
@@ -161,6 +168,11 @@ pub fn parse_initial_cluster(text: &str) -> Result<Vec<(String, String)>, UrlErr
 
 /// The address to listen on for `host`. As in etcd, `localhost` is IPv4.
 pub fn bind_address(host: &str, port: u16) -> io::Result<SocketAddr> {
+    let host = match host {
+        "" => "0.0.0.0",
+        "localhost" => "127.0.0.1",
+        host => host,
+    };
     let addresses: Vec<_> = (host, port).to_socket_addrs()?.collect();
     let first = addresses.iter().find(|address| address.is_ipv4()).or(addresses.first());
     first.copied().ok_or_else(|| io::ErrorKind::AddrNotAvailable.into())

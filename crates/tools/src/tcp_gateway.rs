@@ -15,11 +15,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use coracle_ctl::args::{Flag, FlagError, Kind, Parsed};
-use coracle_net::socket::PlainStream;
+use coracle_net::socket::{Listener, PlainStream, SocketOptions};
 use coracle_net::srv::{self, Endpoint};
 use coracle_net::tls::{Connector, Identity, Policy};
+use coracle_net::urls::Address;
 use tokio::io::copy_bidirectional;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
 /// How long a member may take to accept a connection.
@@ -146,7 +147,7 @@ async fn check_security(members: &[Endpoint], config: &GatewayConfig) -> io::Res
             continue;
         }
         let checked = timeout(DIAL_TIMEOUT, async {
-            let stream = PlainStream::Tcp(TcpStream::connect(&member.address).await?);
+            let stream = connect(&member.address).await?;
             connector.connect(stream, &config.discovery_srv).await.map(drop)
         });
         match checked.await {
@@ -173,7 +174,7 @@ struct Remotes {
 
 impl Remotes {
     /// Connects to the member whose turn it is, or to another one if it cannot be reached.
-    async fn dial(&self) -> Option<TcpStream> {
+    async fn dial(&self) -> Option<PlainStream> {
         for active in [true, false] {
             let is_candidate = |remote: &&Remote| remote.active.load(Ordering::Relaxed) == active;
             let mut left: Vec<&Remote> = self.all.iter().filter(is_candidate).collect();
@@ -215,8 +216,8 @@ impl Remote {
         Remote { address, priority, weight, active: AtomicBool::new(true) }
     }
 
-    async fn dial(&self) -> io::Result<TcpStream> {
-        let dialled = timeout(DIAL_TIMEOUT, TcpStream::connect(&self.address)).await;
+    async fn dial(&self) -> io::Result<PlainStream> {
+        let dialled = timeout(DIAL_TIMEOUT, connect(&self.address)).await;
         let dialled = dialled.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         let was_active = self.active.swap(dialled.is_ok(), Ordering::Relaxed);
         if let (true, Err(error)) = (was_active, &dialled) {
@@ -226,10 +227,18 @@ impl Remote {
     }
 }
 
+async fn connect(address: &str) -> io::Result<PlainStream> {
+    PlainStream::connect(&Address::parse(address).map_err(io::Error::other)?).await
+}
+
 /// Forwards connections until the process ends.
 pub async fn serve(config: GatewayConfig) -> io::Result<()> {
     let members = members(&config).await?;
-    let listener = TcpListener::bind(&config.listen_address).await?;
+    let address = Address::parse(&config.listen_address).map_err(io::Error::other)?;
+    let Listener::Tcp(listener) = Listener::bind(&address, SocketOptions::default())? else {
+        unreachable!("the address has a port")
+    };
+    let listener = TcpListener::from_std(listener)?;
     let addresses: Vec<_> = members.iter().map(|remote| remote.address.as_str()).collect();
     tracing::info!(
         address = %listener.local_addr()?,
@@ -266,6 +275,7 @@ async fn forward(listener: TcpListener, all: Vec<Remote>, retry_delay: Duration)
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpStream;
 
     use super::*;
 

@@ -16,9 +16,10 @@ pub(crate) const FOLDER: &str = "CORACLE_PAGE_DIR";
 const INDEX: &str = "/index.html";
 
 /// How to get the page, for a binary without it.
-pub(crate) const MISSING: &str = "This binary was built without the page. The packages of `cargo \
-    xtask dist` contain it. Or run `cargo xtask www` in Coracle's source, and set \
-    CORACLE_PAGE_DIR to its folder www/dist.";
+pub(crate) const MISSING: &str = "This binary was built without the page. `cargo xtask install` \
+                                  and the packages of `cargo xtask dist` add it. Or run `cargo \
+                                  xtask www` in Coracle's source, and set CORACLE_PAGE_DIR to its \
+                                  folder www/dist.";
 
 /// The files by their paths, which begin with a slash, each with its checksum.
 pub(crate) struct Page(HashMap<String, (Bytes, u32)>);

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use coracle_core::node::NodeConfig;
 use coracle_net::dns;
+use coracle_net::urls::Address;
 
 use crate::config::settings::DiscoveryConfig;
 
@@ -73,7 +74,7 @@ async fn members(
     let mut failure = None;
     for record in records {
         let host = format!("{}:{}", record.target.trim_end_matches('.'), record.port);
-        let address = match resolve(&host).await {
+        let address = match resolve(&format!("{}:{}", record.target, record.port)).await {
             Ok(address) => address,
             Err(error) => {
                 failure = Some(error);
@@ -81,7 +82,7 @@ async fn members(
             }
         };
         let url = format!("{scheme}://{host}");
-        match own.iter().find(|(own, ..)| *own == address) {
+        match own.iter().find(|(own, ..)| own.iter().any(|own| address.contains(own))) {
             Some((_, own_scheme, own_url)) if *own_scheme != scheme => {
                 failure = Some(format!(
                     "bootstrap at {url} from DNS for {service} has scheme mismatch with expected \
@@ -101,8 +102,11 @@ async fn members(
     }
 }
 
-async fn resolve(host: &str) -> Result<SocketAddr, String> {
-    let mut addresses =
-        tokio::net::lookup_host(host).await.map_err(|error| format!("lookup {host}: {error}"))?;
-    addresses.next().ok_or_else(|| format!("lookup {host}: no such host"))
+async fn resolve(address: &str) -> Result<Vec<SocketAddr>, String> {
+    match Address::parse(address).map_err(|error| error.to_string())? {
+        Address::Tcp { host, port } => {
+            dns::lookup_host(&host, port).await.map_err(|error| error.to_string())
+        }
+        Address::Unix(_) => Ok(Vec::new()),
+    }
 }

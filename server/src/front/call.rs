@@ -291,11 +291,11 @@ pub(super) async fn unless<F: Future>(
     .await
 }
 
-fn no_message() -> Status {
+pub(crate) fn no_message() -> Status {
     Status::new(Code::Internal, "cardinality violation: received no request message")
 }
 
-fn decode<Q: Message + Default>(bytes: Bytes) -> Result<Q, Status> {
+pub(crate) fn decode<Q: Message + Default>(bytes: Bytes) -> Result<Q, Status> {
     Q::decode(bytes).map_err(|error| {
         Status::new(Code::Internal, format!("grpc: error unmarshalling request: {error}"))
     })
@@ -325,6 +325,12 @@ impl<Q: Message + Default> Requests<Q> {
     /// [`Requests::poll_next`] as a future.
     pub(crate) async fn next(&mut self) -> Option<Result<Q, Status>> {
         poll_fn(|cx| self.poll_next(cx)).await
+    }
+
+    /// The next message, not decoded.
+    pub(crate) async fn next_encoded(&mut self) -> Result<Option<Bytes>, Status> {
+        let message = poll_fn(|cx| self.messages.poll_next(cx)).await?;
+        Ok(message.inspect(|message| self.counters.received(message.len())))
     }
 
     /// The request of a method in which only the server streams.
@@ -389,6 +395,18 @@ impl Responses {
     /// Waits for room, then sends.
     pub(crate) async fn send_when_ready(&mut self, message: &impl Message) -> Result<(), Abort> {
         poll_fn(|cx| self.poll_ready(cx)).await.then(|| self.send(message)).ok_or(Abort::Gone)
+    }
+
+    /// The same for a message that is already encoded.
+    pub(crate) async fn send_encoded(&mut self, message: Bytes) -> Result<(), Abort> {
+        poll_fn(|cx| self.poll_ready(cx))
+            .await
+            .then(|| self.begin_message(message.len()))
+            .ok_or(Abort::Gone)?;
+        if !message.is_empty() {
+            self.send_piece(message);
+        }
+        Ok(())
     }
 
     /// Runs `work` to its end, unless the client leaves earlier.

@@ -8,7 +8,7 @@
 
 mod access;
 mod gateway;
-mod metrics;
+pub(crate) mod metrics;
 mod profile;
 mod vars;
 mod websocket;

@@ -43,7 +43,7 @@ pub(crate) struct Method {
     pub(crate) service: &'static str,
     pub(crate) name: &'static str,
     /// `/service/name`.
-    path: &'static str,
+    pub(crate) path: &'static str,
     /// The label `grpc_type` in metrics.
     pub(crate) kind: &'static str,
     run: fn(Context, Call) -> BoxFuture<'static, ()>,
@@ -112,7 +112,7 @@ macro_rules! methods {
     };
 }
 
-const SERVICES: [&[Method]; 4] =
+pub(crate) const SERVICES: [&[Method]; 4] =
     [coracle_core::rpcs!(methods), &health::METHODS, &reflection::V1, &reflection::V1_ALPHA];
 
 /// The methods that a learner answers (W-07); of `Range`, only serializable requests.
@@ -172,7 +172,8 @@ impl Router {
             Some(self.traces.as_ref()?.call(method.service, method.name, headers))
         });
         let outlook = *self.outlook.borrow();
-        if outlook.is_learner && !LEARNERS_SERVE.contains(&method.path) {
+        if outlook.is_learner && self.member.is_learner() && !LEARNERS_SERVE.contains(&method.path)
+        {
             return Err((call, Error::NotSupportedForLearner.into()));
         }
         match call.metadata_bytes("client-api-version").map(std::str::from_utf8).transpose() {
@@ -257,7 +258,8 @@ impl Context {
     }
 
     fn is_learner(&self) -> bool {
-        self.outlook.borrow().is_learner
+        // The outlook may be from before the promotion.
+        self.outlook.borrow().is_learner && self.member.is_learner()
     }
 }
 

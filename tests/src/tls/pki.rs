@@ -115,6 +115,11 @@ impl Pki {
         text.replace("$D", &self.folder().to_string_lossy())
     }
 
+    /// Replaces `peer.pem` by a certificate for `hosts`.
+    pub fn issue_for_peers(&self, hosts: &'static [&'static str]) -> Result<()> {
+        self.issue("peer", &Template { hosts, ..PEER }, Some(&self.authority))
+    }
+
     /// Writes `name.pem` and `name.key`, signed by `issuer` or self-signed.
     fn issue(
         &self,

@@ -266,17 +266,6 @@ fn a_json_call_that_is_given_up_counts_as_cancelled() -> Result<()> {
     eventually("the count", || Ok(has(&format!("{{grpc_code=\"Canceled\",{labels}}} 1"))))
 }
 
-/// The error for a missing command must name an alternative.
-#[test]
-fn the_grpc_proxy_does_not_exist() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let refused = output(coracle_as_etcd(folder.path())?, &["grpc-proxy", "start"], &[])?;
-    assert_eq!(refused.status.code(), Some(1));
-    let text = String::from_utf8_lossy(&refused.stderr).into_owned();
-    ensure!(text.starts_with("Error: there is no grpc-proxy in this program"), "{text}");
-    Ok(())
-}
-
 /// The names of the flags in the help text `help`.
 fn flag_names(help: &str) -> Vec<String> {
     let flags = help.lines().filter_map(|line| line.trim_start().strip_prefix("--"));

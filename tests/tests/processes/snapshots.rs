@@ -430,13 +430,11 @@ async fn fs_01_entries_that_only_etcds_log_contains_are_not_ignored() -> Result<
     let flags = ["--backend-batch-interval=1h", "--backend-batch-limit=100000"];
     let mut etcd = Cluster::start_with(Kind::Etcd, 1, &flags)?;
     member(&etcd, 0).await?.put("a", b"1", 0).await?;
+    // A single etcd 3.5.1 acknowledges its last write before it has logged it.
+    etcdctl(&etcd, "put last write")?;
     etcd.kill(0)?;
-    etcd.replace_program(0, Kind::Coracle);
-    etcd.restart(0)?;
-    let said = format!("{:#}", etcd.wait_healthy().err().context("it starts")?);
-    ensure!(said.contains("exit status: 1"), "{said}");
-    let expected = " entries of its log are not in its database; start etcd and stop it";
-    ensure!(said.contains(expected) && said.contains("--skip-hash-check"), "{said}");
+    etcd.move_to(Kind::Coracle)?;
+    ensure!(etcdctl(&etcd, "get a")? == "a\n1\n");
     Ok(())
 }
 

@@ -21,12 +21,12 @@ use serde_json::json;
 use crate::snapshots::{add_users, check, check_users, coracle_utl, etcdctl, member, run};
 
 /// Copies the content of a folder. Most of etcd's log is zeros.
-fn copy(from: &Path, to: &Path) -> Result<()> {
+pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {
     run(Command::new("cp").args(["-aT", "--sparse=always"]).arg(from).arg(to)).map(drop)
 }
 
 /// Starts the only member as `kind`; returns its log if it refuses.
-fn refusal(cluster: &mut Cluster, kind: Kind) -> Result<Option<String>> {
+pub(crate) fn refusal(cluster: &mut Cluster, kind: Kind) -> Result<Option<String>> {
     let before = cluster.log(0).len();
     cluster.replace_program(0, kind);
     cluster.restart(0)?;
@@ -62,11 +62,7 @@ fn explore(cluster: &mut Cluster, history: &History, starts: usize) -> Result<()
             let mut next = history.clone();
             next.starts.push((kind, refused.is_none().then_some(is_killed)));
             if let Some(log) = &refused {
-                let may_refuse = matches!(
-                    (last, kind),
-                    (Some((Kind::Coracle, _)), Kind::Etcd)
-                        | (Some((Kind::Etcd, Some(true))), Kind::Coracle)
-                );
+                let may_refuse = matches!((last, kind), (Some((Kind::Coracle, _)), Kind::Etcd));
                 ensure!(may_refuse, "{next:?}: {log}");
             } else {
                 let found = etcdctl(cluster, "get key --prefix --print-value-only")?;
@@ -392,6 +388,29 @@ fn fs_01_an_interrupted_conversion_is_refused_by_both_and_can_be_finished() -> R
     }
     cluster.move_to(Kind::Etcd)?;
     ensure!(etcdctl(&cluster, "get a --print-value-only")? == "1\n");
+    Ok(())
+}
+
+/// kubeadm copies the directory of the running member, and back over it after a failed upgrade.
+#[test]
+#[ignore = "needs etcd"]
+fn fs_01_a_member_starts_after_an_older_backup_was_copied_over_it() -> Result<()> {
+    for (kind, size) in [(Kind::Etcd, 1), (Kind::Coracle, 1), (Kind::Coracle, 3)] {
+        let mut cluster = Cluster::start_with(kind, size, &["--backend-batch-interval=1h"])?;
+        let (data, backup) = (cluster.data_dir(0), cluster.folder().join("backup"));
+        etcdctl(&cluster, "put a old")?;
+        copy(&data, &backup)?;
+        cluster.move_to(Kind::Coracle)?;
+        etcdctl(&cluster, "put a new")?;
+        etcdctl(&cluster, "defrag")?;
+        cluster.stop(0)?;
+        copy(&backup, &data)?;
+        for _ in 0..2 {
+            ensure!(refusal(&mut cluster, Kind::Coracle)?.is_none(), "{}", cluster.log_tails());
+            ensure!(etcdctl(&cluster, "get a")? == "a\nnew\n");
+            cluster.kill(0)?;
+        }
+    }
     Ok(())
 }
 

@@ -1,12 +1,13 @@
 //! Corruption checks: members compare hashes of what they hold. MNT-03.
 //!
-//! Three checks compare hashes with the peers', at different times and revisions:
+//! Four checks compare hashes with the peers', at different times and revisions:
 //!
 //! * *initial* (gate `InitialCorruptCheck`): before a member serves, at its own revision.
 //! * *periodic* (`--corrupt-check-time`): the leader, at its own revision.
 //! * *compact* (gate `CompactHashCheck`): the leader, at the compact revision, whose hash cannot
 //!   change any more. Here a majority can be counted, so that the minority is blamed, the leader
 //!   included.
+//! * *takeover*: each member once, after it has imported etcd's files.
 //!
 //! A mismatch raises the alarm CORRUPT for the member that is blamed. From then on no member
 //! accepts writes, until an operator disarms the alarm.
@@ -32,6 +33,9 @@ use crate::raft::types::AsyncRuntime;
 
 /// How long a peer may take to hash all that it holds.
 const PEER_HASH_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How often the check after a takeover is made while a peer is behind or down.
+const TAKEOVER_ATTEMPTS: usize = 3;
 
 /// The part of a peer's answer that the checks use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,6 +138,34 @@ impl<R: AsyncRuntime> Node<R> {
                 ),
                 Err(error) => tracing::warn!(%error, "failed compact hash check"),
             }
+        }
+    }
+
+    /// Compares this member's data with its peers' after a takeover. etcd may have applied an entry
+    /// on one member that Coracle has applied on another.
+    pub async fn check_after_takeover(&self) {
+        let mut attempts = 0;
+        while attempts < TAKEOVER_ATTEMPTS
+            && self.stop.reason().is_none()
+            && !self.others().is_empty()
+        {
+            let is_current = self.linearize().await.is_ok();
+            let revision = self.state.store.current_revision();
+            // Meanwhile the peers reach this revision.
+            R::sleep(self.config.election_timeout).await;
+            if is_current && self.check_compact_hash(revision).await == Ok(true) {
+                return tracing::info!(
+                    revision,
+                    "compared the hashes of all members after the takeover"
+                );
+            }
+            attempts += usize::from(is_current);
+        }
+        if attempts == TAKEOVER_ATTEMPTS {
+            tracing::warn!(
+                "could not compare the hashes of all members after the takeover; run `endpoint \
+                 hashkv --cluster` when all have moved"
+            );
         }
     }
 

@@ -225,7 +225,7 @@ fn a_list_of_keys_a_quiet_watcher_and_a_compaction_read_no_large_values() {
     cluster.put(1, "quiet", "v");
     flush(&cluster);
     // Reading any of these values would stop the member.
-    let values = crate::platform::Disk::open(cluster.disk(1), "values-0000000000000001", false);
+    let values = Disk::open(cluster.disk(1), "values-0000000000000001", false);
     values.unwrap().set_len(0).unwrap();
     let node = cluster.nodes[&1].clone();
     cluster.run_on(1, async move {

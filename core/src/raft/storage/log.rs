@@ -32,6 +32,7 @@ mod check;
 mod drain;
 mod end_file;
 mod index;
+pub mod inherited;
 mod metrics;
 mod notes;
 mod read;

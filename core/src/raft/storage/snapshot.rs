@@ -54,7 +54,7 @@ pub fn first_term_record(term: u64) -> (Bytes, Bytes) {
 }
 
 /// Reads the record of [`first_term_record`]; 0 without one.
-pub(super) fn load_first_term(backend: &Backend) -> Result<u64, Fatal> {
+pub fn load_first_term(backend: &Backend) -> Result<u64, Fatal> {
     let Some(stored) = backend.get(Bucket::Meta, FIRST_TERM_KEY)? else { return Ok(0) };
     let term = stored[..].try_into().map(u64::from_be_bytes);
     term.map_err(|_| Fatal::Backend(format!("the first term is {}", hex(&stored))))

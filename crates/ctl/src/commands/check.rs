@@ -5,6 +5,7 @@
 //! Loads and limits are etcdctl's (CTL-08, CTL-09), so that results are comparable.
 
 mod load;
+mod takeover;
 
 use std::time::Duration;
 
@@ -45,6 +46,7 @@ pub(super) const COMMAND: Command = Command {
             subcommands: &[],
             run: Some(|context| Box::pin(perf(context))),
         },
+        takeover::COMMAND,
     ],
     run: None,
 };

@@ -101,7 +101,8 @@ impl Handling {
     }
 }
 
-pub(super) fn write(page: &mut Page, rpcs: &[Rpc<'_>], versions: &ClientVersions, extensive: bool) {
+/// Writes the metrics about calls.
+pub fn write(page: &mut Page, rpcs: &[Rpc<'_>], versions: &ClientVersions, extensive: bool) {
     let total = |counter: fn(&Counters) -> &AtomicU64| -> u64 {
         rpcs.iter().map(|rpc| read(counter(rpc.counters))).sum()
     };

@@ -20,7 +20,7 @@ use coracle_core::node::Node;
 use coracle_core::raft::types::AsyncRuntime;
 use http::{HeaderValue, Response};
 
-pub use self::calls::{Counters, Handling, Rpc};
+pub use self::calls::{Counters, Handling, Rpc, write as write_calls};
 pub use self::client_versions::ClientVersions;
 pub use self::network::PeerCounts;
 pub use self::page::{Page, Time};

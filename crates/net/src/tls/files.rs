@@ -2,21 +2,31 @@
 
 use std::sync::Arc;
 
-use coracle_api::text;
 use tokio_rustls::rustls::SignatureScheme;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 
-use super::aws_lc;
 use super::policy::Policy;
-use super::x509::public_key;
+use super::x509::{Certificate, public_key};
+use super::{aws_lc, pem};
 
 /// The first bytes of DER: a sequence whose length takes two bytes.
 const DER: &[u8] = &[0x30, 0x82];
 
-/// All certificates in a file; fails if there are none.
+/// All certificates in a file, under any label; fails if there are none.
 pub(super) fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+    select(file, |block| block.label == "CERTIFICATE" || Certificate::parse(&block.der).is_ok())
+}
+
+/// The certificates to present. As in Go, blocks with other labels are not among them.
+pub(super) fn chain(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+    select(file, |block| block.label == "CERTIFICATE")
+}
+
+fn select(
+    file: &[u8],
+    is_wanted: fn(&pem::Block) -> bool,
+) -> Result<Vec<CertificateDer<'static>>, String> {
     if file.starts_with(DER) {
         let certificate = CertificateDer::from(file.to_vec());
         // Other objects are also encoded in DER.
@@ -27,9 +37,8 @@ pub(super) fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, 
                 .to_owned()),
         };
     }
-    let pem = plain(file);
-    let certificates = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
-    let certificates = certificates.map_err(|error| error.to_string())?;
+    let blocks = pem::blocks(file).into_iter().filter(is_wanted);
+    let certificates: Vec<_> = blocks.map(|block| block.der.into()).collect();
     if certificates.is_empty() {
         return Err(
             "no certificate in PEM form (`-----BEGIN CERTIFICATE-----`); `openssl x509 -in \
@@ -47,7 +56,7 @@ pub(super) fn identity(
     key: &[u8],
     policy: &Policy,
 ) -> Result<SingleCertAndKey, String> {
-    let chain = certificates(chain)?;
+    let chain = self::chain(chain)?;
     let key = private_key(key, policy)?;
     let public = chain.first().and_then(|own| public_key(own)).ok_or("malformed certificate")?;
     if !belongs_to(&key, &public) {
@@ -75,30 +84,25 @@ fn belongs_to(key: &Arc<dyn SigningKey>, public_key: &[u8]) -> bool {
 }
 
 fn private_key(file: &[u8], policy: &Policy) -> Result<Arc<dyn SigningKey>, String> {
-    let key = if file.starts_with(DER) {
-        PrivateKeyDer::try_from(file.to_vec()).map_err(str::to_owned)
+    let der = if file.starts_with(DER) {
+        file.to_vec()
     } else {
-        let pem = plain(file);
-        if String::from_utf8_lossy(&pem).contains("ENCRYPTED") {
+        let block =
+            pem::blocks(file).into_iter().find(|block| block.label.ends_with("PRIVATE KEY"));
+        let block = block.ok_or(
+            "no private key: the file has no complete block `-----BEGIN PRIVATE KEY-----`",
+        )?;
+        if block.is_encrypted {
             return Err("the private key is encrypted, and this program does not ask for \
                         passwords: decrypt it with `openssl pkey -in KEY -out plain.key`"
                 .to_owned());
         }
-        PrivateKeyDer::from_pem_slice(&pem).map_err(|error| error.to_string())
+        block.der
     };
-    let key = key.map_err(|error| format!("no private key: {error}"))?;
+    // The content decides about the kind of key, because labels are often wrong.
+    let key = PrivateKeyDer::try_from(der).map_err(|error| format!("no private key: {error}"))?;
     let loaded = policy.provider.key_provider.load_private_key(key.clone_key());
     loaded.or_else(|error| aws_lc::private_key(key).ok_or_else(|| error.to_string()))
-}
-
-/// A PEM file without the characters that editors and YAML add around its lines.
-pub(super) fn plain(file: &[u8]) -> Vec<u8> {
-    let text = text::decode(file);
-    text.split(|byte| matches!(byte, b'\n' | b'\r'))
-        .flat_map(|line| [line.trim_ascii(), b"\n"])
-        .flatten()
-        .copied()
-        .collect()
 }
 
 #[cfg(test)]
@@ -119,13 +123,28 @@ mod tests {
             (pem.replace('\n', "  \r\n").into_bytes(), pem.replace('\n', "\n    ").into_bytes()),
             (format!("Certificate:\n    Data:\n{pem}").into_bytes(), pem.trim().into()),
             (der.to_vec(), pem.clone().into_bytes()),
+            (pem.clone().into(), pem.replace("PRIVATE KEY", "OTHER PRIVATE KEY").into()),
+            (
+                pem.replace("-----\nM", "-----\nName: value\n\nM").into(),
+                pem.replace("-----\nM", "-----\nName: value\nM").into(),
+            ),
+            (
+                format!("{pem}-----BEGIN CERTIFICATE-----\nMII").into(),
+                format!("# not ENCRYPTED\n{pem}").into(),
+            ),
+            (format!("-----BEGIN CERTIFICATE-----\nMII\n{pem}").into(), pem.clone().into()),
         ] {
             identity(&certificate, &key, &policy).unwrap();
         }
+        assert_eq!(
+            certificates(pem.replace("CERTIFICATE", "TRUSTED CERTIFICATE").as_bytes()).unwrap()[0],
+            der
+        );
         let other = std::fs::read(format!("{folder}/may-sign.pem")).unwrap();
         let refused = identity(pem.as_bytes(), &other, &policy).unwrap_err();
         assert!(refused.starts_with("tls: private key does not match public key"), "{refused}");
-        let locked = b"-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n";
+        let locked =
+            b"-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----";
         let refused = identity(pem.as_bytes(), locked, &policy).unwrap_err();
         assert!(refused.contains("openssl pkey"), "{refused}");
     }

@@ -24,6 +24,7 @@ mod accept;
 mod aws_lc;
 mod connect;
 mod files;
+pub mod pem;
 mod policy;
 mod reload;
 mod self_signed;
@@ -57,6 +58,12 @@ pub enum SetupError {
 pub fn earliest_expiry(path: &str) -> Option<i64> {
     let certificates = files::certificates(&reload::read_file(path).ok()?).ok()?;
     certificates.iter().filter_map(|der| x509::expiry(der)).min()
+}
+
+/// The common name of the first certificate in a file, if it has one and can be read.
+pub fn common_name(path: &str) -> Option<String> {
+    let chain = files::chain(&reload::read_file(path).ok()?).ok()?;
+    x509::Certificate::parse(chain.first()?).ok()?.common_name
 }
 
 /// The text for an error on a connection; about certificates it is etcd's.

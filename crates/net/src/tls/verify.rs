@@ -8,10 +8,11 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::WebPkiSupportedAlgorithms;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
@@ -20,9 +21,10 @@ use tokio::task::spawn_blocking;
 use tokio_rustls::rustls;
 
 use super::aws_lc;
-use super::files::plain;
+use super::pem;
 use super::reload::read_file;
 use super::x509::{Authorities, Certificate, Purpose, Rejection, RevocationList, public_key};
+use crate::dns;
 
 /// Which of the certificates that an authority has signed are accepted.
 #[derive(Clone, Debug, Default)]
@@ -132,7 +134,10 @@ impl Revoked {
 
 /// Parses a list in PEM or DER.
 fn revocation_list(content: &[u8]) -> Result<RevocationList, String> {
-    let der = CertificateRevocationListDer::from_pem_slice(&plain(content)).map(|der| der.to_vec());
+    let der = pem::blocks(content)
+        .into_iter()
+        .find(|block| block.label == "X509 CRL")
+        .map(|block| block.der);
     let der = der.as_deref().unwrap_or(content);
     RevocationList::parse(der)
         .map_err(|error| format!("not a certificate revocation list: {error}"))
@@ -291,23 +296,24 @@ pub(super) async fn check_address(
         Err(error) if names.is_empty() => return Err(error.to_string()),
         Err(_) => {}
     }
-    // This may ask a DNS server, and block for seconds.
-    let reverse = spawn_blocking(move || dns_lookup::lookup_addr(&address)).await;
-    let own_name = reverse.ok().and_then(Result::ok).unwrap_or_default();
-    let own_name = own_name.trim_end_matches('.');
-    for name in &names {
-        let is_own = match name.strip_prefix('*') {
-            Some(suffix) => suffix.starts_with('.') && own_name.ends_with(suffix),
-            None => !name.is_empty() && own_name == *name,
-        };
-        if is_own {
-            return Ok(());
-        }
+    let matches = |own: &String| {
+        names.iter().any(|name| match name.strip_prefix('*') {
+            Some(suffix) => suffix.starts_with('.') && own.ends_with(suffix),
+            None => !name.is_empty() && own == name,
+        })
+    };
+    // All at once, because each lookup can take seconds.
+    let mut lookups = FuturesUnordered::new();
+    lookups.push(dns::lookup_names(address).map(|found| found.iter().any(matches)).boxed());
+    for name in names.iter().filter(|name| !name.is_empty() && !name.starts_with('*')) {
+        lookups.push(
+            dns::lookup_host(name, 0)
+                .map(|found| found.unwrap_or_default().iter().any(|it| it.ip() == address))
+                .boxed(),
+        );
     }
-    for name in names.iter().filter(|name| !name.starts_with('*')) {
-        if let Ok(mut found) = tokio::net::lookup_host((*name, 0)).await
-            && found.any(|found| found.ip() == address)
-        {
+    while let Some(is_match) = lookups.next().await {
+        if is_match {
             return Ok(());
         }
     }

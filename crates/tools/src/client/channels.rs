@@ -187,7 +187,7 @@ fn is_page(status: &Status) -> bool {
     begins.iter().any(|begin| status.message().contains(begin))
 }
 
-fn configured(endpoint: Endpoint, connection: &Connection) -> Endpoint {
+pub(super) fn configured(endpoint: Endpoint, connection: &Connection) -> Endpoint {
     endpoint
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)

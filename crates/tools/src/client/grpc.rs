@@ -54,16 +54,16 @@ type Token = MetadataValue<Ascii>;
 
 /// The largest messages in bytes.
 #[derive(Clone, Copy)]
-struct Limits {
-    send: usize,
-    receive: usize,
+pub(super) struct Limits {
+    pub(super) send: usize,
+    pub(super) receive: usize,
 }
 
 impl Limits {
     const DEFAULT: Limits = Limits { send: DEFAULT_SEND_BYTES, receive: DEFAULT_RECEIVE_BYTES };
 
     /// Rejects a message that is too large to send, with the error of Go's client.
-    fn check_sent(self, message: &[u8]) -> Result<(), RpcError> {
+    pub(super) fn check_sent(self, message: &[u8]) -> Result<(), RpcError> {
         let (length, limit) = (message.len(), self.send);
         if length <= limit {
             return Ok(());
@@ -208,7 +208,7 @@ pub fn rpc_error(code: Code, message: String) -> RpcError {
 }
 
 /// The error with its causes, which tonic's own text leaves out.
-fn status_error(status: Status) -> RpcError {
+pub(super) fn status_error(status: Status) -> RpcError {
     let mut message = status.message().to_owned();
     for cause in causes(&status) {
         let text = cause.to_string();
@@ -234,7 +234,7 @@ fn path_of(rpc: &str) -> Result<PathAndQuery, Status> {
 }
 
 /// Waits until `channel` can take a call.
-async fn ready(channel: Channel, limits: Limits) -> Result<Grpc<Channel>, Status> {
+pub(super) async fn ready(channel: Channel, limits: Limits) -> Result<Grpc<Channel>, Status> {
     let mut grpc = Grpc::new(channel)
         .max_encoding_message_size(limits.send)
         .max_decoding_message_size(limits.receive);
@@ -259,7 +259,7 @@ pub(super) async fn probe(channel: &Channel) -> Result<(), Status> {
 }
 
 /// The requests of a call that has one.
-fn only(request: Bytes) -> BoxStream<'static, Bytes> {
+pub(super) fn only(request: Bytes) -> BoxStream<'static, Bytes> {
     stream::iter([request]).boxed()
 }
 

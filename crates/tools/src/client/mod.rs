@@ -6,9 +6,11 @@ mod dial;
 mod fetch;
 mod grpc;
 mod json;
+mod upstream;
 
 pub use self::channels::NO_GRPC;
 pub use self::dial::{Dialers, is_hosted};
 pub use self::fetch::get;
 pub use self::grpc::{GrpcClient, rpc_error};
 pub use self::json::JsonClient;
+pub use self::upstream::{Messages, Metadata, Upstream};

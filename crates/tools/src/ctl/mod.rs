@@ -24,8 +24,11 @@ use futures_util::future::LocalBoxFuture;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 
+/// See [`Environment::check_server_flags`].
+pub type FlagCheck = fn(&str) -> Result<Vec<String>, String>;
+
 /// Runs one command line (without the program's name), and exits with its exit code.
-pub fn run(arguments: Vec<OsString>) -> ExitCode {
+pub fn run(arguments: Vec<OsString>, check_server_flags: FlagCheck) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -35,7 +38,8 @@ pub fn run(arguments: Vec<OsString>) -> ExitCode {
         }
     };
     let (is_interrupted, speaks_json) = Default::default();
-    let native = Native { started: Instant::now(), is_interrupted, speaks_json };
+    let native =
+        Native { started: Instant::now(), is_interrupted, speaks_json, check_server_flags };
     let arguments = arguments.into_iter().map(OsString::into_vec).collect();
     let code = runtime.block_on(coracle_ctl::run(arguments, &native));
     terminal::restore();
@@ -71,6 +75,7 @@ struct Native {
     is_interrupted: Cell<bool>,
     /// Whether the user was told that the server has no gRPC.
     speaks_json: Cell<bool>,
+    check_server_flags: FlagCheck,
 }
 
 impl Environment for Native {
@@ -191,6 +196,10 @@ impl Environment for Native {
         path: &'static str,
     ) -> LocalBoxFuture<'_, Result<String, String>> {
         Box::pin(crate::client::get(connection, path))
+    }
+
+    fn check_server_flags(&self, vars: &str) -> Result<Vec<String>, String> {
+        (self.check_server_flags)(vars)
     }
 
     fn interrupted(&self) -> LocalBoxFuture<'static, ()> {

@@ -175,7 +175,6 @@ const RESTORE: Command = Command {
             "Path to the WAL directory (use --data-dir if none given)",
         ),
     ],
-    required: &["data-dir"],
     run: Some(restore::restore),
     ..NONE
 };
@@ -276,6 +275,11 @@ pub(super) fn usage(path: &[&Command]) -> String {
     text
 }
 
+/// The lines of a help text for `flags`.
+pub fn describe_flags(flags: &[Flag]) -> String {
+    aligned(&Vec::from_iter(flags.iter().map(row)))
+}
+
 fn row(flag: &Flag) -> (String, String) {
     let short = flag.short.map_or("      ".to_owned(), |letter| format!("  -{letter}, "));
     let (kind, default) = match flag.kind {
@@ -284,7 +288,7 @@ fn row(flag: &Flag) -> (String, String) {
         Kind::Int64 => (" int", flag.default.replace('0', "")),
         Kind::Uint64 if flag.default == "0" => (" uint", String::new()),
         Kind::Uint64 => (" uint", flag.default.to_owned()),
-        Kind::Text if flag.default.is_empty() => (" string", String::new()),
+        Kind::Text | Kind::List if flag.default.is_empty() => (" string", String::new()),
         _ => (" string", format!("{:?}", flag.default)),
     };
     let default = if default.is_empty() { default } else { format!(" (default {default})") };

@@ -26,6 +26,7 @@ pub(super) fn is_placeholder(path: &Path) -> bool {
 }
 
 /// The folders of one member. The caller must hold their locks while it changes them.
+#[derive(Clone)]
 pub struct DataDir {
     pub(super) root: PathBuf,
     pub(super) snap: PathBuf,
@@ -49,6 +50,19 @@ impl DataDir {
     /// etcd's database while `to-etcd` moves Coracle's files aside.
     pub(super) fn converted_database(&self) -> PathBuf {
         self.snap.join("to-etcd.db")
+    }
+
+    /// The folder in which a takeover prepares Coracle's database. While it exists beside etcd's
+    /// database, etcd's files are the current ones.
+    pub(super) fn staging(&self) -> PathBuf {
+        self.snap.join("takeover.tmp")
+    }
+
+    pub(super) fn remove_staging(&self) -> io::Result<()> {
+        match fs::remove_dir_all(self.staging()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| sync_parent(&self.staging())),
+        }
     }
 
     /// etcd sees a log because of the ending, and cannot open it because of the name.
@@ -94,40 +108,53 @@ impl DataDir {
     pub fn claim(&self) -> io::Result<()> {
         // From here on, etcd no longer deletes the log folder.
         write_placeholder(&self.log_placeholder())?;
-        // The log goes first, because etcd would rebuild a missing database from it.
-        let mut former = self.etcds_raft_files()?;
-        former.extend(self.has_etcds_database().then(|| self.database()));
-        self.set_aside(&former, "former-etcd")?;
-        write_placeholder(&self.database())
+        let former = self.etcds_raft_files()?;
+        let name = self.free_name("former-etcd")?;
+        // One rename ends etcd's turn. At no moment can etcd start with a part of its files.
+        if self.has_etcds_database() {
+            self.keep_in(&name, &self.database(), link)?;
+        }
+        write_placeholder(&self.database())?;
+        self.move_into(&name, &former)
     }
 
     /// Moves `paths` into a new folder `member/<label>-<number>`, under names that no program and
     /// no pattern for current files matches.
     pub(super) fn set_aside(&self, paths: &[PathBuf], label: &str) -> io::Result<()> {
-        if paths.is_empty() {
-            return Ok(());
-        }
+        self.move_into(&self.free_name(label)?, paths)
+    }
+
+    fn free_name(&self, label: &str) -> io::Result<String> {
         let member = self.root.join("member");
         let is_free = |name: &String| {
             [&member, &self.snap, &self.wal].iter().all(|it| !it.join(name).exists())
         };
         let name = (1..u32::MAX).map(|number| format!("{label}-{number}")).find(is_free);
-        let name = name.ok_or(io::ErrorKind::AlreadyExists)?;
-        for path in paths {
-            match move_into(path, &member.join(&name)) {
-                Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
-                    move_into(path, &path.with_file_name(&name))?;
-                }
-                moved => moved?,
-            }
+        Ok(name.ok_or(io::ErrorKind::AlreadyExists)?)
+    }
+
+    fn move_into(&self, name: &str, paths: &[PathBuf]) -> io::Result<()> {
+        paths.iter().try_for_each(|path| self.keep_in(name, path, rename))?;
+        if !paths.is_empty() {
+            let folder = self.root.join("member").join(name);
+            tracing::info!(path = %folder.display(), "moved outdated files aside");
         }
-        tracing::info!(path = %member.join(name).display(), "moved outdated files aside");
         Ok(())
+    }
+
+    /// Brings the file into the folder `name`, which is beside it if `member` is on another disk.
+    fn keep_in(&self, name: &str, path: &Path, transfer: Transfer) -> io::Result<()> {
+        match transfer_into(path, &self.root.join("member").join(name), transfer) {
+            Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
+                transfer_into(path, &path.with_file_name(name), transfer)
+            }
+            kept => kept,
+        }
     }
 }
 
 /// The sorted files in `folder` with a matching name; none if the folder is missing.
-fn files(folder: &Path, matches: impl Fn(&str) -> bool) -> io::Result<Vec<PathBuf>> {
+pub(super) fn files(folder: &Path, matches: impl Fn(&str) -> bool) -> io::Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries?,
@@ -143,14 +170,26 @@ fn files(folder: &Path, matches: impl Fn(&str) -> bool) -> io::Result<Vec<PathBu
     Ok(paths)
 }
 
-fn move_into(path: &Path, folder: &Path) -> io::Result<()> {
+type Transfer = fn(&Path, &Path) -> io::Result<()>;
+
+/// Gives a file a second name durably, or copies it where the file system has no links.
+fn link(from: &Path, to: &Path) -> io::Result<()> {
+    match fs::hard_link(from, to) {
+        Err(error) if error.kind() != io::ErrorKind::CrossesDevices => {
+            write_file(to, |file| io::copy(&mut File::open(from)?, file).map(drop))
+        }
+        linked => linked.and_then(|()| sync_parent(to)),
+    }
+}
+
+fn transfer_into(path: &Path, folder: &Path, transfer: Transfer) -> io::Result<()> {
     if !folder.is_dir() {
         DirBuilder::new().mode(0o700).create(folder)?;
         inherit_owner(folder)?;
         sync_parent(folder)?;
     }
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    rename(path, &folder.join(format!("former.{name}.old")))?;
+    transfer(path, &folder.join(format!("former.{name}.old")))?;
     sync_parent(path)
 }
 

@@ -63,8 +63,8 @@ impl EtcdRaft<'_> {
         let metadata = self.metadata();
         let name = format!("{:016x}-{:016x}.snap", metadata.term, metadata.index);
         let snapshot = Snapshot { data: self.v2_store().to_string(), metadata: Some(metadata) };
-        let crc = crc32c::crc32c(&snapshot.encode_to_vec());
-        (name, SnapFile { crc, snapshot: Some(snapshot) }.encode_to_vec())
+        let snapshot = Bytes::from(snapshot.encode_to_vec());
+        (name, SnapFile { crc: crc32c::crc32c(&snapshot), snapshot }.encode_to_vec())
     }
 
     fn metadata(&self) -> SnapshotMetadata {

@@ -80,7 +80,9 @@ pub(super) struct LogSnapshot {
     pub(super) conf_state: Option<ConfState>,
 }
 
-#[derive(Clone, PartialEq, Message)]
+/// The database has the same as JSON.
+#[derive(Clone, PartialEq, Message, serde::Deserialize)]
+#[serde(default)]
 pub(super) struct ConfState {
     #[prost(uint64, repeated, packed = "false", tag = "1")]
     pub(super) voters: Vec<u64>,
@@ -106,8 +108,8 @@ pub(super) struct SnapFile {
     /// The CRC-32C of the encoded snapshot.
     #[prost(uint32, required, tag = "1")]
     pub(super) crc: u32,
-    #[prost(message, tag = "2")]
-    pub(super) snapshot: Option<Snapshot>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(super) snapshot: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -3,13 +3,11 @@
 //! Commands, flags, texts and exit codes are etcdutl's. Snapshot files have etcd's format,
 //! whichever server saved them; data directories are Coracle's. Commands for a *file* also accept
 //! the database in a real etcd's directory (`member/snap/db`). A server that is started on such a
-//! directory first takes over its state (`adopt`), and `to_etcd` converts it back.
+//! directory first takes over its state (`takeover`), and `to_etcd` converts it back.
 
-mod adopt;
 mod commands;
 mod completion;
 mod data_dir;
-mod etcd_log;
 mod etcd_raft;
 mod etcd_records;
 mod former;
@@ -19,14 +17,14 @@ mod restore;
 mod salvage;
 mod snapshot_file;
 mod status;
+mod takeover;
 mod to_etcd;
 
 use std::io::Write;
 use std::process::ExitCode;
 
-pub use adopt::{AdoptError, adopt};
-pub use commands::outline;
 use commands::{Command, ROOT};
+pub use commands::{describe_flags, outline};
 use coracle_core::error::Fatal;
 use coracle_core::node::ETCD_VERSION;
 use coracle_ctl::args::{Flag, FlagError, Kind, Parsed};
@@ -35,6 +33,7 @@ pub use data_dir::DataDir;
 pub use former::from_etcdctl_arguments;
 pub use salvage::recovery_advice;
 use serde::Serialize;
+pub use takeover::{AdoptError, Takeover};
 
 /// The global flags.
 static GLOBAL: [Flag; 2] = [

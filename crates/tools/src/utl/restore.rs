@@ -8,6 +8,7 @@ use coracle_core::platform::Disk;
 use coracle_core::snapshot::{Import, NewCluster};
 use coracle_ctl::args::Parsed;
 use coracle_native::disk::NativeDisk;
+use coracle_net::dial::are_same_urls;
 use coracle_net::urls::Url;
 use coracle_net::urls::parse_initial_cluster;
 
@@ -100,6 +101,10 @@ fn cluster(parsed: &Parsed, bump_revision: Option<u64>) -> Result<NewCluster, Fa
     let urls = Url::parse_list(parsed.text("initial-advertise-peer-urls"));
     let urls: Vec<_> = urls.map_err(Failure::error)?.iter().map(ToString::to_string).collect();
     let initial = parse_initial_cluster(parsed.text("initial-cluster")).map_err(Failure::error)?;
+    let listed = initial.iter().filter(|(name, _)| name == parsed.text("name"));
+    let listed: Vec<_> = listed.map(|(_, url)| url.clone()).collect();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let urls = if runtime.block_on(are_same_urls(&listed, &urls)) { listed } else { urls };
     let token = parsed.text("initial-cluster-token");
     let cluster = NewCluster::new(&initial, token, parsed.text("name"), &urls);
     let mut cluster = cluster.map_err(Failure::error)?;

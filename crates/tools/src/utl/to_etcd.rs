@@ -23,7 +23,7 @@ use coracle_ctl::args::Parsed;
 
 use super::data_dir::{DataDir, rename, write_file};
 use super::etcd_raft::{EtcdRaft, LOG_NAME, UNFINISHED_CHANGE};
-use super::{Failure, adopt, maintain};
+use super::{Failure, maintain, takeover};
 
 const NOT_STARTED: &str = "the member has no data yet; remove the directory, and start etcd";
 
@@ -48,7 +48,7 @@ pub(super) fn to_etcd(parsed: &Parsed) -> Result<String, Failure> {
 fn convert(dir: &DataDir, disk: &Arc<dyn Disk>, is_dry_run: bool) -> Result<bool, Failure> {
     if !dir.converted_database().exists() {
         let is_own = dir.has_own_database()?;
-        if dir.has_etcds_database() && !(is_own && adopt::keep_own_data(dir, disk.clone())?) {
+        if dir.has_etcds_database() && !(is_own && takeover::keep_own_data(dir, disk.clone())?) {
             return Ok(false);
         }
         if !is_own {

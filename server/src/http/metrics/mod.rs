@@ -84,3 +84,8 @@ fn process(page: &mut Page, process: &Process) {
         page.gauge(name, value, help);
     }
 }
+
+/// Writes the metrics about this process.
+pub(crate) fn write_process(page: &mut Page) {
+    process(page, &Process::read());
+}

@@ -47,8 +47,10 @@ use coracle_core::api::coraclepb::{Hello, PeerRequest, PeerResponse, peer_reques
 use coracle_core::node::OTHER_CLUSTER_TEXT;
 use coracle_core::platform::{PeerTarget, Transport, TransportError};
 use coracle_core::protocol;
+use coracle_net::dial::Resolved;
 use coracle_net::socket::PlainStream;
 use coracle_net::tls::Connector;
+use coracle_net::urls::Url;
 use futures_util::future::BoxFuture;
 use prost::Message;
 use socket2::SockRef;
@@ -74,7 +76,9 @@ const MAX_IN_FLIGHT: usize = 4096;
 /// Larger requests have their own connection. On a slow link they would hold up heartbeats, and the
 /// members would take each other for dead. Entries count together with the unanswered ones.
 const BULK_BYTES: usize = 32 * 1024;
-const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
+/// A connection may take this plus the election timeout, as in etcd. Looking up the name does not
+/// count.
+const DIAL_MARGIN: Duration = Duration::from_secs(1);
 /// Includes looking up the name of the caller's address.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
@@ -116,6 +120,7 @@ struct Peers {
     tls: Arc<Connector>,
     /// The local address to dial from, if it matters.
     local: Option<IpAddr>,
+    dial_timeout: Duration,
     traffic: Traffic,
     reverse: Reverse,
     on_ended: OnEnded,
@@ -145,10 +150,22 @@ impl TcpTransport {
         handshakes: Handshakes,
         tls: Connector,
         local: Option<IpAddr>,
+        election_timeout: Duration,
     ) -> TcpTransport {
+        let dial_timeout = DIAL_MARGIN + election_timeout;
         let (identity, _) = watch::channel(None);
         let (tls, (traffic, reverse, on_ended, by_key)) = (Arc::new(tls), Default::default());
-        let peers = Peers { runtime, handshakes, tls, local, traffic, reverse, on_ended, by_key };
+        let peers = Peers {
+            runtime,
+            handshakes,
+            tls,
+            local,
+            dial_timeout,
+            traffic,
+            reverse,
+            on_ended,
+            by_key,
+        };
         TcpTransport { identity, peers: Arc::new(peers) }
     }
 
@@ -176,6 +193,10 @@ impl TcpTransport {
 }
 
 impl Transport for TcpTransport {
+    fn are_same_urls<'a>(&self, these: &'a [String], those: &'a [String]) -> BoxFuture<'a, bool> {
+        Box::pin(coracle_net::dial::are_same_urls(these, those))
+    }
+
     fn call(
         &self,
         target: PeerTarget,
@@ -184,6 +205,7 @@ impl Transport for TcpTransport {
     ) -> BoxFuture<'static, Result<PeerResponse, TransportError>> {
         let peers = self.peers.clone();
         let mut identity = self.identity.subscribe();
+        let unknown = (target.id == 0).then(|| target.urls.clone());
         let call = async move {
             let mut own = *identity.borrow();
             if own.is_none() && !matches!(request.request, Some(Request::Members(_))) {
@@ -201,9 +223,28 @@ impl Transport for TcpTransport {
             peers.peer(target, own, is_bulk).call(&request).await
         };
         Box::pin(async move {
+            // A new member that got no answer would not learn that it has run before. With TLS,
+            // both sides look names up.
+            let limit = match unknown {
+                Some(urls) => limit + 3 * Box::pin(lookup_time(&urls)).await,
+                None => limit,
+            };
             timeout(limit, call).await.unwrap_or(Err(TransportError::Timeout(limit)))
         })
     }
+}
+
+/// How long the names in `urls` take to resolve, in whole milliseconds. Those that fail do not
+/// count.
+async fn lookup_time(urls: &[String]) -> Duration {
+    let mut millis = 0;
+    for url in urls.iter().filter_map(|url| Url::parse(url).ok()) {
+        let begun = tokio::time::Instant::now();
+        if Resolved::of(&url.address).await.is_ok() {
+            millis += begun.elapsed().as_millis() as u64;
+        }
+    }
+    Duration::from_millis(millis)
 }
 
 /// Counts a request with entries until it is answered or given up.
@@ -253,6 +294,7 @@ impl Peers {
             handshakes: self.handshakes.clone(),
             tls: self.tls.clone(),
             local: self.local,
+            timeout: self.dial_timeout,
             reverse: self.reverse.clone(),
             is_bulk,
             on_ended: self.on_ended.clone(),

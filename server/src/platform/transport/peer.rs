@@ -11,7 +11,8 @@ use bytes::Bytes;
 use coracle_core::api::coraclepb::{Hello, PeerRequest};
 use coracle_core::node::OTHER_CLUSTER_REMEDY;
 use coracle_core::platform::TransportError;
-use coracle_net::socket::{PlainStream, Stream};
+use coracle_net::dial::Resolved;
+use coracle_net::socket::Stream;
 use coracle_net::tls::{self, Connector};
 use coracle_net::urls::Url;
 use futures_util::FutureExt;
@@ -28,8 +29,8 @@ use super::presence::{OnEnded, is_refusal};
 use super::status::Ends;
 use super::traffic::PeerTraffic;
 use super::{
-    DIAL_TIMEOUT, HELLO_TIMEOUT, Handshakes, MAX_IN_FLIGHT, Reverse, check_hello, is_foreign, page,
-    prepare, release_of,
+    HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, Handshakes, MAX_IN_FLIGHT, Reverse, check_hello, is_foreign,
+    page, prepare, release_of,
 };
 use crate::front::io::{Socket, flushing};
 
@@ -184,6 +185,7 @@ pub(super) struct Dialler {
     pub(super) tls: Arc<Connector>,
     /// The local address to dial from, if it matters.
     pub(super) local: Option<IpAddr>,
+    pub(super) timeout: Duration,
     pub(super) reverse: Reverse,
     pub(super) is_bulk: bool,
     pub(super) on_ended: OnEnded,
@@ -209,10 +211,14 @@ impl Dialler {
     async fn dial_url(&self, url: &str) -> Result<(Socket, FrameReader, Hello), Failure> {
         let failure =
             |cause| Failure { error: unreachable(url, &cause), is_refusal: is_refusal(&cause) };
-        let socket = Socket::new(self.connect(url).await.map_err(failure)?);
+        let stream = self.connect(url).await.map_err(failure)?;
+        // With TLS, the peer first looks up the names in this member's certificate.
+        let limit =
+            if matches!(stream, Stream::Secure(_)) { HANDSHAKE_TIMEOUT } else { HELLO_TIMEOUT };
+        let socket = Socket::new(stream);
         let greeting = flushing(&socket, greet(&socket, url, &self.hello));
         // Some proxies wait for the end of a line, which a Hello does not have.
-        let said = timeout(HELLO_TIMEOUT, greeting).await.map_err(|_| {
+        let said = timeout(limit, greeting).await.map_err(|_| {
             TransportError::Unreachable(format!(
                 "{url}: i/o timeout after connecting: the member hangs, or a proxy waits for a \
                  request; {NEEDS_TCP}"
@@ -244,20 +250,21 @@ impl Dialler {
 
     async fn connect(&self, url: &str) -> io::Result<Stream> {
         let url = Url::parse(url).map_err(|error| frame::invalid(error.to_string()))?;
-        let connect = || PlainStream::connect_from(&url.address, self.local);
+        let resolved = Resolved::of(&url.address).await?;
+        let connect = || resolved.connect(self.local);
         let again = async {
             sleep(SECOND_ATTEMPT).await;
             connect().await
         };
         let stream =
-            timeout(DIAL_TIMEOUT, select(pin!(connect()), pin!(again))).await?.factor_first().0?;
+            timeout(self.timeout, select(pin!(connect()), pin!(again))).await?.factor_first().0?;
         prepare(&stream)?;
         if !url.secure {
             return Ok(Stream::Plain(stream));
         }
         let tls = self.tls.clone();
         let handshake = async move { tls.connect(stream, url.host()).await };
-        self.handshakes.run(HELLO_TIMEOUT, handshake).await
+        self.handshakes.run(self.timeout.max(HELLO_TIMEOUT), handshake).await
     }
 
     /// Sends requests and passes answers on, until the connection breaks or all handles are

@@ -87,7 +87,13 @@ fn connector() -> Connector {
 }
 
 fn nameless() -> TcpTransport {
-    TcpTransport::new(Handle::current(), Handshakes::start().unwrap(), connector(), None)
+    TcpTransport::new(
+        Handle::current(),
+        Handshakes::start().unwrap(),
+        connector(),
+        None,
+        Duration::ZERO,
+    )
 }
 
 fn transport(cluster_id: u64) -> TcpTransport {
@@ -303,7 +309,13 @@ async fn cfg_01_connections_to_peers_use_the_configured_local_address() {
     for local in ["127.0.0.1", "127.0.0.2"] {
         let local: IpAddr = local.parse().unwrap();
         let handshakes = Handshakes::start().unwrap();
-        let transport = TcpTransport::new(Handle::current(), handshakes, connector(), Some(local));
+        let transport = TcpTransport::new(
+            Handle::current(),
+            handshakes,
+            connector(),
+            Some(local),
+            Duration::ZERO,
+        );
         let target = target(0, url.clone());
         let call = transport.call(target, members(), LIMIT);
         tokio::select! {

@@ -10,10 +10,7 @@ use aws_lc_rs::signature::{
     ECDSA_P384_SHA384_FIXED_SIGNING, ECDSA_P521_SHA512_FIXED, ECDSA_P521_SHA512_FIXED_SIGNING,
 };
 use aws_lc_rs::signature::{EcdsaSigningAlgorithm, RsaEncoding, VerificationAlgorithm};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use coracle_api::text;
-use coracle_net::tls::public_key;
+use coracle_net::tls::{pem, public_key};
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
 /// A `sign-method`.
@@ -103,22 +100,17 @@ impl Method {
 
     /// The private key in `text`, if it fits this method.
     pub(super) fn signing_key(&self, text: &[u8]) -> Option<SigningKey> {
-        let text = text::decode(text);
-        let (label, der) = pem(&text)?;
-        match (&self.kind, label) {
-            (Kind::Rsa(sign, verify), "PRIVATE KEY") => {
-                Some(SigningKey::Rsa(RsaKeyPair::from_pkcs8(&der).ok()?, *sign, *verify))
+        let der = first_block(text)?;
+        match &self.kind {
+            Kind::Rsa(sign, verify) => {
+                let key = RsaKeyPair::from_pkcs8(&der).or_else(|_| RsaKeyPair::from_der(&der));
+                Some(SigningKey::Rsa(key.ok()?, *sign, *verify))
             }
-            (Kind::Rsa(sign, verify), "RSA PRIVATE KEY") => {
-                Some(SigningKey::Rsa(RsaKeyPair::from_der(&der).ok()?, *sign, *verify))
-            }
-            (Kind::Ecdsa(sign, verify), "PRIVATE KEY" | "EC PRIVATE KEY") => {
+            Kind::Ecdsa(sign, verify) => {
                 let pair = EcdsaKeyPair::from_private_key_der(sign, &der).ok()?;
                 Some(SigningKey::Ecdsa(pair, *verify))
             }
-            (Kind::Ed25519, "PRIVATE KEY") => {
-                Some(SigningKey::Ed25519(Ed25519KeyPair::from_pkcs8(&der).ok()?))
-            }
+            Kind::Ed25519 => Some(SigningKey::Ed25519(Ed25519KeyPair::from_pkcs8(&der).ok()?)),
             _ => None,
         }
     }
@@ -130,13 +122,8 @@ impl Method {
             Kind::Rsa(_, verify) | Kind::Ecdsa(_, verify) => *verify,
             Kind::Ed25519 => &signature::ED25519,
         };
-        let text = text::decode(text);
-        let (label, der) = pem(&text)?;
-        let der = match label {
-            "PUBLIC KEY" | "RSA PUBLIC KEY" => der,
-            "CERTIFICATE" => public_key(&CertificateDer::from(der))?,
-            _ => return None,
-        };
+        let der = first_block(text)?;
+        let der = public_key(&CertificateDer::from(&der[..])).unwrap_or(der);
         ParsedPublicKey::new(algorithm, der).ok().map(VerifyingKey::Public)
     }
 }
@@ -188,17 +175,11 @@ impl VerifyingKey {
     }
 }
 
-/// The label and content of the first block in a PEM file (RFC 7468) that does not contain curve
-/// parameters.
-fn pem(text: &[u8]) -> Option<(&str, Vec<u8>)> {
-    let mut text = std::str::from_utf8(text).ok()?;
-    loop {
-        let (label, behind) = text.split_once("-----BEGIN ")?.1.split_once("-----")?;
-        let (body, behind) = behind.split_once(&format!("-----END {label}-----"))?;
-        text = behind;
-        if label != "EC PARAMETERS" {
-            let body: String = body.split_whitespace().collect();
-            return Some((label, STANDARD.decode(body).ok()?));
-        }
-    }
+/// The first block in a PEM file that does not contain curve parameters. Its label does not count,
+/// as in Go.
+fn first_block(file: &[u8]) -> Option<Vec<u8>> {
+    pem::blocks(file)
+        .into_iter()
+        .find(|block| block.label != "EC PARAMETERS")
+        .map(|block| block.der)
 }

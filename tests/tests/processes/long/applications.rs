@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::member::DEFAULT_ELECTIONS;
 use coracle_tests::programs;
 use coracle_tests::running::{Running, free_port};
 use coracle_tests::wait::eventually;
@@ -105,13 +106,13 @@ fn postgresql_under_patroni_stays_writable() -> Result<()> {
 #[test]
 #[ignore = "needs --long and Kubernetes' API server"]
 fn kubernetes_keeps_its_objects_and_watches() -> Result<()> {
-    let mut cluster = Cluster::start(Kind::Etcd, 1)?;
+    let mut cluster = Cluster::start_with(Kind::Etcd, 3, &[DEFAULT_ELECTIONS])?;
     let (folder, port) = (cluster.folder().to_owned(), free_port()?);
     run(Command::new("openssl").args(["genrsa", "-out", "key"]).current_dir(&folder))?;
     fs::write(folder.join("tokens"), "example,admin,1,system:masters\n")?;
     let mut command = Command::new(applications()?.join("kube-apiserver"));
     command.current_dir(&folder).args([
-        &format!("--etcd-servers={}", cluster.endpoint(0)),
+        &format!("--etcd-servers={}", cluster.endpoints()),
         &format!("--secure-port={port}"),
         "--bind-address=127.0.0.1",
         "--advertise-address=127.0.0.1",

@@ -125,6 +125,11 @@ impl<R: AsyncRuntime> LogStore<R> {
         Ok(log)
     }
 
+    /// Whether `backend` has applied entries that this log lacks.
+    pub(crate) fn ends_before(&self, backend: &Backend) -> Result<bool, Fatal> {
+        Ok(self.last_log_id() < snapshot::load_applied(backend)?.0)
+    }
+
     /// Records that this member has acknowledged `entry`, which is not in the log. The next start
     /// then fails, too.
     pub async fn lacks(&self, entry: pb::LogId) -> Fatal {

@@ -1,0 +1,175 @@
+//! `check takeover`: whether a running etcd can be moved to Coracle in place, and what would differ
+//! afterwards. It changes no key.
+
+use std::collections::BTreeSet;
+
+use coracle_api::etcdserverpb::{
+    AuthStatusRequest, HashKvRequest, Member, MemberListRequest, StatusRequest, StatusResponse,
+};
+
+use crate::args::Command;
+use crate::client::Client;
+use crate::commands::{Context, Failure};
+use crate::environment::Connection;
+
+pub(super) const COMMAND: Command = Command {
+    name: "takeover",
+    usage: "",
+    short: "Check a running etcd before a move to Coracle",
+    long: "Asks all members, and lists what must be corrected first (PROBLEM) and what would \
+           change (DIFFERS). Exits with 1 if there is a problem. It sees the flags of a member, \
+           but not its environment variables or its configuration file.",
+    flags: &[],
+    subcommands: &[],
+    run: Some(|context| Box::pin(run(context))),
+};
+
+const OLDER: &str = "Coracle behaves like etcd 3.7. JSON errors lack the field `error` unless \
+                     --gateway-error-key is set, and some output of etcdctl changes; see \
+                     \"What to check if you come from 3.5\" in differences.md";
+const STRICTER: &str = "authentication is enabled: clients must log in to list members, read the \
+                        status and use leases, and only root may compact. Patroni 4.0.7 fails; \
+                        4.1.5 works";
+const ALWAYS: &str = "tools that open member/snap/db stop working, there are no metrics go_*, and \
+                      the peer port cannot be behind an HTTP proxy";
+
+#[derive(Default)]
+struct Findings {
+    problems: BTreeSet<String>,
+    differences: BTreeSet<String>,
+}
+
+/// A member that answers.
+struct Reached {
+    connection: Connection,
+    client: Box<dyn Client>,
+    status: StatusResponse,
+}
+
+async fn run(context: &Context<'_>) -> Result<(), Failure> {
+    context.no_arguments("check takeover command accepts no arguments")?;
+    let connection = context.connection().await?;
+    let client = context.client_of(connection.clone()).await?;
+    let members = context
+        .within_timeout(client.member_list(MemberListRequest { linearizable: false }))
+        .await?
+        .members;
+    let (mut findings, mut voters) = (Findings::default(), Vec::new());
+    for member in &members {
+        let name = format!("{} ({:x})", member.name.escape_debug(), member.id);
+        let Some(reached) = reach(context, &connection, member).await? else {
+            findings.problems.insert(format!(
+                "{name} does not answer. A move needs only a majority, but start or remove it \
+                 first if you can"
+            ));
+            continue;
+        };
+        let StatusResponse { version, db_size_in_use, .. } = &reached.status;
+        context.print(&format!(
+            "{name}: etcd {version}; the move needs up to {} MB of free space",
+            db_size_in_use * 2 / 1_000_000 + 64
+        ));
+        findings.status(&name, &reached.status);
+        findings.pages(context, &name, &reached.connection).await;
+        voters.extend((!member.is_learner).then_some(reached));
+    }
+    findings.hashes(context, &voters).await;
+    // etcd 3.4 lacks this call, and 3.5 refuses it without credentials if authentication is
+    // enabled.
+    let has_auth = match context.within_timeout(client.auth_status(AuthStatusRequest {})).await {
+        Ok(status) => status.enabled,
+        Err(error) => {
+            connection.credentials.is_some()
+                || error.message.starts_with("etcdserver: user")
+                || error.message.contains("permission")
+        }
+    };
+    findings
+        .differences
+        .extend(has_auth.then_some(STRICTER).into_iter().chain([ALWAYS]).map(str::to_owned));
+    findings.differences.iter().for_each(|text| context.print(&format!("DIFFERS: {text}")));
+    findings.problems.iter().for_each(|text| context.print(&format!("PROBLEM: {text}")));
+    context.print(if findings.problems.is_empty() { "PASS" } else { "FAIL" });
+    if findings.problems.is_empty() { Ok(()) } else { Err(Failure::silent()) }
+}
+
+/// Tries the member's own URLs, and then the given ones: it may advertise `localhost`.
+async fn reach(
+    context: &Context<'_>,
+    all: &Connection,
+    member: &Member,
+) -> Result<Option<Reached>, Failure> {
+    let mut tried = BTreeSet::new();
+    for url in member.client_ur_ls.iter().chain(&all.endpoints).filter(|url| tried.insert(*url)) {
+        // A learner cannot log a user in.
+        let credentials = all.credentials.clone().filter(|_| !member.is_learner);
+        let connection = Connection { credentials, ..all.to(url) };
+        if let Ok(client) = context.client_if_reachable(connection.clone()).await?
+            && let Ok(status) = context.within_timeout(client.status(StatusRequest {})).await
+            && status.header.is_some_and(|header| header.member_id == member.id)
+        {
+            return Ok(Some(Reached { connection, client, status }));
+        }
+    }
+    Ok(None)
+}
+
+impl Findings {
+    fn status(&mut self, name: &str, status: &StatusResponse) {
+        match status.version.strip_prefix("3.").and_then(|rest| rest.split('.').next()) {
+            Some("4" | "5") => _ = self.differences.insert(OLDER.to_owned()),
+            Some("6" | "7") => {}
+            _ => {
+                _ = self
+                    .problems
+                    .insert(format!("{name}: Coracle reads the files of etcd 3.4 to 3.7"))
+            }
+        }
+        self.problems.extend(
+            status
+                .errors
+                .iter()
+                .map(|error| format!("etcd reports {:?}; resolve that first", error.trim())),
+        );
+    }
+
+    async fn pages(&mut self, context: &Context<'_>, name: &str, connection: &Connection) {
+        let fetch = |path| context.environment.fetch(connection.clone(), path);
+        if fetch("/v2/keys/").await.is_ok_and(|page| page.contains("\"nodes\"")) {
+            self.problems.insert(
+                "there are keys of API version 2, which a move does not keep; migrate or delete \
+                 them"
+                    .to_owned(),
+            );
+        }
+        match fetch("/debug/vars").await.map(|vars| context.environment.check_server_flags(&vars)) {
+            Ok(Ok(warnings)) => self.differences.extend(warnings),
+            Ok(Err(error)) => {
+                _ = self
+                    .problems
+                    .insert(format!("{name}: Coracle would not start with its flags: {error}"))
+            }
+            Err(error) => context.print(&format!("{name}: its flags were not checked ({error})")),
+        }
+    }
+
+    async fn hashes(&mut self, context: &Context<'_>, voters: &[Reached]) {
+        let revisions = voters.iter().filter_map(|voter| Some(voter.status.header?.revision));
+        let (revision, mut hashes) = (revisions.min().unwrap_or(0), Vec::new());
+        for voter in voters.iter().filter(|_| voters.len() > 1) {
+            match context.within_timeout(voter.client.hash_kv(HashKvRequest { revision })).await {
+                Ok(hash) => hashes.push((hash.compact_revision, hash.hash)),
+                Err(error) => {
+                    return context
+                        .print(&format!("the members' hashes were not compared ({error})"));
+                }
+            }
+        }
+        if hashes.iter().any(|one| hashes.iter().any(|other| one.0 == other.0 && one != other)) {
+            self.problems.insert(format!(
+                "the members' data differs, so Coracle would raise the alarm CORRUPT; replace the \
+                 member that `endpoint hashkv --cluster --rev={revision}` shows"
+            ));
+        }
+    }
+}

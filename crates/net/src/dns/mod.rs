@@ -1,0 +1,198 @@
+//! Looks up names by the rules of Go's resolver, which `docs/network.md` lists.
+//!
+//! The C library is not enough: it has no SRV records, returns one name for an address, and musl
+//! skips the search list for names with a dot. It is asked only on machines with other name
+//! services than the hosts file and DNS.
+//!
+//! Nothing is cached, because a pod's name gets another address with each restart.
+
+mod query;
+mod settings;
+
+use std::cmp::Reverse;
+use std::ffi::CString;
+use std::net::{AddrParseError, IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
+
+use futures_util::future::join_all;
+use simple_dns::TYPE;
+
+use self::query::Record;
+use self::settings::{Settings, has_other_services, hosts};
+
+/// One SRV record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Srv {
+    pub priority: u16,
+    pub weight: u16,
+    pub port: u16,
+    pub target: String,
+}
+
+/// Why no records were found, with Go's texts.
+#[derive(Debug, thiserror::Error)]
+pub enum DnsError {
+    #[error("nameserver {0:?}: {1}")]
+    Nameserver(String, AddrParseError),
+    #[error("lookup {0}: no such host")]
+    InvalidName(String),
+    #[error("lookup {name} on {server}: {cause}")]
+    Lookup { name: String, server: SocketAddr, cause: String },
+    /// The errors of the lookups for https and for http.
+    #[error("dns lookup errors: {} and {}", .0[0], .0[1])]
+    Both(Box<[DnsError; 2]>),
+}
+
+/// The addresses of `host`, which may be an address itself, the preferred one first.
+pub async fn lookup_host(host: &str, port: u16) -> Result<Vec<SocketAddr>, DnsError> {
+    if let Some(address) = parse_address(host.trim_end_matches('.'), port) {
+        return Ok(vec![address]);
+    }
+    if matches!(host, "" | "localhost" | "localhost.") {
+        return Ok(vec![(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()]);
+    }
+    if has_other_services()
+        && let Ok(found) = tokio::net::lookup_host((host, port)).await
+    {
+        return Ok(found.collect());
+    }
+    let mut found = Vec::new();
+    hosts(|address, name| {
+        if name.eq_ignore_ascii_case(host.trim_end_matches('.')) {
+            found.extend(parse_address(address, port));
+        }
+    });
+    if found.is_empty() {
+        let settings = Settings::read();
+        let kinds: &[TYPE] =
+            if settings.options.no_aaaa { &[TYPE::A] } else { &[TYPE::A, TYPE::AAAA] };
+        for record in search(&settings, host, kinds).await? {
+            if let Record::Address(address) = record {
+                found.push(SocketAddr::new(address, port));
+            }
+        }
+    }
+    found.sort_by_key(|address| rank(address.ip()));
+    Ok(found)
+}
+
+/// The order of RFC 6724's precedences.
+fn rank(address: IpAddr) -> u8 {
+    match address {
+        IpAddr::V6(address) if address.is_unique_local() => 2,
+        IpAddr::V6(_) => 0,
+        IpAddr::V4(_) => 1,
+    }
+}
+
+/// All names of `address`, without their final dots.
+pub(crate) async fn lookup_names(address: IpAddr) -> Vec<String> {
+    let mut names = Vec::new();
+    hosts(|listed, name| {
+        if parse_address(listed, 0).is_some_and(|listed| listed.ip() == address) {
+            names.push(name.to_owned());
+        }
+    });
+    if names.is_empty() {
+        let records = search(&Settings::read(), &reverse_name(address), &[TYPE::PTR]).await;
+        for record in records.unwrap_or_default() {
+            if let Record::Name(name) = record {
+                names.push(name);
+            }
+        }
+    }
+    if names.is_empty() && has_other_services() {
+        let name = tokio::task::spawn_blocking(move || dns_lookup::lookup_addr(&address)).await;
+        names.extend(name.ok().and_then(Result::ok));
+    }
+    names
+}
+
+fn reverse_name(address: IpAddr) -> String {
+    match address {
+        IpAddr::V4(address) => {
+            format!("{}.in-addr.arpa.", Ipv4Addr::from(address.to_bits().swap_bytes()))
+        }
+        IpAddr::V6(address) => {
+            let digits = format!("{:032x}", address.to_bits());
+            digits.chars().rev().flat_map(|digit| [digit, '.']).collect::<String>() + "ip6.arpa."
+        }
+    }
+}
+
+/// The SRV records of `name`, sorted by priority and weight. `server` is `address:port`; without it
+/// the servers in `/etc/resolv.conf` are asked.
+pub async fn lookup_srv(name: &str, server: Option<&str>) -> Result<Vec<Srv>, DnsError> {
+    let mut settings = Settings::read();
+    if let Some(server) = server {
+        settings.servers =
+            vec![server.parse().map_err(|error| DnsError::Nameserver(server.to_owned(), error))?];
+    }
+    let mut found = Vec::new();
+    for record in search(&settings, name, &[TYPE::SRV]).await? {
+        if let Record::Srv(srv) = record {
+            found.push(srv);
+        }
+    }
+    found.sort_by_key(|record| (record.priority, Reverse(record.weight)));
+    Ok(found)
+}
+
+/// The records of the first completion of `name` that has any.
+async fn search(settings: &Settings, name: &str, kinds: &[TYPE]) -> Result<Vec<Record>, DnsError> {
+    let mut failure = DnsError::InvalidName(name.to_owned());
+    let at_once = if settings.options.single_request || settings.options.single_request_reopen {
+        1
+    } else {
+        kinds.len()
+    };
+    for candidate in settings.candidates(name) {
+        let mut records = Vec::new();
+        for kinds in kinds.chunks(at_once) {
+            for answer in
+                join_all(kinds.iter().map(|kind| query::ask(settings, &candidate, *kind))).await
+            {
+                match answer {
+                    Ok(found) => records.extend(found),
+                    Err((server, cause)) => {
+                        failure = DnsError::Lookup { name: name.to_owned(), server, cause }
+                    }
+                }
+            }
+        }
+        if !records.is_empty() {
+            return Ok(records);
+        }
+    }
+    Err(failure)
+}
+
+/// An IP address, perhaps with a zone: `fe80::1%eth0`, or `fe80::1%25eth0` as in a URL.
+pub(crate) fn parse_address(text: &str, port: u16) -> Option<SocketAddr> {
+    let Some((address, zone)) = text.split_once('%') else {
+        return Some(SocketAddr::new(text.parse().ok()?, port));
+    };
+    let zone = zone.strip_prefix("25").filter(|rest| !rest.is_empty()).unwrap_or(zone);
+    let name = CString::new(zone).ok()?;
+    // SAFETY: `name` ends with a zero and outlives the call.
+    let scope = match unsafe { libc::if_nametoindex(name.as_ptr()) } {
+        0 => zone.parse().ok()?,
+        index => index,
+    };
+    Some(SocketAddrV6::new(address.parse().ok()?, port, 0, scope).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zones_and_reverse_names() {
+        for text in ["fe80::1%1", "fe80::1%251", "fe80::1%lo", "fe80::1%25lo"] {
+            assert_eq!(parse_address(text, 7), "[fe80::1%1]:7".parse().ok(), "{text}");
+        }
+        assert_eq!(parse_address("fe80::1%nothing", 7), None);
+        assert_eq!(reverse_name([10, 0, 2, 31].into()), "31.2.0.10.in-addr.arpa.");
+        let name = format!("b.1.{}d.f.ip6.arpa.", "0.".repeat(28));
+        assert_eq!(reverse_name("fd00::1b".parse().unwrap()), name);
+    }
+}

@@ -1,0 +1,261 @@
+//! The members behind a proxy. It passes encoded messages to one of them, and switches to another
+//! when that one does not answer or has no leader.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use coracle_api::error::Code;
+use coracle_ctl::client::RpcError;
+use coracle_ctl::environment::Connection;
+use futures_util::StreamExt;
+use futures_util::future::{pending, select_ok};
+use futures_util::stream::{self, BoxStream};
+use http::uri::PathAndQuery;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::transport::Channel;
+use tonic::{Request, Status, Streaming};
+
+use super::channels::{causes, code_of, configured, is_unsent};
+use super::codec::BytesCodec;
+use super::dial::Dialers;
+use super::grpc::{Limits, only, ready, rpc_error, status_error};
+
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+const PROBE_LIMIT: Duration = Duration::from_secs(3);
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The names and values of a call's metadata.
+pub type Metadata = Vec<(&'static str, String)>;
+/// The responses of a call. An error is the last item.
+pub type Messages = BoxStream<'static, Result<Bytes, RpcError>>;
+
+#[derive(Clone)]
+struct Target {
+    endpoint: String,
+    channel: Channel,
+}
+
+/// Connections to all endpoints, which run on the runtime on which they were set.
+pub struct Upstream {
+    connection: Connection,
+    targets: Mutex<Vec<Target>>,
+    current: watch::Sender<Target>,
+    /// Asks for a probe at once.
+    suspicion: Notify,
+}
+
+impl Upstream {
+    /// Fails only for invalid settings; the members may be down.
+    pub fn new(connection: Connection) -> Result<Upstream, RpcError> {
+        let targets = targets(&connection, &connection.endpoints)?;
+        let current = watch::Sender::new(targets[0].clone());
+        Ok(Upstream { connection, targets: targets.into(), current, suspicion: Notify::new() })
+    }
+
+    /// Sets the endpoints to switch to.
+    pub fn set_endpoints(&self, endpoints: &[String]) -> Result<(), RpcError> {
+        *self.targets() = targets(&self.connection, endpoints)?;
+        Ok(())
+    }
+
+    fn targets(&self) -> MutexGuard<'_, Vec<Target>> {
+        self.targets.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The settings for the endpoint in use.
+    pub fn connection(&self) -> Connection {
+        self.connection.to(&self.current.borrow().endpoint)
+    }
+
+    /// Probes the endpoint in use for ever, and replaces it if another one works.
+    pub async fn keep_choosing(&self) {
+        let mut is_reported = false;
+        loop {
+            let current = self.current.borrow().clone();
+            let Err(RpcError { message: error, .. }) = self.probe(current.clone(), true).await
+            else {
+                is_reported = false;
+                sleep(PAUSE).await;
+                _ = timeout(PROBE_INTERVAL, self.suspicion.notified()).await;
+                continue;
+            };
+            let all = self.targets().clone();
+            let first = |needs_leader| {
+                select_ok(
+                    all.iter().map(|target| Box::pin(self.probe(target.clone(), needs_leader))),
+                )
+            };
+            let mut found = first(true).await;
+            // A member without a leader still serves serializable reads and snapshots.
+            if found.is_err() && self.probe(current.clone(), false).await.is_err() {
+                found = first(false).await;
+            }
+            match found {
+                Ok((next, _)) if next.endpoint != current.endpoint => {
+                    tracing::warn!(
+                        from = current.endpoint,
+                        to = next.endpoint,
+                        error,
+                        "switched to another endpoint"
+                    );
+                    self.current.send_replace(next);
+                }
+                Err(_) if !std::mem::replace(&mut is_reported, true) => tracing::warn!(
+                    endpoint = current.endpoint,
+                    error,
+                    "no endpoint answers and has a leader"
+                ),
+                _ => {}
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    async fn probe(&self, target: Target, needs_leader: bool) -> Result<Target, RpcError> {
+        let metadata = vec![("hasleader", needs_leader.to_string())];
+        let call = async {
+            self.start(&target, "/grpc.health.v1.Health/Check", &metadata, only(Bytes::new()))
+                .await?
+                .message()
+                .await
+        };
+        match timeout(PROBE_LIMIT, call).await {
+            Err(_) => Err(rpc_error(Code::Unavailable, "i/o timeout".to_owned())),
+            // Another proxy may lack this service.
+            Ok(Err(status)) if status.code() != tonic::Code::Unimplemented => {
+                Err(status_error(status))
+            }
+            Ok(_) => Ok(target),
+        }
+    }
+
+    fn limits(&self) -> Limits {
+        Limits {
+            send: self.connection.max_request_bytes,
+            receive: self.connection.max_receive_bytes,
+        }
+    }
+
+    async fn start(
+        &self,
+        target: &Target,
+        path: &'static str,
+        metadata: &Metadata,
+        requests: BoxStream<'static, Bytes>,
+    ) -> Result<Streaming<Bytes>, Status> {
+        let mut request = Request::new(requests);
+        for (name, value) in metadata {
+            request.metadata_mut().insert(
+                *name,
+                value.parse().map_err(|_| {
+                    Status::invalid_argument(format!("the metadata {name} is no text"))
+                })?,
+            );
+        }
+        let mut grpc = ready(target.channel.clone(), self.limits()).await?;
+        Ok(grpc.streaming(request, PathAndQuery::from_static(path), BytesCodec).await?.into_inner())
+    }
+
+    /// Makes one call. It fails with `Unavailable` when the proxy switches to another endpoint.
+    async fn attempt(
+        &self,
+        path: &'static str,
+        metadata: &Metadata,
+        requests: BoxStream<'static, Bytes>,
+    ) -> Result<Messages, Status> {
+        let mut current = self.current.subscribe();
+        let target = current.borrow_and_update().clone();
+        let responses =
+            unless_switched(&mut current, self.start(&target, path, metadata, requests)).await;
+        let responses = responses.inspect_err(|status| {
+            if code_of(status) == tonic::Code::Unavailable {
+                self.suspicion.notify_one()
+            }
+        })?;
+        let messages =
+            stream::try_unfold((responses, current), |(mut responses, mut current)| async move {
+                let message = unless_switched(&mut current, responses.message())
+                    .await
+                    .map_err(status_error)?;
+                Ok(message.map(|message| (message, (responses, current))))
+            });
+        Ok(messages.boxed())
+    }
+
+    /// Opens a stream in both directions. etcd answers only after the first request.
+    pub async fn open(
+        &self,
+        path: &'static str,
+        metadata: &Metadata,
+        requests: BoxStream<'static, Bytes>,
+    ) -> Result<Messages, RpcError> {
+        self.attempt(path, metadata, requests).await.map_err(status_error)
+    }
+
+    /// Makes a call with one request. During the dial timeout, the call is repeated if it was never
+    /// sent, or if it only reads.
+    pub async fn call(
+        &self,
+        path: &'static str,
+        metadata: &Metadata,
+        request: Bytes,
+        only_reads: bool,
+    ) -> Result<Messages, RpcError> {
+        self.limits().check_sent(&request)?;
+        let deadline = Instant::now() + self.connection.dial_timeout;
+        loop {
+            let status = match self.attempt(path, metadata, only(request.clone())).await {
+                Ok(messages) => return Ok(messages),
+                Err(status) => status,
+            };
+            let is_safe = causes(&status).any(is_unsent)
+                || (only_reads && code_of(&status) == tonic::Code::Unavailable);
+            if !is_safe || Instant::now() >= deadline {
+                return Err(status_error(status));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+}
+
+async fn unless_switched<T>(
+    current: &mut watch::Receiver<Target>,
+    work: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let switched = async {
+        if current.changed().await.is_err() {
+            pending().await
+        }
+    };
+    tokio::select! {
+        biased;
+        result = work => result,
+        () = switched => Err(Status::unavailable(
+            "the proxy's member does not answer or has no leader; a write may or may not have \
+             happened")),
+    }
+}
+
+/// At least one. As in etcd's client, an invalid endpoint is skipped if there are others.
+fn targets(connection: &Connection, endpoints: &[String]) -> Result<Vec<Target>, RpcError> {
+    let (mut dialers, mut targets) = (Dialers::new(&connection.tls)?, Vec::new());
+    let mut failure = rpc_error(Code::InvalidArgument, "no endpoints found".to_owned());
+    for text in endpoints {
+        match dialers.endpoint(text) {
+            Ok((endpoint, dialer)) => {
+                // All clients share the connection, and those that do not read must not use up its
+                // window.
+                let endpoint = configured(endpoint, connection)
+                    .initial_connection_window_size(i32::MAX as u32);
+                let channel = endpoint
+                    .connect_timeout(connection.dial_timeout)
+                    .connect_with_connector_lazy(dialer);
+                targets.push(Target { endpoint: text.clone(), channel });
+            }
+            Err(error) => failure = error,
+        }
+    }
+    if targets.is_empty() { Err(failure) } else { Ok(targets) }
+}

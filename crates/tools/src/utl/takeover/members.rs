@@ -1,0 +1,147 @@
+//! etcd's table of members, and its rules for changing it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use coracle_core::api::etcdserverpb::Member;
+use prost::Message;
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::utl::etcd_records::{ConfChange, ConfState, LogEntry};
+
+// The values of `ConfChange::kind`.
+const ADD: i32 = 0;
+const REMOVE: i32 = 1;
+const UPDATE: i32 = 2;
+const ADD_LEARNER: i32 = 3;
+
+#[derive(Clone, Default)]
+pub(super) struct Table {
+    pub(super) members: BTreeMap<u64, Member>,
+    pub(super) removed: BTreeSet<u64>,
+}
+
+/// A member, or a part of it, as JSON.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Record {
+    id: u64,
+    #[serde(rename = "peerURLs")]
+    peer_urls: Option<Vec<String>>,
+    name: String,
+    #[serde(rename = "clientURLs")]
+    client_urls: Option<Vec<String>>,
+    is_learner: bool,
+    is_promote: bool,
+}
+
+/// The member in `json`, and whether the record promotes it.
+pub(super) fn parse(json: &[u8]) -> Option<(Member, bool)> {
+    let Record { id, peer_urls, name, client_urls, is_learner, is_promote } =
+        serde_json::from_slice(json).ok()?;
+    let (peer_ur_ls, client_ur_ls) =
+        (peer_urls.unwrap_or_default(), client_urls.unwrap_or_default());
+    Some((Member { id, name, peer_ur_ls, client_ur_ls, is_learner }, is_promote))
+}
+
+pub(super) fn parse_id(hex: &[u8]) -> Option<u64> {
+    u64::from_str_radix(std::str::from_utf8(hex).ok()?, 16).ok()
+}
+
+impl Table {
+    /// The table in the store of API version 2, which a file `*.snap` contains.
+    pub(super) fn of_v2_store(json: &str) -> Option<Table> {
+        let store: Value = serde_json::from_str(json).ok()?;
+        let folder =
+            |name: &str| store["Root"]["Children"]["0"]["Children"][name]["Children"].as_object();
+        let mut table = Table::default();
+        for (id, node) in folder("members")? {
+            let part =
+                |name: &str| Some(parse(node["Children"][name]["Value"].as_str()?.as_bytes())?.0);
+            let (id, Member { name, client_ur_ls, .. }) =
+                (parse_id(id.as_bytes())?, part("attributes").unwrap_or_default());
+            table.members.extend(
+                part("raftAttributes").map(|raft| (id, Member { id, name, client_ur_ls, ..raft })),
+            );
+        }
+        for (id, _) in folder("removed_members").into_iter().flatten() {
+            table.removed.insert(parse_id(id.as_bytes())?);
+        }
+        Some(table)
+    }
+
+    /// Takes the roles from Raft. After `member update`, etcd up to 3.6.11 lists a learner as a
+    /// voter.
+    pub(super) fn correct(&mut self, raft: &ConfState) {
+        self.members.retain(|id, member| {
+            member.is_learner = raft.learners.contains(id);
+            member.is_learner || raft.voters.contains(id)
+        });
+    }
+
+    pub(super) fn knows(&self, id: u64) -> bool {
+        self.members.contains_key(&id) || self.removed.contains(&id)
+    }
+
+    /// Applies a committed change, unless etcd rejects it. `admits_learner` gets the new ID and the
+    /// number of learners.
+    pub(super) fn apply(
+        &mut self,
+        entry: &LogEntry,
+        admits_learner: impl Fn(u64, usize) -> bool,
+    ) -> Option<()> {
+        let ConfChange { kind, node_id: id, context } =
+            ConfChange::decode(entry.data.clone()).ok()?;
+        if kind == REMOVE {
+            self.removed.extend(self.members.remove(&id).map(|_| id));
+            return Some(());
+        }
+        let (new, is_promote) = parse(&context)?;
+        let others = || self.members.values().filter(|member| member.id != id);
+        let is_free =
+            !others().flat_map(|member| &member.peer_ur_ls).any(|url| new.peer_ur_ls.contains(url));
+        let has_room =
+            kind == ADD || admits_learner(id, others().filter(|member| member.is_learner).count());
+        match (kind, self.members.get_mut(&id)) {
+            (ADD, Some(member)) if is_promote => member.is_learner = false,
+            (UPDATE, Some(member)) if is_free => member.peer_ur_ls = new.peer_ur_ls,
+            (ADD | ADD_LEARNER, None)
+                if !is_promote && is_free && has_room && !self.removed.contains(&id) =>
+            {
+                self.members.insert(id, Member { id, is_learner: kind == ADD_LEARNER, ..new });
+            }
+            _ => {}
+        }
+        Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fs_01_the_voters_are_taken_from_etcds_log() {
+        let mut table = Table::default();
+        for (kind, node_id, context, expected) in [
+            (ADD, 1, r#"{"peerURLs":["a"]}"#, "1a"),
+            (ADD, 2, r#"{"peerURLs":["a"]}"#, "1a"),
+            (ADD_LEARNER, 3, r#"{"peerURLs":["b"]}"#, "1a 3b?"),
+            (ADD_LEARNER, 4, r#"{"peerURLs":["c"]}"#, "1a 3b?"),
+            (UPDATE, 3, r#"{"peerURLs":["d"]}"#, "1a 3d?"),
+            (ADD, 4, r#"{"peerURLs":null,"isPromote":true}"#, "1a 3d?"),
+            (ADD, 3, r#"{"peerURLs":null,"isPromote":true}"#, "1a 3d"),
+            (REMOVE, 1, "", "3d"),
+            (ADD, 1, r#"{"peerURLs":["a"]}"#, "3d"),
+        ] {
+            let data = ConfChange { kind, node_id, context: context.into() }.encode_to_vec().into();
+            table
+                .apply(&LogEntry { data, ..LogEntry::default() }, |_, learners| learners == 0)
+                .unwrap();
+            let shown = |it: &Member| {
+                format!("{}{}{}", it.id, it.peer_ur_ls[0], if it.is_learner { "?" } else { "" })
+            };
+            assert_eq!(Vec::from_iter(table.members.values().map(shown)).join(" "), expected);
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! The first start on a data directory that etcd wrote: takes over etcd's state.
+//!
+//! The database is imported like a snapshot. The later entries of the log are translated with their
+//! terms and indexes, and the vote is kept. So each member is converted by itself, and Raft
+//! continues as after a restart: it decides which of these entries count.
+//!
+//! 1. [`Takeover::prepare`] checks etcd's files, and imports the database into a folder beside
+//!    them.
+//! 2. The server waits until a majority has come this far. etcd can still be started again.
+//! 3. [`Takeover::commit`] puts Coracle's files in place, and then replaces etcd's database by a
+//!    placeholder. A start before that begins again at 1, because etcd may have run meanwhile.
+
+mod database;
+mod leftovers;
+mod log;
+mod members;
+mod requests;
+mod state;
+mod trial;
+mod wal;
+
+use std::fs::File;
+use std::io;
+use std::sync::Arc;
+
+use coracle_core::api::coraclepb::Command;
+use coracle_core::api::coraclepb::command::Request;
+use coracle_core::api::etcdserverpb::Member;
+use coracle_core::cluster::MemberIdentity;
+use coracle_core::error::Fatal;
+use coracle_core::node::NodeConfig;
+use coracle_core::platform::Disk;
+use coracle_core::raft::storage::log::inherited::InheritedLog;
+use coracle_core::snapshot::{NewCluster, Predecessor};
+use coracle_native::disk::NativeDisk;
+
+pub(super) use self::leftovers::keep_own_data;
+use self::log::CHANGE;
+use self::state::EtcdData;
+use super::data_dir::{DataDir, rename};
+use super::etcd_records::{HardState, LogEntry, Metadata};
+use super::{Failure, restore};
+
+/// Why a member cannot start in its data directory.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot use the data directory {}: {cause}", dir.display())]
+pub struct AdoptError {
+    dir: std::path::PathBuf,
+    cause: String,
+}
+
+/// The same without the directory. Each kind has its own way out.
+enum Refusal {
+    Damaged(String),
+    /// etcd must run once more.
+    Unsettled(String),
+    Other(String),
+}
+
+impl Refusal {
+    fn cause(&self) -> &str {
+        let (Refusal::Damaged(cause) | Refusal::Unsettled(cause) | Refusal::Other(cause)) = self;
+        cause
+    }
+
+    fn of(self, dir: &DataDir) -> AdoptError {
+        let way_out = match self {
+            Refusal::Other(cause) => return AdoptError { dir: dir.root.clone(), cause },
+            Refusal::Damaged(_) => "If etcd still starts on it, run etcd once more and stop it",
+            Refusal::Unsettled(_) => "Start etcd on all members, put a key, and stop etcd again",
+        };
+        let cause = format!(
+            "it is etcd's, and cannot be taken over as it is: {}. Nothing was changed. {way_out}. \
+             If a majority already works without this member, remove it and add it again with an \
+             empty directory. Its database alone, which may lack writes, can be restored into \
+             another folder: `etcdutl snapshot restore {} --skip-hash-check`",
+            self.cause(),
+            dir.database().display()
+        );
+        AdoptError { dir: dir.root.clone(), cause }
+    }
+}
+
+impl From<Failure> for Refusal {
+    fn from(failure: Failure) -> Refusal {
+        Refusal::Other(failure.message)
+    }
+}
+
+impl From<io::Error> for Refusal {
+    fn from(error: io::Error) -> Refusal {
+        Refusal::Other(error.to_string())
+    }
+}
+
+impl From<Fatal> for Refusal {
+    fn from(error: Fatal) -> Refusal {
+        Refusal::Other(error.to_string())
+    }
+}
+
+/// A prepared takeover. If it is dropped, the directory stays etcd's.
+pub struct Takeover {
+    dir: DataDir,
+    /// Keeps etcd from starting.
+    _lock: File,
+    members: Vec<Member>,
+    /// `None` for a member that etcd's tools have just restored.
+    log: Option<InheritedLog>,
+}
+
+impl Takeover {
+    /// `None` if `dir` has no data of etcd. `disk` is the same directory, which it has locked.
+    pub fn prepare(
+        dir: &DataDir,
+        disk: Arc<dyn Disk>,
+        node: &NodeConfig,
+    ) -> Result<Option<Takeover>, AdoptError> {
+        Takeover::try_prepare(dir, disk, node).map_err(|refusal| refusal.of(dir))
+    }
+
+    fn try_prepare(
+        dir: &DataDir,
+        disk: Arc<dyn Disk>,
+        node: &NodeConfig,
+    ) -> Result<Option<Takeover>, Refusal> {
+        if dir.converted_database().exists() {
+            return Err(Refusal::Other(
+                "`coracle utl to-etcd` was interrupted; run it again".to_owned(),
+            ));
+        }
+        if !dir.has_etcds_database() {
+            leftovers::reject_incomplete(dir)?;
+            return Ok(dir.remove_staging().map(|()| None)?);
+        }
+        if dir.has_own_database()? && keep_own_data(dir, disk)? {
+            return Ok(None);
+        }
+        let etcd = EtcdData::open(dir)?;
+        if etcd.is_empty() {
+            let files = [dir.etcds_raft_files()?, vec![dir.database()]].concat();
+            return Ok(dir.set_aside(&files, "former-etcd").map(|()| None)?);
+        }
+        let (cluster, log) = match etcd.restored_members() {
+            Some(table) => (restored(table.members.into_values().collect(), node)?, None),
+            None => successor(&etcd, node).map(|(cluster, log)| (cluster, Some(log)))?,
+        };
+        tracing::info!(path = %dir.database().display(), "taking over the state of etcd");
+        // These are left from a start that failed or was interrupted.
+        dir.set_own_files_aside()?;
+        dir.remove_staging()?;
+        let mut takeover = Takeover {
+            dir: dir.clone(),
+            _lock: etcd.lock,
+            members: cluster.members().to_vec(),
+            log,
+        };
+        let staged = Arc::new(NativeDisk::open(&dir.staging(), true)?);
+        restore::import(&etcd.database.file, staged.clone(), &cluster).map_err(|failure| {
+            Refusal::Damaged(format!("its database cannot be copied ({})", failure.message))
+        })?;
+        if let Some(log) = &mut takeover.log {
+            let kept = (log.base.index - etcd.database.facts.applied) as usize;
+            trial::run(staged, &etcd.database.facts, &mut log.entries, kept)?;
+            log.entries.drain(..kept);
+        }
+        Ok(Some(takeover))
+    }
+
+    /// This member and all members of the cluster that it continues; `None` if it begins a new one.
+    pub fn cluster(&self) -> Option<(MemberIdentity, &[Member])> {
+        let InheritedLog { member_id, base, .. } = self.log.as_ref()?;
+        Some((MemberIdentity { member_id: *member_id, cluster_id: base.cluster_id }, &self.members))
+    }
+
+    /// Makes the directory Coracle's. Afterwards only `to-etcd` leads back.
+    pub fn commit(mut self, disk: Arc<dyn Disk>, node: &NodeConfig) -> Result<(), AdoptError> {
+        self.try_commit(disk, node).map_err(|refusal| refusal.of(&self.dir))
+    }
+
+    fn try_commit(&mut self, disk: Arc<dyn Disk>, node: &NodeConfig) -> Result<(), Refusal> {
+        if let Some(log) = self.log.take() {
+            log.write(disk, node.wal.clone())?;
+        }
+        for path in DataDir::new(&self.dir.staging(), None).own_files()? {
+            rename(&path, &self.dir.snap.join(path.file_name().unwrap_or_default()))?;
+        }
+        self.dir.claim()?;
+        tracing::info!(path = %self.dir.database().display(),
+            "took over the state of etcd; `coracle utl to-etcd` gives the directory back to \
+             etcd");
+        Ok(self.dir.remove_staging()?)
+    }
+}
+
+impl Drop for Takeover {
+    fn drop(&mut self) {
+        // After a failed commit, the folder marks Coracle's files as not current.
+        if self.dir.own_files().is_ok_and(|files| files.is_empty()) {
+            // If this fails, the next start removes it.
+            _ = self.dir.remove_staging();
+        }
+    }
+}
+
+/// The cluster in which our member continues, and its log with all entries after etcd's database.
+fn successor(etcd: &EtcdData, node: &NodeConfig) -> Result<(NewCluster, InheritedLog), Refusal> {
+    let Some(Metadata { member_id, cluster_id }) = etcd.log.owner else {
+        return Err(Refusal::Damaged("its log is missing; check --wal-dir".to_owned()));
+    };
+    let ((applied_term, tail), applied) = (etcd.tail()?, etcd.database.facts.applied);
+    let HardState { term: voted_term, vote, commit } = etcd.log.state;
+    let commit = commit.max(applied);
+    let changes = || tail.iter().filter(|entry| entry.kind == CHANGE);
+    // etcd counts a change from its commit on, and Coracle as soon as it is in the log.
+    if changes().any(|entry| entry.index > commit) && !node.force_new_cluster {
+        return Err(Refusal::Unsettled("a change of members is pending".to_owned()));
+    }
+    let table = etcd.members(commit, node)?;
+    if table.removed.contains(&member_id) {
+        return Err(Refusal::Other(
+            "it is etcd's, and cannot be taken over: the member was removed from its cluster. Add \
+             it again with an empty directory"
+                .to_owned(),
+        ));
+    }
+    if !table.members.contains_key(&member_id) {
+        return Err(Refusal::Unsettled("the member has joined, but has not caught up".to_owned()));
+    }
+    // Changes of members have no translation, so the database advances beyond the last one.
+    let (index, index_term) = changes()
+        .rfind(|entry| entry.index <= commit)
+        .map_or((applied, applied_term), |entry| (entry.index, entry.term));
+    // etcd logs entries before the term that came with them.
+    let term = voted_term.max(tail.last().map_or(applied_term, |last| last.term));
+    let (base, vote) = (
+        Predecessor { cluster_id, term, index, index_term },
+        if term == voted_term { vote } else { 0 },
+    );
+    let mut cluster = NewCluster::of(table.members.into_values().collect(), member_id);
+    (cluster.removed, cluster.continues) = (Vec::from_iter(table.removed), Some(base));
+    let entries = commands(tail, etcd.database.facts.is_of_3_4(), node)?;
+    Ok((cluster, InheritedLog { member_id, base, vote, commit, entries }))
+}
+
+fn commands(
+    tail: &[LogEntry],
+    is_of_3_4: bool,
+    node: &NodeConfig,
+) -> Result<Vec<(u64, Option<Command>)>, Refusal> {
+    let each = tail.iter().map(|LogEntry { kind, term, index, data }| {
+        match if *kind == CHANGE { Ok(None) } else { requests::translate(data, node) } {
+            Err(requests::Unknown) => {
+                Err(format!("entry {index} is only in its log, and has an unknown request"))
+            }
+            // The outcome of the writes before it is then unknown.
+            Ok(Some(Command { request: Some(Request::Alarm(_)), .. })) if is_of_3_4 => {
+                Err("etcd 3.4 does not record whether it has applied its last change of an alarm, \
+                     so disarm any alarm"
+                    .to_owned())
+            }
+            Ok(command) => Ok((*term, command)),
+        }
+    });
+    each.collect::<Result<_, _>>().map_err(Refusal::Unsettled)
+}
+
+/// The cluster of `members`, which were restored from one snapshot.
+fn restored(members: Vec<Member>, node: &NodeConfig) -> Result<NewCluster, Failure> {
+    let own = match &members[..] {
+        [] => return Err(Failure::error("it does not contain any members")),
+        [only] => only.id,
+        several => {
+            let named = several.iter().find(|member| member.name == node.name);
+            let missing = || Failure::error(format!("no member of it is called {:?}", node.name));
+            named.ok_or_else(missing)?.id
+        }
+    };
+    let mut cluster = NewCluster::of(members, own);
+    cluster.id_from_data = true;
+    Ok(cluster)
+}

@@ -1,0 +1,159 @@
+//! Translates the request in an entry of etcd (`InternalRaftRequest`) into a command.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use coracle_core::api::coraclepb::auth_command::Request as Auth;
+use coracle_core::api::coraclepb::command::Request;
+use coracle_core::api::coraclepb::{Asker, AuthCommand, Command, MemberPublish};
+use coracle_core::api::etcdserverpb::alarm_request::AlarmAction;
+use coracle_core::node::NodeConfig;
+use prost::Message;
+use prost::encoding::{WireType, decode_key, decode_varint};
+
+use super::members;
+use crate::utl::etcd_records::RequestHeader;
+
+const V2: u32 = 2;
+const HEADER: u32 = 100;
+/// etcd's default.
+const BCRYPT_COST: u32 = 10;
+
+/// The entry cannot be decoded, or has a request of a newer etcd.
+pub(super) struct Unknown;
+
+/// `None` for a request that changes nothing which Coracle keeps.
+pub(super) fn translate(data: &Bytes, node: &NodeConfig) -> Result<Option<Command>, Unknown> {
+    let (mut rest, mut header, mut found) = (data.clone(), RequestHeader::default(), None);
+    while !rest.is_empty() {
+        let (field, wire_type) = decode_key(&mut rest).map_err(|_| Unknown)?;
+        let length = decode_varint(&mut rest).map_err(|_| Unknown)?;
+        match (wire_type, field) {
+            (WireType::Varint, _) => {}
+            _ if length > rest.len() as u64 => return Err(Unknown),
+            (_, V2) => {
+                found = v2_publication(data).or_else(|| v2_publication(&rest[..length as usize]));
+                break;
+            }
+            (_, HEADER) => header = decode(rest.split_to(length as usize))?,
+            _ => found = request(field, rest.split_to(length as usize))?,
+        }
+    }
+    let Some(mut request) = found else { return Ok(None) };
+    match &mut request {
+        // Coracle does this before it proposes the request, and etcd when it applies it.
+        Request::LeaseGrant(grant) => grant.ttl = grant.ttl.max(shortest_ttl(node)),
+        Request::Alarm(alarm) if alarm.action() == AlarmAction::Get => return Ok(None),
+        _ => {}
+    }
+    // etcd applies all others without a check, and proposes some without a user.
+    let is_checked = matches!(
+        request,
+        Request::Put(_)
+            | Request::DeleteRange(_)
+            | Request::Txn(_)
+            | Request::LeaseRevoke(_)
+            | Request::Auth(_)
+    );
+    let asker =
+        Asker { user: header.username, auth_revision: header.auth_revision, internal: !is_checked };
+    Ok(Some(Command { id: 0, request: Some(request), asker: Some(asker) }))
+}
+
+/// etcd counts whole heartbeats.
+fn shortest_ttl(node: &NodeConfig) -> i64 {
+    let tick = node.heartbeat_interval.as_millis().max(1);
+    (node.election_timeout.as_millis() / tick * 3 / 2 * tick).div_ceil(1000) as i64
+}
+
+fn decode<M: Message + Default>(bytes: Bytes) -> Result<M, Unknown> {
+    M::decode(bytes).map_err(|_| Unknown)
+}
+
+fn request(field: u32, body: Bytes) -> Result<Option<Request>, Unknown> {
+    Ok(Some(match field {
+        4 => Request::Put(decode(body)?),
+        5 => Request::DeleteRange(decode(body)?),
+        6 => Request::Txn(decode(body)?),
+        7 => Request::Compaction(decode(body)?),
+        8 => Request::LeaseGrant(decode(body)?),
+        9 => Request::LeaseRevoke(decode(body)?),
+        10 => Request::Alarm(decode(body)?),
+        11 => Request::LeaseCheckpoint(decode(body)?),
+        1301 => {
+            let AttributesSet { id, attributes: Attributes { name, client_urls } } = decode(body)?;
+            Request::MemberPublish(MemberPublish { id, name, client_urls })
+        }
+        // Reads, log-ins, and the cluster's version, which Coracle determines anew.
+        3 | 1012 | 1013 | 1102 | 1106 | 1107 | 1202 | 1300 | 1302 | 9900 => return Ok(None),
+        _ => Request::Auth(AuthCommand { request: Some(auth_request(field, body)?) }),
+    }))
+}
+
+fn auth_request(field: u32, body: Bytes) -> Result<Auth, Unknown> {
+    let mut request = match field {
+        1000 => Auth::Enable(decode(body)?),
+        1011 => Auth::Disable(decode(body)?),
+        1100 => Auth::UserAdd(decode(body)?),
+        1101 => Auth::UserDelete(decode(body)?),
+        1103 => Auth::UserChangePassword(decode(body)?),
+        1104 => Auth::UserGrantRole(decode(body)?),
+        1105 => Auth::UserRevokeRole(decode(body)?),
+        1200 => Auth::RoleAdd(decode(body)?),
+        1201 => Auth::RoleDelete(decode(body)?),
+        1203 => Auth::RoleGrantPermission(decode(body)?),
+        1204 => Auth::RoleRevokePermission(decode(body)?),
+        _ => return Err(Unknown),
+    };
+    let (password, hash) = match &mut request {
+        Auth::UserAdd(user) => (&mut user.password, &mut user.hashed_password),
+        Auth::UserChangePassword(user) => (&mut user.password, &mut user.hashed_password),
+        _ => return Ok(request),
+    };
+    // etcd 3.4 logs the password, and later releases its hash in base64.
+    let password = std::mem::take(password);
+    *hash = if hash.is_empty() && !password.is_empty() {
+        bcrypt::hash(password, BCRYPT_COST).map_err(|_| Unknown)?
+    } else {
+        STANDARD.decode(&*hash).ok().and_then(|hash| String::from_utf8(hash).ok()).ok_or(Unknown)?
+    };
+    Ok(request)
+}
+
+/// Up to etcd 3.5, a member publishes its name with a request of API version 2.
+fn v2_publication(data: &[u8]) -> Option<Request> {
+    let V2Request { path, value } = V2Request::decode(data).ok()?;
+    let id = members::parse_id(
+        path.strip_prefix("/0/members/")?.strip_suffix("/attributes")?.as_bytes(),
+    )?;
+    let (member, _) = members::parse(&value)?;
+    Some(Request::MemberPublish(MemberPublish {
+        id,
+        name: member.name,
+        client_urls: member.client_ur_ls,
+    }))
+}
+
+#[derive(Message)]
+struct V2Request {
+    #[prost(string, tag = "3")]
+    path: String,
+    #[prost(bytes = "bytes", tag = "4")]
+    value: Bytes,
+}
+
+#[derive(Message)]
+struct AttributesSet {
+    #[prost(uint64, tag = "1")]
+    id: u64,
+    #[prost(message, required, tag = "2")]
+    attributes: Attributes,
+}
+
+#[derive(Message)]
+struct Attributes {
+    #[prost(string, tag = "1")]
+    name: String,
+    #[prost(string, repeated, tag = "2")]
+    client_urls: Vec<String>,
+}

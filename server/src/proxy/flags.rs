@@ -1,0 +1,262 @@
+//! The proxy's flags, which are etcd's, and the sockets and connections that they describe.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, bail, ensure};
+use coracle_api::text;
+use coracle_ctl::args::Kind::{Duration, Int64, List, Text, Uint64};
+use coracle_ctl::args::{Flag, FlagError, Parsed};
+use coracle_ctl::environment::{Connection, Tls};
+use coracle_net::socket::{Listener, SocketOptions};
+use coracle_net::srv;
+use coracle_net::tls::{self, Acceptor, Policy, Side, TlsFlags};
+use coracle_net::urls::{Address, Url};
+
+use crate::config::settings::KeepaliveConfig;
+use crate::front::{Plain, Settings};
+
+pub(super) const NO_EFFECT: &str = "has no effect";
+/// How long a call waits for a member that can be reached.
+pub(super) const PATIENCE: std::time::Duration = std::time::Duration::from_secs(10);
+/// gRPC's default for what a server receives.
+const RECEIVED_BYTES: usize = 4 << 20;
+
+pub(crate) static FLAGS: &[Flag] = &[
+    Flag::new(
+        "advertise-client-url",
+        Text,
+        "127.0.0.1:23790",
+        "the address that `member list` shows; empty: the real members",
+    ),
+    Flag::switch("auto-tls", "serve TLS with a generated certificate"),
+    Flag::new("cacert", Text, "", "the authorities of the members' certificates"),
+    Flag::new("cert", Text, "", "the certificate for the members, without a common name"),
+    Flag::new("cert-file", Text, "", "the certificate for clients"),
+    Flag::new("client-crl-file", Text, "", "the list of revoked client certificates"),
+    Flag::new("data-dir", Text, "default.proxy", "the folder for the generated certificate"),
+    Flag::switch("debug", "log at the level debug"),
+    Flag::new(
+        "dial-keepalive-time",
+        Duration,
+        "0s",
+        "the time between pings of a member; at least 10s",
+    ),
+    Flag::new(
+        "dial-keepalive-timeout",
+        Duration,
+        "20s",
+        "how long a member may take to answer a ping",
+    ),
+    Flag::new("discovery-srv", Text, "", "the domain whose SRV records name the members"),
+    Flag::new("discovery-srv-name", Text, "", "the suffix of the service in those records"),
+    Flag::switch("enable-pprof", NO_EFFECT),
+    Flag::new("endpoints", List, "127.0.0.1:2379", "the members, separated by commas"),
+    Flag::new(
+        "endpoints-auto-sync-interval",
+        Duration,
+        "0s",
+        "how often to take the endpoints from the member list; 0: never",
+    ),
+    Flag::switch("experimental-enable-grpc-logging", "log the method of each call"),
+    Flag::new("experimental-leasing-prefix", Text, "", NO_EFFECT),
+    Flag::switch(
+        "experimental-serializable-ordering",
+        "never answer a serializable read with an older revision than before",
+    ),
+    Flag::new("grpc-keepalive-interval", Duration, "2h", "the time between pings of a client"),
+    Flag::new(
+        "grpc-keepalive-min-time",
+        Duration,
+        "5s",
+        "the shortest time between two pings by a client",
+    ),
+    Flag::new(
+        "grpc-keepalive-timeout",
+        Duration,
+        "20s",
+        "how long a client may take to answer a ping",
+    ),
+    Flag::switch("insecure-discovery", "accept SRV records without TLS"),
+    Flag::switch("insecure-skip-tls-verify", "accept any certificate of a member"),
+    Flag::new("key", Text, "", "the key of --cert"),
+    Flag::new("key-file", Text, "", "the key of --cert-file"),
+    Flag::new("listen-addr", Text, "127.0.0.1:23790", "the address for clients"),
+    Flag::new("listen-cipher-suites", List, "", "the cipher suites for clients"),
+    Flag::new(
+        "max-concurrent-streams",
+        Uint64,
+        "4294967295",
+        "the open calls of one client connection",
+    ),
+    Flag::new("max-recv-bytes", Uint64, "2147483647", "the largest response"),
+    Flag::new("max-send-bytes", Uint64, "2097152", "the largest request"),
+    Flag::new("metrics-addr", Text, "", "a further URL for the pages of health and metrics"),
+    Flag::new("namespace", Text, "", "a prefix for all keys"),
+    Flag::switch("permit-without-stream", NO_EFFECT),
+    Flag::new(
+        "resolver-prefix",
+        Text,
+        "",
+        "the prefix under which the proxies register themselves",
+    ),
+    Flag::new("resolver-ttl", Int64, "0", "the seconds after which a registration expires"),
+    Flag::new(
+        "self-signed-cert-validity",
+        Uint64,
+        "1",
+        "the years for which the generated certificate is valid",
+    ),
+    Flag::new("tls-max-version", Text, "", "TLS1.2 or TLS1.3"),
+    Flag::new("tls-min-version", Text, "TLS1.2", "TLS1.2 or TLS1.3"),
+    Flag::new(
+        "trusted-ca-file",
+        Text,
+        "",
+        "the authorities of the certificates that clients must have",
+    ),
+];
+
+/// The help text.
+pub fn usage() -> String {
+    format!(
+        "Usage:\n  etcd grpc-proxy start [flags]\n\nFlags:\n{}",
+        coracle_tools::utl::describe_flags(FLAGS)
+    )
+}
+
+/// Parses the arguments after `grpc-proxy`; `None` if they ask for help.
+pub fn parse(arguments: &[String]) -> Result<Option<Parsed>> {
+    let words: Vec<_> = arguments.iter().map(|word| word.clone().into_bytes()).collect();
+    let flags = match Parsed::parse(&[FLAGS], &words) {
+        Ok(flags) => flags,
+        Err(FlagError::Help) => return Ok(None),
+        Err(FlagError::Bad(text)) => bail!(text),
+    };
+    let Some(command) = flags.arguments.first() else { return Ok(None) };
+    ensure!(
+        command == b"start",
+        "unknown command \"{}\" for \"etcd grpc-proxy\"",
+        command.escape_ascii()
+    );
+    let (registers, ttl) = (!flags.text("resolver-prefix").is_empty(), flags.int64("resolver-ttl"));
+    ensure!(!registers || ttl > 0, "invalid resolver-ttl {ttl}");
+    ensure!(registers || ttl <= 0, "invalid resolver-prefix \"\"");
+    ensure!(
+        !registers || !flags.text("advertise-client-url").is_empty(),
+        "invalid advertise-client-url \"\""
+    );
+    Ok(Some(flags))
+}
+
+/// A size in bytes, for which 0 means the default.
+fn size(flags: &Parsed, name: &str) -> usize {
+    let default = || FLAGS.iter().find(|flag| flag.name == name)?.default.parse().ok();
+    usize::try_from(flags.uint64(name))
+        .ok()
+        .filter(|bytes| *bytes > 0)
+        .or_else(default)
+        .unwrap_or_default()
+}
+
+/// How to reach the members.
+pub(super) async fn connection(flags: &Parsed) -> Result<Connection> {
+    let given = |name| Some(flags.text(name).to_owned()).filter(|text| !text.is_empty());
+    // Every client without a token would act as the user with this name.
+    if let Some(name) = tls::common_name(flags.text("cert")) {
+        bail!("cert has non empty Common Name ({name}): {}", flags.text("cert"));
+    }
+    let mut endpoints: Vec<_> =
+        text::addresses(flags.text("endpoints")).map(str::to_owned).collect();
+    let mut server_name = None;
+    if let Some(domain) = given("discovery-srv") {
+        let needs_tls = !flags.is_on("insecure-discovery");
+        let mut found = srv::clients(&domain, flags.text("discovery-srv-name")).await?;
+        found.retain(|member| member.secure || !needs_tls);
+        if found.is_empty() {
+            tracing::warn!(
+                "no SRV record has TLS and --insecure-discovery is off; using --endpoints"
+            );
+        } else {
+            (endpoints, server_name) =
+                (found.iter().map(ToString::to_string).collect(), needs_tls.then_some(domain));
+        }
+    }
+    let skip_verify = flags.is_on("insecure-skip-tls-verify");
+    Ok(Connection {
+        endpoints,
+        dial_timeout: PATIENCE,
+        keepalive_time: flags.duration("dial-keepalive-time"),
+        keepalive_timeout: Some(flags.duration("dial-keepalive-timeout"))
+            .filter(|time| !time.is_zero())
+            .unwrap_or(PATIENCE),
+        max_request_bytes: size(flags, "max-send-bytes"),
+        max_receive_bytes: size(flags, "max-recv-bytes"),
+        tls: Tls {
+            certificate: given("cert"),
+            key: given("key"),
+            trusted_ca: given("cacert"),
+            skip_verify,
+            insecure_transport: !skip_verify,
+            server_name,
+        },
+        credentials: None,
+    })
+}
+
+/// Binds the sockets for clients and for metrics.
+pub(super) fn listen(flags: &Parsed) -> Result<Vec<(Listener, Settings)>> {
+    let mut clients = Url { secure: false, address: Address::parse(flags.text("listen-addr"))? };
+    let tls = acceptor(flags, clients.host())?;
+    clients.secure = tls.is_some();
+    let metrics = Some(flags.text("metrics-addr"))
+        .filter(|url| !url.is_empty())
+        .map(Url::parse)
+        .transpose()?;
+    let bind = |(url, http): (Url, Plain)| {
+        ensure!(!url.secure || tls.is_some(), "{url} needs --cert-file and --key-file");
+        let settings = Settings {
+            tls: tls.clone().filter(|_| url.secure),
+            plain: !url.secure,
+            grpc: http == Plain::Client,
+            http,
+            max_message_bytes: size(flags, "max-send-bytes").max(RECEIVED_BYTES),
+            max_concurrent_streams: size(flags, "max-concurrent-streams").min(100_000) as u32,
+            keepalive: KeepaliveConfig {
+                min_time: flags.duration("grpc-keepalive-min-time"),
+                interval: flags.duration("grpc-keepalive-interval"),
+                timeout: flags.duration("grpc-keepalive-timeout"),
+            },
+        };
+        let listener = Listener::bind(&url.address, SocketOptions::default());
+        Ok((listener.with_context(|| format!("cannot listen on {url}"))?, settings))
+    };
+    [(clients, Plain::Client)]
+        .into_iter()
+        .chain(metrics.map(|url| (url, Plain::Metrics)))
+        .map(bind)
+        .collect()
+}
+
+fn acceptor(flags: &Parsed, host: &str) -> Result<Option<Arc<Acceptor>>> {
+    let suites: Vec<_> =
+        text::items(flags.text("listen-cipher-suites")).map(str::to_owned).collect();
+    let policy =
+        Policy::new(&suites, flags.text("tls-min-version"), flags.text("tls-max-version"))?;
+    let [mut cert_file, mut key_file, trusted_ca_file, crl_file] =
+        ["cert-file", "key-file", "trusted-ca-file", "client-crl-file"]
+            .map(|name| flags.text(name).to_owned());
+    if [&cert_file, &key_file, &trusted_ca_file].iter().all(|path| path.is_empty()) {
+        if !flags.is_on("auto-tls") {
+            return Ok(None);
+        }
+        let folder = Path::new(flags.text("data-dir")).join("fixtures/proxy");
+        (cert_file, key_file) = tls::self_signed(
+            &folder,
+            &[host.to_owned()],
+            flags.uint64("self-signed-cert-validity"),
+        )?;
+    }
+    let files = TlsFlags { cert_file, key_file, trusted_ca_file, crl_file, ..TlsFlags::default() };
+    Ok(Some(Arc::new(Acceptor::new(&files, Side::Clients, &policy)?)))
+}

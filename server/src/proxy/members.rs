@@ -1,0 +1,117 @@
+//! The proxy's two lists of members: the real ones, and the proxies, which clients see instead so
+//! that they do not go around them.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use coracle_api::error::Error;
+use coracle_api::etcdserverpb::*;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::{Proxy, RANGE};
+use crate::front::call::Status;
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+impl Proxy {
+    /// The registered proxies, or else this one.
+    pub(super) async fn proxies(&self) -> MemberListResponse {
+        let member = |name: &str, url: &str| Member {
+            name: name.to_owned(),
+            client_ur_ls: vec![url.to_owned()],
+            ..Member::default()
+        };
+        let registered = |value: &[u8]| {
+            let record: Value = serde_json::from_slice(value).ok()?;
+            let metadata: Value = serde_json::from_str(record["Metadata"].as_str()?).ok()?;
+            Some(member(metadata["name"].as_str()?, record["Addr"].as_str()?))
+        };
+        let mut members = Vec::new();
+        if let Some(prefix) = self.registry() {
+            let request = RangeRequest {
+                key: format!("{prefix}/").into(),
+                range_end: format!("{prefix}0").into(),
+                ..RangeRequest::default()
+            };
+            let found: RangeResponse =
+                self.ask(RANGE, &Vec::new(), &request).await.unwrap_or_default();
+            members.extend(found.kvs.iter().filter_map(|kv| registered(&kv.value)));
+        }
+        if members.is_empty() {
+            members
+                .push(member(&coracle_net::host_name(), self.flags.text("advertise-client-url")));
+        }
+        MemberListResponse { header: None, members }
+    }
+
+    fn registry(&self) -> Option<String> {
+        let prefix = self.flags.text("resolver-prefix");
+        (!prefix.is_empty()).then(|| format!("{}{prefix}", self.flags.text("namespace")))
+    }
+
+    pub(super) async fn keep_registered(&self) {
+        while let Some(prefix) = self.registry() {
+            let Err(status) = self.register(&prefix).await;
+            tracing::warn!(error = status.message, "failed to register the proxy; trying again");
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Writes the record of etcd's package `naming`, and renews its lease.
+    async fn register(&self, prefix: &str) -> Result<Infallible, Status> {
+        let (address, none) = (self.flags.text("advertise-client-url"), &Vec::new());
+        let grant = LeaseGrantRequest { id: 0, ttl: self.flags.int64("resolver-ttl") };
+        let LeaseGrantResponse { id, mut ttl, .. } =
+            self.ask("/etcdserverpb.Lease/LeaseGrant", none, &grant).await?;
+        let metadata = json!({ "name": coracle_net::host_name() }).to_string();
+        let value = json!({ "Op": 0, "Addr": address, "Metadata": metadata }).to_string().into();
+        let put = PutRequest {
+            key: format!("{prefix}/{address}").into(),
+            value,
+            lease: id,
+            ..PutRequest::default()
+        };
+        self.ask::<()>("/etcdserverpb.KV/Put", none, &put).await?;
+        tracing::info!(address, ttl, "registered session with lease");
+        while ttl > 0 {
+            sleep(Duration::from_secs(ttl.unsigned_abs()) / 3).await;
+            ttl = self
+                .ask::<LeaseKeepAliveResponse>(
+                    "/etcdserverpb.Lease/LeaseKeepAlive",
+                    none,
+                    &LeaseKeepAliveRequest { id },
+                )
+                .await?
+                .ttl;
+        }
+        Err(Error::LeaseNotFound.into())
+    }
+
+    pub(super) async fn follow_members(&self) {
+        let interval = self.flags.duration("endpoints-auto-sync-interval");
+        while !interval.is_zero() {
+            sleep(interval).await;
+            if let Err(status) = self.take_endpoints().await {
+                tracing::warn!(
+                    error = status.message,
+                    "failed to take the endpoints from the member list"
+                );
+            }
+        }
+    }
+
+    async fn take_endpoints(&self) -> Result<(), Status> {
+        let list: MemberListResponse = self
+            .ask(
+                "/etcdserverpb.Cluster/MemberList",
+                &Vec::new(),
+                &MemberListRequest { linearizable: true },
+            )
+            .await?;
+        let voters = list.members.into_iter().filter(|member| !member.is_learner);
+        Ok(self
+            .upstream
+            .set_endpoints(&Vec::from_iter(voters.flat_map(|member| member.client_ur_ls)))?)
+    }
+}

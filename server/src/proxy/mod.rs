@@ -1,0 +1,236 @@
+//! `grpc-proxy start`: passes the calls of clients on to a member.
+//!
+//! Messages stay encoded, unless `namespace` must change their keys. `streams` keeps watches and
+//! lease renewals open when the proxy switches to another member. There is no cache.
+
+pub(crate) mod flags;
+mod members;
+mod namespace;
+mod pages;
+mod streams;
+mod watches;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use anyhow::Result;
+use bytes::Bytes;
+use coracle_api::error::Code;
+use coracle_api::etcdserverpb::{RangeRequest, RangeResponse};
+use coracle_ctl::args::Parsed;
+use coracle_ctl::client::RpcError;
+use coracle_gateway::metrics::Counters;
+use coracle_native::logging::{self, LogConfig, LogOutput};
+use coracle_tools::client::{Messages, Metadata, Upstream};
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use prost::Message;
+use tokio::signal::unix::{SignalKind, signal};
+
+pub use self::flags::{parse, usage};
+use self::namespace::Namespace;
+use crate::front::body::{Answer, RequestBody, whole};
+use crate::front::call::{Abort, Call, Requests, Responses, Status, decode, no_message};
+use crate::front::{Front, Handler, Settings, unknown_method};
+use crate::rpc::{self, Method};
+use crate::{descriptors, sd_notify};
+
+const RANGE: &str = "/etcdserverpb.KV/Range";
+const FORWARDED_METADATA: [&str; 4] = ["token", "authorization", "hasleader", "client-api-version"];
+/// The calls that can be repeated at another member.
+const READS: [&str; 15] = [
+    "AuthStatus",
+    "UserGet",
+    "UserList",
+    "RoleGet",
+    "RoleList",
+    "HashKV",
+    "Check",
+    "Range",
+    "RangeStream",
+    "LeaseTimeToLive",
+    "LeaseLeases",
+    "MemberList",
+    "Status",
+    "Authenticate",
+    "Leader",
+];
+
+struct Proxy {
+    flags: Parsed,
+    upstream: Upstream,
+    namespace: Namespace,
+    methods: BTreeMap<&'static str, (&'static Method, Arc<Counters>)>,
+    /// The highest revision of a range, for `--experimental-serializable-ordering`.
+    revision: AtomicI64,
+}
+
+/// Runs the proxy until it is told to end.
+pub fn run(flags: Parsed) -> Result<()> {
+    let level = if flags.is_on("debug") { tracing::Level::DEBUG } else { tracing::Level::INFO };
+    logging::start(&LogConfig { level, json: true, outputs: vec![LogOutput::Stderr] })?;
+    for flag in
+        flags::FLAGS.iter().filter(|flag| flag.help == flags::NO_EFFECT && flags.is_set(flag.name))
+    {
+        tracing::warn!("--{} has no effect", flag.name);
+    }
+    descriptors::raise()?;
+    tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(serve(flags))
+}
+
+async fn serve(flags: Parsed) -> Result<()> {
+    let upstream = Upstream::new(flags::connection(&flags).await?)?;
+    let listeners = flags::listen(&flags)?;
+    let proxy = Arc::new(Proxy {
+        upstream,
+        namespace: Namespace(flags.text("namespace").to_owned().into()),
+        methods: rpc::SERVICES
+            .into_iter()
+            .flatten()
+            .map(|method| (method.path, (method, Arc::default())))
+            .collect(),
+        revision: AtomicI64::new(0),
+        flags,
+    });
+    let (mut terminate, mut interrupt) =
+        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let front = Front::start(
+        listeners,
+        std::thread::available_parallelism().map_or(1, usize::from),
+        &proxy,
+    )?;
+    let address = proxy.flags.text("listen-addr");
+    tracing::info!(address, "listening for gRPC proxy client requests");
+    tracing::info!(address, "started gRPC proxy");
+    sd_notify::notify_ready();
+    let tasks = async {
+        tokio::join!(
+            proxy.upstream.keep_choosing(),
+            proxy.keep_registered(),
+            proxy.follow_members()
+        )
+    };
+    tokio::select! {
+        _ = tasks => {}
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+    }
+    // This thread still carries the last calls to the member.
+    Ok(tokio::task::spawn_blocking(|| front.stop()).await?)
+}
+
+impl From<RpcError> for Status {
+    fn from(error: RpcError) -> Status {
+        Status::new(Code::from_number(error.code), error.message)
+    }
+}
+
+impl Handler for Proxy {
+    fn grpc(
+        self: &Arc<Self>,
+        path: &str,
+        call: Call,
+    ) -> Result<BoxFuture<'static, ()>, (Call, Status)> {
+        let Some((method, counters)) = self.methods.get(path).cloned() else {
+            let known =
+                |service: &str| self.methods.values().any(|(method, _)| method.service == service);
+            return Err((call, unknown_method(path, known)));
+        };
+        if self.flags.is_on("experimental-enable-grpc-logging") {
+            tracing::info!(method = path, "received a call");
+        }
+        let metadata = FORWARDED_METADATA
+            .into_iter()
+            .filter_map(|name| Some((name, call.metadata(name)?.to_owned())))
+            .collect();
+        let (proxy, call) = (self.clone(), call.counted(counters, |_| None));
+        Ok(Box::pin(async move {
+            let (requests, mut responses) = call.stream();
+            let ended = match method.kind {
+                "bidi_stream" => {
+                    proxy.forward_stream(method, &metadata, requests, &mut responses).await
+                }
+                _ => proxy.forward(method, &metadata, requests, &mut responses).await,
+            };
+            responses.finish(ended);
+        }))
+    }
+
+    async fn http(self: &Arc<Self>, _: Settings, request: http::Request<RequestBody>) -> Answer {
+        let (head, _body) = request.into_parts();
+        self.page(&head).await.map(whole).into()
+    }
+}
+
+impl Proxy {
+    /// Passes on a call with one request.
+    async fn forward(
+        &self,
+        method: &Method,
+        metadata: &Metadata,
+        mut requests: Requests<()>,
+        responses: &mut Responses,
+    ) -> Result<(), Abort> {
+        let request = self
+            .namespace
+            .request(method.name, requests.next_encoded().await?.ok_or_else(no_message)?)?;
+        let mut messages = responses.unless_gone(self.answer(method, metadata, request)).await??;
+        while let Some(message) = responses.unless_gone(messages.try_next()).await?? {
+            responses.send_encoded(self.namespace.response(method.name, message)?).await?;
+        }
+        Ok(())
+    }
+
+    async fn answer(
+        &self,
+        method: &Method,
+        metadata: &Metadata,
+        request: Bytes,
+    ) -> Result<Messages, Status> {
+        let own = match method.name {
+            "MemberList" if !self.flags.text("advertise-client-url").is_empty() => {
+                self.proxies().await.encode_to_vec()
+            }
+            "Range" if self.flags.is_on("experimental-serializable-ordering") => {
+                self.ordered_range(metadata, decode(request)?).await?.encode_to_vec()
+            }
+            name => {
+                return Ok(self
+                    .upstream
+                    .call(method.path, metadata, request, READS.contains(&name))
+                    .await?);
+            }
+        };
+        Ok(stream::iter([Ok(own.into())]).boxed())
+    }
+
+    /// Repeats the read as a linearizable one if the member is behind an earlier answer.
+    async fn ordered_range(
+        &self,
+        metadata: &Metadata,
+        mut request: RangeRequest,
+    ) -> Result<RangeResponse, Status> {
+        let seen = self.revision.load(Ordering::Relaxed);
+        loop {
+            let response: RangeResponse = self.ask(RANGE, metadata, &request).await?;
+            let revision = response.header.map_or(0, |header| header.revision);
+            if revision >= seen || !std::mem::take(&mut request.serializable) {
+                self.revision.fetch_max(revision, Ordering::Relaxed);
+                return Ok(response);
+            }
+        }
+    }
+
+    /// The first response to a request that may be repeated.
+    async fn ask<A: Message + Default>(
+        &self,
+        path: &'static str,
+        metadata: &Metadata,
+        request: &impl Message,
+    ) -> Result<A, Status> {
+        let mut messages =
+            self.upstream.call(path, metadata, request.encode_to_vec().into(), true).await?;
+        decode(messages.try_next().await?.ok_or_else(no_message)?)
+    }
+}

@@ -1,0 +1,158 @@
+//! `--namespace`: adds a prefix to the keys in requests, and removes it from those in responses.
+
+use bytes::{Buf, Bytes};
+use coracle_api::etcdserverpb::request_op::Request;
+use coracle_api::etcdserverpb::response_op::Response;
+use coracle_api::etcdserverpb::watch_request::RequestUnion;
+use coracle_api::etcdserverpb::*;
+use coracle_api::mvccpb::KeyValue;
+use coracle_api::v3electionpb::{
+    CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
+    ResignRequest,
+};
+use coracle_api::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
+use prost::Message;
+
+use crate::front::call::{Status, decode};
+
+/// The prefix, which is UTF-8 and may be empty.
+pub(super) struct Namespace(pub(super) Bytes);
+
+fn edit<M: Message + Default>(
+    encoded: Bytes,
+    change: impl FnOnce(&mut M),
+) -> Result<Bytes, Status> {
+    let mut message = decode(encoded)?;
+    change(&mut message);
+    Ok(message.encode_to_vec().into())
+}
+
+impl Namespace {
+    pub(super) fn request(&self, method: &str, encoded: Bytes) -> Result<Bytes, Status> {
+        let leader = |leader: &mut Option<LeaderKey>| {
+            leader
+                .iter_mut()
+                .flat_map(|it| [&mut it.name, &mut it.key])
+                .for_each(|key| self.add(key));
+        };
+        match method {
+            _ if self.0.is_empty() => Ok(encoded),
+            "Range" | "RangeStream" => edit(encoded, |it: &mut RangeRequest| {
+                self.add_to_range(&mut it.key, &mut it.range_end)
+            }),
+            "Put" => edit(encoded, |it: &mut PutRequest| {
+                self.add_to_range(&mut it.key, &mut Bytes::new())
+            }),
+            "DeleteRange" => edit(encoded, |it: &mut DeleteRangeRequest| {
+                self.add_to_range(&mut it.key, &mut it.range_end)
+            }),
+            "Txn" => edit(encoded, |txn| self.add_to_txn(txn)),
+            "Watch" => edit(encoded, |it: &mut WatchRequest| {
+                if let Some(RequestUnion::CreateRequest(create)) = &mut it.request_union {
+                    self.add(&mut create.key);
+                    self.add_to_end(&mut create.range_end);
+                }
+            }),
+            "Lock" => edit(encoded, |it: &mut LockRequest| self.add(&mut it.name)),
+            "Unlock" => edit(encoded, |it: &mut UnlockRequest| self.add(&mut it.key)),
+            "Campaign" => edit(encoded, |it: &mut CampaignRequest| self.add(&mut it.name)),
+            "Leader" | "Observe" => edit(encoded, |it: &mut LeaderRequest| self.add(&mut it.name)),
+            "Proclaim" => edit(encoded, |it: &mut ProclaimRequest| leader(&mut it.leader)),
+            "Resign" => edit(encoded, |it: &mut ResignRequest| leader(&mut it.leader)),
+            _ => Ok(encoded),
+        }
+    }
+
+    pub(super) fn response(&self, method: &str, encoded: Bytes) -> Result<Bytes, Status> {
+        match method {
+            _ if self.0.is_empty() => Ok(encoded),
+            "Range" => edit(encoded, |it: &mut RangeResponse| self.strip_all(&mut it.kvs)),
+            "RangeStream" => edit(encoded, |it: &mut RangeStreamResponse| {
+                self.strip_all(it.range_response.iter_mut().flat_map(|range| &mut range.kvs))
+            }),
+            "Put" => edit(encoded, |it: &mut PutResponse| self.strip_all(&mut it.prev_kv)),
+            "DeleteRange" => {
+                edit(encoded, |it: &mut DeleteRangeResponse| self.strip_all(&mut it.prev_kvs))
+            }
+            "Txn" => edit(encoded, |txn| self.strip_txn(txn)),
+            "Watch" => edit(encoded, |it: &mut WatchResponse| {
+                self.strip_all(
+                    it.events
+                        .iter_mut()
+                        .flat_map(|event| [&mut event.kv, &mut event.prev_kv])
+                        .flatten(),
+                )
+            }),
+            "LeaseTimeToLive" => edit(encoded, |it: &mut LeaseTimeToLiveResponse| {
+                it.keys.retain_mut(|key| self.strip(key))
+            }),
+            "Lock" => edit(encoded, |it: &mut LockResponse| _ = self.strip(&mut it.key)),
+            "Campaign" => edit(encoded, |it: &mut CampaignResponse| {
+                it.leader
+                    .iter_mut()
+                    .flat_map(|it| [&mut it.name, &mut it.key])
+                    .for_each(|key| _ = self.strip(key));
+            }),
+            "Leader" | "Observe" => {
+                edit(encoded, |it: &mut LeaderResponse| self.strip_all(&mut it.kv))
+            }
+            _ => Ok(encoded),
+        }
+    }
+
+    fn add(&self, key: &mut Bytes) {
+        *key = [&self.0[..], key].concat().into();
+    }
+
+    /// An empty key without an end stays empty, so that the member refuses it.
+    fn add_to_range(&self, key: &mut Bytes, end: &mut Bytes) {
+        if !key.is_empty() || !end.is_empty() {
+            self.add(key);
+        }
+        self.add_to_end(end);
+    }
+
+    fn add_to_end(&self, end: &mut Bytes) {
+        match (&end[..], &self.0[..]) {
+            ([], _) => {}
+            // UTF-8 has no byte 255.
+            ([0], [first @ .., last]) => *end = [first, &[last + 1]].concat().into(),
+            _ => self.add(end),
+        }
+    }
+
+    fn add_to_txn(&self, txn: &mut TxnRequest) {
+        txn.compare.iter_mut().for_each(|it| self.add_to_range(&mut it.key, &mut it.range_end));
+        for request in txn.success.iter_mut().chain(&mut txn.failure).flat_map(|op| &mut op.request)
+        {
+            match request {
+                Request::RequestRange(it) => self.add_to_range(&mut it.key, &mut it.range_end),
+                Request::RequestPut(it) => self.add_to_range(&mut it.key, &mut Bytes::new()),
+                Request::RequestDeleteRange(it) => {
+                    self.add_to_range(&mut it.key, &mut it.range_end)
+                }
+                Request::RequestTxn(nested) => self.add_to_txn(nested),
+            }
+        }
+    }
+
+    /// Returns whether the key is in the namespace.
+    fn strip(&self, key: &mut Bytes) -> bool {
+        key.starts_with(&self.0).then(|| key.advance(self.0.len())).is_some()
+    }
+
+    fn strip_all<'a>(&self, kvs: impl IntoIterator<Item = &'a mut KeyValue>) {
+        kvs.into_iter().for_each(|kv| _ = self.strip(&mut kv.key));
+    }
+
+    fn strip_txn(&self, txn: &mut TxnResponse) {
+        for response in txn.responses.iter_mut().flat_map(|op| &mut op.response) {
+            match response {
+                Response::ResponseRange(it) => self.strip_all(&mut it.kvs),
+                Response::ResponsePut(it) => self.strip_all(&mut it.prev_kv),
+                Response::ResponseDeleteRange(it) => self.strip_all(&mut it.prev_kvs),
+                Response::ResponseTxn(nested) => self.strip_txn(nested),
+            }
+        }
+    }
+}

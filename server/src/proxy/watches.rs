@@ -1,0 +1,128 @@
+//! Remembers how far each watcher of a stream has come, so that another member continues it without
+//! a gap or a repeat.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use bytes::Bytes;
+use coracle_api::error::Code;
+use coracle_api::etcdserverpb::watch_request::RequestUnion;
+use coracle_api::etcdserverpb::{
+    WatchCancelRequest, WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
+};
+use prost::Message;
+
+use super::streams::Session;
+use crate::front::call::{Status, decode};
+
+/// The ID in the answer to a request for progress.
+const ALL: i64 = -1;
+
+#[derive(Default)]
+pub(super) struct Watches {
+    open: BTreeMap<i64, Watcher>,
+    /// How many open watchers the new member has not confirmed yet. A member answers in order, and
+    /// these come first.
+    resuming: usize,
+    creating: VecDeque<Watcher>,
+    awaits_progress: bool,
+    /// Whether a new member has refused a watcher, usually because the token has expired.
+    is_refused: bool,
+}
+
+#[derive(Default)]
+struct Watcher {
+    /// With its ID and its next revision, once it is open.
+    request: WatchCreateRequest,
+    wants_progress: bool,
+    is_canceling: bool,
+    /// Whether the client has only a part of a revision.
+    is_in_fragment: bool,
+}
+
+impl Session for Watches {
+    fn sent(&mut self, encoded: Bytes) -> Result<Bytes, Status> {
+        match decode::<WatchRequest>(Bytes::copy_from_slice(&encoded))?.request_union {
+            Some(RequestUnion::CreateRequest(mut request)) => {
+                // Without notifications, a watcher of quiet keys would fall behind the compactions.
+                let wants_progress = std::mem::replace(&mut request.progress_notify, true);
+                self.creating.push_back(Watcher {
+                    request: request.clone(),
+                    wants_progress,
+                    ..Watcher::default()
+                });
+                return Ok(encode(RequestUnion::CreateRequest(request)));
+            }
+            Some(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: id })) => {
+                let new = self.creating.iter_mut().find(|it| id != 0 && it.request.watch_id == id);
+                self.open.get_mut(&id).or(new).into_iter().for_each(|it| it.is_canceling = true);
+            }
+            Some(RequestUnion::ProgressRequest(_)) => self.awaits_progress = true,
+            None => {}
+        }
+        Ok(encoded)
+    }
+
+    fn received(&mut self, encoded: Bytes) -> Result<Option<Bytes>, Status> {
+        let response: WatchResponse = decode(encoded.clone())?;
+        let (id, revision) =
+            (response.watch_id, response.header.map_or(0, |header| header.revision));
+        if response.created && self.resuming > 0 {
+            (self.resuming, self.is_refused) = (self.resuming - 1, response.canceled);
+            // The client then opens a new stream by itself.
+            return if self.is_refused {
+                Err(Status::new(Code::Unavailable, response.cancel_reason))
+            } else {
+                Ok(None)
+            };
+        }
+        if response.created {
+            if let Some(mut watcher) = self.creating.pop_front().filter(|_| !response.canceled) {
+                watcher.request.watch_id = id;
+                if watcher.request.start_revision == 0 {
+                    watcher.request.start_revision = revision + 1;
+                }
+                self.open.insert(id, watcher);
+            }
+        } else if response.canceled {
+            self.open.remove(&id);
+        } else if id == ALL {
+            // Older releases of etcd send this while watchers still catch up, so it moves none.
+            self.awaits_progress = false;
+        } else if let Some(Watcher { request, is_in_fragment, wants_progress, .. }) =
+            self.open.get_mut(&id)
+        {
+            let last = response
+                .events
+                .last()
+                .and_then(|event| event.kv.as_ref())
+                .map_or(revision, |kv| kv.mod_revision);
+            (request.start_revision, *is_in_fragment) =
+                (request.start_revision.max(last + 1), response.fragment);
+            return Ok(Some(encoded).filter(|_| *wants_progress || !response.events.is_empty()));
+        }
+        Ok(Some(encoded))
+    }
+
+    fn resume(&mut self) -> Option<Vec<Bytes>> {
+        if self.is_refused || self.open.values().any(|watcher| watcher.is_in_fragment) {
+            return None;
+        }
+        // The ID 0 cannot be requested, but the first watcher without an ID gets it.
+        self.resuming = self.open.len();
+        let mut requests = Vec::new();
+        for Watcher { request, is_canceling, .. } in self.open.values().chain(&self.creating) {
+            requests.push(RequestUnion::CreateRequest(request.clone()));
+            requests.extend(is_canceling.then_some(RequestUnion::CancelRequest(
+                WatchCancelRequest { watch_id: request.watch_id },
+            )));
+        }
+        requests.extend(
+            self.awaits_progress.then_some(RequestUnion::ProgressRequest(WatchProgressRequest {})),
+        );
+        Some(requests.into_iter().map(encode).collect())
+    }
+}
+
+fn encode(request: RequestUnion) -> Bytes {
+    WatchRequest { request_union: Some(request) }.encode_to_vec().into()
+}

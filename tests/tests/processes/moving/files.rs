@@ -1,0 +1,124 @@
+//! Takes over files that are damaged, or that etcd has left between two steps.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::extent::{is_long, seed};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use super::{UNFLUSHED, fingerprint, wait_for_log};
+use crate::snapshots::{etcdctl, member};
+use crate::takeover::{copy, refusal};
+
+const KEYS: usize = 45;
+const LOG: &str = "member/wal/0000000000000000-0000000000000000.wal";
+
+fn newest_snapshot(data: &Path) -> Result<PathBuf> {
+    let paths = fs::read_dir(data.join("member/snap"))?.flatten().map(|entry| entry.path());
+    paths.filter(|path| path.extension().is_some_and(|it| it == "snap")).max().context("a snapshot")
+}
+
+async fn put_keys(cluster: &Cluster) -> Result<()> {
+    let mut client = member(cluster, 0).await?;
+    for number in 0..KEYS {
+        client.put(&format!("key{number}"), b"value", 0).await?;
+    }
+    // A single etcd 3.5.1 acknowledges its last write before it has logged it.
+    client.put("last", b"", 0).await.map(drop)
+}
+
+fn has_all_keys(cluster: &Cluster) -> Result<bool> {
+    Ok(etcdctl(cluster, "get key --prefix --print-value-only")? == "value\n".repeat(KEYS))
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn fs_01_no_damage_that_etcd_notices_loses_a_write() -> Result<()> {
+    let mut random = StdRng::seed_from_u64(seed()?);
+    let mut cluster =
+        Cluster::start_with(Kind::Etcd, 1, &[UNFLUSHED[0], UNFLUSHED[1], "--snapshot-count=30"])?;
+    put_keys(&cluster).await?;
+    wait_for_log(&cluster, 0, "saved snapshot")?;
+    cluster.kill(0)?;
+    let (data, saved) = (cluster.data_dir(0), cluster.folder().join("saved"));
+    let files = [data.join(LOG), data.join("member/snap/db"), newest_snapshot(&data)?];
+    // Copying 64 MB of zeros would take most of the time.
+    for entry in fs::read_dir(data.join("member/wal"))? {
+        fs::File::options().write(true).open(entry?.path())?.set_len(32 << 10)?;
+    }
+    copy(&data, &saved)?;
+    let (mut refused, mut unnoticed) = (0, 0);
+    for path in files.iter().cycle().take(if is_long() { 600 } else { 24 }) {
+        let mut bytes = fs::read(saved.join(path.strip_prefix(&data)?))?;
+        let used: Vec<_> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
+        let (at, how) = (used[random.random_range(0..used.len())], random.random_range(0..12));
+        match how {
+            0..8 => bytes[at] ^= 1 << how,
+            8 | 9 => bytes.truncate(at),
+            _ => bytes.iter_mut().skip(at / 512 * 512).take(512).for_each(|byte| *byte = 0),
+        }
+        let prepare = |cluster: &mut Cluster| {
+            cluster.kill(0)?;
+            fs::remove_dir_all(&data)?;
+            copy(&saved, &data)?;
+            fs::write(path, &bytes)?;
+            fingerprint(&data)
+        };
+        let (before, case) = (prepare(&mut cluster)?, format!("{} at {at}, {how}", path.display()));
+        if let Some(log) = refusal(&mut cluster, Kind::Coracle)? {
+            ensure!(
+                log.contains("Nothing was changed") && fingerprint(&data)? == before,
+                "{case}: {log}"
+            );
+            refused += 1;
+        } else if !has_all_keys(&cluster).unwrap_or(false) {
+            prepare(&mut cluster)?;
+            let is_silent = refusal(&mut cluster, Kind::Etcd)?.is_none()
+                && !has_all_keys(&cluster).unwrap_or(false);
+            ensure!(is_silent, "{case}: {}", cluster.log_tails());
+            unnoticed += 1;
+        }
+    }
+    println!("{refused} refused, {unnoticed} unnoticed by both programs");
+    ensure!(refused > 0);
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn fs_01_a_received_database_that_was_not_installed_yet_is_used() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &["--snapshot-count=30"])?;
+    let (database, old) =
+        (cluster.data_dir(0).join("member/snap/db"), cluster.folder().join("old"));
+    cluster.stop(0)?;
+    fs::copy(&database, &old)?;
+    cluster.move_to(Kind::Etcd)?;
+    put_keys(&cluster).await?;
+    cluster.stop(0)?;
+    let new = fs::read(&database)?;
+    fs::rename(&old, &database)?;
+    let log = refusal(&mut cluster, Kind::Coracle)?.context("it starts without the state")?;
+    let missing =
+        log.split(' ').find(|word| word.ends_with(".snap.db")).with_context(|| log.clone())?;
+    fs::write(database.with_file_name(missing), new)?;
+    cluster.move_to(Kind::Coracle)?;
+    ensure!(has_all_keys(&cluster)?);
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn fs_01_entries_that_were_applied_but_not_logged_yet_are_kept() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Etcd, 1)?;
+    let log = cluster.data_dir(0).join(LOG);
+    let old = fs::read(&log)?;
+    put_keys(&cluster).await?;
+    cluster.stop(0)?;
+    fs::write(log, old)?;
+    cluster.move_to(Kind::Coracle)?;
+    ensure!(has_all_keys(&cluster)?);
+    Ok(())
+}

@@ -1,0 +1,198 @@
+//! Clients write and watch while three members move to Coracle and back, and are killed meanwhile.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
+use coracle_core::api::etcdserverpb::{WatchCreateRequest, WatchRequest};
+use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::extent::{is_long, seed};
+use coracle_tests::grpc::WatchClient;
+use coracle_tests::member::DEFAULT_ELECTIONS;
+use coracle_tests::picture::Member;
+use coracle_tests::raw::RawClient;
+use coracle_tests::wait::{eventually, eventually_async};
+use futures_util::{StreamExt, stream};
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+use rand::{RngExt, SeedableRng};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::{kill_all, start_as};
+use crate::snapshots::{check, etcdctl, member};
+
+const PAUSE: Duration = Duration::from_millis(10);
+
+#[derive(Default)]
+struct Seen {
+    /// The key and the revision of each acknowledged put.
+    puts: Vec<(String, i64)>,
+    events: Vec<(Bytes, i64)>,
+    highest: i64,
+    has_gone_back: bool,
+}
+
+fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
+    seen.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+async fn write(writer: usize, mut client: Member, seen: Arc<Mutex<Seen>>) {
+    for key in (0..).map(|number| format!("{writer}/{number}")) {
+        let highest = lock(&seen).highest;
+        if let Ok(revision) = client.put(&key, b"", 0).await {
+            let mut seen = lock(&seen);
+            seen.has_gone_back |= revision <= highest;
+            seen.highest = seen.highest.max(revision);
+            seen.puts.push((key, revision));
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Continues after its last event at each member in turn.
+async fn watch(endpoints: Vec<String>, seen: Arc<Mutex<Seen>>) {
+    for endpoint in endpoints.into_iter().cycle() {
+        let start_revision = lock(&seen).events.last().map_or(1, |(_, revision)| revision + 1);
+        let create = WatchCreateRequest {
+            key: "0".into(),
+            range_end: "\0".into(),
+            start_revision,
+            ..<_>::default()
+        };
+        let requests = stream::iter([WatchRequest {
+            request_union: Some(RequestUnion::CreateRequest(create)),
+        }]);
+        if let Ok(client) = RawClient::connect(endpoint).await
+            && let Ok(mut responses) =
+                WatchClient::new(client.channel()).watch(requests.chain(stream::pending())).await
+        {
+            while let Ok(Some(response)) = responses.get_mut().message().await {
+                lock(&seen).events.extend(
+                    response
+                        .events
+                        .into_iter()
+                        .flat_map(|event| event.kv)
+                        .map(|kv| (kv.key, kv.mod_revision)),
+                );
+            }
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+/// Ends the members in any order, and starts two or three of them as `kind`.
+fn switch(cluster: &mut Cluster, kind: Kind, random: &mut StdRng) -> Result<()> {
+    let mut order = [0, 1, 2];
+    order.shuffle(random);
+    for index in order {
+        std::thread::sleep(PAUSE * random.random_range(0..20) * random.random_range(0..2));
+        cluster.kill(index)?;
+    }
+    order.shuffle(random);
+    let started = &order[..random.random_range(2..=3)];
+    if kind == Kind::Etcd {
+        started.iter().try_for_each(|index| cluster.convert_to_etcd(*index))?;
+    }
+    start_as(cluster, kind, started)?;
+    // These kills hit the takeover itself.
+    for &index in started.iter().filter(|_| kind == Kind::Coracle) {
+        std::thread::sleep(PAUSE * random.random_range(0..40));
+        cluster.kill(index)?;
+        cluster.restart(index)?;
+    }
+    cluster.wait_healthy()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs etcd"]
+async fn fs_01_clients_lose_nothing_through_moves_with_kills() -> Result<()> {
+    let (mut random, seen) = (StdRng::seed_from_u64(seed()?), Arc::<Mutex<Seen>>::default());
+    let mut cluster =
+        Cluster::start_with(Kind::Etcd, 3, &[DEFAULT_ELECTIONS, "--snapshot-count=150"])?;
+    let mut writers = JoinSet::new();
+    for writer in 0..6 {
+        writers.spawn(write(writer, member(&cluster, writer % 3).await?, seen.clone()));
+    }
+    tokio::spawn(watch((0..3).map(|index| cluster.endpoint(index)).collect(), seen.clone()));
+    for kind in [Kind::Coracle, Kind::Etcd].repeat(if is_long() { 20 } else { 2 }) {
+        let wanted = lock(&seen).puts.len() + random.random_range(20..200);
+        eventually("more puts", || Ok(lock(&seen).puts.len() >= wanted))
+            .with_context(|| cluster.log_tails())?;
+        switch(&mut cluster, kind, &mut random)?;
+    }
+    writers.shutdown().await;
+    kill_all(&mut cluster)?;
+    cluster.add_flags(&["--election-timeout=3000"]);
+    cluster.move_to(Kind::Coracle)?;
+    let mut client = member(&cluster, 0).await?;
+    let newest = client.put("last", b"", 0).await?;
+    let state = client.picture(&[newest]).await?;
+    check(&cluster, &state).await?;
+    eventually("the last event", || {
+        Ok(lock(&seen).events.last().is_some_and(|(_, revision)| *revision == newest))
+    })?;
+    let (stored, seen) = (
+        BTreeMap::from_iter(state.ranges[&0].iter().map(|kv| (kv.mod_revision, &kv.key))),
+        lock(&seen),
+    );
+    ensure!(!seen.has_gone_back && etcdctl(&cluster, "alarm list")?.is_empty());
+    ensure!(
+        seen.puts.iter().all(|(key, revision)| stored.get(revision).is_some_and(|it| **it == *key)),
+        "a put is lost"
+    );
+    ensure!(
+        seen.events.iter().map(|(key, revision)| (*revision, key)).eq(stored),
+        "the watcher has seen another history"
+    );
+    println!("{} acknowledged puts, {} events", seen.puts.len(), seen.events.len());
+    Ok(())
+}
+
+mod long {
+    use coracle_core::api::etcdserverpb::request_op::Request;
+    use coracle_core::api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
+
+    use super::*;
+
+    /// Prints the time without writes. `cargo xtask test dist` runs it with the packaged binary.
+    #[tokio::test]
+    #[ignore = "needs --long and etcd"]
+    async fn fs_01_a_gigabyte_moves() -> Result<()> {
+        for size in [1, 3] {
+            let mut cluster = Cluster::start_with(Kind::Etcd, size, &["--snapshot-count=100"])?;
+            let mut client = member(&cluster, 0).await?;
+            for first in (0..100_000).step_by(100) {
+                let put = |number| PutRequest {
+                    key: format!("{number:06}").into(),
+                    value: vec![1; 10_000].into(),
+                    ..<_>::default()
+                };
+                let success = (first..first + 100)
+                    .map(|number| RequestOp { request: Some(Request::RequestPut(put(number))) })
+                    .collect();
+                client.kv.txn(TxnRequest { success, ..<_>::default() }).await?;
+            }
+            cluster.add_flags(&[DEFAULT_ELECTIONS]);
+            for kind in [Kind::Etcd, Kind::Coracle] {
+                cluster.wait_healthy()?;
+                let (before, begun) = (client.put("a", b"", 0).await?, Instant::now());
+                kill_all(&mut cluster)?;
+                start_as(&mut cluster, kind, &Vec::from_iter(0..size))?;
+                ensure!(
+                    eventually_async("a put", async || Ok(client.put("a", b"", 0).await)).await?
+                        >= before
+                );
+                println!("{size} × etcd to {kind:?}: {:.1?} without writes", begun.elapsed());
+            }
+            ensure!(
+                etcdctl(&cluster, "get 0 --prefix --count-only -w fields")?
+                    .contains("\"Count\" : 100000")
+            );
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,310 @@
+//! Moves whole clusters from etcd to Coracle in place.
+
+mod files;
+mod load;
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use coracle_core::api::etcdserverpb::LeaseGrantRequest;
+use coracle_tests::cluster::{Cluster, Kind, http_get};
+use coracle_tests::commands;
+use coracle_tests::http::HttpClient;
+use coracle_tests::programs::EtcdctlRelease;
+use coracle_tests::raw::{RawClient, leader_of};
+use coracle_tests::running::Running;
+use coracle_tests::wait::eventually;
+use futures_util::future::try_join_all;
+use http::Method;
+use serde_json::json;
+
+use crate::snapshots::{add_users, check, etcdctl, member, run};
+use crate::takeover::refusal;
+
+/// With these flags, etcd's writes stay in its log alone.
+const UNFLUSHED: [&str; 2] = ["--backend-batch-interval=1h", "--backend-batch-limit=100000"];
+
+fn command(cluster: &Cluster, index: usize, line: &str) -> Result<Command> {
+    let mut command = commands::etcdctl(EtcdctlRelease::V35)?;
+    command.args(["--endpoints", &cluster.endpoint(index)]).args(line.split_whitespace());
+    Ok(command)
+}
+
+fn ask(cluster: &Cluster, index: usize, line: &str) -> Result<String> {
+    run(&mut command(cluster, index, line)?)
+}
+
+fn start_as(cluster: &mut Cluster, kind: Kind, indexes: &[usize]) -> Result<()> {
+    for &index in indexes {
+        cluster.replace_program(index, kind);
+        cluster.restart(index)?;
+    }
+    Ok(())
+}
+
+fn kill_all(cluster: &mut Cluster) -> Result<()> {
+    (0..cluster.size()).try_for_each(|index| cluster.kill(index))
+}
+
+/// The three members, the leader first.
+async fn roles(cluster: &Cluster) -> Result<[usize; 3]> {
+    let clients =
+        try_join_all((0..3).map(|index| RawClient::connect(cluster.endpoint(index)))).await?;
+    let leader = leader_of(&clients).await?;
+    Ok([0, 1, 2].map(|offset| (leader + offset) % 3))
+}
+
+fn wait_for_log(cluster: &Cluster, index: usize, text: &str) -> Result<()> {
+    eventually(text, || Ok(cluster.log(index).contains(text))).with_context(|| cluster.log_tails())
+}
+
+/// The names and checksums of all files.
+fn fingerprint(folder: &Path) -> Result<String> {
+    run(Command::new("sh")
+        .args(["-c", "find . -type f -exec cksum {} + | sort"])
+        .current_dir(folder))
+}
+
+/// Kills the followers, lets the leader log the request in `line`, which contains `text`, and kills
+/// it too.
+fn leave_uncommitted(
+    cluster: &mut Cluster,
+    [leader, b, c]: [usize; 3],
+    line: &str,
+    text: &str,
+) -> Result<()> {
+    cluster.kill(b)?;
+    cluster.kill(c)?;
+    let _client = Running(command(cluster, leader, line)?.spawn()?);
+    let log = cluster.data_dir(leader).join("member/wal");
+    eventually("the entry", || Ok(run(Command::new("grep").args(["-rq", text]).arg(&log))))?;
+    cluster.kill(leader)
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn fs_01_killed_members_keep_their_ids_leases_and_learner_while_one_is_down() -> Result<()> {
+    for etcd in [Kind::Etcd, Kind::Etcd34] {
+        let mut cluster = Cluster::start_with(
+            etcd,
+            3,
+            &[UNFLUSHED[0], UNFLUSHED[1], "--strict-reconfig-check=false"],
+        )?;
+        let [a, b, down] = roles(&cluster).await?;
+        cluster.kill(down)?;
+        let mut client = member(&cluster, a).await?;
+        client.fill().await?;
+        let mut add = command(&cluster, a, "member add n4 --learner --peer-urls")?;
+        let learner = cluster.join(|url| run(add.arg(url)).map(drop))?;
+        wait_for_log(&cluster, learner, "ready to serve client requests")?;
+        let newest = client.put("only in the log", b"", 77).await?;
+        let (expected, members) =
+            (client.picture(&[newest]).await?, ask(&cluster, a, "member list")?);
+        eventually("the learner", || {
+            Ok(!ask(&cluster, learner, "get only --prefix --consistency=s")?.is_empty())
+        })?;
+        kill_all(&mut cluster)?;
+        for indexes in [&[a, b][..], &[down]] {
+            start_as(&mut cluster, Kind::Coracle, indexes)?;
+            cluster.wait_healthy()?;
+            for &index in indexes {
+                ensure!(
+                    member(&cluster, index).await?.picture(&[newest]).await? == expected,
+                    "{etcd:?}: member {index}"
+                );
+                assert_eq!(ask(&cluster, index, "member list")?, members, "{etcd:?}");
+            }
+        }
+        start_as(&mut cluster, Kind::Coracle, &[learner])?;
+        wait_for_log(&cluster, learner, "compared the hashes of all members")?;
+        ensure!(
+            etcdctl(&cluster, "alarm list")?.is_empty()
+                && etcdctl(&cluster, "member list")? == members
+        );
+    }
+    Ok(())
+}
+
+/// The way back must keep the terms too, or the deposed leader could win there.
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn fs_01_the_log_of_a_deposed_leader_loses() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Etcd, 3, &UNFLUSHED)?;
+    let [deposed, b, c] = roles(&cluster).await?;
+    leave_uncommitted(&mut cluster, [deposed, b, c], "put key-lost 1", "key-lost")?;
+    start_as(&mut cluster, Kind::Etcd, &[b, c])?;
+    cluster.wait_healthy()?;
+    ask(&cluster, b, "put key-kept 1")?;
+    kill_all(&mut cluster)?;
+    // No election takes place before `b` goes back.
+    cluster.add_flags(&["--election-timeout=50000"]);
+    start_as(&mut cluster, Kind::Coracle, &[b, c])?;
+    wait_for_log(&cluster, b, "took over the state of etcd")?;
+    kill_all(&mut cluster)?;
+    cluster.convert_to_etcd(b)?;
+    cluster.add_flags(&["--election-timeout=2000"]);
+    for indexes in [&[deposed, b][..], &[c]] {
+        start_as(&mut cluster, Kind::Coracle, indexes)?;
+        cluster.wait_healthy()?;
+        ensure!(ask(&cluster, indexes[0], "get key --prefix")? == "key-kept\n1\n");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn fs_01_a_member_that_is_switched_alone_waits_and_can_go_back() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Etcd, 3)?;
+    let [a, b, early] = roles(&cluster).await?;
+    for round in 1..=2 {
+        cluster.stop(early)?;
+        let before = fingerprint(&cluster.data_dir(early))?;
+        start_as(&mut cluster, Kind::Coracle, &[early])?;
+        let known = cluster.log(early).len();
+        eventually("the reason", || {
+            Ok(cluster.log(early)[known..].contains("it seems to run etcd"))
+        })?;
+        if round == 1 {
+            cluster.stop(early)?;
+            ensure!(fingerprint(&cluster.data_dir(early))? == before);
+        }
+        // This leaves a prepared import behind, which must not be used later.
+        cluster.kill(early)?;
+        start_as(&mut cluster, Kind::Etcd, &[early])?;
+        cluster.wait_healthy()?;
+    }
+    cluster.kill(b)?;
+    ask(&cluster, a, "put a 1")?;
+    cluster.kill(early)?;
+    start_as(&mut cluster, Kind::Coracle, &[early, b])?;
+    ensure!(eventually("a leader", || Ok(ask(&cluster, b, "get a")))? == "a\n1\n");
+    cluster.kill(b)?;
+    start_as(&mut cluster, Kind::Etcd, &[b])?;
+    ensure!(!cluster.wait_for_exit(b)?.success());
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn fs_01_a_pending_change_of_members_is_refused() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Etcd, 3, &["--strict-reconfig-check=false"])?;
+    let roles @ [leader, ..] = roles(&cluster).await?;
+    leave_uncommitted(
+        &mut cluster,
+        roles,
+        "member add new --peer-urls=http://127.0.0.77:1",
+        "127.0.0.77",
+    )?;
+    let before = fingerprint(&cluster.data_dir(leader))?;
+    start_as(&mut cluster, Kind::Coracle, &[leader])?;
+    ensure!(
+        !cluster.wait_for_exit(leader)?.success()
+            && fingerprint(&cluster.data_dir(leader))? == before
+    );
+    wait_for_log(
+        &cluster,
+        leader,
+        "a change of members is pending. Nothing was changed. Start etcd",
+    )
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn fs_01_replayed_requests_have_etcds_outcome() -> Result<()> {
+    let mut cluster = Cluster::start_with(
+        Kind::Etcd,
+        1,
+        &["--election-timeout=5000", "--heartbeat-interval=100"],
+    )?;
+    let (database, old) =
+        (cluster.data_dir(0).join("member/snap/db"), cluster.folder().join("old"));
+    cluster.stop(0)?;
+    // With this copy, all that follows is only in the log.
+    std::fs::copy(&database, &old)?;
+    cluster.move_to(Kind::Etcd)?;
+    add_users(&cluster)?;
+    for line in ["auth enable", "put /own 1", "put /own 2", "compact 3"] {
+        etcdctl(&cluster, &format!("{line} --user=eve:password"))?;
+    }
+    ensure!(etcdctl(&cluster, "put /other 1 --user=eve:password").is_err());
+    let mut client = member(&cluster, 0).await?;
+    let ttl = client.lease.lease_grant(LeaseGrantRequest { id: 7, ttl: 1 }).await?.into_inner().ttl;
+    etcdctl(&cluster, "auth disable --user=root:secret")?;
+    client.put("last", b"", 0).await?;
+    let expected = client.picture(&[4]).await?;
+    ensure!(ttl == 8 && expected.leases.contains_key(&7));
+    cluster.kill(0)?;
+    std::fs::copy(&old, &database)?;
+    cluster.move_to(Kind::Coracle)?;
+    check(&cluster, &expected).await?;
+    crate::snapshots::check_users(&cluster)
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn fs_01_a_request_whose_outcome_depends_on_etcds_release_needs_a_restart() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &UNFLUSHED)?;
+    add_users(&cluster)?;
+    etcdctl(&cluster, "auth enable")?;
+    let mut client = HttpClient::new(&cluster.client_address(0));
+    let login = client
+        .post("/v3/auth/authenticate", r#"{"name":"eve","password":"password"}"#)
+        .await?
+        .json();
+    let inner = json!({ "success": [{ "requestPut": { "key": "YQ==" } }] });
+    let nested = json!({ "success": [{ "requestTxn": inner }] });
+    client
+        .ask(
+            Method::POST,
+            "/v3/kv/txn",
+            &[("authorization", login["token"].as_str().context("a token")?)],
+            nested.to_string(),
+        )
+        .await?;
+    etcdctl(&cluster, "put /own 1 --user=eve:password")?;
+    cluster.kill(0)?;
+    let log = refusal(&mut cluster, Kind::Coracle)?.context("it starts")?;
+    ensure!(log.contains("some releases of etcd permit that request"), "{log}");
+    cluster.move_to(Kind::Etcd)?;
+    cluster.move_to(Kind::Coracle)?;
+    ensure!(etcdctl(&cluster, "get a --user=root:secret")? == "a\n\n");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn fs_01_the_check_lists_differences_and_problems() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Etcd, 3, &["--enable-v2"])?;
+    let check = |cluster: &Cluster| {
+        let output = commands::coracle_ctl()?
+            .args([
+                "check",
+                "takeover",
+                "--command-timeout=10s",
+                "--endpoints",
+                &cluster.endpoint(0),
+            ])
+            .output()?;
+        anyhow::Ok((output.status.success(), String::from_utf8(output.stdout)?))
+    };
+    let (passes, text) = check(&cluster)?;
+    ensure!(
+        passes && text.contains("DIFFERS: --enable-v2") && !text.contains("were not"),
+        "{text}"
+    );
+    run(Command::new("curl").args([
+        "-sfXPUT",
+        "--noproxy",
+        "*",
+        &format!("{}/v2/keys/a", cluster.endpoint(0)),
+    ]))?;
+    ensure!(http_get(&cluster.client_address(0), "/v2/keys/a")?.contains("node"));
+    cluster.stop(2)?;
+    let (passes, text) = check(&cluster)?;
+    ensure!(
+        !passes && text.contains("PROBLEM: n3") && text.contains("keys of API version 2"),
+        "{text}"
+    );
+    Ok(())
+}

@@ -1,0 +1,229 @@
+//! `grpc-proxy start`, beside etcd's own proxy and while members fail.
+
+use std::fs::File;
+use std::net::TcpStream;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
+use coracle_core::api::etcdserverpb::*;
+use coracle_core::api::v3electionpb::{
+    CampaignRequest, CampaignResponse, LeaderRequest, LeaderResponse, ProclaimRequest,
+};
+use coracle_core::api::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
+use coracle_tests::cluster::{Cluster, Kind, http_get};
+use coracle_tests::commands::{self, isolated};
+use coracle_tests::grpc::{LeaseClient, WatchClient};
+use coracle_tests::programs::{self, EtcdctlRelease};
+use coracle_tests::raw::RawClient;
+use coracle_tests::running::{Running, free_port};
+use coracle_tests::tls::pki::Pki;
+use coracle_tests::wait::{DEADLINE, eventually, eventually_async};
+use futures_util::{StreamExt, stream};
+use prost::Message;
+use regex::Regex;
+use tokio::time::timeout;
+
+use crate::large_data::call;
+use crate::snapshots::{add_users, etcdctl, member, run};
+
+struct Proxy {
+    address: String,
+    _process: Running,
+}
+
+impl Proxy {
+    fn start(program: PathBuf, cluster: &Cluster, flags: &str) -> Result<Proxy> {
+        let address = format!("127.0.0.1:{}", free_port()?);
+        let mut command = isolated(program);
+        command.args([
+            "grpc-proxy",
+            "start",
+            "--listen-addr",
+            &address,
+            "--advertise-client-url",
+            &address,
+        ]);
+        command.args(["--endpoints", &cluster.endpoints()]).args(flags.split_whitespace());
+        let mut process = Running(command.current_dir(cluster.folder()).spawn()?);
+        eventually("the proxy", || {
+            ensure!(process.0.try_wait()?.is_none(), "the proxy has ended");
+            Ok(TcpStream::connect(&address).is_ok())
+        })?;
+        Ok(Proxy { address, _process: process })
+    }
+
+    fn etcdctl(&self, line: &str) -> Result<std::process::Command> {
+        let mut command = commands::etcdctl(EtcdctlRelease::V35)?;
+        command.args(["--endpoints", &self.address]).args(line.split_whitespace());
+        Ok(command)
+    }
+
+    async fn client(&self) -> Result<RawClient> {
+        RawClient::connect(format!("http://{}", self.address)).await
+    }
+}
+
+const LINES: &str = "put a 1; put a 2 --prev-kv; put b 3 --lease=7; put c 4 --lease=8; get a; get \
+                     a --rev=3 -w json; get a --from-key; get a c --keys-only; get a --rev=99; get \
+                     a --consistency=s; txn; lease timetolive 7 --keys; lease keep-alive 7 --once; \
+                     lease keep-alive 8 --once; lease list; watch a --rev=1 --prev-kv -- false; \
+                     lock l true; del a --prefix --prev-kv; lease revoke 7; compact 5; get a \
+                     --rev=3; watch a --rev=3; member list; alarm list; defrag; snapshot save \
+                     s.db; user list; role get reader; auth enable; get a; put /own 1 \
+                     --user=eve:password; get a --user=eve:wrong; put z 1 --user=root:secret; auth \
+                     disable --user=root:secret";
+
+/// What etcdctl prints for each of [`LINES`], and the keys that the member then has.
+async fn transcript(program: PathBuf, flags: &str) -> Result<Vec<String>> {
+    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    add_users(&cluster)?;
+    member(&cluster, 0).await?.lease.lease_grant(LeaseGrantRequest { id: 7, ttl: 900 }).await?;
+    etcdctl(&cluster, "put outside 1 --lease=7")?;
+    let (proxy, input) = (Proxy::start(program, &cluster, flags)?, cluster.folder().join("txn"));
+    std::fs::write(&input, "value(\"a\") = \"2\"\n\nget a z\nput t 1\ndel b --prev-kv\n\n\n")?;
+    let varying = Regex::new(r#"(?m)^\{"level.*\n|127.0.0.1:\d+|remaining\(\d+|_id":\d+"#)?;
+    let mut said = Vec::new();
+    for line in LINES.split(';') {
+        let output = proxy
+            .etcdctl(line)?
+            .current_dir(cluster.folder())
+            .stdin(File::open(&input)?)
+            .output()?;
+        let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+        said.push(format!("{line}: {}: {}", output.status, varying.replace_all(&text, "")));
+    }
+    for page in ["/health", "/proxy/health", "/version"] {
+        said.push(http_get(&proxy.address, page)?);
+    }
+    ensure!(http_get(&proxy.address, "/metrics")?.contains("etcd_server_has_leader 1"));
+    ensure!(http_get(&proxy.address, "/proxy/metrics")?.contains("grpc_server_handled_total{"));
+    said.push(etcdctl(&cluster, "get ! --from-key")?);
+    Ok(said)
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn etcdctl_gets_the_same_answers_as_through_etcds_proxy() -> Result<()> {
+    for flags in ["", "--namespace=app/ --experimental-serializable-ordering"] {
+        let (theirs, ours) = (
+            transcript(programs::etcd()?, flags).await?,
+            transcript(programs::coracle()?, flags).await?,
+        );
+        let different: Vec<_> =
+            theirs.iter().zip(&ours).filter(|(theirs, ours)| theirs != ours).collect();
+        ensure!(different.is_empty(), "{flags}: {different:#?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn locks_and_elections_stay_in_the_namespace() -> Result<()> {
+    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let proxy = Proxy::start(programs::coracle()?, &cluster, "--namespace=app/")?;
+    let client = proxy.client().await?;
+    call::<()>(&client, "Lease/LeaseGrant", LeaseGrantRequest { id: 7, ttl: 900 }).await?;
+    let ask = async |path: &str, request: Vec<u8>| client.call(path, request.into()).await;
+    let lock = LockRequest { name: "l".into(), lease: 7 }.encode_to_vec();
+    let key = LockResponse::decode(ask("/v3lockpb.Lock/Lock", lock).await?)?.key;
+    ensure!(key == "l/7" && !etcdctl(&cluster, "get app/l/7")?.is_empty());
+    ask("/v3lockpb.Lock/Unlock", UnlockRequest { key }.encode_to_vec()).await?;
+    let campaign =
+        CampaignRequest { name: "e".into(), lease: 7, value: "1".into() }.encode_to_vec();
+    let leader =
+        CampaignResponse::decode(ask("/v3electionpb.Election/Campaign", campaign).await?)?.leader;
+    ask(
+        "/v3electionpb.Election/Proclaim",
+        ProclaimRequest { leader, value: "2".into() }.encode_to_vec(),
+    )
+    .await?;
+    let observed =
+        ask("/v3electionpb.Election/Observe", LeaderRequest { name: "e".into() }.encode_to_vec())
+            .await?;
+    ensure!(LeaderResponse::decode(observed)?.kv.is_some_and(|kv| kv.key == "e/7"));
+    ensure!(etcdctl(&cluster, "get ! --from-key")? == "app/e/7\n2\n");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn it_ends_tls_and_registers_itself_beside_etcds_proxy() -> Result<()> {
+    let (pki, cluster) = (Pki::new()?, Cluster::start(Kind::Coracle, 1)?);
+    let (ours, registry) = (
+        |flags: &str| Proxy::start(programs::coracle()?, &cluster, &pki.fill(flags)),
+        "--resolver-prefix=p --resolver-ttl=60",
+    );
+    ensure!(ours("--cert=$D/root.pem --key=$D/root.key").is_err(), "all clients would be root");
+    let proxy = ours(&format!(
+        "--cert-file=$D/server.pem --key-file=$D/server.key --trusted-ca-file=$D/ca.pem {registry}"
+    ))?;
+    let theirs = Proxy::start(programs::etcd()?, &cluster, registry)?;
+    let secure =
+        pki.fill("member list --cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key");
+    for (proxy, line) in [(&proxy, &*secure), (&theirs, "member list")] {
+        eventually("both proxies", || Ok(run(&mut proxy.etcdctl(line)?)?.lines().count() == 2))?;
+    }
+    ensure!(
+        run(&mut proxy.etcdctl(&pki.fill("get a --cacert=$D/ca.pem --command-timeout=1s"))?)
+            .is_err()
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn watches_and_renewals_continue_when_members_are_killed_or_hang() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Coracle, 3)?;
+    let proxy = Proxy::start(programs::coracle()?, &cluster, "--namespace=app/")?;
+    let client = proxy.client().await?;
+    call::<()>(&client, "Lease/LeaseGrant", LeaseGrantRequest { id: 7, ttl: 900 }).await?;
+    let create = WatchCreateRequest { key: "a".into(), ..WatchCreateRequest::default() };
+    let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    let mut events = WatchClient::new(client.channel())
+        .watch(stream::iter(vec![create; 2]).chain(stream::pending()))
+        .await?
+        .into_inner();
+    let (renew, renewals) = futures_channel::mpsc::unbounded();
+    let mut renewed =
+        LeaseClient::new(client.channel()).lease_keep_alive(renewals).await?.into_inner();
+    for _ in 0..2 {
+        ensure!(events.message().await?.is_some_and(|response| response.created));
+    }
+    let mut seen = [1, 1];
+    for (index, hangs) in [(0, true), (1, false), (2, false), (0, false)] {
+        if hangs {
+            cluster.pause(index)?
+        } else {
+            cluster.kill(index)?
+        }
+        renew.unbounded_send(LeaseKeepAliveRequest { id: 7 })?;
+        let put = PutRequest { key: "a".into(), ..PutRequest::default() };
+        let put: PutResponse =
+            eventually_async("a put", async || Ok(call(&client, "KV/Put", put.clone()).await))
+                .await?;
+        ensure!(
+            timeout(DEADLINE, renewed.message())
+                .await??
+                .is_some_and(|response| response.ttl == 900)
+        );
+        while seen.iter().any(|seen| Some(*seen) < put.header.map(|header| header.revision)) {
+            let response =
+                timeout(DEADLINE, events.message()).await??.context("the watch has ended")?;
+            ensure!(!response.created && !response.canceled, "{response:?}");
+            for kv in response.events.iter().flat_map(|event| &event.kv) {
+                seen[response.watch_id as usize] += 1;
+                ensure!(
+                    kv.key == "a" && kv.mod_revision == seen[response.watch_id as usize],
+                    "{response:?}"
+                );
+            }
+        }
+        if hangs {
+            cluster.resume(index)?
+        } else {
+            cluster.restart(index)?
+        }
+        cluster.wait_healthy()?;
+    }
+    Ok(())
+}
