@@ -1,7 +1,7 @@
-# An image that contains only the program and a folder for temporary files. `cargo xtask dist` builds
+# An image that contains only the program, its licences and a folder for temporary files. `cargo xtask dist` builds
 # the static binary and copies this file to `target/dist`, so that
 #
-#     docker build -t coracle target/dist
+#     docker build -t coracle:RELEASE target/dist
 #
 # needs no network. The image contains links with the names of etcd's programs, so manifests with
 # `command: ["etcd", …]` and calls such as `docker exec … etcdctl …` work unchanged.

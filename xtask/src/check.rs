@@ -98,7 +98,7 @@ enum Part {
 /// The parts after this one run only by name or with `--long`.
 const LAST_DEFAULT: Part = Part::Sim;
 /// The part of a test in Rust, by the first prefix that its name has. All others are in `unit`.
-const PREFIXES: [(&str, Part); 13] = [
+const PREFIXES: [(&str, Part); 14] = [
     ("source::", Part::Source),
     ("processes::rolling::", Part::Upgrade),
     ("processes::conformance::long::sequences_1", Part::Conformance1),
@@ -109,6 +109,7 @@ const PREFIXES: [(&str, Part); 13] = [
     ("processes::healing::long::", Part::Healing),
     ("processes::long::largest_requests::", Part::Limits),
     ("processes::long::applications::", Part::Applications),
+    ("processes::moving::load::long::", Part::Dist),
     ("processes::", Part::Processes),
     ("edge::", Part::Edge),
     ("page::", Part::Browser),
@@ -242,6 +243,7 @@ impl Plan<'_> {
                     dist::dist(&dist::Options { try_out: true, ..dist::Options::default() })
                 });
                 self.check("install", install);
+                self.with_packaged_binary()?;
             }
             Part::Native => unreachable!("it only selects other parts"),
         }
@@ -262,6 +264,18 @@ impl Plan<'_> {
         for (name, mut command) in scripts::checks()? {
             self.check(name, || run(&mut command));
         }
+        Ok(())
+    }
+
+    /// Queues the tests whose results depend on the C library or on optimisation.
+    fn with_packaged_binary(&mut self) -> Result<()> {
+        let mut tests = libtest::tests(Some("processes"))?;
+        tests.retain(|Test { name, .. }| {
+            Part::of(name) == Part::Dist || name.starts_with("processes::names::")
+        });
+        tests.iter_mut().for_each(|test| test.name += "::packaged");
+        let binary = paths::target().join("dist/root/usr/local/bin/coracle");
+        self.queue(self.with_programs(self.selected(tests))?, &[("CORACLE_BIN", binary.into())]);
         Ok(())
     }
 
@@ -365,20 +379,20 @@ impl Plan<'_> {
         let (tools, coracle) = (setup::test_tools()?, build::tested("coracle")?);
         for test in &mut tests {
             tools.set_environment(test.command.env("CORACLE_BIN", &coracle));
-            let measures = matches!(self.part, Part::Lasting | Part::Limits | Part::Applications)
-                || (self.is_long && test.name.starts_with("processes::chaos::"));
+            let measures =
+                matches!(self.part, Part::Lasting | Part::Limits | Part::Applications | Part::Dist)
+                    || (self.is_long && test.name.starts_with("processes::chaos::"));
             test.load = if measures { Load::Alone } else { Load::Waits };
         }
         Ok(tests)
     }
 }
 
-/// Installs the last commit as docs/operations.md describes it, but without optimisation.
+/// Installs Coracle as docs/operations.md describes it, but without optimisation.
 fn install() -> Result<()> {
-    let (source, folder) = (paths::root().display(), paths::target().join("installed"));
-    let mut install = cargo();
-    install.args(["install", "--locked", "--debug", "--force", "--git"]);
-    install.arg(format!("file://{source}")).arg("--root").arg(&folder).arg("coracle-server");
-    run(install.env("CARGO_TARGET_DIR", paths::target()))?;
-    run(Command::new(folder.join("bin/coracle")).arg("--version"))
+    let folder = paths::target().join("installed");
+    crate::install::install(&crate::install::Options { root: Some(folder.clone()), debug: true })?;
+    let binary = folder.join("bin/coracle");
+    run(Command::new("grep").args(["-qi", "<!doctype html>"]).arg(&binary))?;
+    run(Command::new(binary).arg("--version"))
 }

@@ -26,7 +26,7 @@ use anyhow::{Context, Result, ensure};
 use crate::package::{package, try_out};
 use crate::run::{Steps, capture, cargo, run, run_within};
 use crate::wasm::Build;
-use crate::{edge, paths, setup, www};
+use crate::{edge, paths, setup, texts, www};
 
 /// Rust's targets, without the architecture.
 const MUSL: &str = "unknown-linux-musl";
@@ -70,12 +70,18 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
         lay_out(&binary, &dist)
     })?;
     steps.step("manual", "manual pages and completions", || manual(&dist))?;
+    steps.step("notices", "the licences of the dependencies", || notices(target, &dist))?;
     let packages = steps.step("package", "an archive and a Debian package", || package(&dist))?;
     if options.try_out {
         steps.step("try out", "the package in a bare Debian", || try_out(&packages[1]))?;
     }
     let npm = steps.step("npm", "the package for JavaScript", || {
-        let built = edge::package(&edge::build(Build::Published)?)?;
+        let app = edge::build(Build::Published)?;
+        fs::write(
+            app.with_file_name("work").join(texts::NOTICES),
+            texts::notices(&[("coracle-edge", texts::WASM)])?,
+        )?;
+        let built = edge::package(&app)?;
         let npm = dist.join(built.file_name().context("the package has a name")?);
         fs::copy(built, &npm)?;
         Ok(npm)
@@ -85,7 +91,11 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
     for package in packages.into_iter().chain([npm]) {
         println!("    {}", paths::shown(&package));
     }
-    println!("    {}: docker build -t coracle {0}", paths::shown(&dist));
+    println!(
+        "    {}: docker build -t coracle:{1} {0}",
+        paths::shown(&dist),
+        env!("CARGO_PKG_VERSION")
+    );
     Ok(())
 }
 
@@ -163,7 +173,8 @@ fn lay_out(binary: &Path, dist: &Path) -> Result<()> {
         "kubernetes/static-pod.yaml",
         "kubernetes/stateful-set.yaml",
     ] {
-        fs::copy(packaging.join(file), dist.join(file)).with_context(|| file.to_owned())?;
+        let text = fs::read_to_string(packaging.join(file)).with_context(|| file.to_owned())?;
+        fs::write(dist.join(file), text.replace("RELEASE", env!("CARGO_PKG_VERSION")))?;
     }
     let version = capture(Command::new(&program).arg("--version"))?;
     println!(
@@ -172,6 +183,16 @@ fn lay_out(binary: &Path, dist: &Path) -> Result<()> {
         version.lines().next().unwrap_or("")
     );
     Ok(())
+}
+
+/// Writes the licences into the image, from which the packages take them.
+fn notices(target: &str, dist: &Path) -> Result<()> {
+    let folder = dist.join("root/usr/share/doc/coracle");
+    fs::create_dir_all(&folder)?;
+    // Debian expects the licence under this name.
+    fs::copy(paths::root().join("LICENSE"), folder.join("copyright"))?;
+    let products = [("coracle-server", &*format!("{ARCH}-{target}")), ("coracle-web", texts::WASM)];
+    Ok(fs::write(folder.join(texts::NOTICES), texts::notices(&products)?)?)
 }
 
 /// Writes manual pages and completions from the binary's description of itself.

@@ -148,6 +148,7 @@ pub(crate) fn package(app: &Path) -> Result<PathBuf> {
     }
     fs::copy(paths::root().join("LICENSE"), work.join("LICENSE"))?;
     fs::copy(paths::root().join("docs/javascript.md"), work.join("README.md"))?;
+    crate::texts::remove_dead_links(&work.join("README.md"))?;
     let mut pack = Command::new("npm");
     let name = capture(pack.current_dir(&work).args(["pack", "--silent"]))?;
     Ok(work.join(name.trim()))

@@ -10,6 +10,7 @@
 //! | `cargo xtask www` | builds the laboratory's page in `www/dist`, for any web server |
 //! | `cargo xtask edge` | runs a store in a Durable Object with `workerd`, until Ctrl-C |
 //! | `cargo xtask dist` | builds the packages for operators in `target/dist` |
+//! | `cargo xtask install` | installs `coracle` with its console and lessons |
 //! | `cargo xtask codegen` | generates code from the `.proto` files |
 //!
 //! xtask is compiled before everything else, so it has few dependencies and uses no other crate of
@@ -26,6 +27,7 @@ mod dist;
 mod edge;
 mod fuzz;
 mod health;
+mod install;
 mod lessons;
 mod libtest;
 mod offline;
@@ -38,6 +40,7 @@ mod scripts;
 mod setup;
 mod sim;
 mod site;
+mod texts;
 mod wasm;
 mod www;
 
@@ -72,6 +75,8 @@ enum Command {
     Edge(edge::Options),
     /// Build the packages for operators in target/dist.
     Dist(dist::Options),
+    /// Install `coracle` with its console and lessons.
+    Install(install::Options),
     /// Generate code from the .proto files.
     Codegen,
 }
@@ -96,6 +101,7 @@ fn execute(command: Command) -> Result<()> {
         Command::Www(options) => www::www(&options),
         Command::Edge(options) => edge::edge(&options),
         Command::Dist(options) => dist::dist(&options),
+        Command::Install(options) => install::install(&options),
         Command::Codegen => run::run(&mut build::codegen()?),
     }
 }

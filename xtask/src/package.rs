@@ -11,7 +11,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::run::{capture, run};
-use crate::{paths, setup};
+use crate::{paths, setup, texts};
 
 const NAME: &str = "coracle";
 /// Debian's name of the only supported architecture.
@@ -44,6 +44,11 @@ pub(crate) fn package(dist: &Path) -> Result<[PathBuf; 2]> {
     write(&root.join("usr/lib/systemd/system/coracle.service"), &installed(&unit))?;
     copy("coracle.env", &root.join("etc/coracle"))?;
     copy("compaction.env", &root.join("usr/share/coracle"))?;
+    copy("debian/coracle-from-etcd", &root.join("usr/sbin"))?;
+    fs::set_permissions(
+        root.join("usr/sbin/coracle-from-etcd"),
+        fs::Permissions::from_mode(0o755),
+    )?;
     let control = work.join("control");
     write(&control.join("control"), &control_file(version, &root)?)?;
     write(&control.join("conffiles"), "/etc/coracle/coracle.env\n")?;
@@ -80,12 +85,8 @@ fn lay_out(dist: &Path, top: &Path) -> Result<()> {
                 .with_context(|| paths::shown(&made))?;
         }
     }
-    let texts = top.join("share/doc").join(NAME);
-    fs::create_dir_all(&texts)?;
-    // Debian expects the license under this name.
-    fs::copy(paths::root().join("LICENSE"), texts.join("copyright"))?;
-    fs::copy(paths::root().join("README.md"), texts.join("README.md"))?;
-    Ok(())
+    run(Command::new("cp").arg("-r").arg(dist.join("root/usr/share/doc")).arg(top.join("share")))?;
+    texts::manual(&top.join("share/doc").join(NAME))
 }
 
 /// Copies a file from `xtask/packaging/` into `folder`.
@@ -132,18 +133,33 @@ fn tar(folder: &Path, what: &str, archive: &Path) -> Result<()> {
     run(tar.arg("--file").arg(archive).arg("--directory").arg(folder).arg(what))
 }
 
-/// The test of the package, in a Debian system in which etcd's client is installed.
+/// The test of the package, in a Debian system with etcd and its data.
 const TRIAL: &str = "\
 set -e
+cat >>/etc/default/etcd <<END
+ETCD_LISTEN_CLIENT_URLS=http://127.0.0.1:32791
+ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:32791
+ETCD_LISTEN_PEER_URLS=http://127.0.0.1:32792
+END
+export ETCDCTL_ENDPOINTS=127.0.0.1:32791
+serve() { # USER DATA SETTINGS, as the units have them
+  (set -a; ETCD_DATA_DIR=$2; . $3; exec setpriv --reuid=$1 etcd >/tmp/log 2>&1) &
+  trap \"kill $!; wait\" EXIT
+  for attempt in $(seq 50); do etcdctl endpoint health && break; sleep 0.2; done
+}
+serve etcd /var/lib/etcd/default /etc/default/etcd
+etcdctl put from etcd
+kill $!; wait
 apt-get install --yes /coracle.deb
 if dpkg --list etcd-client | grep ^ii; then exit 1; fi
-etcd --data-dir /tmp/data --listen-client-urls http://127.0.0.1:32791 \\
-    --advertise-client-urls http://127.0.0.1:32791 --listen-peer-urls http://127.0.0.1:32792 \\
-    --initial-advertise-peer-urls http://127.0.0.1:32792 \\
-    --initial-cluster default=http://127.0.0.1:32792 >/tmp/log 2>&1 &
-trap \"kill $!; wait\" EXIT
-export ETCDCTL_ENDPOINTS=:32791
-for attempt in $(seq 50); do etcdctl endpoint health && break; sleep 0.2; done
+grep coracle-from-etcd /etc/coracle/etcd-pending
+coracle-from-etcd
+test ! -e /etc/coracle/etcd-pending -a ! -e /etc/coracle/compaction.env
+dpkg --purge etcd-server
+serve coracle /var/lib/coracle /etc/coracle/coracle.env
+test \"$(etcdctl get --print-value-only from)\" = etcd || { cat /tmp/log; exit 1; }
+grep -q ^openraft /usr/share/doc/coracle/THIRD-PARTY-NOTICES
+test -e /usr/share/doc/coracle/docs/operations.md
 etcdctl put greeting hello || { cat /tmp/log; exit 1; }
 test \"$(etcdctl get --print-value-only greeting)\" = hello
 test \"$(etcdutl version | head -c 7)\" = etcdutl
@@ -168,7 +184,7 @@ pub(crate) fn try_out(package: &Path) -> Result<()> {
         fs::remove_dir_all(&root)?;
     }
     let mut debian = Command::new("mmdebstrap");
-    debian.args(["--variant=minbase", "--include=etcd-client", "bookworm"]);
+    debian.args(["--variant=minbase", "--include=etcd-client,etcd-server", "bookworm"]);
     run(debian.arg(&root))?;
     fs::copy(package, root.join("coracle.deb"))?;
     let tried = run(Command::new("chroot").arg(&root).args(["sh", "-c", TRIAL]));

@@ -51,8 +51,8 @@ const CONDA_APPLICATIONS: [&str; 2] = ["kubernetes-server=1.34", "postgresql=17"
 const PATRONI: &str = "patroni[etcd3,psycopg2-binary]==4.1.5";
 
 /// Programs of the distribution and their Debian packages.
-const TEST_PROGRAMS: [(&str, &str); 3] =
-    [("etcdctl", "etcd-client"), ("openssl", "openssl"), ("strace", "strace")];
+const TEST_PROGRAMS: [(&str, &str); 4] =
+    [("ip", "iproute2"), ("etcdctl", "etcd-client"), ("openssl", "openssl"), ("strace", "strace")];
 
 /// The paths of the installed programs.
 pub(crate) struct Tools {

@@ -66,7 +66,9 @@ spec:
                 labelSelector: { matchLabels: { app: coracle } }
       containers:
         - name: coracle
-          image: coracle:latest
+          # Load this image on each node, or push it to your registry and put that before its name.
+          image: coracle:RELEASE
+          imagePullPolicy: IfNotPresent
           env:
             - name: POD
               valueFrom: { fieldRef: { fieldPath: metadata.name } }

@@ -1,8 +1,8 @@
 # The store of a control plane as a static pod, in the form that kubeadm writes to
 # /etc/kubernetes/manifests/etcd.yaml. In an existing manifest, change only the image: the command,
-# certificates, probes and the data directory stay the same. If etcd was the only member, Coracle
-# takes over its data from that directory; for larger clusters, restore a snapshot for each member
-# (docs/operations.md). Before you change the image back, run `coracle utl to-etcd`.
+# certificates, probes and the data directory stay the same. Coracle takes over the data once a
+# majority of the members runs it. Tell kubeadm about the image too (docs/kubernetes.md).
+# Before you change the image back, run `coracle utl to-etcd`.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -16,7 +16,8 @@ spec:
   priorityClassName: system-node-critical
   containers:
     - name: etcd
-      image: coracle:latest
+      # `kubeadm upgrade` reads the tag as a version of etcd, and calls the image `etcd`.
+      image: REGISTRY/etcd:3.7.0_coracle.RELEASE
       imagePullPolicy: IfNotPresent
       command:
         - etcd
