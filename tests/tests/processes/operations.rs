@@ -1,5 +1,5 @@
-//! Runs the commands that `docs/operations.md` shows, in one shell and one folder, and checks the
-//! metrics and log texts that the page names.
+//! Runs each section of `docs/operations.md` alone on the page's cluster, and `docs/users.md` as a
+//! whole. Also checks the metrics and log texts that the first page names.
 //!
 //! The test only replaces the ports by free ones. It sets a small quota, so that the commands
 //! against a lack of space have something to do.
@@ -23,33 +23,45 @@ const PAGE: &str = "../docs/operations.md";
 /// The section whose commands need a cluster without space.
 const NO_SPACE: &str = "Make room when there is no space";
 
-/// Ends the members with the script, and ignores the exit codes of stopped ones, as a user does.
+const SETUP: &str = "Start a cluster with TLS";
+
+/// Ends the members with the script.
 const BEFORE: &str = "\
-set -e
 trap 'jobs -p | xargs --no-run-if-empty kill -9 || true' EXIT
-wait() { builtin wait \"$@\" || true; }
 export ETCD_QUOTA_BACKEND_BYTES=16000000
 ";
 /// Overwrites a key until the quota is reached.
 const FILL: &str = "\
 head --bytes=1000000 /dev/zero | tr '\\0' x > filler
 while coracle ctl put filler < filler; do :; done
-coracle ctl alarm list | grep NOSPACE
+coracle ctl alarm list | grep NOSPACE || exit
 ";
 
-/// The page's commands as one script.
-fn script(page: &str) -> Result<String> {
-    let parts = Regex::new(r"(?ms)^## (?<title>[^\n]+)$|^```sh\n(?<commands>.*?)^```$")?;
-    let mut script = BEFORE.to_owned();
-    for part in parts.captures_iter(page) {
-        if let Some(commands) = part.name("commands") {
-            script += commands.as_str();
-        } else if &part["title"] == NO_SPACE {
-            script += FILL;
-        }
-    }
-    ensure!(script.contains(FILL), "the section {NO_SPACE:?} has another title");
-    Ok(script)
+/// The title and the commands of each section that has any. A block that fails ends the script.
+fn sections(page: &str) -> Result<Vec<(&str, String)>> {
+    let block = Regex::new(r"(?ms)^```sh\n(.*?)^```$")?;
+    let all =
+        page.split("\n## ").filter_map(|section| section.split_once('\n')).map(|(title, text)| {
+            (
+                title,
+                String::from_iter(
+                    block.captures_iter(text).map(|found| format!("{{\n{}}} || exit\n", &found[1])),
+                ),
+            )
+        });
+    Ok(all.filter(|(_, commands)| !commands.is_empty()).collect())
+}
+
+/// Runs `commands` on a new cluster, which must have three healthy members afterwards. Returns the
+/// folder.
+fn run_on_cluster(commands: &str) -> Result<tempfile::TempDir> {
+    let (page, folder) = (fs::read_to_string(PAGE)?, tempfile::tempdir()?);
+    let (_, setup) =
+        sections(&page)?.into_iter().find(|(title, _)| *title == SETUP).context(SETUP)?;
+    let programs = folder.path().join("programs");
+    link_programs(&programs)?;
+    run(&with_free_ports(&format!("{BEFORE}{setup}{commands}healthy"))?, folder.path(), &programs)?;
+    Ok(folder)
 }
 
 /// Replaces the ports of the page (2379, 2380, 22379 …) by free ones.
@@ -107,18 +119,42 @@ fn run(script: &str, folder: &Path, programs: &Path) -> Result<()> {
 #[ignore = "needs etcd"]
 fn the_commands_of_the_operations_page_work() -> Result<()> {
     let page = fs::read_to_string(PAGE)?;
-    let folder = tempfile::tempdir()?;
-    let (work, programs) = (folder.path().join("work"), folder.path().join("programs"));
-    fs::create_dir(&work)?;
-    link_programs(&programs)?;
-    run(&with_free_ports(&script(&page)?)?, &work, &programs)?;
-    let metrics = fs::read_to_string(work.join("metrics.txt"))?;
+    let (sections, mut metrics) = (sections(&page)?, String::new());
+    ensure!(sections.iter().any(|(title, _)| *title == NO_SPACE), "{NO_SPACE:?} has another title");
+    for (title, commands) in sections.iter().filter(|(title, _)| *title != SETUP) {
+        let before = if *title == NO_SPACE { FILL } else { "" };
+        let folder =
+            run_on_cluster(&format!("{before}{commands}")).with_context(|| title.to_string())?;
+        metrics += &fs::read_to_string(folder.path().join("metrics.txt")).unwrap_or_default();
+    }
     let name = Regex::new(r"\b(etcd|process)_[a-z_]+\b")?;
     for metric in name.find_iter(&page) {
         let metric = metric.as_str();
         ensure!(metrics.contains(&format!("\n{metric}")), "{metric} is not in the metrics");
     }
     Ok(())
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_restore_without_its_snapshot_leaves_the_cluster_running() -> Result<()> {
+    let page = fs::read_to_string(PAGE)?;
+    let (_, commands) = sections(&page)?
+        .into_iter()
+        .find(|(title, _)| *title == "Back up and restore")
+        .context("the section")?;
+    let commands = commands
+        .replace("save backup.db", "save missing/backup.db")
+        .replace("} || exit", "} && exit 1");
+    run_on_cluster(&format!("{commands}coracle ctl get greeting | grep hello || exit\n")).map(drop)
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_commands_of_the_users_page_work() -> Result<()> {
+    let page = fs::read_to_string("../docs/users.md")?;
+    run_on_cluster(&String::from_iter(sections(&page)?.into_iter().map(|(_, commands)| commands)))
+        .map(drop)
 }
 
 /// The page explains texts of the log; each must still be in the code.
