@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use prost::Message;
 
+use super::requests::v2_publication;
 use super::wal::each_record;
 use crate::utl::etcd_records::{
     CHECKSUM, ENTRY, HardState, LogEntry, LogRecord, LogSnapshot, METADATA, Metadata, SNAPSHOT,
@@ -84,7 +85,8 @@ impl Log {
             self.entries.clear();
         }
         // A slice would keep the whole file in memory.
-        let is_needed = entry.kind == CHANGE || entry.index > applied;
+        let is_needed =
+            entry.kind == CHANGE || entry.index > applied || v2_publication(&entry.data).is_some();
         entry.data = if is_needed { Bytes::copy_from_slice(&entry.data) } else { Bytes::new() };
         self.entries.push(entry);
         true

@@ -32,7 +32,7 @@ pub(super) fn translate(data: &Bytes, node: &NodeConfig) -> Result<Option<Comman
             (WireType::Varint, _) => {}
             _ if length > rest.len() as u64 => return Err(Unknown),
             (_, V2) => {
-                found = v2_publication(data).or_else(|| v2_publication(&rest[..length as usize]));
+                found = v2_publication(data).map(Request::MemberPublish);
                 break;
             }
             (_, HEADER) => header = decode(rest.split_to(length as usize))?,
@@ -121,17 +121,13 @@ fn auth_request(field: u32, body: Bytes) -> Result<Auth, Unknown> {
 }
 
 /// Up to etcd 3.5, a member publishes its name with a request of API version 2.
-fn v2_publication(data: &[u8]) -> Option<Request> {
-    let V2Request { path, value } = V2Request::decode(data).ok()?;
+pub(super) fn v2_publication(data: &Bytes) -> Option<MemberPublish> {
+    let V2Request { path, value } = V2Request::decode(data.clone()).ok()?;
     let id = members::parse_id(
         path.strip_prefix("/0/members/")?.strip_suffix("/attributes")?.as_bytes(),
     )?;
     let (member, _) = members::parse(&value)?;
-    Some(Request::MemberPublish(MemberPublish {
-        id,
-        name: member.name,
-        client_urls: member.client_ur_ls,
-    }))
+    Some(MemberPublish { id, name: member.name, client_urls: member.client_ur_ls })
 }
 
 #[derive(Message)]

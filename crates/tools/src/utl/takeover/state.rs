@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, TryLockError};
 
+use coracle_core::api::coraclepb::MemberPublish;
 use coracle_core::node::NodeConfig;
 use prost::Message;
 
@@ -9,6 +10,7 @@ use super::Refusal;
 use super::database::EtcdDatabase;
 use super::log::{CHANGE, Log};
 use super::members::Table;
+use super::requests::v2_publication;
 use crate::utl::data_dir::{DataDir, files};
 use crate::utl::etcd_records::{LogEntry, LogSnapshot, SnapFile, Snapshot};
 
@@ -143,11 +145,24 @@ impl EtcdData {
                 "its database is ahead of its log, and has other members".to_owned(),
             ));
         }
-        // The database has the names that the members have published since.
-        for stored in facts.table.members.values().filter(|member| !member.name.is_empty()) {
-            if let Some(member) = table.members.get_mut(&stored.id) {
-                (member.name, member.client_ur_ls) =
-                    (stored.name.clone(), stored.client_ur_ls.clone());
+        // etcd 3.5.1 does not write the client URLs that members publish into its database.
+        let stored = facts.table.members.values().filter(|it| {
+            table.members.get(&it.id).is_some_and(|known| known.client_ur_ls.is_empty())
+        });
+        let stored: Vec<_> = stored
+            .map(|it| MemberPublish {
+                id: it.id,
+                name: it.name.clone(),
+                client_urls: it.client_ur_ls.clone(),
+            })
+            .collect();
+        let applied =
+            entries.iter().filter(|entry| entry.kind != CHANGE && entry.index <= facts.applied);
+        for published in
+            stored.into_iter().chain(applied.filter_map(|entry| v2_publication(&entry.data)))
+        {
+            if let Some(member) = table.members.get_mut(&published.id) {
+                (member.name, member.client_ur_ls) = (published.name, published.client_urls);
             }
         }
         Ok(table)
