@@ -58,24 +58,40 @@ async fn exchange(
 ) -> io::Result<Vec<Record>> {
     let question = question(name, kind)?;
     if !only_tcp {
-        let answer = by_datagram(&question, server).await?;
+        let answer = by_datagram(&question, false, server).await?;
         if answer[2] & TRUNCATED == 0 {
             return records(&answer, kind);
         }
     }
-    let mut stream = TcpStream::connect(server).await?;
-    stream.write_all(&[&(question.len() as u16).to_be_bytes()[..], &question].concat()).await?;
-    let mut answer = vec![0; stream.read_u16().await?.into()];
-    stream.read_exact(&mut answer).await?;
-    records(&answer, kind)
+    // A firewall may allow only UDP, and an old server only short datagrams, so both are tried.
+    tokio::select! {
+        Ok(answer) = by_stream(&question, server) => records(&answer, kind),
+        Some(found) = async {
+            let answer = by_datagram(&question, true, server).await.ok()?;
+            records(&answer, kind).ok().filter(|it| !it.is_empty() && answer[2] & TRUNCATED == 0)
+        }, if !only_tcp => Ok(found),
+        else => Err(io::Error::other("no answer over TCP")),
+    }
 }
 
-async fn by_datagram(question: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
+async fn by_stream(question: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
+    let mut stream = TcpStream::connect(server).await?;
+    stream.write_all(&[&(question.len() as u16).to_be_bytes()[..], question].concat()).await?;
+    let mut answer = vec![0; stream.read_u16().await?.into()];
+    stream.read_exact(&mut answer).await?;
+    Ok(answer)
+}
+
+async fn by_datagram(
+    question: &[u8],
+    may_be_long: bool,
+    server: SocketAddr,
+) -> io::Result<Vec<u8>> {
     let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).await?;
     socket.connect(server).await?;
-    let mut extended = [question, &EDNS].concat();
+    let mut extended = [question, if may_be_long { &EDNS } else { &[] }].concat();
     // The number of additional records.
-    extended[HEADER_BYTES - 1] = 1;
+    extended[HEADER_BYTES - 1] = may_be_long.into();
     socket.send(&extended).await?;
     loop {
         let mut answer = Vec::with_capacity(MAX_DATAGRAM);
