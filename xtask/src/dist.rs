@@ -234,11 +234,14 @@ mod tests {
                 fs::write(dist.join("completions").join(file), "").unwrap();
             }
         }
+        fs::create_dir_all(root.join("usr/share/doc/coracle")).unwrap();
         let [archive, debian] = package(&dist).unwrap();
         let listed = capture(Command::new("tar").arg("-tzf").arg(archive)).unwrap();
         let members = capture(Command::new("ar").arg("p").arg(&debian).arg("debian-binary"));
         fs::remove_dir_all(dist).unwrap();
-        for file in ["/bin/etcd\n", "/share/man/man1/etcd.1\n", "/coracle.service"] {
+        for file in
+            ["/bin/etcd\n", "/share/man/man1/etcd.1\n", "/coracle.service", "/docs/operations.md"]
+        {
             assert!(listed.contains(file), "{file}: {listed}");
         }
         assert_eq!(members.unwrap(), "2.0");
