@@ -14,6 +14,7 @@ use coracle_core::api::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
 use coracle_tests::cluster::{Cluster, Kind, http_get};
 use coracle_tests::commands::{self, isolated};
 use coracle_tests::grpc::{LeaseClient, WatchClient};
+use coracle_tests::member::Member;
 use coracle_tests::programs::{self, EtcdctlRelease};
 use coracle_tests::raw::RawClient;
 use coracle_tests::running::{Running, free_port};
@@ -225,5 +226,37 @@ async fn watches_and_renewals_continue_when_members_are_killed_or_hang() -> Resu
         }
         cluster.wait_healthy()?;
     }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "needs etcd"]
+async fn a_watch_continues_after_an_etcd_with_tls_has_stopped() -> Result<()> {
+    // This cluster never runs, so the proxy's first endpoint is down.
+    let (cluster, address) =
+        (Cluster::new(Kind::Etcd, 1, "http", &[])?, format!("127.0.0.1:{}", free_port()?));
+    let mut etcd = Member::new(Kind::Etcd, cluster.folder(), "secure", &["--auto-tls"])?;
+    etcd.client_url = format!("https://{address}");
+    etcd.start()?;
+    let proxy = Proxy::start(
+        programs::coracle()?,
+        &cluster,
+        &format!("--endpoints={address} --insecure-skip-tls-verify"),
+    )?;
+    let create = WatchCreateRequest { key: "a".into(), ..WatchCreateRequest::default() };
+    let requests =
+        stream::iter([WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }])
+            .chain(stream::pending());
+    let mut events =
+        WatchClient::new(proxy.client().await?.channel()).watch(requests).await?.into_inner();
+    ensure!(timeout(DEADLINE, events.message()).await??.is_some_and(|response| response.created));
+    etcd.stop()?;
+    etcd.start()?;
+    eventually("a put", || Ok(run(&mut proxy.etcdctl("put a 1")?)))?;
+    ensure!(
+        timeout(DEADLINE, events.message())
+            .await??
+            .is_some_and(|response| !response.events.is_empty())
+    );
     Ok(())
 }

@@ -199,7 +199,9 @@ pub(super) fn configured(endpoint: Endpoint, connection: &Connection) -> Endpoin
 /// tonic reports some as `Canceled` or `Unknown`.
 pub(super) fn code_of(status: &Status) -> tonic::Code {
     let is_broken = |cause: Cause<'_>| cause.downcast_ref().is_some_and(h2::Error::is_io);
-    match causes(status).any(|cause| is_unsent(cause) || is_broken(cause)) {
+    // An etcd with TLS that stops ends its streams without a status.
+    let is_cut_off = status.message().starts_with("protocol error: missing grpc-status trailer");
+    match is_cut_off || causes(status).any(|cause| is_unsent(cause) || is_broken(cause)) {
         true => tonic::Code::Unavailable,
         false => status.code(),
     }

@@ -102,11 +102,9 @@ impl Upstream {
                     );
                     self.current.send_replace(next);
                 }
-                Err(_) if !std::mem::replace(&mut is_reported, true) => tracing::warn!(
-                    endpoint = current.endpoint,
-                    error,
-                    "no endpoint answers and has a leader"
-                ),
+                Err(_) if !std::mem::replace(&mut is_reported, true) => {
+                    tracing::warn!(endpoint = current.endpoint, error, "no endpoint has a leader")
+                }
                 _ => {}
             }
             sleep(PAUSE).await;
