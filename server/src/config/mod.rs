@@ -105,6 +105,9 @@ pub fn check_etcds_flags(vars: &str) -> Result<Vec<String>, String> {
     let vars: serde_json::Value = serde_json::from_str(vars).unwrap_or_default();
     let words = vars["cmdline"].as_array().into_iter().flatten().skip(1);
     let words: Vec<_> = words.filter_map(|word| word.as_str().map(str::to_owned)).collect();
+    if words.first().is_some_and(|word| word == "serve") {
+        return Ok(vec!["nothing for the members that already run Coracle".to_owned()]);
+    }
     // The file is on another machine.
     if words.iter().any(|word| word.trim_start_matches('-').starts_with("config-file")) {
         return Ok(vec![

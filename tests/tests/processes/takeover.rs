@@ -291,6 +291,9 @@ fn fs_01_start_scripts_find_files_whose_copies_cannot_be_restored() -> Result<()
     cluster.move_to(Kind::Coracle)?;
     cluster.stop(0)?;
     ensure!(placeholders.iter().all(|path| path.is_file()));
+    fs::write(&placeholders[0], "damaged")?;
+    cluster.move_to(Kind::Coracle)?;
+    cluster.stop(0)?;
     let backup = cluster.folder().join("backup");
     fs::copy(&placeholders[0], &backup)?;
     fs::remove_dir_all(&data)?;

@@ -126,6 +126,31 @@ async fn fs_01_killed_members_keep_their_ids_leases_and_learner_while_one_is_dow
     Ok(())
 }
 
+/// If the first member fetched the leader's state, its damaged value would have a majority.
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn fs_01_a_member_that_lags_keeps_its_own_data_and_differing_data_raises_the_alarm()
+-> Result<()> {
+    let mut cluster = Cluster::start(Kind::Etcd, 3)?;
+    let [leader, lagging, other] = roles(&cluster).await?;
+    ask(&cluster, lagging, "put a right-value")?;
+    cluster.stop(lagging)?;
+    ask(&cluster, leader, "put b 1")?;
+    cluster.kill(other)?;
+    cluster.stop(leader)?;
+    run(Command::new("sed")
+        .args(["-i", "s/right-value/wrong-value/g"])
+        .arg(cluster.data_dir(leader).join("member/snap/db")))?;
+    start_as(&mut cluster, Kind::Coracle, &[leader, lagging])?;
+    eventually("the alarm", || {
+        Ok(ask(&cluster, lagging, "alarm list").is_ok_and(|list| list.contains("CORRUPT")))
+    })?;
+    let files =
+        run(Command::new("grep").args(["-rl", "wrong-value"]).arg(cluster.data_dir(lagging)));
+    ensure!(files.is_err(), "{files:?}");
+    Ok(())
+}
+
 /// The way back must keep the terms too, or the deposed leader could win there.
 #[tokio::test]
 #[ignore = "needs etcd"]

@@ -41,6 +41,10 @@ pub(in crate::utl) fn keep_own_data(dir: &DataDir, disk: Arc<dyn Disk>) -> Resul
     if dir.staging().exists() {
         return Ok(false);
     }
+    // A damaged placeholder: no database of etcd is so small, or lacks a log.
+    if dir.database().metadata()?.len() < 4096 && dir.etcds_raft_files()?.is_empty() {
+        return Ok(dir.claim().map(|()| true)?);
+    }
     let choice = |cause: &str| {
         Failure::error(format!(
             "it has data of both etcd and Coracle, and {cause}. To continue with Coracle's, move \
@@ -89,7 +93,9 @@ impl EtcdData {
         let node = NodeConfig::single("", "");
         let last_write = self.log.entries.iter().rfind(|entry| {
             let request = translate(&entry.data, &node).map(|command| command?.request);
-            entry.kind == REQUEST && !matches!(request, Ok(None | Some(Request::MemberPublish(_))))
+            entry.kind == REQUEST
+                && entry.index > self.database.facts.applied
+                && !matches!(request, Ok(None | Some(Request::MemberPublish(_))))
         });
         // An etcd that has run after the takeover has written in a later term.
         let (term, applied) = (

@@ -16,6 +16,10 @@ use crate::utl::etcd_records::{
 pub(super) const REQUEST: i32 = 0;
 pub(super) const CHANGE: i32 = 1;
 
+/// How much of the applied entries is kept for members that lag. The number is etcd's.
+const CATCHUP_ENTRIES: u64 = 5_000;
+const CATCHUP_BYTES: usize = 32 << 20;
+
 #[derive(Default)]
 pub(super) struct Log {
     /// `None` if there is no log.
@@ -23,8 +27,12 @@ pub(super) struct Log {
     pub(super) state: HardState,
     /// The committed snapshots, the newest last.
     pub(super) snapshots: Vec<LogSnapshot>,
-    /// Consecutive entries. Requests that the database contains have no data here.
+    /// Consecutive entries.
     pub(super) entries: Vec<LogEntry>,
+    /// Of so many first entries, only those about members still have their data.
+    pub(super) emptied: usize,
+    /// The data of the other entries that the database contains.
+    applied_bytes: usize,
 }
 
 impl Log {
@@ -82,14 +90,27 @@ impl Log {
             .last()
             .is_some_and(|last| last.index + 1 != entry.index || is_replaced(last))
         {
-            self.entries.clear();
+            (self.entries, self.applied_bytes) = (Vec::new(), 0);
         }
         // A slice would keep the whole file in memory.
-        let is_needed =
-            entry.kind == CHANGE || entry.index > applied || v2_publication(&entry.data).is_some();
-        entry.data = if is_needed { Bytes::copy_from_slice(&entry.data) } else { Bytes::new() };
+        entry.data = Bytes::copy_from_slice(&entry.data);
+        self.applied_bytes += if entry.index <= applied { entry.data.len() } else { 0 };
+        self.emptied = self.emptied.min(self.entries.len());
         self.entries.push(entry);
+        self.empty_old_entries(applied);
         true
+    }
+
+    fn empty_old_entries(&mut self, applied: u64) {
+        while let Some(old) = self.entries.get_mut(self.emptied).filter(|old| old.index <= applied)
+            && (applied - old.index >= CATCHUP_ENTRIES || self.applied_bytes > CATCHUP_BYTES)
+        {
+            (self.emptied, self.applied_bytes) =
+                (self.emptied + 1, self.applied_bytes - old.data.len());
+            if old.kind != CHANGE && v2_publication(&old.data).is_none() {
+                old.data = Bytes::new();
+            }
+        }
     }
 
     /// The entries that continue the history up to the entry `index` of `term`. Fails if some are

@@ -34,8 +34,9 @@ use coracle_core::raft::storage::log::inherited::InheritedLog;
 use coracle_core::snapshot::{NewCluster, Predecessor};
 use coracle_native::disk::NativeDisk;
 
+use self::database::Facts;
 pub(super) use self::leftovers::keep_own_data;
-use self::log::CHANGE;
+use self::log::{CHANGE, Log};
 use self::state::EtcdData;
 use super::data_dir::{DataDir, rename};
 use super::etcd_records::{HardState, LogEntry, Metadata};
@@ -163,6 +164,7 @@ impl Takeover {
             let kept = (log.base.index - etcd.database.facts.applied) as usize;
             trial::run(staged, &etcd.database.facts, &mut log.entries, kept)?;
             log.entries.drain(..kept);
+            prepend_applied(log, &etcd.log, &etcd.database.facts, node);
         }
         Ok(Some(takeover))
     }
@@ -241,6 +243,30 @@ fn successor(etcd: &EtcdData, node: &NodeConfig) -> Result<(NewCluster, Inherite
     (cluster.removed, cluster.continues) = (Vec::from_iter(table.removed), Some(base));
     let entries = commands(tail, etcd.database.facts.is_of_3_4(), node)?;
     Ok((cluster, InheritedLog { member_id, base, vote, commit, entries }))
+}
+
+/// Lets `log` begin before the database's end, so that a member which was stopped a moment earlier
+/// needs no whole state. These entries cannot be tried, so none may depend on a permission or an
+/// alarm.
+fn prepend_applied(log: &mut InheritedLog, etcds: &Log, facts: &Facts, node: &NodeConfig) {
+    let (base, mut earlier) = (&mut log.base, Vec::new());
+    for pair in etcds.entries[etcds.emptied..]
+        .windows(2)
+        .rev()
+        .skip_while(|pair| pair[1].index > facts.applied)
+    {
+        let (before, entry) = (&pair[0], &pair[1]);
+        if entry.kind == CHANGE || (entry.index, entry.term) != (base.index, base.index_term) {
+            break;
+        }
+        let Ok(command) = requests::translate(&entry.data, node) else { break };
+        if trial::is_needed(&command, facts) {
+            break;
+        }
+        earlier.push((entry.term, command));
+        (base.index, base.index_term) = (before.index, before.term);
+    }
+    log.entries.splice(..0, earlier.into_iter().rev());
 }
 
 fn commands(

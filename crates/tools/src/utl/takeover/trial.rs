@@ -31,13 +31,8 @@ pub(super) fn run(
     entries: &mut [(u64, Option<Command>)],
     kept: usize,
 ) -> Result<(), Refusal> {
-    let mut requests = entries.iter().filter_map(|(_, command)| command.as_ref()?.request.as_ref());
     // Loading all keys prolongs the time without writes.
-    if kept == 0
-        && !requests.any(|request| {
-            facts.restricts_requests || matches!(request, Request::Auth(_) | Request::Alarm(_))
-        })
-    {
+    if kept == 0 && !entries.iter().any(|(_, command)| is_needed(command, facts)) {
         return Ok(());
     }
     let backend = Arc::new(Backend::open(
@@ -57,6 +52,14 @@ pub(super) fn run(
     // This batch never ends, so none of its writes becomes durable.
     let _trial = backend.batch();
     commands.try_for_each(|(index, command)| settle(&applier, index, command))
+}
+
+/// Whether permissions or alarms matter for this entry, or for those next to it.
+pub(super) fn is_needed(entry: &Option<Command>, facts: &Facts) -> bool {
+    entry.as_ref().is_some_and(|command| {
+        facts.restricts_requests
+            || matches!(command.request, Some(Request::Auth(_) | Request::Alarm(_)))
+    })
 }
 
 fn settle(applier: &Applier, index: u64, entry: &mut Option<Command>) -> Result<(), Refusal> {
