@@ -68,6 +68,20 @@ test("a node's log, disk and clock by its buttons", async (t) => {
     state.nodes.every((node) => node.revision === "3" && !node.disk_full));
 });
 
+test("a node with a damaged disk heals under its own ID", async (t) => {
+  const { page, rest: [victim] } = await visitor(t);
+  await page.keyboard.press("t");
+  await succeeds(page, "put a 1");
+  const members = await succeeds(page, "member list");
+  await openPanel(page, victim);
+  await id(page, "action-damage-disk").click();
+  await comes(id(page, "feed").getByText(/replaced its log and database/));
+  await eventually(page, "it has the data again", (state) =>
+    agree(state) && of(state, victim).revision === "2");
+  await page.keyboard.press("t");
+  assert.deepEqual(await succeeds(page, "member list"), members);
+});
+
 test("leadership and links of a node by its buttons", async (t) => {
   const { page, rest: [one, other] } = await visitor(t);
   const leads = async (number) => {
