@@ -87,7 +87,7 @@ pub(crate) fn allow_repair(platform: &dyn Platform) -> bool {
     attempts.retain(|at| now.abs_diff(*at) < 3_600_000);
     attempts.push(now);
     if attempts.len() > MAX_REPAIR_ATTEMPTS {
-        tracing::error!("the files are damaged again after each repair; replace the disk");
+        crate::log!(error, "the files are damaged again after each repair; replace the disk");
     }
     attempts.len() <= MAX_REPAIR_ATTEMPTS
 }
@@ -95,8 +95,8 @@ pub(crate) fn allow_repair(platform: &dyn Platform) -> bool {
 /// Logs and counts an action of the member on `platform`.
 pub(crate) fn record(platform: &dyn Platform, action: Action, text: String) {
     match action.follows_damage() {
-        true => tracing::warn!(action = action.name(), "self-healing: {text}"),
-        false => tracing::info!(action = action.name(), "self-healing: {text}"),
+        true => crate::log!(warn, action = action.name(), "self-healing: {text}"),
+        false => crate::log!(info, action = action.name(), "self-healing: {text}"),
     }
     let (journal, unix_millis) = (platform.journal(), platform.unix_millis());
     if action == Action::Scrub {

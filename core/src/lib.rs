@@ -15,6 +15,7 @@ pub mod journal;
 pub mod key_range;
 pub mod lease;
 pub mod limits;
+pub mod logging;
 pub mod meters;
 pub mod mvcc;
 pub mod node;
@@ -29,5 +30,7 @@ mod sync;
 pub mod trace;
 pub mod wal;
 pub mod watch;
+
+use logging::log;
 
 pub use coracle_api::{humanize, rpcs};

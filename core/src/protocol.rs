@@ -85,7 +85,8 @@ impl Protocol {
             let stored = Bytes::copy_from_slice(&u64::from(number).to_le_bytes());
             self.backend.put(Bucket::Cluster, Bytes::from_static(KEY), stored);
             self.of_cluster.store(number, Ordering::Release);
-            tracing::info!(
+            crate::log!(
+                info,
                 protocol = number,
                 "all members know a newer protocol, which is used now"
             );

@@ -46,7 +46,8 @@ impl Backend {
                 held > quota && viewed.number() < before.number() && before.number() < now.number()
             };
             if source.revoke_if(holds_too_much) {
-                tracing::warn!(
+                crate::log!(
+                    warn,
                     disk_bytes = now.disk_bytes(),
                     quota,
                     "ended a backup or a range that a client reads too slowly, because it keeps \

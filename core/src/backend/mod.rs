@@ -614,7 +614,7 @@ impl Backend {
         if flushed.is_ok() {
             let database = self.state().database.clone();
             if let Err(error) = database.record_close(&*self.disk) {
-                tracing::warn!(%error, "the next start will check all pages of the database");
+                crate::log!(warn, %error, "the next start will check all pages of the database");
             }
         }
         self.disk.fence_off();

@@ -188,7 +188,7 @@ impl Drop for Restorer {
 /// Removes the incomplete file `number`. If that fails, the next start removes it.
 fn discard(disk: &dyn Disk, number: u64) {
     if let Err(error) = files::remove_database(disk, number) {
-        tracing::warn!(%error, "an abandoned database file remains until the next start");
+        crate::log!(warn, %error, "an abandoned database file remains until the next start");
     }
 }
 

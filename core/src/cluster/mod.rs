@@ -166,7 +166,8 @@ impl Members {
         if member.is_learner && request.max_learners.is_some_and(|most| learners >= most) {
             return Err(Error::TooManyLearners);
         }
-        tracing::info!(
+        crate::log!(
+            info,
             added_peer_id = format!("{:x}", member.id),
             added_peer_peer_urls = member.peer_ur_ls.join(","),
             added_peer_is_learner = member.is_learner,
@@ -180,7 +181,8 @@ impl Members {
     pub fn remove(&self, request: &MemberRemoveRequest) -> Result<Vec<Member>, Error> {
         let mut table = self.write();
         let member = table.members.remove(&request.id).ok_or(Error::MemberNotFound)?;
-        tracing::info!(
+        crate::log!(
+            info,
             removed_remote_peer_id = format!("{:x}", member.id),
             removed_remote_peer_urls = member.peer_ur_ls.join(","),
             "removed member"
@@ -197,7 +199,8 @@ impl Members {
         let mut table = self.write();
         let member = table.members.get(&request.id).cloned().ok_or(Error::MemberNotFound)?;
         table.check_urls_free(request.id, &request.peer_ur_ls)?;
-        tracing::info!(
+        crate::log!(
+            info,
             updated_remote_peer_id = format!("{:x}", member.id),
             updated_remote_peer_urls = request.peer_ur_ls.join(","),
             "updated member"
@@ -213,7 +216,7 @@ impl Members {
         if !member.is_learner {
             return Err(Error::MemberNotLearner);
         }
-        tracing::info!(promoted_member_id = format!("{:x}", member.id), "promote member");
+        crate::log!(info, promoted_member_id = format!("{:x}", member.id), "promote member");
         self.store(&mut table, Member { is_learner: false, ..member });
         Ok(table.list())
     }

@@ -114,14 +114,14 @@ impl ClusterVersion {
         self.backend.put(Bucket::Cluster, Bytes::from_static(VERSION_KEY), stored);
         let mut state = self.write();
         match state.version.replace(version) {
-            None => tracing::info!("cluster-version" = %version, "set initial cluster version"),
+            None => crate::log!(info, "cluster-version" = %version, "set initial cluster version"),
             Some(former) if former != version => {
-                tracing::info!(from = %former, to = %version, "updated cluster version");
+                crate::log!(info, from = %former, to = %version, "updated cluster version");
             }
             Some(_) => {}
         }
         if state.downgrade.enabled && state.downgrade.target_version == version.full() {
-            tracing::info!("target-version" = %version, "The server is ready to downgrade");
+            crate::log!(info, "target-version" = %version, "The server is ready to downgrade");
         }
     }
 

@@ -103,7 +103,8 @@ fn confirm_identity(
     match judge(stored.member_id, members, &config.name, &config.advertise_peer_urls) {
         Verdict::Right => Ok(stored),
         Verdict::BelongsTo(member_id) => {
-            tracing::warn!(
+            crate::log!(
+                warn,
                 "the data directory had the identity of member {:x}; by name and peer URLs it \
                  belongs to member {member_id:x}, which goes on with it",
                 stored.member_id

@@ -58,10 +58,11 @@ impl<R: AsyncRuntime> Node<R> {
         let Some(leader) = leader.filter(|leader| successors.contains(leader)) else {
             let asked: Vec<String> = successors.iter().map(|id| format!("{id:x}")).collect();
             let error = format!("{} did not answer, catch up and win in time", asked.join(", "));
-            tracing::warn!(local_member_id, error, "leadership transfer failed");
+            crate::log!(warn, local_member_id, error, "leadership transfer failed");
             return Err(Error::TimeoutLeaderTransfer);
         };
-        tracing::info!(
+        crate::log!(
+            info,
             local_member_id,
             former_leader_member_id = local_member_id,
             new_leader_member_id = format!("{leader:x}"),

@@ -96,7 +96,8 @@ impl<R: AsyncRuntime> Node<R> {
         let (first, done) = (chunk.offset == 0, chunk.done);
         let peer = self.meters.peer(from);
         if first && !chunk.again {
-            tracing::info!(
+            crate::log!(
+                info,
                 local_member_id = format!("{:x}", self.identity.member_id),
                 remote_snapshot_sender_id = format!("{from:x}"),
                 incoming_snapshot_index = index_of(&chunk),
@@ -111,7 +112,8 @@ impl<R: AsyncRuntime> Node<R> {
             Err(error) => {
                 peer.snapshots_receive_failed.add(1);
                 let remote_snapshot_sender_id = format!("{from:x}");
-                tracing::warn!(
+                crate::log!(
+                    warn,
                     remote_snapshot_sender_id,
                     %error,
                     "failed to save incoming database snapshot"
@@ -145,7 +147,8 @@ impl<R: AsyncRuntime> Node<R> {
         let sender = chunk.vote.unwrap_or_default();
         if chunk.done {
             let restorer = restorer.ok_or(PeerError::SnapshotAborted("a snapshot of nothing"))?;
-            tracing::info!(
+            crate::log!(
+                info,
                 local_member_id = format!("{:x}", self.identity.member_id),
                 remote_snapshot_sender_id = format!("{from:x}"),
                 incoming_snapshot_index = index_of(&chunk),

@@ -28,7 +28,11 @@ impl<R: AsyncRuntime> Node<R> {
         let answer = self.consensus.append_entries(message).await?;
         match acknowledged {
             Some(entry) if answer.kind() == Kind::Conflict => {
-                tracing::warn!("leader {leader:x} has an acknowledgement of entry {}", entry.index);
+                crate::log!(
+                    warn,
+                    "leader {leader:x} has an acknowledgement of entry {}",
+                    entry.index
+                );
                 let fatal = self.log.lacks(entry).await;
                 if self.shared.applied.get() >= entry.index {
                     // While that was recorded, a snapshot brought the missing entries.

@@ -233,7 +233,9 @@ impl<R: AsyncRuntime> Node<R> {
     async fn append_membership(&self, voters: BTreeSet<u64>, members: BTreeSet<u64>) -> Option<()> {
         let learners = &members - &voters;
         let appended = self.consensus.append_membership(voters, learners).await;
-        appended.map_err(|error| tracing::info!(%error, "could not change raft's membership")).ok()
+        appended
+            .map_err(|error| crate::log!(info, %error, "could not change raft's membership"))
+            .ok()
     }
 
     async fn apply_whole_log(&self) {

@@ -388,7 +388,7 @@ impl<R: AsyncRuntime> Node<R> {
         if let Err(error) = self.log.flush().await
             && !is_damaged
         {
-            tracing::error!(%error, "the log could not be flushed");
+            crate::log!(error, %error, "the log could not be flushed");
         }
         let backend = self.state.backend.clone();
         if is_damaged {
@@ -397,7 +397,7 @@ impl<R: AsyncRuntime> Node<R> {
         }
         let closed = crate::platform::on_worker(&self.shared.worker, move || backend.close()).await;
         if let Err(fatal) = closed {
-            tracing::error!(%fatal, "the state could not be made durable; the WAL holds it");
+            crate::log!(error, %fatal, "the state could not be made durable; the WAL holds it");
         }
     }
 
@@ -430,7 +430,8 @@ fn open_backend(config: &NodeConfig, platform: &Arc<dyn Platform>) -> Result<Arc
 fn defragment_at_start(backend: &Backend, threshold: u64) -> Result<(), Fatal> {
     let (size, in_use) = (backend.size(), backend.size_in_use());
     if size - in_use < threshold {
-        tracing::info!(
+        crate::log!(
+            info,
             current_db_size_bytes = size,
             current_db_size_in_use_bytes = in_use,
             bootstrap_defrag_threshold_bytes = threshold,
@@ -439,13 +440,14 @@ fn defragment_at_start(backend: &Backend, threshold: u64) -> Result<(), Fatal> {
         return Ok(());
     }
     match backend.defragment() {
-        Ok(()) => tracing::info!(
+        Ok(()) => crate::log!(
+            info,
             current_db_size_bytes_diff = size - backend.size().min(size),
             current_db_size_bytes = backend.size(),
             "finished defragmentation"
         ),
         Err(DefragmentError::Fatal(fatal)) => return Err(fatal),
-        Err(error) => tracing::warn!(%error, "failed to defragment"),
+        Err(error) => crate::log!(warn, %error, "failed to defragment"),
     }
     Ok(())
 }
@@ -507,7 +509,8 @@ async fn open_log<R: AsyncRuntime>(
     let log =
         LogStore::open_beside(backend, host, options, config.force_new_cluster || is_overwritten)?;
     if is_overwritten && log.ends_before(backend)? {
-        tracing::error!(
+        crate::log!(
+            error,
             "older files were copied over the data directory; the member continues with its newest \
              database"
         );
@@ -538,7 +541,8 @@ async fn force_new_cluster<R: AsyncRuntime>(
         .await
         .map_err(|source| Fatal::Io { action: "append to", file: "the log".to_owned(), source })?;
     if forced {
-        tracing::warn!(
+        crate::log!(
+            warn,
             local_member_id = format!("{member_id:x}"),
             "forced a new cluster of this member alone"
         );

@@ -245,7 +245,8 @@ pub(super) fn status(error: &Error) -> Status {
 
 /// Reports that a command got the reply of another kind of command, which is a bug.
 pub(super) fn mismatch(reply: Reply) -> Error {
-    tracing::error!(?reply, "a command was answered with another command's reply");
+    let reply = format!("{:?}", std::mem::discriminant(&reply));
+    crate::log!(error, reply, "a command was answered with another command's reply");
     Error::Other(Code::Internal, "mismatched reply of apply".to_owned())
 }
 

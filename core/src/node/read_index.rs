@@ -157,13 +157,15 @@ impl<R: AsyncRuntime> Node<R> {
             self.meters.read_indexes_slow.add(1);
             let retry_timeout = humanize_duration(SLOW_READ_INDEX);
             if self.read_index.may_warn(start, self.meters.now()) {
-                tracing::warn!(
+                crate::log!(
+                    warn,
                     retry_timeout,
                     "waiting for ReadIndex response took too long, retrying"
                 );
                 if result == Err(Error::Timeout) {
                     let timeout = humanize_duration(self.request_timeout());
-                    tracing::warn!(
+                    crate::log!(
+                        warn,
                         timeout,
                         "timed out waiting for read index response (local node might have slow \
                          network)"

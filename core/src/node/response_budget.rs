@@ -150,7 +150,7 @@ fn evict_stalled(mut state: MutexGuard<'_, State>, now: Duration) {
     let stalled = state.holders.extract_if(.., is_stalled).next();
     drop(state);
     if let Some((_, Holder { bytes, sending: Some(sending) })) = stalled {
-        tracing::warn!(bytes, "ended a response that its client reads too slowly; others wait");
+        crate::log!(warn, bytes, "ended a response that its client reads too slowly; others wait");
         (sending.evict)();
     }
 }

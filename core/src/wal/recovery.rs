@@ -151,7 +151,7 @@ fn drop_unborn(
         return Err(corrupt(before.number, before.tail.end, detail));
     }
     let file = segment_name(number);
-    tracing::warn!(file, bytes = tail.dirty_to, "dropped a segment that was never finished");
+    crate::log!(warn, file, bytes = tail.dirty_to, "dropped a segment that was never finished");
     remove_segment(disk, number)
 }
 
@@ -166,7 +166,13 @@ fn repair(segment: Opened) -> Result<NewestSegment, Fatal> {
     let dirty = tail.dirty_to.saturating_sub(tail.end);
     if dirty > 0 {
         let (file, offset) = (segment_name(number), tail.end);
-        tracing::warn!(file, offset, bytes = dirty, "dropped a torn tail that no sync confirmed");
+        crate::log!(
+            warn,
+            file,
+            offset,
+            bytes = dirty,
+            "dropped a torn tail that no sync confirmed"
+        );
     }
     // Records that no later one confirms may be in the page cache only, even if this process has
     // synced the file: write them again.

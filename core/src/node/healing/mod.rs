@@ -98,7 +98,7 @@ impl Healing {
             );
             return self.stop.stop(StopReason::Damaged(fatal.to_string()));
         }
-        tracing::error!(%fatal, "the member stops");
+        crate::log!(error, %fatal, "the member stops");
         self.stop.stop(StopReason::Fatal(fatal.to_string()));
     }
 

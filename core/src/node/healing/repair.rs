@@ -62,7 +62,7 @@ impl Repair {
             return None;
         }
         let text = format!("asks the other members for a copy because {cause}");
-        tracing::warn!("self-healing: {text}");
+        crate::log!(warn, "self-healing: {text}");
         platform.trace().emit(|| Event::Note(Note::SelfHealing { text }));
         let open = || Backend::open_beside_older(disk.clone(), config.backend_options()).ok();
         let backend = (damage == Damage::Values).then(open).flatten().map(Arc::new);
@@ -112,7 +112,7 @@ impl Repair {
         let repaired = self.try_peers::<R>().await;
         self.close();
         repaired
-            .inspect_err(|error| tracing::error!(%error, "the member cannot repair itself"))
+            .inspect_err(|error| crate::log!(error, %error, "the member cannot repair itself"))
             .is_ok()
     }
 

@@ -240,7 +240,7 @@ impl<R: AsyncRuntime> Node<R> {
             let matches = passwords.verify(request.password.clone(), hash).await?;
             let (_, revision) = known?;
             if !matches {
-                tracing::warn!(user = request.name, "invalid authentication was requested");
+                crate::log!(warn, user = request.name, "invalid authentication was requested");
                 return Err(Error::AuthFailed);
             }
             let token = match self.platform.token_signer() {

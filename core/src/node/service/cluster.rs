@@ -298,7 +298,7 @@ impl<R: AsyncRuntime> Node<R> {
             }
         }
         let name = &self.config.name;
-        tracing::info!(%name, "published local member to cluster through raft");
+        crate::log!(info, %name, "published local member to cluster through raft");
     }
 
     /// Waits until the member table has this member's name and client URLs, so that clients see

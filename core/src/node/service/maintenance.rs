@@ -83,7 +83,7 @@ impl<R: AsyncRuntime> Node<R> {
 
     async fn raise_no_space(&self) -> Result<(), Error> {
         let (quota, size) = (self.state.quota.bytes(), self.state.backend.size());
-        tracing::warn!(quota, size, "message exceeded backend quota; raising alarm");
+        crate::log!(warn, quota, size, "message exceeded backend quota; raising alarm");
         let raise = pb::AlarmRequest {
             action: AlarmAction::Activate as i32,
             member_id: self.identity.member_id,
@@ -182,7 +182,7 @@ impl<R: AsyncRuntime> Node<R> {
                 Ok(continues) => Ok((!continues).then_some(Ok(()))),
                 Err(DefragmentError::Fatal(fatal)) => Err(fatal),
                 Err(error) => {
-                    tracing::warn!(%error, "failed to defragment");
+                    crate::log!(warn, %error, "failed to defragment");
                     Ok(Some(Err(Error::Other(Code::Unknown, error.to_string()))))
                 }
             }
@@ -191,8 +191,9 @@ impl<R: AsyncRuntime> Node<R> {
         // A task of its own completes the work even if the caller stops waiting.
         drop(R::spawn(async move {
             let (start, size, in_use) = (meters.now(), measured.size(), measured.size_in_use());
-            tracing::info!("starting defragment");
-            tracing::info!(
+            crate::log!(info, "starting defragment");
+            crate::log!(
+                info,
                 current_db_size_bytes = size,
                 current_db_size = humanize_bytes(size),
                 current_db_size_in_use_bytes = in_use,
@@ -208,7 +209,8 @@ impl<R: AsyncRuntime> Node<R> {
             meters.backend_defrag.took(took);
             if done.is_ok() {
                 let (size_now, in_use_now) = (measured.size(), measured.size_in_use());
-                tracing::info!(
+                crate::log!(
+                    info,
                     current_db_size_bytes_diff = size_now as i64 - size as i64,
                     current_db_size_bytes = size_now,
                     current_db_size = humanize_bytes(size_now),
@@ -218,7 +220,7 @@ impl<R: AsyncRuntime> Node<R> {
                     took = humanize_duration(took),
                     "finished defragmenting directory"
                 );
-                tracing::info!("finished defragment");
+                crate::log!(info, "finished defragment");
             }
             // The caller may be gone.
             let _ = sender.send(done);
@@ -334,7 +336,7 @@ impl MaintenanceSnapshot {
             Some(Ok(first)) if self.total == 0 => {
                 self.total = first.remaining_bytes + first.blob.len() as u64;
                 let (total_bytes, size) = (self.total, humanize_bytes(self.total));
-                tracing::info!(total_bytes, size, "sending database snapshot to client");
+                crate::log!(info, total_bytes, size, "sending database snapshot to client");
             }
             Some(Ok(_)) => {}
             Some(Err(_)) => self.measured = None,
@@ -347,7 +349,8 @@ impl MaintenanceSnapshot {
         let Some((meters, start)) = self.measured.take() else { return };
         let took = meters.since(start);
         meters.backend_snapshot.took(took);
-        tracing::info!(
+        crate::log!(
+            info,
             total_bytes = self.total,
             size = humanize_bytes(self.total),
             took = humanize_duration(took),

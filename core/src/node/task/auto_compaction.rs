@@ -125,7 +125,7 @@ impl<R: AsyncRuntime> Node<R> {
             AutoCompaction::Periodic(_) => "periodic",
             _ => "revision",
         };
-        tracing::info!(revision, "starting auto {mode} compaction");
+        crate::log!(info, revision, "starting auto {mode} compaction");
         let request = CompactionRequest { revision, physical: false };
         let compacted =
             self.propose(&Identity::Internal, CommandRequest::Compaction(request)).await;
@@ -134,11 +134,11 @@ impl<R: AsyncRuntime> Node<R> {
         match compacted {
             Ok(_) | Err(Error::Compacted) => {
                 schedule.done(now, revision);
-                tracing::info!(revision, took, "completed auto {mode} compaction");
+                crate::log!(info, revision, took, "completed auto {mode} compaction");
             }
             // The loop tries again after the next interval.
             Err(error) => {
-                tracing::warn!(revision, %error, "failed auto {mode} compaction");
+                crate::log!(warn, revision, %error, "failed auto {mode} compaction");
             }
         }
     }

@@ -56,7 +56,7 @@ impl<R: AsyncRuntime> Node<R> {
             return Ok(());
         }
         let (id, timeout) = (self.identity.member_id, self.request_timeout());
-        tracing::info!(local_member_id = format!("{id:x}"), "starting initial corruption check");
+        crate::log!(info, local_member_id = format!("{id:x}"), "starting initial corruption check");
         let own = self.own_hash(0).await.map_err(|error| StartError::Config(error.to_string()))?;
         let peers = self.peer_hashes(own.hash_revision, timeout).await;
         let differ: Vec<_> = peers
@@ -64,7 +64,8 @@ impl<R: AsyncRuntime> Node<R> {
             .filter(|peer| peer.compact_revision == own.compact_revision && peer.hash != own.hash)
             .collect();
         for peer in &differ {
-            tracing::warn!(
+            crate::log!(
+                warn,
                 local_member_id = format!("{id:x}"),
                 local_member_hash = own.hash,
                 local_member_revision = own.hash_revision,
@@ -77,7 +78,8 @@ impl<R: AsyncRuntime> Node<R> {
         if !differ.is_empty() {
             return Err(StartError::Config(format!("{id:x} found data inconsistency with peers")));
         }
-        tracing::info!(
+        crate::log!(
+            info,
             local_member_id = format!("{id:x}"),
             "initial corruption checking passed; no corruption"
         );
@@ -90,13 +92,13 @@ impl<R: AsyncRuntime> Node<R> {
         if interval.is_zero() {
             return;
         }
-        tracing::info!(interval = format!("{interval:?}"), "enabled corruption checking");
+        crate::log!(info, interval = format!("{interval:?}"), "enabled corruption checking");
         loop {
             R::sleep(interval).await;
             if self.leadership.role().is_leader
                 && let Err(error) = self.check_corruption_now().await
             {
-                tracing::warn!(%error, "failed to check hash KV");
+                crate::log!(warn, %error, "failed to check hash KV");
             }
         }
     }
@@ -109,7 +111,8 @@ impl<R: AsyncRuntime> Node<R> {
         let second = self.own_hash(0).await?;
         match blame_of_one_moment(self.identity.member_id, first, second, &peers) {
             Some(member) => self.raise_corrupt(member).await,
-            None => tracing::info!(
+            None => crate::log!(
+                info,
                 number_of_peers_checked = peers.len(),
                 "finished peer corruption check"
             ),
@@ -130,13 +133,18 @@ impl<R: AsyncRuntime> Node<R> {
             match self.check_compact_hash(revision).await {
                 Ok(true) => {
                     checked = revision;
-                    tracing::info!(number_of_hashes_checked = 1, "finished compaction hash check");
+                    crate::log!(
+                        info,
+                        number_of_hashes_checked = 1,
+                        "finished compaction hash check"
+                    );
                 }
-                Ok(false) => tracing::warn!(
+                Ok(false) => crate::log!(
+                    warn,
                     revision,
                     "skipped revision in compaction hash check; was not able to check all peers"
                 ),
-                Err(error) => tracing::warn!(%error, "failed compact hash check"),
+                Err(error) => crate::log!(warn, %error, "failed compact hash check"),
             }
         }
     }
@@ -154,7 +162,8 @@ impl<R: AsyncRuntime> Node<R> {
             // Meanwhile the peers reach this revision.
             R::sleep(self.config.election_timeout).await;
             if is_current && self.check_compact_hash(revision).await == Ok(true) {
-                return tracing::info!(
+                return crate::log!(
+                    info,
                     revision,
                     "compared the hashes of all members after the takeover"
                 );
@@ -162,7 +171,8 @@ impl<R: AsyncRuntime> Node<R> {
             attempts += usize::from(is_current);
         }
         if attempts == TAKEOVER_ATTEMPTS {
-            tracing::warn!(
+            crate::log!(
+                warn,
                 "could not compare the hashes of all members after the takeover; run `endpoint \
                  hashkv --cluster` when all have moved"
             );
@@ -212,15 +222,21 @@ impl<R: AsyncRuntime> Node<R> {
             Ok(PeerAnswer::HashKv(answer)) => return Some(peer_hash(peer, &answer)),
             // The peer is behind or has compacted further, so there is nothing to compare.
             Ok(_) => {
-                tracing::warn!(remote_peer_id, revision, "the peer has no hash of this revision");
+                crate::log!(
+                    warn,
+                    remote_peer_id,
+                    revision,
+                    "the peer has no hash of this revision"
+                );
             }
-            Err(error) => tracing::warn!(remote_peer_id, %error, "failed hash kv request"),
+            Err(error) => crate::log!(warn, remote_peer_id, %error, "failed hash kv request"),
         }
         None
     }
 
     async fn raise_corrupt(&self, member_id: u64) {
-        tracing::error!(
+        crate::log!(
+            error,
             member_id = format!("{member_id:x}"),
             "found data inconsistency; raising alarm CORRUPT"
         );
@@ -230,7 +246,7 @@ impl<R: AsyncRuntime> Node<R> {
             alarm: AlarmType::Corrupt as i32,
         };
         if let Err(error) = self.propose(&Identity::Internal, CommandRequest::Alarm(raise)).await {
-            tracing::warn!(%error, "could not raise the alarm; the next check tries again");
+            crate::log!(warn, %error, "could not raise the alarm; the next check tries again");
         }
     }
 }

@@ -38,7 +38,7 @@ impl<R: AsyncRuntime> Node<R> {
                 return;
             };
             if let Err(error) = self.propose(&Identity::Internal, change).await {
-                tracing::warn!(%error, "could not remove a lost member; trying again");
+                crate::log!(warn, %error, "could not remove a lost member; trying again");
                 if self.pause_for_leader().await.is_err() {
                     return;
                 }

@@ -62,11 +62,6 @@ impl<R: AsyncRuntime> Node<R> {
             return;
         }
         *since = self.meters.now();
-        tracing::warn!(
-            round_tripper_name = "ROUND_TRIPPER_RAFT_MESSAGE",
-            remote_peer_id = format!("{id:x}"),
-            %error,
-            "prober detected unhealthy status"
-        );
+        crate::logging::report_silence(id, error);
     }
 }

@@ -77,17 +77,18 @@ impl<R: AsyncRuntime> Node<R> {
             state => state,
         };
         if state(former) != state(role) {
-            tracing::info!("{own:x} became {} at term {term}", state(role).name());
+            crate::log!(info, "{own:x} became {} at term {term}", state(role).name());
         }
         match (former.leader, role.leader) {
             (None, Some(leader)) => {
-                tracing::info!("raft.node: {own:x} elected leader {leader:x} at term {term}");
+                crate::log!(info, "raft.node: {own:x} elected leader {leader:x} at term {term}");
             }
-            (Some(former), Some(leader)) if former != leader => tracing::info!(
+            (Some(former), Some(leader)) if former != leader => crate::log!(
+                info,
                 "raft.node: {own:x} changed leader from {former:x} to {leader:x} at term {term}"
             ),
             (Some(former), None) => {
-                tracing::info!("raft.node: {own:x} lost leader {former:x} at term {term}");
+                crate::log!(info, "raft.node: {own:x} lost leader {former:x} at term {term}");
             }
             _ => {}
         }

@@ -89,7 +89,8 @@ impl<R: AsyncRuntime> Node<R> {
             return Ok(());
         }
         let (size, in_use) = (self.state.backend.size(), self.state.backend.size_in_use());
-        tracing::info!(
+        crate::log!(
+            info,
             compact_revision,
             took = format!("{:?}", self.meters.since(begun)),
             current_db_size_bytes = size,

@@ -95,7 +95,7 @@ impl<R: AsyncRuntime> Node<R> {
     async fn cancel_downgrade(&self, who: &Identity) -> Result<(), Error> {
         self.linearize().await?;
         if !self.downgrade_info().enabled {
-            tracing::warn!(error = %Error::NoInflightDowngrade, "failed to cancel downgrade");
+            crate::log!(warn, error = %Error::NoInflightDowngrade, "failed to cancel downgrade");
             return Ok(());
         }
         self.set_downgrade(who, false, String::new()).await
@@ -164,7 +164,7 @@ impl<R: AsyncRuntime> Node<R> {
             let Ok(target) = downgrade.target_version.parse::<Version>() else { continue };
             let Some(versions) = self.member_versions().await else { continue };
             if versions.iter().all(|version| *version == target) {
-                tracing::info!("cluster-version" = %target, "the cluster has been downgraded");
+                crate::log!(info, "cluster-version" = %target, "the cluster has been downgraded");
                 // If this fails, the next round tries again.
                 let _ = self.set_downgrade(&Identity::Internal, false, String::new()).await;
             }

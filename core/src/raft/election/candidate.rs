@@ -130,7 +130,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     async fn campaign(&self, random: &(dyn Fn() -> u64 + Sync)) -> Option<Next> {
         let context = &self.context;
         let pre_vote = context.options.pre_vote || context.state().timer.needs_pre_vote();
-        tracing::info!("{:x} is starting a new election at term {}", self.own_id, self.term());
+        crate::log!(info, "{:x} is starting a new election at term {}", self.own_id, self.term());
         let begun = context.now();
         context.state().timer.reset(begun);
         let deadline = begun + Next::AfterSilence.wait(random(), &context.timeouts);
@@ -166,7 +166,7 @@ impl<R: AsyncRuntime> Consensus<R> {
                 return Next::AfterSilence;
             }
             if state.ballot.is_lost() || is_outdated {
-                tracing::warn!("no leader was elected; {}", state.ballot.describe());
+                crate::log!(warn, "no leader was elected; {}", state.ballot.describe());
                 let took = context.since(begun).saturating_sub(timeouts.poll);
                 return Next::after_defeat(state.ballot.lacks_entries(), took, timeouts);
             }
@@ -176,7 +176,7 @@ impl<R: AsyncRuntime> Consensus<R> {
                 deadline = context.now() + Next::AfterSilence.wait(random(), timeouts);
             }
         }
-        tracing::warn!("no leader was elected in time; {}", context.state().ballot.describe());
+        crate::log!(warn, "no leader was elected in time; {}", context.state().ballot.describe());
         Next::AtOnce
     }
 }

@@ -146,7 +146,8 @@ impl<R: AsyncRuntime> Consensus<R> {
             return;
         }
         let (context, _paused) = (&self.context, self.writes.pause());
-        tracing::warn!(
+        crate::log!(
+            warn,
             majority_answered_in = humanize_duration(load.wait),
             between_the_others = humanize_duration(rival.round_trip + rival.transfer),
             "{:x} hands over its leadership since its links are much slower than the others'",

@@ -14,7 +14,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
         let term = self.term();
         if self.context.state().timer.note_ended(member, term) {
-            tracing::info!("leader {member:x} has closed its connections and refuses new ones");
+            crate::log!(info, "leader {member:x} has closed its connections and refuses new ones");
             self.leader_ended.lock().send_if_modified(|()| true);
         }
     }

@@ -124,7 +124,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Returns when this member is no longer openraft's leader in `term`.
     async fn end_leadership(&self, term: u64, exit: Exit, on_resigned: &(dyn Fn() + Sync)) {
         let (Exit::HandOver(reason) | Exit::Resign(reason)) = exit;
-        tracing::warn!("{:x} stepped down to follower since {reason}", self.own_id);
+        crate::log!(warn, "{:x} stepped down to follower since {reason}", self.own_id);
         let _paused = self.writes.pause();
         if let (Exit::HandOver(_), Some(successor)) = (exit, self.successor()) {
             self.ask_to_take_over(term, successor, self.context.log.last_log_id()).await;
@@ -172,7 +172,8 @@ impl<R: AsyncRuntime> Consensus<R> {
         let members = metrics.membership_config.membership().nodes().map(|(id, _)| *id);
         for to in members.filter(|id| *id != self.own_id) {
             self.context.host.meters.heartbeat_send_failures.add(1);
-            tracing::warn!(
+            crate::log!(
+                warn,
                 to = format!("{to:x}"),
                 heartbeat_interval = humanize_duration(interval),
                 expected_duration = humanize_duration(interval * 2),

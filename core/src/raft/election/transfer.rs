@@ -85,7 +85,8 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// or has had the time to do so.
     pub(super) async fn ask_to_take_over(&self, term: u64, successor: u64, last: Option<LogId>) {
         assert!(self.writes.is_paused());
-        tracing::info!(
+        crate::log!(
+            info,
             local_member_id = format!("{:x}", self.own_id),
             target_leader_member_id = format!("{successor:x}"),
             "leadership transfer starting"

@@ -92,6 +92,13 @@ impl<R: AsyncRuntime> Consensus<R> {
     fn trace_refusal(&self, asked: &pb::VoteRequest, pre_vote: bool, why: VoteRefusal) {
         // A request without a log id only asks for the end of this log (`compare_logs.rs`).
         let (Some(vote), Some(_)) = (asked.vote, asked.last_log_id) else { return };
+        let (own, kind) = (self.own_id, if pre_vote { "MsgPreVote" } else { "MsgVote" });
+        crate::log!(
+            info,
+            "{own:x} rejected {kind} from {:x} at term {}",
+            vote.node_id,
+            self.term()
+        );
         let note = Note::VoteRefused { candidate: vote.node_id, term: vote.term, pre_vote, why };
         self.context.host.trace.emit(|| Event::Note(note));
     }

@@ -49,7 +49,8 @@ impl Acknowledged {
             return false;
         }
         if !std::mem::replace(&mut known.lost, true) {
-            tracing::warn!(
+            crate::log!(
+                warn,
                 "member {member:x} has lost entry {}, which it had acknowledged. Was its raft log \
                  corrupted, truncated, or lost? Unless it repairs itself, remove the member and \
                  add it again",

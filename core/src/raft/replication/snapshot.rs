@@ -72,7 +72,7 @@ impl<R: AsyncRuntime> Network<R> {
                 if matches!(error, StreamingError::Network(_)) {
                     self.failed_transfers += 1;
                     let remote_peer_id = format!("{:x}", self.peer.id);
-                    tracing::warn!(remote_peer_id, %error, "failed to send database snapshot");
+                    crate::log!(warn, remote_peer_id, %error, "failed to send database snapshot");
                     let pause = R::sleep(pause_after(self.failed_transfers));
                     select(Box::pin(pause), cancel).await;
                 }
@@ -108,7 +108,7 @@ impl<R: AsyncRuntime> Peer<R> {
         let snapshot_index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
         self.with_contact(|contact| contact.snapshot = Some(snapshot_index));
         let remote_peer_id = format!("{:x}", self.id);
-        tracing::info!(snapshot_index, remote_peer_id, "sending database snapshot");
+        crate::log!(info, snapshot_index, remote_peer_id, "sending database snapshot");
         let receiver = MemberIdentity { member_id: self.id, ..self.context.host.own };
         let own = vec![receiver.record()];
         let mut chunks = view.chunks_for(own, self.context.options.snapshot_chunk_bytes);
@@ -139,7 +139,8 @@ impl<R: AsyncRuntime> Peer<R> {
             };
             if done {
                 let size = humanize_bytes(offset);
-                tracing::info!(
+                crate::log!(
+                    info,
                     snapshot_index,
                     remote_peer_id,
                     bytes = offset,

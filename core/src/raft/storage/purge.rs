@@ -87,7 +87,8 @@ impl<R: AsyncRuntime> Consensus<R> {
         let limit = self.context.options.catchup_log_bytes;
         let is_full = !self.context.log.size().is_ok_and(|(_, bytes)| bytes <= limit);
         if is_full {
-            tracing::warn!(
+            crate::log!(
+                warn,
                 remote_peer_id = format!("{member:x}"),
                 limit = humanize_bytes(limit),
                 "the log kept for a member has reached its limit, so the member will need another \

@@ -49,7 +49,7 @@ impl SlowApplies {
             && !succeeded(outcome)
         {
             let took = format!("{:?}", self.now().saturating_sub(begin));
-            tracing::warn!(took, request, %error, "failed to apply request");
+            crate::log!(warn, took, request, %error, "failed to apply request");
         }
     }
 
@@ -83,7 +83,8 @@ impl SlowApplies {
         response: String,
         error: Option<&Error>,
     ) {
-        tracing::warn!(
+        crate::log!(
+            warn,
             took = format!("{took:?}"),
             expected_duration = format!("{:?}", self.threshold),
             prefix,

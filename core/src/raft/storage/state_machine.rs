@@ -342,7 +342,8 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
             return Err(io::Error::other("a view of this member's own state cannot be installed"));
         };
         let index_of = |id: Option<LogId>| id.map_or(0, |id| id.index);
-        tracing::info!(
+        crate::log!(
+            info,
             current_applied_index = index_of(self.applied),
             incoming_leader_snapshot_index = index_of(meta.last_log_id),
             "applying snapshot"
@@ -372,7 +373,8 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
         self.membership = membership;
         let index = index_of(applied);
         self.shared.applied.advance(index);
-        tracing::info!(
+        crate::log!(
+            info,
             current_applied_index = index,
             incoming_leader_snapshot_index = index,
             "applied snapshot"
@@ -414,10 +416,10 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> Result<OutgoingSnapshot, io::Error> {
         let index = self.shared.applied.get();
-        tracing::info!(local_member_applied_index = index, "triggering snapshot");
+        crate::log!(info, local_member_applied_index = index, "triggering snapshot");
         let built = build(&self.applier, &self.shared).await?;
         let index = built.meta.last_log_id.map_or(0, |id| id.index);
-        tracing::info!(snapshot_index = index, "saved snapshot");
+        crate::log!(info, snapshot_index = index, "saved snapshot");
         Ok(built)
     }
 }

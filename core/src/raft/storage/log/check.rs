@@ -118,7 +118,7 @@ impl<R: AsyncRuntime> LogStore<R> {
             if !alone && !log.shared.options.is_only_member {
                 return Err(lost);
             }
-            tracing::error!("the log has lost synced records at its end; writes may be missing");
+            crate::log!(error, "the log has lost synced records at its end; writes may be missing");
             end_file.remove()?;
         }
         log.tell_opened();

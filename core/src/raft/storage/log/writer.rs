@@ -9,14 +9,11 @@ use super::record::{
     Change, LogBase, entry_bytes, push_committed, push_entry, push_purge, push_truncate, push_vote,
 };
 use crate::error::Fatal;
-use crate::humanize::humanize_duration;
 use crate::raft::types::{Entry, LogId, Vote};
 use crate::wal::{Batch, Kind, Position, Wal};
 
 /// How much of the encoding buffer is kept for the next batch, in bytes.
 const KEPT_BUFFER_BYTES: usize = 1024 * 1024;
-/// As in etcd, a longer sync is logged.
-const SLOW_SYNC: Duration = Duration::from_secs(1);
 
 /// A request of openraft.
 pub(super) enum Request {
@@ -91,10 +88,7 @@ impl Writer {
         self.record_end(candidate(before) != candidate(self.base))?;
         let took = clock().saturating_sub(start);
         counters.count_sync(took, count);
-        if took > SLOW_SYNC {
-            let (took, expected) = (humanize_duration(took), humanize_duration(SLOW_SYNC));
-            tracing::warn!(took, expected_duration = expected, "slow fdatasync");
-        }
+        crate::logging::report_sync(took);
         let entries = self.batch.positions().filter(|(kind, _)| *kind == Kind::Entry);
         let placed: Vec<_> = ids.into_iter().zip(entries.map(|(_, position)| position)).collect();
         for (id, position) in &placed {
