@@ -72,19 +72,19 @@ async fn large_reads_and_deletions_block_no_write_and_cause_no_restart() -> Resu
     watch.send(Message::text(format!(r#"{{"create_request":{ALL}}}"#))).await?;
     watch.next().await.context("the watch is created")??;
     let list = async |_| store.client().post("/v3/kv/range", ALL).await;
-    for reply in try_join_all((0..4).map(list)).await? {
-        assert_eq!(count(&reply.json()), 20_000);
-    }
+    let lists = try_join_all((0..4).map(list)).await?;
 
     let everything = json!({ "key": "AA==", "range_end": "AA==", "prev_kv": true });
     let refused = client.post("/v3/kv/deleterange", &everything.to_string()).await?;
     ensure!(refused.text().contains("write without prev_kv"), "{}", refused.status);
     assert_eq!(client.post("/v3/kv/deleterange", ALL).await?.json()["deleted"], "20000");
     let told = watch.next().await.context("the watch gets the deletions")??;
-    let told: Value = serde_json::from_str(told.to_text()?)?;
-    assert_eq!(told["result"]["events"].as_array().map(Vec::len), Some(20_000));
     assert_eq!(shape.fill(&mut client, PER_TXN).await?, PER_TXN);
     assert_eq!(store.usage(1).await?["starts"], 1, "{}", store.said());
+    // Parsing comes last: it can take the ten seconds after which workerd evicts an idle store.
+    assert!(lists.iter().all(|reply| count(&reply.json()) == 20_000));
+    let told: Value = serde_json::from_str(told.to_text()?)?;
+    assert_eq!(told["result"]["events"].as_array().map(Vec::len), Some(20_000));
     Ok(())
 }
 
