@@ -152,5 +152,8 @@ window.readLesson = async (markdown) => {
   return read(markdown);
 };
 
+// Loads a script that the first picture does not need, and calls it (web/src/dom/site.rs).
+window.callScript = async (name, argument) => (await import(`./${name}.js`)).default(argument);
+
 if (typeof WebAssembly !== "object") problem("noWasm");
 else start().catch((error) => problem("notStarted", error));

@@ -1,4 +1,5 @@
-// Records the tour of the front page as docs/tour.gif: `cargo xtask www --animation`.
+// Records the tour of the front page as docs/tour.gif, and a stop of the story as the preview of
+// links: `cargo xtask www --animation`.
 import { writeFile } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { browser, open } from "./harness.mjs";
@@ -83,6 +84,20 @@ function encode(frames) {
   return gif.bytes();
 }
 
+/** @returns {Promise<void>} */
+async function preview() {
+  /** @type {(() => Promise<void>)[]} */
+  const endings = [];
+  const options = { viewport: { width: 1200, height: 630 }, realTime: true };
+  const context = await browser({ after: (end) => endings.push(end) }, options);
+  const page = await open(context, "#lesson=raft&step=majority-commits");
+  await page.locator("[data-state=ready]").waitFor();
+  await page.waitForTimeout(1_000);
+  await page.screenshot({ path: "www/preview.png" });
+  for (const end of endings) await end();
+}
+
+await preview();
 const bytes = encode(await record());
 await writeFile(FILE, bytes);
 console.log(`    ${FILE} has ${Math.round(bytes.length / 1000)} kB`);

@@ -28,7 +28,7 @@ const GLANCE_MS = 50;
 const ANSWER_MS = 10_000;
 const LATE = { error: "timeout", message: "Firefox has not answered" };
 /// Keys without a letter, as WebDriver names them.
-const KEYS = { Enter: "\uE007", Escape: "\uE00C", Tab: "\uE004" };
+const KEYS = { ArrowRight: "\uE014", Enter: "\uE007", Escape: "\uE00C", Tab: "\uE004" };
 
 const preferences = () =>
   Object.entries(PREFERENCES)
@@ -105,7 +105,7 @@ export async function firefox(t) {
   return new Tab(context, send);
 }
 
-class Tab {
+export class Tab {
   constructor(context, send) {
     this.context = context;
     this.send = send;

@@ -135,7 +135,7 @@ async function problems(page, step, layout, names) {
     ...(hasCommands ? [["#terminal-input"]] : []),
     // Elsewhere, the text of a step scrolls together with its buttons.
     ...(layout === "laptop" && hasButtons && !isDone ? [[".run-button"]] : []),
-    ...(step.task.show.includes("cluster") ? [[".log-tail"]] : [[".picture"]]),
+    ...(step.task.show.includes("cluster") ? [[".log-tail, .log-grid table"]] : [[".picture"]]),
     // At the end of a step, the logs have gone on, and show only their latest keys.
     ...(isDone && step.task.show.includes("cluster")
       ? []

@@ -14,12 +14,13 @@ const RUNS_ON = /^(watch|lock|elect|lease keep-alive)/;
 /// The keys of actions on a node (`web/src/state/keys.rs`).
 const KEYS = { crash: "c", restart: "c", isolate: "i", transfer: "l" };
 
-/// The lessons of the site, with the steps that have goals. Incidents have tests of their own.
+/// The lessons of the site, with the steps that have goals. Incidents and challenges have their
+/// own tests.
 export async function course() {
   const read = async (name) => (await fetch(`${CORACLE_URL}lessons/en/${name}.json`)).json();
   return Promise.all((await read("index")).map(async ({ id: name }) => {
     const lesson = await read(name);
-    const steps = lesson.steps.filter(({ task }) => task.goals.length > 0 && !task.incident);
+    const steps = lesson.steps.filter(({ task }) => task.goals[0] && !task.incident && !task.challenge);
     return { name, ...lesson, steps };
   }));
 }

@@ -25,8 +25,8 @@ test("pasted commands run one after the other, or not at all", async (t) => {
   await page.keyboard.insertText("\nput t 2\n\n\nget t\n");
   await prints(/get t\s*t\s+2/);
 
-  await input.fill("put t 3\nget t | grep 3");
-  await prints("no pipes");
+  await input.fill("put t 3\nget t | jq .");
+  await prints("only into grep");
   await input.fill("get t --rev=999 && put t 4");
   await input.press("Enter");
   await comes(id(page, "notice").getByText("&&"));
@@ -54,4 +54,20 @@ test("a line that is typed before the page is drawn again starts empty", async (
   });
   await comes(id(page, "run").nth(1));
   assert.deepEqual(await page.locator(".run-command").allInnerTexts(), ["put a 1", "put b 2"]);
+});
+
+test("a runbook's variables, substitutions and pipes work", async (t) => {
+  const page = await open(await browser(t), "#course");
+  await begin(page, "keys", "no-folders");
+  const runs = async (text, printed) => {
+    await id(page, "terminal-input").fill(`${text}\n`);
+    await comes(id(page, "run").filter({ hasText: printed }).first());
+  };
+  await runs(`rev=$(ETCDCTL_API=3 etcdctl --endpoints=:2379 endpoint status --write-out="json" \\
+    | egrep -o '"revision":[0-9]*' | egrep -o '[0-9].*')\netcdctl compact $rev`, "compacted revision");
+  await runs(`V='a"; $(b)'; L=$(lease grant 600 | awk '{print $2}')`, "export L=");
+  await runs(`put k "$V" --lease=$L && echo "is $(get k | tail -1)."`, 'is a"; $(b).');
+  await runs(`del "$(get nothing | grep x)" --prefix`, "is not run");
+  await runs("watch k | head -1 &\nput k 2", /head -1\s*PUT\s*$/);
+  await runs("logs node1 | grep elected", /"level":"info".*"msg":"raft.node: \w+ elected leader/);
 });

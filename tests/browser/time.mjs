@@ -24,7 +24,8 @@ export const advance = (page, millis) =>
 /// speed, slow motion and a waiting lesson apply. Paused time advances by `pausedMs`.
 export const tick = (page, pausedMs = STEP_MS) =>
   inTime("a tick", page.evaluate(async ([pausedMs, advanceClock]) => {
-    if ((await window.coracle.state()).paused) await window.coracle.run(pausedMs);
+    // The tour does not write by itself after a script has read the state.
+    if (!window.isVisitor && (await window.coracle.state()).paused) await window.coracle.run(pausedMs);
     else window.engine.worker.postMessage({ advanceClock });
     await window.coracle.settled();
   }, [pausedMs, STEP_MS]));

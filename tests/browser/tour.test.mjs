@@ -15,7 +15,7 @@ const collect = (page) =>
       for (const shown of document.querySelectorAll(".tag, .node-votes"))
         window.seen.add(shown.textContent);
       for (const entry of document.querySelectorAll(".entry")) {
-        if (entry.textContent.includes("greeting")) window.seen.add(entry.dataset.state);
+        if (entry.textContent.includes("=h")) window.seen.add(entry.dataset.state);
       }
     }).observe(document.querySelector(".stage"), {
       subtree: true,
@@ -36,6 +36,7 @@ async function assertSeen(page, wanted) {
 for (const name of ["laptop", "phone"]) {
   test(`on a ${name}, the tour shows a write that survives the crash of the leader`, async (t) => {
     const page = await open(await browser(t, { viewport: LAYOUTS[name] }));
+    await page.evaluate(() => (window.isVisitor = true));
     await reached(page, 1);
     // The members write their names to the log. The labels of these messages fade in real time.
     for (let ticks = 0; ticks < 5; ticks += 1) await tick(page);
@@ -48,7 +49,7 @@ for (const name of ["laptop", "phone"]) {
     await assertSeen(page, [
       "put greeting=hello",
       "uncommitted",
-      "greeting=hello",
+      "AppendEntries\ngreeting=hello",
       "stored",
       "committed",
     ]);
@@ -59,10 +60,10 @@ for (const name of ["laptop", "phone"]) {
     await id(page, "action-crash").click();
     await reached(page, 4);
     await assertSeen(page, [
-      "would you vote?",
+      "PreVote",
       "I would",
       "1 vote, needs 2",
-      "my vote",
+      "yes",
       "2 of 3 votes",
     ]);
     await sees(id(page, "you").getByText("greeting=hello"));
@@ -111,4 +112,10 @@ test("only a link to the laboratory draws its tools while the page loads", async
     assert.equal(await page.evaluate(() => window.hadTools), path === "#laboratory", path);
     await page.close();
   }
+});
+
+test("the tour does not write under a script that only reads", async (t) => {
+  const page = await open(await browser(t));
+  while ((await lab(page).state()).time_ms < 7_000) await tick(page);
+  assert.equal((await lab(page).keys()).count, 0);
 });

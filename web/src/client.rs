@@ -172,7 +172,7 @@ impl Engine {
         answer.await.unwrap_or_else(|_| Err(self.end()))
     }
 
-    /// Whether a script has used `window.coracle` to change the cluster or its time.
+    /// Whether a script has used `window.coracle` to read or change the cluster.
     pub(crate) fn is_scripted(&self) -> bool {
         self.0.is_scripted.get()
     }

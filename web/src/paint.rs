@@ -9,7 +9,7 @@ use crate::components::popover::{POPOVER, Placer};
 use crate::dom::canvas::{Canvas, Ink, Shape};
 use crate::hooks::Visitor;
 use crate::state::flights::{Dot, Moment, Placed};
-use crate::state::geometry::Geometry;
+use crate::state::geometry::{Geometry, Point};
 use crate::state::{Selection, State};
 use crate::words::raft;
 use crate::{dom, shapes};
@@ -135,7 +135,7 @@ impl Painter {
             Some(Selection::Message(flight)) => Some(flight.id),
             _ => None,
         };
-        let mut marks = Vec::new();
+        let (mut marks, mut areas) = (Vec::new(), Vec::new());
         let mut tagged: Vec<(&Dot, Placed, String)> = Vec::new();
         for dot in state.flights.dots(state.heartbeats).rev() {
             let Some(placed) = dot.place(now, ring) else { continue };
@@ -145,9 +145,11 @@ impl Painter {
             let has_room = is_newest && tagged.len() < TAGS_MAX && !placed.is_lost;
             if let Some(label) =
                 raft::tag(&dot.flight, &state.lab).filter(|_| has_room && now.rate <= 1.0)
+                && let Some(area) = ring.place_tag(placed.at, tag_size(&label), &areas)
             {
-                tagged.push((dot, placed, label));
-                continue;
+                let at = Point { x: area.x + area.width / 2.0, y: area.y + area.height / 2.0 };
+                areas.push(area);
+                tagged.push((dot, Placed { at, ..placed }, label));
             }
             let (message, is_picked) = (&dot.flight.message, picked == Some(dot.flight.id));
             marks.push(Mark { placed, kind: message.kind, is_answer: message.answer, is_picked });
@@ -201,6 +203,12 @@ fn arcs(state: &State, now: Moment) {
     }
 }
 
+/// The size of a label with the widest usual font (`www/styles/ring.css`).
+fn tag_size(label: &str) -> (f64, f64) {
+    let letters = label.lines().map(|line| line.chars().count()).max().unwrap_or(0);
+    (letters as f64 * 7.4 + 26.0, label.lines().count() as f64 * 13.0 + 7.0)
+}
+
 /// Shows the messages with labels, and hides the rest of the `before` tags of the last picture.
 fn tags(tagged: &[(&Dot, Placed, String)], before: usize, ring: &Geometry) {
     let first = dom::element(TAGS).and_then(|tags| tags.first_element_child());
@@ -223,7 +231,10 @@ fn tags(tagged: &[(&Dot, Placed, String)], before: usize, ring: &Geometry) {
             element.set_text_content(Some(label));
         }
         let (x, y) = (placed.at.x * ring.zoom, placed.at.y * ring.zoom);
-        dom::update_attribute(&element, "style", &format!("translate:{x:.1}px {y:.1}px"));
+        let lane = ring.lane(flight.from, flight.to);
+        let heading = lane.map_or(0.0, |(from, to)| (to.y - from.y).atan2(to.x - from.x));
+        let style = format!("translate:{x:.1}px {y:.1}px;--heading:{heading:.2}rad");
+        dom::update_attribute(&element, "style", &style);
     }
 }
 

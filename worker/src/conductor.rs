@@ -19,7 +19,9 @@ use crate::processes::{Outcome, Processes};
 use crate::storage::Storage;
 use crate::{scope, wire};
 use coracle_lab::conductor::{Boot, Conductor};
-use coracle_lab::protocol::{End, Report, Request, Settings, StorageKind, StorageReason};
+use coracle_lab::protocol::{
+    End, NodeNumber, Report, Request, Settings, StepOutput, Stopped, StorageKind, StorageReason,
+};
 
 /// Milliseconds between two frames, at normal and at full speed.
 const FRAME_MS: f64 = 1000.0 / 60.0;
@@ -31,8 +33,8 @@ const BREATH_MS: f64 = 8.0;
 const REPLY_MS: f64 = 10.0;
 /// If a lesson has not started its cluster after this many milliseconds, the usual one starts.
 const START_WAIT_MS: f64 = 2_000.0;
-/// The time limit of a wait that only a request ends.
-const FOREVER_MS: f64 = 1e9;
+/// How often the loop checks that the browser still has the files, in milliseconds.
+const STORAGE_CHECK_MS: f64 = 5_000.0;
 
 /// Messages from the page and other tabs.
 #[derive(Default)]
@@ -119,6 +121,10 @@ struct Host {
     settled: bool,
     /// Whether the last reports contained the end of a command.
     answered: bool,
+    /// When the loop last checked the files.
+    checked: f64,
+    /// The nodes with disks of an earlier visit, until one of them has started.
+    unproven: Vec<NodeNumber>,
 }
 
 impl Host {
@@ -137,17 +143,22 @@ impl Host {
             _ => Storage::open(steal, lost).await,
         };
         let mut boot = Boot { settings: settings.clone(), ..Boot::default() };
+        let mut report = storage.report(StorageKind::Browser);
         if let Storage::Browser(disks) = &storage {
             processes.store_in(Some(disks.clone()));
             boot.memory = disks.remembered();
-            // If this fails, the nodes will not be able to read their disks, and report it.
             boot.disks = disks.images().await.unwrap_or_default();
+            if !boot.has_cluster() {
+                (boot.memory, boot.disks) = Default::default();
+                report = Report::Storage(StorageReason::Empty);
+            }
             settings.storage = StorageKind::Browser;
         } else {
             settings.storage = StorageKind::Memory;
         }
         boot.settings.storage = settings.storage;
-        tell(vec![storage.report(StorageKind::Browser)]);
+        tell(vec![report]);
+        let unproven = boot.disks.keys().copied().collect();
         Host {
             inbox,
             conductor: Conductor::new(boot).with_pictures(),
@@ -159,6 +170,8 @@ impl Host {
             breathed: scope::now(),
             settled: false,
             answered: false,
+            checked: scope::now(),
+            unproven,
         }
     }
 
@@ -180,6 +193,9 @@ impl Host {
             self.give_up();
             return false;
         }
+        if scope::now() - self.checked >= STORAGE_CHECK_MS {
+            self.check_storage().await;
+        }
         self.inbox.collect().await;
         let requests = self.inbox.requests.take();
         for request in requests {
@@ -195,7 +211,10 @@ impl Host {
             self.settled = false;
             for outcome in self.processes.perform(tasks).await {
                 match outcome {
-                    Outcome::Stepped(node, Ok(output)) => self.conductor.stepped(node, output),
+                    Outcome::Stepped(node, Ok(output)) => {
+                        self.check_start(node, &output);
+                        self.conductor.stepped(node, output);
+                    }
                     Outcome::Stepped(node, Err(reason)) => self.conductor.died(node, reason),
                     Outcome::Seen(node, seen) => self.conductor.saw(node, seen),
                 }
@@ -204,6 +223,40 @@ impl Host {
         self.tell_page(idle);
         self.rest(idle).await;
         true
+    }
+
+    /// Stops using the browser's file system if its files have vanished.
+    async fn check_storage(&mut self) {
+        self.checked = scope::now();
+        if let Storage::Browser(disks) = &self.storage
+            && disks.have_vanished().await
+        {
+            disks.close();
+            self.storage = Storage::Memory(StorageReason::Lost);
+            self.continue_in_memory();
+        }
+    }
+
+    /// Replaces the cluster of an earlier visit if none of its nodes can start. Its files remain.
+    fn check_start(&mut self, node: NodeNumber, output: &StepOutput) {
+        if matches!(output.status.stopped, Some(Stopped::Failed(_))) {
+            self.checked = f64::MIN;
+            if self.unproven == [node] {
+                self.continue_in_memory();
+            }
+            self.unproven.retain(|other| *other != node);
+        } else if output.status.member != 0 {
+            self.unproven.clear();
+        }
+    }
+
+    fn continue_in_memory(&mut self) {
+        if self.settings.storage == StorageKind::Browser {
+            (self.settings.storage, self.settled) = (StorageKind::Memory, false);
+            self.processes.store_in(None);
+            self.conductor.request(Request::Start { settings: self.settings.clone() });
+            tell(vec![Report::Storage(StorageReason::Lost)]);
+        }
     }
 
     async fn request(&mut self, request: Request) {
@@ -261,7 +314,7 @@ impl Host {
         if idle && !self.conductor.is_busy() {
             let still = self.settled || !self.visible;
             let next_frame = (self.framed + FRAME_MS - now).max(1.0);
-            self.inbox.wait(if still { FOREVER_MS } else { next_frame }).await;
+            self.inbox.wait(if still { STORAGE_CHECK_MS } else { next_frame }).await;
         } else if self.answered && self.conductor.is_racing() {
             self.inbox.wait(REPLY_MS).await;
         } else if now - self.breathed > BREATH_MS {

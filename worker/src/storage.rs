@@ -34,6 +34,8 @@ const QUESTIONS_MAX: u32 = 150;
 /// How long to wait after an answer, in milliseconds. A page that was just left may have sent it
 /// before it ended.
 const LOCK_PATIENCE_MS: u32 = 400;
+/// Far more than the conductor's text has.
+const MEMORY_BYTES_MAX: usize = 1 << 20;
 
 /// The disks of all nodes.
 pub(crate) enum Storage {
@@ -206,6 +208,13 @@ impl Disks {
         Ok(Some(image))
     }
 
+    /// Whether the browser has removed or emptied the files. Asking also uses them, which matters
+    /// in Chromium's private windows: these drop a file system that was idle for ten minutes.
+    pub(crate) async fn have_vanished(&self) -> bool {
+        self.site.lacks("memory-0").await
+            || self.memory.is_written.get() && self.remembered().is_none()
+    }
+
     /// The text that the conductor stored last.
     pub(crate) fn remembered(&self) -> Option<String> {
         self.memory.read()
@@ -228,6 +237,7 @@ impl Disks {
 /// ```
 struct Memory {
     copies: [FileSystemSyncAccessHandle; 2],
+    is_written: Cell<bool>,
 }
 
 impl Memory {
@@ -235,7 +245,7 @@ impl Memory {
         let gone = || JsValue::from_str("a file vanished while it was created");
         let first = site.open("memory-0", true).await?.ok_or_else(gone)?;
         let second = site.open("memory-1", true).await?.ok_or_else(gone)?;
-        Ok(Memory { copies: [first, second] })
+        Ok(Memory { copies: [first, second], is_written: Cell::new(false) })
     }
 
     fn read(&self) -> Option<String> {
@@ -255,13 +265,14 @@ impl Memory {
         let copy = &self.copies[usize::from(number % 2 == 1)];
         copy.truncate_with_u32(0)?;
         copy.write_with_u8_array_and_options(&bytes, &start())?;
+        self.is_written.set(true);
         copy.flush()
     }
 }
 
 /// The number and the text of a copy, if it is complete.
 fn whole(copy: &FileSystemSyncAccessHandle) -> Result<Option<(u64, String)>, JsValue> {
-    let mut bytes = vec![0; copy.get_size()? as usize];
+    let mut bytes = vec![0; (opfs::size(copy)? as usize).min(MEMORY_BYTES_MAX)];
     copy.read_with_u8_array_and_options(&mut bytes, &start())?;
     let parse = || {
         let (sum, tail) = bytes.split_first_chunk::<4>()?;

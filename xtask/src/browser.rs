@@ -58,6 +58,7 @@ impl Visit {
     ) -> Result<()> {
         run(cargo().args(["test", "--workspace", "--test", "in_process", EXPERIMENT_TEST]))?;
         let firefox = is_long.then(setup::firefox).transpose()?;
+        is_long.then(setup::webkit).transpose()?;
         // The tests of the console start real members, and use them with etcdctl.
         let (tools, coracle) = (setup::test_tools()?, build::tested("coracle")?);
         for command in commands {

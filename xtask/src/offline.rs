@@ -10,6 +10,7 @@ use sha2::{Digest, Sha256};
 
 /// The path of the list in the site.
 const LIST: &str = "files.json";
+const PREVIEW: &str = "preview.png";
 /// The attributes of the element in each page that receives the name of the release.
 const UNNAMED: &str = r#"name="coracle-release" content="""#;
 /// How many bytes of a hash are listed.
@@ -28,13 +29,16 @@ pub(crate) fn release(
     }
     let release = hash(&serde_json::to_vec(&hashes)?);
     let named = format!(r#"name="coracle-release" content="{release}""#);
+    // Most sites that show previews of links need the picture's whole address.
+    let site = std::env::var("CORACLE_SITE_URL").unwrap_or_else(|_| ".".to_owned());
+    let preview = format!("{}/{PREVIEW}", site.trim_end_matches('/'));
     for (from, place) in &mut files {
         if place.extension().is_some_and(|extension| extension == "html") {
             let page = fs::read_to_string(&from)?;
             ensure!(page.contains(UNNAMED), "{} needs <meta {UNNAMED}>", from.display());
             *from = work.join("pages").join(&place);
             fs::create_dir_all(from.parent().unwrap_or(work))?;
-            fs::write(from, page.replace(UNNAMED, &named))?;
+            fs::write(from, page.replace(UNNAMED, &named).replace(PREVIEW, &preview))?;
             hashes.insert(place.display().to_string(), release.clone());
         }
     }

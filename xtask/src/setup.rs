@@ -351,6 +351,11 @@ pub(crate) fn firefox() -> Result<PathBuf> {
     located("firefox-esr")
 }
 
+/// Installs WebKitGTK with its driver, and a virtual screen for it.
+pub(crate) fn webkit() -> Result<()> {
+    programs(&[("WebKitWebDriver", "webkit2gtk-driver"), ("xvfb-run", "xvfb"), ("xauth", "xauth")])
+}
+
 /// Installs Chromium, and the packages with which tests control it and check accessibility.
 pub(crate) fn browser(build: Build) -> Result<Browser> {
     // The shell is Chromium without its user interface, and takes a third less processor time.

@@ -16,6 +16,7 @@ interface Window {
   };
   /** Reads a lesson that is written in Markdown. */
   readLesson: (markdown: string) => Promise<unknown>;
+  callScript: (name: string, argument: string) => Promise<unknown>;
   /** Tells the page around this one that a step of a lesson was done. */
   tellFrame: (lesson: string, step: string) => void;
 }
@@ -60,3 +61,45 @@ declare module "*/coracle.js" {
 }
 
 declare module "*/lessons.js";
+
+/** The result of `coracle.diagram()` (docs/laboratory-api.md), and that of `coracle.clients()`. */
+interface Run {
+  time_ms: number;
+  kept_from_ms: number;
+  messages_from_ms: number;
+  omitted_operations: number;
+  clients: { id: number; name: string }[];
+  states: { time_ms: number; id: number; state: string; term: string }[];
+  heartbeats: [number, number][];
+  faults: { time_ms: number; text: string }[];
+  messages: RunMessage[];
+  operations: RunOperation[];
+  verdict: { order?: number[] } & Partial<
+    Record<"missed" | "reused" | "unwritten", { earlier?: number; link?: number; later?: number }>
+  >;
+}
+
+interface RunMessage {
+  id: string;
+  from: number;
+  to: number;
+  kind: string;
+  answer: boolean;
+  sent_ms: number;
+  arrives_ms: number;
+  lost: boolean;
+  name: string;
+  fields: [string, string][];
+  text: string | null;
+}
+
+interface RunOperation {
+  client: number;
+  node: number;
+  label: string;
+  writes: boolean;
+  begun_ms: number;
+  ended_ms: number | null;
+  result: string | null;
+  revision: string;
+}

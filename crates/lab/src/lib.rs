@@ -8,6 +8,7 @@
 //! | `client` | the terminal's commands and changes of the membership |
 //! | [`shell`] | finds the commands in a text that is pasted into the terminal |
 //! | [`node`] | a process that runs the store's node, as a function of its inputs |
+//! | [`linearizability`] | whether clients' operations have a possible order |
 //! | [`outlook`] | whether the cluster can commit a write |
 //! | `trouble` | what can make a write fail although its nodes reach each other |
 
@@ -15,6 +16,7 @@
 
 mod client;
 pub mod conductor;
+pub mod linearizability;
 pub mod looks;
 pub mod node;
 pub mod outlook;

@@ -65,6 +65,43 @@ pub struct Task {
     pub solution: Vec<Instruction>,
     /// What many learners do instead. It does not reach the goals.
     pub mistake: Vec<Instruction>,
+    #[serde(default)]
+    pub stop: Option<Stop>,
+    #[serde(default)]
+    pub challenge: Option<Challenge>,
+}
+
+/// A step of a story. The page plays a script, and the learner reads.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stop {
+    /// Whether it begins with a new cluster. Otherwise it continues from the stop before.
+    pub is_first: bool,
+    pub script: Vec<Instruction>,
+    /// What the text says about the cluster at the end. The check of a lesson tests it.
+    pub expected: Condition,
+}
+
+/// The rules of a step in which the learner has only a few moves. The lines of its solution and
+/// its mistake are names of moves.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Challenge {
+    /// The time that passes after each move.
+    pub turn_ms: u32,
+    pub moves: Vec<Move>,
+    /// The script that switches a rule off. It is empty if all rules apply.
+    pub rule_off: Vec<Instruction>,
+    /// Why the same moves fail with the rule on.
+    pub rule_on: Vec<Text>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    /// Its name in scripts and links, such as `cut-1-2`.
+    pub name: String,
+    pub say: String,
+    /// What distinguishes it from other moves with the same words, such as `1–2`. It may be empty.
+    pub choice: String,
+    pub script: Vec<Instruction>,
 }
 
 /// A picture of the cluster's state.
@@ -83,6 +120,10 @@ pub enum Picture {
     Kubernetes,
     /// The size of the store, its quota, and saved snapshots.
     Storage,
+    /// All logs as a grid, with the leader's variables.
+    Logs,
+    /// The space-time diagram.
+    Diagram,
 }
 
 /// The maximum number of pictures that are shown together.

@@ -71,6 +71,14 @@ impl Laboratory {
         laboratory
     }
 
+    /// A laboratory that also records what the page's pictures show.
+    pub fn with_pictures(settings: Settings) -> Laboratory {
+        let mut laboratory = Laboratory::at_rest(Boot { settings, ..Boot::default() });
+        laboratory.conductor = laboratory.conductor.with_pictures();
+        laboratory.set_going();
+        laboratory
+    }
+
     /// A laboratory that calls `observer` for every step.
     pub fn observed(settings: Settings, observer: Observer) -> Laboratory {
         let mut laboratory = Laboratory::at_rest(Boot { settings, ..Boot::default() });

@@ -89,8 +89,12 @@ fn logs_and_metrics_show_what_a_node_experiences() {
     lab.act(Action::CutOneWay(leader, deaf));
     until(&mut lab, ClientStatus::Slow);
     lab.run(3_000);
-    assert!(logs(&mut lab, slow).contains("slow fdatasync: took 400 ms"));
-    assert!(logs(&mut lab, leader).contains(&format!("no answer from http://node{deaf}")));
+    let silent = format!(r#""remote-peer-id":"{:x}""#, lab.node(deaf).member);
+    assert!(logs(&mut lab, leader).contains(&silent));
+    for line in logs(&mut lab, deaf).lines() {
+        assert!(serde_json::from_str::<Value>(line).expect(line)["msg"].is_string());
+    }
+    assert!(logs(&mut lab, leader).contains("rejected MsgPreVote"));
     let metrics = run(&mut lab, &[&format!("metrics node{deaf} has_leader")]);
     assert_eq!(metrics, "etcd_server_has_leader 0\n");
     let sum = run(&mut lab, &[&format!("metrics node{slow} fsync_duration_seconds_sum")]);
@@ -104,6 +108,9 @@ fn logs_and_metrics_show_what_a_node_experiences() {
     run(&mut lab, &[&format!("stop {name}"), &format!("wipe {name}"), &format!("start {name}")]);
     lab.run(2_000);
     assert!(logs(&mut lab, deaf).contains("has already been bootstrapped"));
+    lab.act(Action::SlowDisk(slow, 1_500.0));
+    lab.run(5_000);
+    assert!(logs(&mut lab, slow).contains(r#""msg":"slow fdatasync","took":"1.5s""#));
 }
 
 #[test]
@@ -151,4 +158,18 @@ fn a_filtered_watcher_gets_only_its_kind_of_events() {
     lab.run(500);
     let lines: Vec<_> = lab.state().clients.into_iter().map(|client| client.lines).collect();
     assert_eq!(lines, [["2: put /a 1"], ["3: del /a"]]);
+}
+
+#[test]
+fn a_node_that_is_added_while_another_is_down_says_why_it_waits_and_gets_its_vote() {
+    let mut lab = Laboratory::with_pictures(settings(3, 1));
+    let follower = lab.leader() % 3 + 1;
+    lab.run(3_000);
+    lab.act(Action::Crash(follower));
+    lab.run(3_000);
+    lab.act(Action::AddNode(true));
+    lab.run(7_000);
+    assert!(lab.node(4).is_joining);
+    lab.act(Action::Heal(true));
+    lab.run_until(15_000, "a fourth voter", |lab| lab.nodes.iter().all(|it| it.voters.len() == 4));
 }

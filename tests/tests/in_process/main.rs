@@ -1,6 +1,7 @@
 //! Tests of nodes and clusters that run within the test's process. They need only Rust.
 
 mod checker;
+mod diagram;
 mod elections;
 mod lab_clients;
 mod lab_tools;

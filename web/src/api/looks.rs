@@ -1,8 +1,11 @@
 //! The calls that read the state of the laboratory, and those that wait for a condition.
 
+use coracle_lab::looks::diagram::{Exchange, Stretch};
 use coracle_lab::looks::{Look, Seen, State};
 use coracle_lab::protocol::{Answer, Lab, MILLISECOND, Request, Speed};
+use coracle_lab::protocol::{Flight, Record};
 use js_sys::{Function, Promise};
+use serde_json::json;
 use serde_json::{Map, Value};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
@@ -41,6 +44,44 @@ pub(super) async fn look(engine: Engine, name: &'static str, options: JsValue) -
         },
         _ => Err(OUT_OF_TURN.to_owned()),
     }
+}
+
+pub(super) async fn diagram(engine: Engine, from: JsValue, to: JsValue) -> Reply {
+    let bound = |given: JsValue, default| match given.as_f64() {
+        None if given.is_undefined() => Ok(default),
+        given => given.map(|it| it as u64).ok_or("diagram takes two times in milliseconds"),
+    };
+    let stretch = Stretch { from_ms: bound(from, 0)?, to_ms: bound(to, u64::MAX)? };
+    let Some(Ok(Seen::Diagram(diagram))) = engine.looks(&[Look::Diagram(stretch)]).await.pop()
+    else {
+        return Err(OUT_OF_TURN.to_owned());
+    };
+    let names = Names::new(diagram.members);
+    let millis = |time| time as f64 / MILLISECOND as f64;
+    let message = |exchange: &Exchange, it: &Flight| {
+        json!({
+            "id": it.id.to_string(),
+            "from": it.from,
+            "to": it.to,
+            "kind": it.message.kind,
+            "answer": it.message.answer,
+            "sent_ms": millis(it.sent),
+            "arrives_ms": millis(it.arrives),
+            "lost": it.lost,
+            "name": words::panels::message(&it.message),
+            "fields": words::messages::fields(it),
+            "text": words::messages::reason(exchange, &names),
+        })
+    };
+    let fault = |it: &Record| {
+        let text = words::trace::sentence(it, &names);
+        json!({ "time_ms": millis(it.at), "text": text })
+    };
+    let mut all: Value = serde_json::from_str(&diagram.json).unwrap_or_default();
+    all["messages"] =
+        diagram.exchanges.iter().flat_map(|of| of.flights().map(|it| message(of, it))).collect();
+    all["faults"] = diagram.faults.iter().map(fault).collect();
+    to_js(&all)
 }
 
 pub(super) async fn holds(engine: Engine, condition: JsValue) -> Reply {

@@ -36,6 +36,7 @@ pub(crate) fn install(visitor: &Visitor) {
     for name in looks::CALLS {
         method(&api, name, engine, move |engine, of, _| looks::look(engine, name, of));
     }
+    method(&api, "diagram", engine, looks::diagram);
     method(&api, "holds", engine, |engine, condition, _| looks::holds(engine, condition));
     method(&api, "until", engine, looks::until);
     method(&api, "act", engine, |engine, action, _| act(engine, action));
@@ -87,9 +88,9 @@ fn method<F: Future<Output = Reply> + 'static>(
     call: impl Fn(Engine, JsValue, JsValue) -> F + 'static,
 ) {
     let engine = engine.clone();
-    let only_reads = ["state", "holds", "settled"].contains(&name) || looks::CALLS.contains(&name);
+    let uses_cluster = name != "settled";
     let function = Closure::<dyn Fn(JsValue, JsValue) -> Promise>::new(move |first, second| {
-        if !only_reads {
+        if uses_cluster {
             engine.mark_scripted();
         }
         promise(Box::pin(call(engine.clone(), first, second)))

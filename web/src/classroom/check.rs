@@ -2,27 +2,21 @@
 //!
 //! No step is open during a check, so it cannot add to the progress.
 
-use std::cell::Cell;
 use std::rc::Rc;
 
-use coracle_lab::looks::{Look, Seen};
-use coracle_lab::protocol::{Action, Lab, NodeNumber, Request, Settings};
 use coracle_lessons::Lesson;
-use coracle_lessons::lesson::{Step, Task};
-use coracle_lessons::play::check::{Terminal, check};
-use coracle_lessons::play::{self, Laboratory};
-use coracle_lessons::script::Command;
+use coracle_lessons::lesson::Step;
+use coracle_lessons::play;
+use coracle_lessons::play::check::check;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
-use super::laboratory::StepCluster;
+use super::bench::Bench;
 use super::load::link;
 use super::state::{Change, View};
-use super::typed::{Typed, typed};
 use super::verbs::HEADING;
 use crate::dom;
 use crate::hooks::{Visitor, use_visitor};
-use crate::state::Msg;
 use crate::words::teachers as words;
 
 /// The step in the address of a check. No step of a lesson can have this name.
@@ -44,16 +38,14 @@ impl Visitor {
     pub(super) fn check_lesson(&self, name: String, lesson: Rc<Lesson>) {
         self.change(Change::Borrowed);
         self.change(Change::Left);
-        let attempt = self.store.read().classroom.attempt;
-        let cluster = StepCluster { visitor: self.clone(), attempt };
-        let bench = Bench { cluster, first_run: Cell::new(0) };
+        let bench = Bench::new(self);
         let mut state =
             Check { name, lesson: lesson.clone(), problems: Vec::new(), is_running: true };
         self.show_check(state.clone());
         let visitor = self.clone();
         spawn_local(async move {
-            for step in &lesson.steps {
-                let problems = bench.problems(&step.task).await;
+            for step in 0..lesson.steps.len() {
+                let problems = problems(&bench, &lesson.steps[..=step]).await;
                 if !bench.cluster.is_current() {
                     return;
                 }
@@ -74,74 +66,15 @@ impl Visitor {
     }
 }
 
-/// The cluster of a check, with the terminal in which its scripts run.
-struct Bench {
-    cluster: StepCluster,
-    /// Only commands with a higher number belong to the present script.
-    first_run: Cell<u64>,
-}
-
-impl Bench {
-    async fn problems(&self, task: &Task) -> Vec<String> {
-        if task.goals.is_empty() {
-            let reason = play::prepare(self, task).await.err();
-            return reason.iter().map(|it| crate::words::classroom::not_prepared(it)).collect();
-        }
-        check(self, task, PAUSE_MS).await
-    }
-
-    fn send(&self, request: Request) {
-        if let Ok(engine) = self.cluster.engine() {
-            engine.send(request);
-        }
-    }
-}
-
-impl Laboratory for Bench {
-    async fn start(&self, settings: Settings) -> Result<(), String> {
-        self.first_run.set(self.cluster.engine()?.next_id());
-        self.cluster.visitor.dispatch(Msg::Restarted);
-        self.cluster.visitor.dispatch(Msg::ClearRuns);
-        self.cluster.start(settings).await
-    }
-
-    async fn state(&self) -> Result<Lab, String> {
-        self.cluster.state().await
-    }
-
-    async fn look(&self, look: Look) -> Result<Seen, String> {
-        self.cluster.look(look).await
-    }
-
-    async fn act(&self, action: Action) -> Result<(), String> {
-        self.cluster.act(action).await
-    }
-
-    async fn run(&self, millis: u32) -> Result<(), String> {
-        self.cluster.run(millis).await
-    }
-
-    async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String> {
-        self.cluster.exec(command, node).await
-    }
-}
-
-impl Terminal for Bench {
-    type Run = Typed;
-
-    fn begin(&self, command: &Command, node: Option<NodeNumber>) {
-        if self.cluster.is_current() {
-            self.cluster.visitor.exec(&command.line, node, &command.input);
-        }
-    }
-
-    fn interrupt(&self, id: u64) {
-        self.send(Request::Interrupt { id });
-    }
-
-    fn runs(&self) -> Vec<Typed> {
-        typed(&self.cluster.visitor.store.read().runs, self.first_run.get())
-    }
+/// The problems of the last one of these steps.
+async fn problems(bench: &Bench, steps: &[Step]) -> Vec<String> {
+    let task = &steps[steps.len() - 1].task;
+    let reason = match () {
+        () if task.stop.is_some() => play::story::check(bench, steps).await.err(),
+        () if task.goals.is_empty() => play::prepare(bench, task).await.err(),
+        () => return check(bench, task, PAUSE_MS).await,
+    };
+    reason.iter().map(|it| crate::words::classroom::not_prepared(it)).collect()
 }
 
 #[derive(Properties, PartialEq)]

@@ -37,6 +37,7 @@ pub(super) fn goals(visitor: &Visitor, open: &Open) -> Html {
                 { advice(open, current) }
             }
             if open.waits() { { waiting(visitor) } }
+            { super::moves::score(visitor, open) }
         </div>
     }
 }
@@ -48,7 +49,7 @@ fn advice(open: &Open, goal: usize) -> Html {
     let goal = goal.checked_sub(1).and_then(|index| task.goals.get(index));
     let missing = match (advice, &progress.missing, goal) {
         (Some(advice), ..) => texts(&advice.say, open),
-        _ if progress.did.is_none() => return html! {},
+        _ if progress.did.is_none() || task.challenge.is_some() => return html! {},
         (_, Some(sentence), _) => sentence.clone().into(),
         (.., Some(goal)) => html! { <>{ words::STILL_OPEN }{ texts(&goal.say, open) }</> },
         _ => return html! {},

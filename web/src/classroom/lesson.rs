@@ -7,9 +7,11 @@ use yew::prelude::*;
 
 use super::buttons::{Buttons, Props as ButtonsProps};
 use super::check::CHECK;
+use super::director::Phase;
 use super::goals::goals;
 use super::incident::Variant;
 use super::load::{is_foreign, link};
+use super::moves;
 use super::pane::{MoreBelow, SAVINGS, use_pane_width, use_savings};
 use super::state::{Cluster, Open};
 use super::terms::Terms;
@@ -41,11 +43,14 @@ pub(super) fn Lesson(props: &Props) -> Html {
     // The newest hint, the solution or the explanation comes into view, also when a phone turns.
     let width = use_pane_width();
     let savings = use_savings(open.cluster == Cluster::Ready && !is_done && open.hints == 0, width);
-    use_effect_with((open.hints, is_done, width), |_| {
-        if let Some(newest) = layout::all("is-revealed").last() {
-            layout::reveal(PANE, newest);
-        }
-    });
+    use_effect_with(
+        (open.hints, is_done, width, open.direction.has_rule.then_some(open.direction.phase)),
+        |_| {
+            if let Some(newest) = layout::all("is-revealed").last() {
+                layout::reveal(PANE, newest);
+            }
+        },
+    );
     let terms = Terms::default();
     let has_intro = open.step == 0 && !lesson.intro.is_empty();
     let intro = has_intro.then(|| intro(open, savings == SAVINGS.len(), &terms));
@@ -60,13 +65,11 @@ pub(super) fn Lesson(props: &Props) -> Html {
     html! {
         <article class={classes!("lesson", &SAVINGS[..savings])} data-testid="lesson"
             data-step={step.id.clone()}
-            data-state={if is_done { "done" } else { state(&open.cluster) }}>
+            data-state={if is_done { "done" } else { state(open) }}>
             <div id={PANE} class="lesson-pane" tabindex={(!has_controls).then_some("0")}>
                 <p class="lesson-nav">
                     <span>{ &lesson.title }</span>
-                    if is_foreign(&open.name) && !dom::is_embedded() {
-                        <a href={link(&open.name, CHECK)}>{ teachers::CHECK }</a>
-                    }
+                    { check_link(open) }
                     <Variant />
                     <span class="faint">{ words::step(open.step + 1, lesson.steps.len()) }</span>
                 </p>
@@ -77,6 +80,7 @@ pub(super) fn Lesson(props: &Props) -> Html {
                     { prediction(&visitor, open, question) }
                 }
                 <div class="lesson-text">{ experiment_text }</div>
+                { moves::buttons(&visitor, open) }
                 // Lessons that choose no pictures may refer to this list.
                 if open.cluster == Cluster::Ready && open.task().show.is_empty() { <Clients /> }
                 { end }
@@ -87,6 +91,14 @@ pub(super) fn Lesson(props: &Props) -> Html {
             if open.has_goals() { { goals(&visitor, open) } }
             <End open={open.clone()} {is_done} />
         </article>
+    }
+}
+
+pub(super) fn check_link(open: &Open) -> Html {
+    html! {
+        if is_foreign(&open.name) && !dom::is_embedded() {
+            <a href={link(&open.name, CHECK)}>{ teachers::CHECK }</a>
+        }
     }
 }
 
@@ -140,15 +152,16 @@ fn no_credit(visitor: &Visitor, open: &Open) -> Html {
     }
 }
 
-fn state(cluster: &Cluster) -> &'static str {
-    match cluster {
+fn state(open: &Open) -> &'static str {
+    match open.cluster {
+        Cluster::Ready if open.direction.phase == Phase::Moving => "moving",
         Cluster::Preparing => "preparing",
         Cluster::Ready => "ready",
         Cluster::Failed(_) => "failed",
     }
 }
 
-fn cluster(visitor: &Visitor, open: &Open) -> Html {
+pub(super) fn cluster(visitor: &Visitor, open: &Open) -> Html {
     let text = match &open.cluster {
         Cluster::Ready => return html! {},
         Cluster::Preparing => {
@@ -204,7 +217,9 @@ fn hints(open: &Open) -> Html {
     html! {
         <div class="hints" role="status">
             { for task.hints.iter().take(open.hints).map(hint) }
-            if open.is_solution_shown() { <Solution buttons={lines.collect::<Vec<_>>()} /> }
+            if open.is_solution_shown() && task.challenge.is_none() {
+                <Solution buttons={lines.collect::<Vec<_>>()} />
+            }
         </div>
     }
 }
@@ -232,7 +247,7 @@ struct EndProps {
 fn End(props: &EndProps) -> Html {
     let visitor = use_visitor();
     let EndProps { ref open, is_done } = *props;
-    let has_acted = use_slice((), |state, ()| state.has_acted);
+    let has_acted = use_slice((), |state, ()| state.actions > 0);
     let go = |step: usize| {
         let address = open.lesson.steps.get(step).map(|step| link(&open.name, &step.id));
         Callback::from(move |_| dom::address::go(address.as_deref().unwrap_or("course")))

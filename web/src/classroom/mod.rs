@@ -9,6 +9,8 @@
 //! | [`check`] | plays an author's solutions and mistakes |
 //! | [`laboratory`], [`typed`] | the engine and the terminal, for steps and goals |
 //! | [`ways`] | the three choices in the head of the page |
+//! | [`director`], [`mod@bench`] | plays the scripts of stories and challenges |
+//! | [`story`], [`moves`] | a stop of a story; the buttons of a challenge |
 //! | [`incident`] | steps whose cause is hidden |
 //! | [`tour`] | the tour on the front page |
 //! | [`course`] | the list of lessons |
@@ -19,20 +21,24 @@
 //! | [`text`], [`buttons`] | a lesson's text, and its buttons |
 //! | [`terms`] | the glossary in a step's text |
 
+mod bench;
 mod buttons;
 mod check;
 mod comparison;
 mod course;
+pub(crate) mod director;
 mod goals;
 pub(crate) mod incident;
 mod laboratory;
 mod lesson;
 mod load;
+mod moves;
 mod pane;
 mod record;
 mod report;
 mod server;
 pub(crate) mod state;
+mod story;
 mod terms;
 mod text;
 pub(crate) mod tour;
@@ -68,7 +74,15 @@ pub(crate) fn Classroom() -> Html {
         View::Comparison(open) => html! { <Comparison open={(**open).clone()} /> },
         View::Server => html! { <Server /> },
         View::Loading => html! { <p class="faint" role="status">{ words::LOADING }</p> },
-        View::Lesson(open) => html! { <Lesson key={attempt} open={(**open).clone()} /> },
+        View::Lesson(open) if open.task().stop.is_some() => {
+            html! { <story::Story open={(**open).clone()} /> }
+        }
+        View::Lesson(open) => {
+            // Undoing a move is a new attempt, in which its button keeps the focus.
+            let key =
+                if open.task().challenge.is_some() { open.place() } else { attempt.to_string() };
+            html! { <Lesson {key} open={(**open).clone()} /> }
+        }
         View::Check(check) => html! { <Results check={(**check).clone()} /> },
         View::Trouble(problems) => trouble(problems),
     };

@@ -9,6 +9,7 @@ use coracle_lessons::play::goals::Progress;
 use coracle_lessons::play::{Facts, Player};
 
 use super::check::Check;
+use super::director::{Direction, Phase};
 use super::record::Solved;
 use super::report::Report;
 use super::tour::Tour;
@@ -81,6 +82,7 @@ pub(crate) struct Open {
     pub(crate) hints: usize,
     /// Whether the step continues the run of a link or of a saved experiment.
     pub(crate) is_linked: bool,
+    pub(crate) direction: Direction,
 }
 
 /// The cluster of a step.
@@ -122,6 +124,7 @@ pub(crate) enum Change {
     Progress(Box<Progress>),
     /// Time must not wait at the present goal.
     Hurry,
+    Direction(Direction),
     Predict(usize),
     Hint,
     /// The step continues the run of a link or of a saved experiment.
@@ -134,7 +137,11 @@ impl Classroom {
             Change::View(view) => self.view = view,
             Change::Tour(tour) => self.tour = tour,
             Change::File(file) => self.file = Some(file),
-            Change::Left => self.attempt += 1,
+            Change::Left => {
+                self.attempt += 1;
+                self.open(|open| open.direction.phase = Phase::Free);
+            }
+            Change::Direction(direction) => self.open(|open| open.direction = direction),
             Change::Course(course) => self.course = Rc::new(course),
             Change::Done(done) => self.done = Rc::new(done),
             Change::Report(report) => self.report = report.map(Rc::new),
@@ -189,6 +196,7 @@ impl Classroom {
     /// The classes that make room for it in the page's layout.
     pub(crate) fn layout(&self) -> &'static [&'static str] {
         match self.view {
+            _ if self.is_story() => &["has-classroom", "has-lesson", "has-story"],
             View::Closed => &[],
             View::Tour => &["has-classroom", "has-tour"],
             View::Course | View::Server | View::Trouble(_) => &["has-classroom", "has-article"],
@@ -234,6 +242,19 @@ impl Classroom {
         self.is_preparing() || matches!(self.view, View::Check(_))
     }
 
+    pub(crate) fn is_story(&self) -> bool {
+        self.lesson().is_some_and(|open| open.task().stop.is_some())
+    }
+
+    /// Whether a story or a challenge is open.
+    pub(crate) fn is_directed(&self) -> bool {
+        self.is_story() || self.lesson().is_some_and(|open| open.task().challenge.is_some())
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        self.lesson().map_or(Phase::Free, |open| open.direction.phase)
+    }
+
     pub(crate) fn is_preparing(&self) -> bool {
         self.lesson().is_some_and(|open| open.cluster == Cluster::Preparing)
     }
@@ -260,6 +281,7 @@ impl Open {
             choice: None,
             hints: 0,
             is_linked: false,
+            direction: Direction::default(),
         }
     }
 
@@ -293,6 +315,11 @@ impl Open {
         self.has_goals() && self.progress.is_done(self.task())
     }
 
+    /// Whether a challenge takes no more moves.
+    pub(crate) fn is_over(&self) -> bool {
+        self.is_done() || self.progress.stuck.is_some()
+    }
+
     pub(crate) fn has_goals(&self) -> bool {
         !self.task().goals.is_empty()
     }
@@ -314,7 +341,7 @@ impl Open {
     /// Whether the last frame shows the cluster as the learner got it. An earlier frame may still
     /// show its preparation.
     fn is_shown(&self, lab: &Lab) -> bool {
-        let is_open = self.has_goals() && !self.is_done();
+        let is_open = self.has_goals() && !self.is_done() && self.direction.phase == Phase::Free;
         self.cluster == Cluster::Ready && lab.time > self.player.ready_at && is_open
     }
 

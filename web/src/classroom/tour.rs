@@ -205,6 +205,7 @@ pub(super) fn TourPanel() -> Html {
                 { if needs_repair { words::BROKEN.to_owned() } else { words::now(&shown) } }
             </p>
             { action(&visitor, &tour, needs_repair) }
+            <a class="tour-story" href="#lesson=raft" data-testid="to-story">{ words::STORY }</a>
         </div>
     }
 }

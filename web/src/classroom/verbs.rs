@@ -9,6 +9,7 @@ use coracle_lessons::script::Instruction;
 use yew::platform::spawn_local;
 
 use super::check::CHECK;
+use super::director::MOVES_MAX;
 use super::incident;
 use super::laboratory::StepCluster;
 use super::load::{self, Place};
@@ -173,13 +174,28 @@ impl Visitor {
             return self.check_lesson(name, lesson);
         }
         let step = lesson.steps.iter().position(|it| it.id == step).unwrap_or(0);
+        let before = self.store.read().classroom.lesson().cloned();
+        let task = lesson.steps[step].task.clone();
         self.change(Change::View(View::Lesson(Open::new(name, lesson, step).into())));
         let fragment = dom::address::fragment();
         let run = moment::from_fragment(&fragment);
         if moment::is_run(&fragment) && run.is_none() {
             self.notice(moments::BROKEN);
         }
+        if task.stop.is_some() && run.is_none() {
+            self.change(Change::Step(step));
+            return self.begin_stop(before);
+        }
         self.begin_step(step, run);
+        if let (Some((_, moves)), Some(_)) = (fragment.split_once("&moves="), task.challenge) {
+            let moves = dom::address::decode(moves.split('&').next().unwrap_or_default());
+            self.change(Change::Linked);
+            self.replay(
+                moves.split_terminator(',').take(MOVES_MAX).map(Into::into).collect(),
+                false,
+                true,
+            );
+        }
     }
 
     /// Begins a step with a new cluster. With the `run` of a link, continues from its end.
@@ -206,6 +222,11 @@ impl Visitor {
             // A lesson's introduction stands before the heading of its first step.
             dom::element(PANE).inspect(|pane| pane.set_scroll_top(0));
         });
+        match run {
+            None if task.stop.is_some() => return self.begin_stop(None),
+            None if task.challenge.is_some() => return self.replay(Vec::new(), false, false),
+            _ => {}
+        }
         let cluster = StepCluster { visitor: self.clone(), attempt };
         spawn_local(async move {
             let mut result = play::prepare(&cluster, &task).await;
@@ -273,7 +294,7 @@ impl Visitor {
     }
 
     /// Records a solved step at once, and its run as soon as the engine has answered.
-    fn credit(&self, open: &Open) {
+    pub(super) fn credit(&self, open: &Open) {
         let (visitor, place) = (self.clone(), open.place());
         self.keep(vec![Solved::new(&place, "")]);
         dom::tell_frame(&open.name, &open.step().id);

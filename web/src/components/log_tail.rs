@@ -13,12 +13,14 @@ use crate::words::raft as text;
 
 /// The width of a character of a label, and that of an entry's index and sign.
 const LETTER: f64 = 6.7;
-const INDEX: f64 = 20.0;
-const SIGN: f64 = 16.0;
+const INDEX: f64 = 19.0;
+const SIGN: f64 = 12.0;
 /// The width of each digit of an index after the second one.
 const DIGIT: f64 = 5.4;
 /// From this width on, an entry has room for an index of six digits.
 const WIDE: f64 = 124.0;
+/// From this width on, it has room for the word "term".
+const SPELLED: f64 = 150.0;
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -40,7 +42,8 @@ pub(crate) fn LogTail(props: &Props) -> Html {
     }
 }
 
-fn slot(slot: &Slot, row: usize, width: f64) -> Html {
+/// The classes of a place in a log, the name of its state, and its sign.
+pub(crate) fn marks(slot: &Slot) -> (Classes, &'static str, &'static str) {
     let (state, sign) = match slot.entry.map(|entry| entry.fate) {
         Some(Fate::Applied | Fate::Committed) => ("committed", "✓"),
         Some(Fate::Waiting) => ("uncommitted", ""),
@@ -50,21 +53,35 @@ fn slot(slot: &Slot, row: usize, width: f64) -> Html {
     let mut class = classes!("entry", format!("is-{state}"));
     class.extend(slot.entry.map(|entry| format!("term-{}", entry.term % TERM_COLORS)));
     class.extend(text::is_internal(&slot.label).then_some("is-internal"));
+    (class, state, sign)
+}
+
+fn slot(slot: &Slot, row: usize, width: f64) -> Html {
+    let (class, state, sign) = marks(slot);
     let index = match slot.index {
+        index @ 1.. if slot.label == text::SET_UP => format!("0–{index}"),
         10_000.. if width < WIDE => format!("…{:03}", slot.index % 1_000),
         1_000_000.. => format!("…{:05}", slot.index % 100_000),
         index => index.to_string(),
     };
     let left = INDEX + DIGIT * index.chars().count().saturating_sub(2) as f64;
-    let letters = ((width - left - SIGN) / LETTER).max(1.0) as usize;
+    let word = if width >= SPELLED { "term " } else { "t" };
+    let term = slot
+        .entry
+        .filter(|_| slot.label != text::SET_UP)
+        .map(|it| format!("{word}{}", it.term))
+        .unwrap_or_default();
+    let start = left + DIGIT * term.len() as f64 + 3.0;
+    let letter = if text::is_internal(&slot.label) { DIGIT } else { LETTER };
+    let letters = ((width - start - SIGN) / letter) as usize;
+    let label = (letters > 1).then(|| clipped(&text::entry(&slot.label, letters), letters));
     html! {
         <g key={slot.index} {class} data-state={state}
             transform={format!("translate(0 {})", row as f64 * ROW)}>
             <rect width={width.to_string()} height={(ROW - 3.0).to_string()} rx="4" />
             <text class="entry-index" x={(left - 4.0).to_string()} y="13">{ index }</text>
-            <text class="entry-label" x={left.to_string()} y="13">
-                { clipped(&text::entry(&slot.label, letters), letters) }
-            </text>
+            <text class="entry-term" x={left.to_string()} y="13">{ term }</text>
+            <text class="entry-label" x={start.to_string()} y="13">{ label }</text>
             <text class="entry-sign" x={(width - 4.0).to_string()} y="13">{ sign }</text>
         </g>
     }

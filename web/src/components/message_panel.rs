@@ -1,11 +1,14 @@
 //! The panel of a message: its fields, and actions while it has not arrived.
 
+use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{Action, Flight, MILLISECOND};
 use yew::prelude::*;
 
 use super::legend::glyph;
+use crate::hooks::use_looks;
 use crate::hooks::{use_slice, use_visitor};
 use crate::words::{self, labels::message as text, panels};
+use crate::words::{Names, messages};
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -23,6 +26,17 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
         let flight = flights.into_iter().find(|flight| flight.id == *id)?;
         Some((flight.arrives - state.lab.time) / (MILLISECOND / 100))
     });
+    let names = Names::of(&visitor.store.read().lab);
+    let reason = match use_looks(vec![Look::Exchange(id)], true).first() {
+        Some((Look::Exchange(of), Ok(Seen::Exchange(exchange)))) if *of == id => {
+            messages::reason(exchange, &names)
+        }
+        _ => None,
+    };
+    let deliver = {
+        let visitor = visitor.clone();
+        Callback::from(move |_| visitor.deliver(id))
+    };
     let (_, about) = words::kind(message.kind);
     let button = |id: &'static str, label: &'static str, action: Action| {
         let visitor = visitor.clone();
@@ -44,8 +58,12 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
             </h2>
             <p>{ about }</p>
             <p>{ panels::way_of_message(&props.flight, left.map(|left| left as f64 / 100.0)) }</p>
+            if let Some(reason) = reason { <p data-testid="message-reason">{ reason }</p> }
             if left.is_some() {
                 <div class="actions">
+                    <button data-testid="message-deliver" onclick={deliver}>
+                        { messages::DELIVER }
+                    </button>
                     { button("message-drop", text::DROP, Action::DropMessage(id)) }
                     { button("message-delay", text::DELAY, delay) }
                     { button("message-delay-long", text::DELAY_LONG, long_delay) }
@@ -56,7 +74,7 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
                     <button class="link-button" onclick={resume}>{ text::RESUME }</button>
                 </p>
             }
-            <dl class="facts">{ for message.fields.iter().map(field) }</dl>
+            <dl class="facts">{ for messages::fields(&props.flight).iter().map(field) }</dl>
         </div>
     }
 }

@@ -41,5 +41,6 @@ pub(crate) mod tabs;
 pub(crate) mod terminal;
 mod terminal_queue;
 pub(crate) mod terminal_shape;
+mod terminal_shell;
 pub(crate) mod time_bar;
 pub(crate) mod timeline;

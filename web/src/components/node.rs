@@ -84,7 +84,7 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
     let label = match &face.live {
         Some(label) => words::console::node_label(view, label),
         None => {
-            format!("{} {}", panels::node_label(view, is_short), votes.clone().unwrap_or_default())
+            format!("{} {}", votes.clone().unwrap_or_default(), panels::node_label(view, is_short))
         }
     };
     let is_crowned = view.role == Role::Leader && view.condition == Condition::Up;
@@ -107,6 +107,10 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
                 <path class="node-crown" d={shapes::CROWN}
                     transform={format!("translate(0 {}) scale({})", -radius - crown.0, crown.1)} />
             }
+            if let Some(votes) = votes {
+                <text class="node-votes" data-testid="votes" y={above.to_string()}>{ votes }</text>
+                { " " }
+            }
             if face.is_small {
                 <text class="node-number" font-size={radius.to_string()}>{ node }</text>
             } else {
@@ -120,9 +124,6 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
                 { labels(&face, props, is_short) }
             }
             { badge }
-            if let Some(votes) = votes {
-                <text class="node-votes" data-testid="votes" y={above.to_string()}>{ votes }</text>
-            }
         </g>
     }
 }

@@ -15,7 +15,7 @@ use super::slider::Slider;
 use super::time_bar::SmallTimeBar;
 use crate::classroom::incident::{Applications, Reveal};
 use crate::hooks::{use_slice, use_visitor};
-use crate::pictures::Ideas;
+use crate::pictures::{Ideas, is_idea, wide};
 use crate::state::{Msg, State, logs};
 use crate::words::labels::{faults, stage as text};
 use crate::words::{pictures, raft, situation};
@@ -43,21 +43,23 @@ pub(crate) fn Stage() -> Html {
         };
     }
     let has_ring = pictures.contains(&Picture::Cluster);
-    let has_ideas = pictures != [Picture::Cluster];
+    let has_ideas = pictures.iter().any(is_idea);
     let class = classes!("cluster", if has_ring { "is-ring" } else { "is-row" });
     html! {
         <section class={classes!("stage", is_racing.then_some("is-racing"))}
             aria-label={text::TITLE}>
             if !is_focused { <Chooser /> }
             <GuidePanel />
-            <div class={classes!("pictures", has_ring.then_some("has-ring"))}
-                data-testid="pictures">
-                if has_ideas { <Ideas /> }
-                <div {class} style={format!("--nodes:{nodes}")}>
-                    <Violations is_in_picture=true />
-                    <Caption />
-                    <RingArea />
+            <div class="pictures" data-testid="pictures">
+                <div class={classes!("pictures-above", has_ring.then_some("has-ring"))}>
+                    if has_ideas { <Ideas /> }
+                    <div {class} style={format!("--nodes:{nodes}")}>
+                        <Violations is_in_picture=true />
+                        <Caption />
+                        <RingArea />
+                    </div>
                 </div>
+                { wide(&pictures) }
             </div>
             if is_focused && is_revealed {
                 <Reveal />
@@ -76,6 +78,9 @@ fn caption(state: &State) -> String {
     }
     if state.fatal.is_some() {
         return text::STOPPED.to_owned();
+    }
+    if let Some(node) = state.lab.nodes.iter().find(|node| node.is_joining) {
+        return raft::joining(node.id);
     }
     // At normal speed, a sentence about an entry would be gone before it is read.
     let is_slow = state.now(0.0).rate < 0.1 && !state.geometry.plan.is_row;

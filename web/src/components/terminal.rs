@@ -32,6 +32,7 @@ const HISTORY_MAX: usize = 200;
 #[component]
 pub(crate) fn Terminal() -> Html {
     let runs = use_slice((), |state, ()| state.shown_runs());
+    let runs: Vec<_> = runs.iter().map(Run::through_pipe).collect();
     let is_paused = use_slice((), |state, ()| {
         let is_present = !state.is_looking_back();
         is_present

@@ -4,24 +4,18 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use coracle_lab::protocol::{Nanos, NodeNumber, Report, Stream};
+use coracle_lab::protocol::{Nanos, NodeNumber};
 use coracle_lab::shell::{self, COMMANDS_MAX, Kind, Next, ShellCommand, TRANSACTION_PARTS};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
-use crate::dom;
+use super::terminal_shell::{INTERRUPTED, POLL_MS, REFUSED, Shell};
 use crate::hooks::Visitor;
-use crate::state::Msg;
 use crate::state::runs::{Run, Source};
 use crate::words::labels::terminal as text;
 
-/// How often the queue looks whether the next command may begin.
-const POLL_MS: u32 = 20;
 /// The virtual time in which a watch reaches its node, so that it sees the next command's write.
 const HEAD_START: Nanos = 200_000_000;
-/// etcdctl's exit codes for wrong arguments and for Ctrl-C.
-const REFUSED: i32 = 128;
-const INTERRUPTED: i32 = 130;
 
 /// A command that waits for input.
 #[derive(Clone, Copy, PartialEq)]
@@ -62,6 +56,7 @@ fn is_stray_write(runs: &[Rc<Run>], line: &str) -> bool {
         && runs.last().is_some_and(has_failed)
 }
 
+#[derive(Clone)]
 struct Waiting {
     command: ShellCommand,
     next: Next,
@@ -80,6 +75,7 @@ struct Shared {
 pub(super) struct Queue {
     visitor: Visitor,
     shared: Rc<RefCell<Shared>>,
+    shell: Shell,
     /// Receives the number of waiting commands.
     count: UseStateSetter<usize>,
 }
@@ -92,7 +88,7 @@ impl PartialEq for Queue {
 
 impl Queue {
     pub(super) fn new(visitor: Visitor, count: UseStateSetter<usize>) -> Queue {
-        Queue { visitor, shared: Rc::default(), count }
+        Queue { shell: Shell::new(visitor.clone()), visitor, shared: Rc::default(), count }
     }
 
     /// Passes `entered` to the command that waits for input, and runs the rest of it.
@@ -110,16 +106,16 @@ impl Queue {
         let rest = rest.strip_suffix('\n').unwrap_or(rest);
         let runs = self.visitor.store.read().runs.all();
         if is_stray_write(&runs, rest) {
-            return self.answer(rest, &text::refused(text::STRAY_WRITE), REFUSED);
+            return self.shell.answer(rest, &text::refused(text::STRAY_WRITE), REFUSED);
         }
-        match shell::split_script(rest) {
+        match self.shell.parse(rest) {
             Ok(script) if script.is_empty() => {
                 if reader.is_none() && !rest.trim().is_empty() {
-                    self.answer(rest, text::NO_COMMAND, 0);
+                    self.shell.answer(rest, text::NO_COMMAND, 0);
                 }
             }
             Ok(script) => self.add(script, node, reader.map(|reader| reader.id), rest),
-            Err(sentence) => self.answer(rest, &text::refused(&sentence), REFUSED),
+            Err(sentence) => self.shell.answer(rest, &text::refused(&sentence), REFUSED),
         }
     }
 
@@ -142,11 +138,11 @@ impl Queue {
         match &script[..] {
             // A single command does not wait, because it may be what the waiting ones need.
             [(command, _)] if after.is_none() => {
-                self.begin(command, node);
-                return;
+                let (shell, command) = (self.shell.clone(), command.clone());
+                return spawn_local(async move { _ = shell.begin(&command, node, true).await });
             }
             _ if before + script.len() > COMMANDS_MAX => {
-                return self.answer(entered, text::QUEUE_FULL, REFUSED);
+                return self.shell.answer(entered, text::QUEUE_FULL, REFUSED);
             }
             _ => {}
         }
@@ -165,7 +161,8 @@ impl Queue {
         while self.shared.borrow().round == round {
             let (run, time, is_over) = {
                 let state = self.visitor.store.read();
-                let run = last.and_then(|(id, ..)| state.runs.get(id));
+                let run =
+                    last.and_then(|(id, ..)| state.runs.get(id)).map(|run| run.through_pipe());
                 (run, state.lab.time, state.attempt != attempt || state.fatal.is_some())
             };
             let code = run.as_ref().map_or(Some(0), |run| run.code);
@@ -182,43 +179,20 @@ impl Queue {
                 self.visitor.rest(POLL_MS).await;
                 continue;
             }
-            let Some(first) = self.shared.borrow_mut().waiting.pop_front() else { return };
-            last = self.begin(&first.command, first.node).map(|id| (id, first.next, time));
+            // The command stays in the queue until it has begun, so that no second task starts.
+            let Some(first) = self.shared.borrow().waiting.front().cloned() else { return };
+            let begun = self.shell.begin(&first.command, first.node, false).await;
+            if self.shared.borrow().round != round {
+                return;
+            }
+            let Ok(id) = begun else { return self.cancel() };
+            self.shared.borrow_mut().waiting.pop_front();
+            last = id.map(|id| (id, first.next, time));
             let left = self.shared.borrow().waiting.len();
             self.count.set(left);
             if left == 0 {
                 return;
             }
-        }
-    }
-
-    fn begin(&self, command: &ShellCommand, node: Option<NodeNumber>) -> Option<u64> {
-        if command.line == "clear" {
-            self.visitor.dispatch(Msg::ClearRuns);
-            return None;
-        }
-        let input = command.input.as_deref();
-        let id = self.visitor.exec(&command.line, node, input.unwrap_or_default());
-        // `put` reads its value up to the end of the input.
-        if input.is_some() && Kind::of(&command.line) == Kind::Other {
-            self.visitor.input(id, None);
-        }
-        Some(id)
-    }
-
-    /// Shows the first line of a text that is not run, with the reason as its output.
-    fn answer(&self, entered: &str, sentence: &str, code: i32) {
-        if self.visitor.refuses_in_past() {
-            return;
-        }
-        let id = self.visitor.engine().next_id();
-        let entered = entered.trim();
-        let line = entered.split_once('\n').map_or(entered.into(), |(it, _)| format!("{it} …"));
-        let stream = if code == 0 { Stream::Stdout } else { Stream::Stderr };
-        self.visitor.dispatch(Msg::Began { id, line, node: None });
-        let data = format!("{sentence}\n").into_bytes();
-        for report in [Report::Output { id, stream, data }, Report::Exit { id, code }] {
-            self.visitor.dispatch(Msg::Reported(report, dom::now()));
         }
     }
 }

@@ -30,7 +30,9 @@ fn latest(state: &State, (): &()) -> Option<(Call, bool)> {
 #[component]
 pub(crate) fn TerminalShape() -> Html {
     let (ring, call) = use_slice((), |state, ()| (state.geometry.clone(), latest(state, &())));
-    let is_shown = use_slice((), |state, ()| !state.is_focused() || state.controls().terminal);
+    let is_shown = use_slice((), |state, ()| {
+        !state.is_focused() || state.controls().terminal || state.classroom.is_directed()
+    });
     let Some(at) = ring.place(CLIENT).filter(|_| is_shown) else { return html! {} };
     let letters = (ring.terminal_width / LETTER) as usize;
     let line = call.as_ref().and_then(|(call, _)| ring.lane(CLIENT, call.origin.node));

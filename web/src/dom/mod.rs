@@ -424,6 +424,27 @@ pub(crate) fn on_key(callback: impl Fn(&str) -> bool + 'static) -> (Listener, Li
     (pointer, keys)
 }
 
+/// Calls back when a finger has moved sideways, with whether it went left. A drag from a node cuts
+/// a link instead.
+pub(crate) fn on_swipe(callback: impl Fn(bool) + 'static) -> [Listener; 2] {
+    const DISTANCE: f64 = 50.0;
+    let shared = Rc::new((Cell::new(None), callback));
+    ["pointerdown", "pointerup"].map(|name| {
+        let shared = shared.clone();
+        Listener::new(document().into(), name, move |event| {
+            let Ok(event) = event.dyn_into::<PointerEvent>() else { return };
+            let (at, is_touch) = pointer(&event, "app");
+            if name == "pointerdown" {
+                shared.0.set((is_touch && marked(&event, "data-node").is_none()).then_some(at));
+            } else if let Some(start) = shared.0.take()
+                && (at.x - start.x).abs() > DISTANCE.max((at.y - start.y).abs())
+            {
+                shared.1(at.x < start.x);
+            }
+        })
+    })
+}
+
 /// Elements that use letters themselves.
 const FIELDS: &str = "input:not([type=range], [type=checkbox], [type=radio]), textarea, select";
 /// Elements that Space presses.

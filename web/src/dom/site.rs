@@ -1,5 +1,7 @@
 //! Loads files, stores texts in the browser, and sends messages to the page around this one.
 
+use std::cell::Cell;
+
 use js_sys::{Function, Promise, Reflect};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
@@ -48,13 +50,32 @@ pub(crate) async fn fetch(address: &str) -> Result<String, String> {
 
 /// Converts a lesson from Markdown to JSON. An error is a sentence.
 pub(crate) async fn read_lesson(markdown: &str) -> Result<String, String> {
-    let read = async {
-        let reader: Function = Reflect::get(&window(), &READER.into())?.dyn_into()?;
-        let read: Promise = reader.call1(&JsValue::NULL, &markdown.into())?.dyn_into()?;
-        JsFuture::from(read).await
-    };
-    let answer = read.await.map_err(|_: JsValue| text::NO_READER)?;
-    Ok(answer.as_string().unwrap_or_default())
+    call(READER, markdown, "").await.map_err(|_| text::NO_READER.to_owned())
+}
+
+/// Loads a script of the site, and calls its default export. An error is a sentence.
+pub(crate) async fn call_script(name: &str, argument: &str) -> Result<String, String> {
+    call("callScript", name, argument).await.map_err(|_| text::unreachable(&format!("{name}.js")))
+}
+
+/// Calls a function of `www/boot.js`.
+async fn call(name: &str, first: &str, second: &str) -> Result<String, JsValue> {
+    let function: Function = Reflect::get(&window(), &name.into())?.dyn_into()?;
+    let promise: Promise =
+        function.call2(&JsValue::NULL, &first.into(), &second.into())?.dyn_into()?;
+    CALLS.set(CALLS.get() + 1);
+    let answer = JsFuture::from(promise).await;
+    CALLS.set(CALLS.get() - 1);
+    Ok(answer?.as_string().unwrap_or_default())
+}
+
+thread_local! {
+    /// The number of calls that have not returned.
+    static CALLS: Cell<u32> = const { Cell::new(0) };
+}
+
+pub(crate) fn awaits_script() -> bool {
+    CALLS.get() > 0
 }
 
 /// The text that this browser has stored under a name.

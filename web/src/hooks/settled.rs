@@ -20,7 +20,7 @@ impl Visitor {
     pub(crate) async fn settled(&self) -> Result<(), String> {
         let (mut time, mut moving_frames) = (None, 0);
         loop {
-            while self.is_opening_lesson() {
+            while self.is_loading() {
                 dom::rest(LESSON_POLL_MS).await;
             }
             let sent = self.engine().sent() + 1;
@@ -42,17 +42,17 @@ impl Visitor {
                 // The browser's layout can resize the stage, which changes the state again.
                 dom::painted().await;
                 // A changed address may have opened a lesson while this frame was awaited.
-                if is_settled() && !self.is_opening_lesson() {
+                if is_settled() && !self.is_loading() {
                     return Ok(());
                 }
             }
         }
     }
 
-    fn is_opening_lesson(&self) -> bool {
+    fn is_loading(&self) -> bool {
         let state = self.store.read();
         let is_opening = state.classroom.view == View::Loading || state.classroom.is_preparing();
-        is_opening && state.fatal.is_none()
+        (is_opening || dom::awaits_script()) && state.fatal.is_none()
     }
 
     /// Continues everything that waits for a state of the cluster or the page.

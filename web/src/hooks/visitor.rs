@@ -6,13 +6,14 @@ use std::rc::Rc;
 use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{
     Action, Answer, Nanos, Network, NodeNumber, Report, Request, Settings, SlowMotion, Speed, Step,
-    StorageKind,
+    StorageKind, StorageReason,
 };
 use futures_channel::oneshot;
 use yew::Callback;
 use yew::platform::spawn_local;
 
 use super::store::Store;
+use crate::classroom::director::Phase;
 use crate::classroom::state::Change;
 use crate::client::Engine;
 use crate::components::popover::{self, POPOVER};
@@ -23,11 +24,14 @@ use crate::state::moment;
 use crate::state::presets::{Playing, Preset};
 use crate::state::scenarios::{Play, Scenario};
 use crate::state::{Beginning, Msg, Popover, Selection, Tab, speed};
+use crate::words::engine::DISKS_GONE;
 use crate::words::labels::{experiment::NO_DOWNLOAD, keys as text, stage::STOPPED};
 use crate::words::{moments, scenarios, situation, timeline};
 
 /// How long a notice stays.
 const NOTICE_MS: u32 = 7_000;
+/// The browser stores this name once a cluster has saved its disks, so that their loss is noticed.
+const HAS_DISKS: &str = "coracle-disks";
 /// What an address says that has a scenario played; its name follows.
 pub(crate) const SCENARIO: &str = "#scenario=";
 
@@ -57,10 +61,16 @@ impl Visitor {
         store.dispatch(Msg::Theme(dom::stored_theme()));
         store.dispatch(Msg::Projected(dom::is_projected()));
         store.dispatch(Msg::ReducedMotion(dom::prefers_reduced_motion()));
-        let reported = store.clone();
+        let (reported, is_noted) = (store.clone(), std::cell::Cell::new(false));
         let engine = Engine::start(move |reports| {
             let before = reported.read().notices.last().map(|notice| notice.number);
             for report in &reports {
+                if *report == Report::Storage(StorageReason::Empty)
+                    && dom::stored(HAS_DISKS).is_some_and(|it| it == "1")
+                {
+                    dom::store(HAS_DISKS, "");
+                    reported.dispatch(Msg::Warning(DISKS_GONE.into()));
+                }
                 if let Report::File { name, data, .. } = report
                     && !reported.read().classroom.plays_script()
                     && dom::download(name, data).is_err()
@@ -71,6 +81,10 @@ impl Visitor {
             let now = dom::now();
             let messages = reports.into_iter().map(|report| Msg::Reported(report, now));
             reported.dispatch_all(messages);
+            if !is_noted.get() && has_saved_disks(&reported.read()) {
+                is_noted.set(true);
+                dom::store(HAS_DISKS, "1");
+            }
             expire_notice(&reported, before);
         });
         let (scenario, rests) = Default::default();
@@ -123,6 +137,9 @@ impl Visitor {
             self.close_popover();
             return on_action.emit((self.clone(), action));
         }
+        if !self.may_interfere(Some(&action)) {
+            return self.close_popover();
+        }
         if matches!(action, Action::Heal(_)) {
             let beyond_repair = situation::lost_disks(&self.store.read().lab);
             if let Some(sentence) = beyond_repair {
@@ -163,6 +180,10 @@ impl Visitor {
         if speed != Speed::Paused {
             // Returns from an earlier moment to the present, because time continues there.
             self.dispatch(Msg::LookBack(None));
+            let is_stopped = self.store.read().classroom.phase() == Phase::Stopped;
+            if is_stopped && !self.may_interfere(None) {
+                return;
+            }
         }
         self.dispatch(Msg::Speed(speed));
         self.send(Request::Speed(speed));
@@ -226,6 +247,19 @@ impl Visitor {
 
     /// Runs a command line of etcdctl with `typed` as its standard input.
     pub(crate) fn exec(&self, line: &str, node: Option<NodeNumber>, typed: &[String]) -> u64 {
+        match self.may_interfere(None) {
+            true => self.begin_command(line, node, typed),
+            false => self.engine.next_id(),
+        }
+    }
+
+    /// The same for a command of a script, which does not disturb a story or a challenge.
+    pub(crate) fn begin_command(
+        &self,
+        line: &str,
+        node: Option<NodeNumber>,
+        typed: &[String],
+    ) -> u64 {
         let id = self.engine.next_id();
         if self.refuses_in_past() {
             return id;
@@ -439,6 +473,19 @@ impl Visitor {
         }
     }
 
+    /// Advances time until a message has arrived, and its receiver has had time for two syncs.
+    pub(crate) fn deliver(&self, message: u64) {
+        let left = {
+            let state = self.store.read();
+            let Some(flight) = state.flights.get(message) else { return };
+            let sync_us = state.node(flight.to).map_or(0, |node| u64::from(node.disk_latency_us));
+            flight.arrives.saturating_sub(state.lab.time) + 2_000 * sync_us + 1
+        };
+        if self.may_interfere(None) {
+            self.send(Request::Run { id: self.engine.next_id(), millis: left as f64 / 1e6 });
+        }
+    }
+
     /// Ends the pause for a message whose card has closed. It is called before each repaint,
     /// because many actions close the card.
     pub(crate) fn resume_after_message(&self) {
@@ -450,6 +497,9 @@ impl Visitor {
 
     /// Handles a pressed key. Returns whether it has a function.
     pub(crate) fn key(&self, key: &str) -> bool {
+        if self.turn_page_by_key(key) {
+            return true;
+        }
         let command = {
             let state = self.store.read();
             let node = match state.selection {
@@ -562,6 +612,11 @@ impl Visitor {
             }
         }
     }
+}
+
+fn has_saved_disks(state: &crate::state::State) -> bool {
+    let is_saved = state.storage.as_ref().is_some_and(|it| it.kind() == StorageKind::Browser);
+    is_saved && state.lab.nodes.iter().any(|node| node.applied > 0)
 }
 
 /// Whether an address names a lesson that can be loaded. A lesson from a file has no name.

@@ -6,7 +6,6 @@ use coracle_lab::looks::activity::{Activity, Transaction};
 use coracle_lab::looks::history::History;
 use coracle_lab::looks::{Key, KeysOf, Lease, Look, NodeOf, Seen};
 use coracle_lab::protocol::{Condition, Nanos};
-use coracle_lessons::lesson::Picture;
 use yew::platform::spawn_local;
 
 use super::scene::written_keys;
@@ -54,7 +53,7 @@ struct Version {
 }
 
 fn version(state: &State) -> Option<Version> {
-    let needs_store = state.pictures() != [Picture::Cluster];
+    let needs_store = state.pictures().iter().any(super::is_idea);
     let newest_command = state.runs.newest();
     if !state.is_alive || state.fatal.is_some() || state.classroom.is_preparing() {
         return None;

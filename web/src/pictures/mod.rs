@@ -14,9 +14,12 @@
 //! | [`queue`] | locks and elections |
 //! | [`kubernetes`] | wanted and existing objects |
 //! | [`storage`] | size, quota and snapshots |
+//! | [`grid`], [`diagram`] | all logs; the run over time |
 
 mod actor;
 pub(crate) mod contents;
+mod diagram;
+mod grid;
 mod keys;
 mod kubernetes;
 mod leases;
@@ -41,7 +44,22 @@ const AREA: &str = "ideas";
 /// A picture: its caption, and its content.
 type Drawn = (String, Html);
 
-/// All chosen pictures except that of the cluster.
+/// Whether [`Ideas`] shows this picture.
+pub(crate) fn is_idea(picture: &Picture) -> bool {
+    !matches!(picture, Picture::Cluster | Picture::Logs | Picture::Diagram)
+}
+
+/// The pictures that need the whole width, below the others.
+pub(crate) fn wide(pictures: &[Picture]) -> Html {
+    html! {
+        <>
+            if pictures.contains(&Picture::Logs) { <grid::Grid /> }
+            if pictures.contains(&Picture::Diagram) { <diagram::Diagram /> }
+        </>
+    }
+}
+
+/// The chosen pictures of the store.
 #[component]
 pub(crate) fn Ideas() -> Html {
     let (pictures, scene) = use_slice((), |state, ()| (state.pictures(), Scene::of(state)));
@@ -79,7 +97,7 @@ fn picture_of(program: &Program) -> Picture {
 
 fn figure(picture: Picture, scene: &Scene) -> Option<Html> {
     let (caption, content) = match picture {
-        Picture::Cluster => return None,
+        Picture::Cluster | Picture::Logs | Picture::Diagram => return None,
         Picture::Keys => keys::draw(scene),
         Picture::Revisions => revisions::draw(scene),
         Picture::Leases => leases::draw(scene),

@@ -6,6 +6,7 @@ use coracle_lessons::lesson::{PICTURES_MAX, Picture, Task};
 use coracle_lessons::script::Instruction;
 
 use super::State;
+use crate::classroom::director::Phase;
 use crate::classroom::state::{Cluster, View};
 
 /// The visitor's choices. They end with the step of a lesson.
@@ -109,6 +110,9 @@ impl State {
 
     /// The controls beside the picture while the page [is focused](State::is_focused).
     pub(crate) fn controls(&self) -> Controls {
+        if self.classroom.is_directed() {
+            return Controls::default();
+        }
         let (mut controls, is_ready) = match &self.classroom.view {
             View::Lesson(open) => (controls_of(open.task()), open.cluster == Cluster::Ready),
             View::Tour => (Controls { terminal: true, ..Controls::default() }, true),
@@ -129,6 +133,7 @@ impl State {
         let is_visible = !self.geometry.plan.is_row && self.guide.is_none() && !self.is_concealed();
         match self.classroom.lesson().map(|open| &open.cluster) {
             _ if !self.wants_slow_motion || !is_visible => SlowMotion::Off,
+            _ if self.classroom.phase() != Phase::Free => SlowMotion::Off,
             Some(Cluster::Ready) => SlowMotion::All,
             Some(_) => SlowMotion::Off,
             None if matches!(self.classroom.view, View::Check(_)) => SlowMotion::Off,

@@ -149,6 +149,12 @@ impl Flights {
         self.0.retain(|_, dot| dot.ended.is_none());
     }
 
+    /// Draws all messages where they are, however fast time runs, and omits the nodes' probes.
+    pub(crate) fn draw_exactly(&mut self) {
+        self.0.retain(|_, dot| dot.flight.message.kind != MessageKind::Other);
+        self.0.values_mut().for_each(|dot| dot.is_slow = true);
+    }
+
     pub(crate) fn clear(&mut self) {
         self.0.clear();
     }

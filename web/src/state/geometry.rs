@@ -290,6 +290,35 @@ impl Geometry {
         Some((shifted(start, rim(from)), shifted(end, -rim(to))))
     }
 
+    /// The place near `at` where a message's label of this size covers no node, no text and none
+    /// of the `others`, if there is one.
+    pub(crate) fn place_tag(
+        &self,
+        at: Point,
+        (width, height): (f64, f64),
+        others: &[Rect],
+    ) -> Option<Rect> {
+        let (radius, body) = (self.radius, self.body());
+        let texts = Rect {
+            x: -50.0,
+            y: radius + 12.0,
+            width: 100.0,
+            height: body.bottom() - radius - 12.0,
+        };
+        let votes = Rect { y: -radius - 38.0, height: 26.0, ..texts };
+        let face = Rect { x: -radius, y: -radius, width: 2.0 * radius, height: 2.0 * radius };
+        let nodes =
+            self.places.iter().flat_map(|(_, at)| [texts, votes, face].map(|it| it.moved(*at)));
+        let logs = self.logs.iter().map(|(_, log)| *log);
+        let taken: Vec<Rect> = nodes.chain(logs).chain(others.iter().copied()).collect();
+        let centred = Rect { x: at.x - width / 2.0, y: at.y - height / 2.0, width, height };
+        let around = directions(12);
+        let shifts = (0..=16).map(|step| f64::from(step) * 5.0);
+        let shifts =
+            shifts.flat_map(|by| around.iter().map(move |it| Point { x: it.x * by, y: it.y * by }));
+        shifts.map(|by| centred.moved(by)).find(|it| self.is_free(*it, &taken))
+    }
+
     /// The node at a point, if there is one.
     pub(crate) fn node_at(&self, point: Point) -> Option<NodeNumber> {
         let reach = self.radius + 8.0;

@@ -1,5 +1,9 @@
 //! Compares the logs of the nodes: the entries of each node, and their states.
 
+use std::ops::Range;
+
+use crate::words::raft::SET_UP;
+
 use coracle_core::trace::Role;
 use coracle_lab::outlook;
 use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView};
@@ -57,9 +61,12 @@ pub(crate) fn table(lab: &Lab) -> Table {
 
 fn row(node: &NodeView, nodes: &[&NodeView], first: u64) -> Row {
     let mut is_overwritten = false;
+    // During an election, the mark would tell a learner who can win.
+    let has_leader = nodes.iter().any(|node| node.role == Role::Leader);
     let entry = |index: u64| {
         let term = node.log.term(index)?;
-        is_overwritten |= committed_term(nodes, index).is_some_and(|other| other != term);
+        is_overwritten |=
+            has_leader && committed_term(nodes, index).is_some_and(|other| other != term);
         let fate = match index {
             _ if is_overwritten => Fate::Overwritten,
             _ if index <= node.applied => Fate::Applied,
@@ -88,13 +95,22 @@ pub(crate) fn tail(lab: &Lab, node: NodeNumber, rows: u64) -> Vec<Slot> {
     let Some(view) = nodes.iter().find(|view| view.id == node) else { return Vec::new() };
     let longest = nodes.iter().map(|node| node.log.next()).max().unwrap_or(0);
     let end = longest.min(view.log.next() + rows.saturating_sub(1));
-    let first = end.saturating_sub(rows).max(view.log.first);
-    let entries = row(view, &nodes, first).entries;
+    let folded = lab.set_up.min(view.log.next()).saturating_sub(1);
+    let first = end.saturating_sub(rows).max(view.log.first).max(folded);
+    let mut slots = slots(lab, view, first..end);
+    slots.retain(|slot| slot.index == folded || slot.index >= lab.set_up);
+    snapshot_slot(view, &nodes).into_iter().chain(slots).collect()
+}
+
+/// The places of a node's log at these indexes.
+pub(crate) fn slots(lab: &Lab, node: &NodeView, indexes: Range<u64>) -> Vec<Slot> {
+    let entries = row(node, &lab.nodes.iter().collect::<Vec<_>>(), indexes.start).entries;
     let slot = |index| {
         let entry = entries.iter().find(|entry| entry.index == index).copied();
-        Slot { index, entry, label: label(view, index) }
+        let is_set_up = index < lab.set_up && entry.is_some();
+        Slot { index, entry, label: if is_set_up { SET_UP.into() } else { label(node, index) } }
     };
-    snapshot_slot(view, &nodes).into_iter().chain((first..end).map(slot)).collect()
+    indexes.map(slot).collect()
 }
 
 /// The snapshot of a node whose log has no entries after it. It stands for its last entry.

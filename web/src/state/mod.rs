@@ -50,9 +50,11 @@ use coracle_lab::protocol::{
 };
 use coracle_lessons::lesson::Picture;
 
+use crate::classroom::director;
 use crate::classroom::state::{Change, Classroom, View};
 use crate::classroom::tour::{Tour, needs_repair};
 use crate::pictures::contents::Contents;
+use crate::words::raft;
 use display::Display;
 use feed::Feed;
 use flights::{Flights, Moment};
@@ -229,8 +231,8 @@ pub(crate) struct State {
     pub(crate) classroom: Classroom,
     /// Whether the visitor has already selected a node, so that the hint is not needed any more.
     pub(crate) is_greeted: bool,
-    /// Whether the visitor or a script has run a command or caused a fault in this experiment.
-    pub(crate) has_acted: bool,
+    /// The number of commands and faults of the visitor or a script in this experiment.
+    pub(crate) actions: usize,
     /// Whether the run is from a link, and not from the visitor's own disks.
     pub(crate) is_linked: bool,
 }
@@ -278,7 +280,7 @@ impl Default for State {
             attempt: 0,
             classroom: Classroom::default(),
             is_greeted: false,
-            has_acted: false,
+            actions: 0,
             is_linked: false,
         }
     }
@@ -301,6 +303,12 @@ pub(crate) enum Msg {
     Speed(Speed),
     /// Shows an earlier moment, or the present.
     LookBack(Option<Nanos>),
+    /// Shows an earlier moment that the engine has recorded.
+    Moment(Box<(Lab, Vec<Flight>)>),
+    /// What the terminal shows in place of a command whose output goes into a pipe.
+    Piped(u64, runs::Piped),
+    /// A notice that stays until the visitor closes it.
+    Warning(String),
     Select(Option<Selection>),
     /// The same with the keyboard.
     SelectByKey(Selection),
@@ -373,6 +381,9 @@ impl State {
             Msg::Reported(report, real) => self.report(report, real),
             Msg::Live(picture) => (self.lab, self.live) = (picture.0, Some(picture.1)),
             Msg::Speed(speed) => self.choose_speed(speed),
+            Msg::Moment(moment) => self.show_moment(moment.0, &moment.1),
+            Msg::Piped(id, piped) => self.runs.pipe(id, piped),
+            Msg::Warning(text) => self.notice(text, false),
             Msg::LookBack(time) => self.look_back(time),
             Msg::Select(selection) => self.select(selection),
             Msg::SelectByKey(selection) => {
@@ -461,7 +472,12 @@ impl State {
                 self.notice(sentence, false);
             }
             Report::Done { result: Ok(_), .. } => {}
-            Report::Storage(reason) => self.storage = Some(reason),
+            Report::Storage(reason) => {
+                if reason == StorageReason::Lost {
+                    self.notice(engine::storage(&reason), false);
+                }
+                self.storage = Some(reason);
+            }
             Report::Fatal(end) => self.fatal = Some(engine::ending(&end)),
             // The page has already offered the download, and the command prints a message.
             Report::File { .. } => {}
@@ -476,14 +492,21 @@ impl State {
         }
         self.is_alive = true;
         let is_event = frame.records.iter().any(feed::is_event);
-        let is_action = |record: &Record| matches!(record.what, What::Acted(_));
-        self.has_acted |= frame.records.iter().any(is_action);
+        for Record { node, what, .. } in &frame.records {
+            self.actions += usize::from(matches!(what, What::Acted(_)));
+            if matches!(what, What::Failed(_)) && self.node(*node).is_some_and(|it| it.is_joining) {
+                self.notice(raft::not_joined(*node), false);
+            }
+        }
         self.feed.absorb(&frame);
         let flights = match &mut self.present {
             Some((_, flights)) => flights,
             None => &mut self.flights,
         };
         flights.absorb(&frame, real);
+        if self.classroom.is_story() && self.classroom.phase() != director::Phase::Free {
+            flights.draw_exactly();
+        }
         // The messages of a step's preparation would all be drawn at once when the step begins.
         if self.classroom.is_preparing() {
             flights.settle();
@@ -548,7 +571,7 @@ impl State {
         self.past.clear();
         self.runs.begin_anew();
         self.contents = Rc::default();
-        self.has_acted = false;
+        self.actions = 0;
         self.classroom.tour = Tour::default();
         self.present = None;
     }
@@ -590,11 +613,7 @@ impl State {
 
     fn look_back(&mut self, time: Option<Nanos>) {
         match time.and_then(|time| self.past.at(time)) {
-            Some(moment) => {
-                let lab = mem::replace(&mut self.lab, moment.lab.clone());
-                let flights = mem::replace(&mut self.flights, Flights::still(&moment.flights));
-                self.present.get_or_insert((lab, flights));
-            }
+            Some(moment) => self.show_moment(moment.lab.clone(), &moment.flights),
             None => {
                 if let Some((lab, flights)) = self.present.take() {
                     (self.lab, self.flights) = (lab, flights);
@@ -610,10 +629,14 @@ impl State {
 
     fn reveal(&mut self) {
         if let Some(found) = &self.found {
-            let lab = mem::replace(&mut self.lab, Lab::clone(found));
-            let flights = mem::replace(&mut self.flights, Flights::still(&[]));
-            self.present.get_or_insert((lab, flights));
+            self.show_moment(Lab::clone(found), &[]);
         }
+    }
+
+    fn show_moment(&mut self, lab: Lab, flights: &[Flight]) {
+        let lab = mem::replace(&mut self.lab, lab);
+        let flights = mem::replace(&mut self.flights, Flights::still(flights));
+        self.present.get_or_insert((lab, flights));
     }
 
     /// The commands in the terminal, at the moment that is shown.

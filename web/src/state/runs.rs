@@ -27,10 +27,20 @@ pub(crate) struct Run {
     pub(crate) code: Option<i32>,
     /// Its requests and responses. Only a lesson gets them.
     pub(crate) transcript: Rc<Transcript>,
+    pub(crate) piped: Option<Piped>,
     /// So many bytes were printed, those included that are no longer kept.
     printed: usize,
     /// How far the command was when, oldest first.
     marks: Vec<Mark>,
+}
+
+/// The commands after a `|`, and their result so far.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Piped {
+    pub(crate) filters: String,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
+    pub(crate) code: Option<i32>,
 }
 
 /// A command at a moment of the run.
@@ -112,6 +122,27 @@ impl Run {
         Some(Run { output, code, ..self.clone() })
     }
 
+    /// The command together with its pipe. Goals see it without.
+    pub(crate) fn through_pipe(self: &Rc<Run>) -> Rc<Run> {
+        let Some(Piped { filters, stdout, stderr, code }) = self.piped.clone() else {
+            return self.clone();
+        };
+        let mut output = self.output.clone();
+        output.retain(|(source, _)| *source != Source::Stdout);
+        output.extend([(Source::Stdout, stdout.into()), (Source::Stderr, stderr.into())]);
+        Rc::new(Run {
+            line: format!("{} | {filters}", self.line),
+            output,
+            code,
+            ..Run::clone(self)
+        })
+    }
+
+    pub(crate) fn stdout(&self) -> String {
+        let pieces = self.output.iter().filter(|(source, _)| *source == Source::Stdout);
+        pieces.map(|(_, data)| String::from_utf8_lossy(data)).collect()
+    }
+
     pub(crate) fn is_running(&self) -> bool {
         self.code.is_none()
     }
@@ -135,6 +166,7 @@ impl Runs {
             is_truncated: false,
             code: None,
             transcript: Rc::default(),
+            piped: None,
             printed: 0,
             marks: Vec::new(),
         }));
@@ -154,6 +186,12 @@ impl Runs {
     pub(crate) fn packet(&mut self, id: u64, node: NodeNumber, at: Nanos, body: &Body) {
         if let Some(run) = self.find(id) {
             Rc::make_mut(&mut run.transcript).push(node, at, body);
+        }
+    }
+
+    pub(crate) fn pipe(&mut self, id: u64, piped: Piped) {
+        if let Some(run) = self.find(id) {
+            run.piped = Some(piped);
         }
     }
 

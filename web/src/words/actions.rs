@@ -1,6 +1,6 @@
 //! Sentences for the visitor's actions.
 
-use coracle_lab::protocol::{Action, FIRST_CLIENT, NetworkChange, NodeNumber, Program};
+use coracle_lab::protocol::{Action, FIRST_CLIENT, NetworkChange, NodeNumber, Program, Rule};
 
 use super::{command_line, list, node, nodes};
 
@@ -96,6 +96,10 @@ fn of_simulator(action: &Action) -> String {
         Action::ElectionTimeout(n, millis) => {
             format!("Node {n} will start with an election timeout of {millis} ms.")
         }
+        Action::RuleOff(Rule::LogCheck) => {
+            "The network makes each candidate's log look newest.".into()
+        }
+        Action::RuleOff(Rule::Sync) => "The disks no longer sync.".into(),
         Action::SelfHealing(is_on) => format!("Nodes will start with --self-healing={is_on}."),
         Action::AddVoter(_) => "You add a node that has a vote at once.".into(),
         Action::CancelChanges(Some(_)) => "Requests to add or remove nodes now end early.".into(),

@@ -7,7 +7,12 @@ pub(crate) const STOPPED: &str = "the engine has stopped";
 
 pub(crate) fn storage(reason: &StorageReason) -> String {
     match reason {
-        StorageReason::Browser => {
+        StorageReason::Lost => {
+            "The browser has removed or damaged the saved disks, so this is a new cluster with its \
+             disks in memory."
+                .into()
+        }
+        StorageReason::Browser | StorageReason::Empty => {
             "The nodes' disks are files of this browser. They are still there when you reload the \
              page."
                 .into()
@@ -44,3 +49,6 @@ pub(crate) fn ending(end: &End) -> String {
             .into(),
     }
 }
+
+pub(crate) const DISKS_GONE: &str =
+    "The browser has removed the saved disks of your last visit, so this is a new cluster.";

@@ -260,8 +260,18 @@ fn first_and_longest((start, end): &(usize, usize)) -> (usize, usize) {
 /// Finds a word in a text, but not a part of another word. Returns the range of its bytes.
 fn find(text: &str, word: &str) -> Option<(usize, usize)> {
     let is_part = |character: char| character.is_alphanumeric() || character == '-';
+    // "Watch" is etcd's term only as a noun.
+    let is_verb = |start: usize| {
+        let before = text[..start].split_whitespace().next_back().unwrap_or_default();
+        word == "watch"
+            && !["a", "the", "each", "one", "no", "this", "its", "your", "new"].contains(&before)
+    };
     text.match_indices(word).map(|(start, found)| (start, start + found.len())).find(
-        |(start, end)| !text[..*start].ends_with(is_part) && !text[*end..].starts_with(is_part),
+        |(start, end)| {
+            !text[..*start].ends_with(is_part)
+                && !text[*end..].starts_with(is_part)
+                && !is_verb(*start)
+        },
     )
 }
 

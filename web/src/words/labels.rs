@@ -2,7 +2,8 @@
 //! page.
 
 /// The short description of the page.
-pub(crate) const TAGLINE: &str = "A real etcd cluster in this tab. Break it and see what happens.";
+pub(crate) const TAGLINE: &str =
+    "Raft and etcd, running in this tab. Break them and see what happens.";
 /// A choice of a node, where it does not matter which one.
 pub(crate) const ANY_NODE: &str = "any node";
 pub(crate) const WHICH_NODE: &str = "Which node gets the command";
@@ -105,7 +106,8 @@ pub(crate) mod legend {
     pub(crate) const TITLE: &str = "What the shapes mean";
     pub(crate) const MORE: &str = "Filled: a request. Outline: the answer. A red cross: the \
          message was lost. Beside each node is the end of its log: an entry is dashed until the \
-         node knows that it is committed. Colours show terms. The arc around a node grows while \
+         node knows that it is committed. Each shows its index and term. \
+         The arc around a node grows while \
          it hears from no leader; when it is complete, the node asks for votes. At full speed \
          messages are too fast to see, so they are drawn a little longer than they travel.";
 }
@@ -274,12 +276,13 @@ pub(crate) mod terminal {
     pub(crate) const LARGE: &str = "Large terminal";
     pub(crate) const SHOW_ALL: &str = "Show all of it";
     pub(crate) const ABANDONED: &str = "A new experiment was started, which ended this command.\n";
-    pub(crate) const NO_COMMAND: &str = "Nothing was run: this is not a command of etcdctl. The \
-                                         terminal does not keep variables, and does not need \
-                                         ETCDCTL_API or ENDPOINTS.";
+    pub(crate) const NO_COMMAND: &str = "Nothing was run: this is not a command of etcdctl.";
     pub(crate) const STRAY_WRITE: &str = "the transaction above has ended with an error, so this \
                                           write would run without its conditions. Type txn to \
                                           begin again, or repeat the line to run it alone";
+    pub(crate) const INNER_FAILED: &str = "the command in $(…) has failed, so this one is not run.";
+    pub(crate) const TOO_LONG: &str =
+        "this text is too long for a pipe or a variable. Select less, for example with --limit.";
     pub(crate) const QUEUE_FULL: &str =
         "Error: too many commands are waiting. Paste these again later, or press Ctrl-C.";
     pub(crate) const NOT_CONTINUED: &str =

@@ -73,3 +73,5 @@ pub(crate) fn about_snapshot(at: NodeNumber, first: u64) -> String {
         node_first(at)
     )
 }
+
+pub(crate) const GRID: &str = "The logs by index, with the term of each entry";

@@ -30,11 +30,13 @@
 pub(crate) mod actions;
 pub(crate) mod classroom;
 pub(crate) mod console;
+pub(crate) mod directed;
 pub(crate) mod engine;
 pub(crate) mod glossary;
 pub(crate) mod incident;
 pub(crate) mod labels;
 pub(crate) mod logs;
+pub(crate) mod messages;
 pub(crate) mod moments;
 mod notes;
 pub(crate) mod panels;
@@ -163,6 +165,7 @@ fn condition(condition: &Condition) -> &'static str {
 /// The current role or condition of a node, in one word.
 pub(crate) fn role_or_condition(view: &NodeView) -> &'static str {
     match &view.condition {
+        _ if view.is_joining => "waits to join",
         Condition::Up => role(view.role),
         other => condition(other),
     }
@@ -202,16 +205,18 @@ pub(crate) fn and_more(count: usize) -> String {
 /// The name and the purpose of a kind of message.
 pub(crate) fn kind(kind: MessageKind) -> (&'static str, &'static str) {
     match kind {
-        MessageKind::Heartbeat => ("Heartbeat", "The leader tells the others that it is alive."),
-        MessageKind::Append => ("Log entries", "The leader sends new entries of its log."),
+        MessageKind::Heartbeat => {
+            ("Heartbeat", "An AppendEntries without entries: the leader is alive.")
+        }
+        MessageKind::Append => ("AppendEntries", "The leader sends new entries of its log."),
         MessageKind::PreVote => (
-            "Pre-vote",
+            "PreVote",
             "A node asks whether it would get a vote, before it starts an election. With term 0, a \
              restarted node only asks where the other log ends.",
         ),
-        MessageKind::Vote => ("Vote", "A candidate asks for a vote in a new term."),
+        MessageKind::Vote => ("RequestVote", "A candidate asks for a vote in a new term."),
         MessageKind::Snapshot => {
-            ("Snapshot", "A copy of all data, for a node that is too far behind.")
+            ("InstallSnapshot", "A copy of all data, for a node that is too far behind.")
         }
         MessageKind::TransferLeader => ("Handover", "The leader asks another node to take over."),
         MessageKind::Propose => {

@@ -12,6 +12,7 @@ const SLOW_DISK_US: u32 = 5_000;
 pub(crate) fn about_node(view: &NodeView) -> String {
     match &view.condition {
         Condition::Up => about_role(view.role).into(),
+        _ if view.is_joining => super::raft::joining(view.id),
         Condition::Starting => "It is starting.".into(),
         Condition::Paused => {
             "It stands still. When it continues, it does not know that time has passed.".into()

@@ -14,8 +14,10 @@ pub(crate) const FORMER_CLIENT: &str = "an earlier command";
 const SHORT: usize = 44;
 
 /// The pictures, each with its name for tests and style sheets, and its label.
-pub(crate) const PICTURES: [(Picture, &str, &str); 9] = [
+pub(crate) const PICTURES: [(Picture, &str, &str); 11] = [
     (Picture::Cluster, "cluster", "Cluster"),
+    (Picture::Diagram, "diagram", "Space-time"),
+    (Picture::Logs, "logs", "Log grid"),
     (Picture::Keys, "keys", "Key order"),
     (Picture::Revisions, "revisions", "Revisions"),
     (Picture::Leases, "leases", "Leases"),

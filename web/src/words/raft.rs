@@ -9,12 +9,15 @@ use super::plural;
 use crate::state::logs::{Fate, Replication, Slot};
 
 pub(crate) const YOU: &str = "you";
+/// Stands for the entries that only set the cluster up.
+pub(crate) const SET_UP: &str = "set-up";
 /// The maximum number of characters of a message's label.
 const TAG_MAX: usize = 24;
 
 /// Whether the nodes have written an entry for themselves, and not for a client.
 pub(crate) fn is_internal(label: &str) -> bool {
-    matches!(label, "" | "start-up" | "new leader" | "member add") || label.ends_with(" voters")
+    matches!(label, "" | SET_UP | "start-up" | "new leader" | "member add")
+        || label.ends_with(" voters")
 }
 
 /// The label of an entry. If `key=value` is too long, its key loses its beginning, since keys
@@ -39,7 +42,8 @@ pub(crate) fn tail(node: NodeNumber, slots: &[Slot]) -> String {
             Some(Fate::Overwritten) => "will be replaced",
             None => "missing",
         };
-        format!(" Entry {index} {label}: {state}.")
+        let term = entry.map(|entry| format!(" of term {}", entry.term)).unwrap_or_default();
+        format!(" Entry {index}{term} {label}: {state}.")
     };
     format!("The end of the log of node {node}.{}", slots.iter().map(slot).collect::<String>())
 }
@@ -77,11 +81,12 @@ pub(crate) fn tag(flight: &Flight, lab: &Lab) -> Option<String> {
     let message = &flight.message;
     let asker = if message.answer { flight.to } else { flight.from };
     let leads = lab.nodes.iter().any(|node| node.id == asker && node.role == Role::Leader);
-    let field = |name: &str| message.fields.iter().find(|it| it.0 == name).map(|it| it.1.as_str());
+    let field = |name| message.field(name);
     let is_granted = field("granted") == Some("true");
     let fixed = match (message.kind, message.answer) {
         _ if !flight.label.is_empty() => {
-            return Some(clipped(&entry(&flight.label, TAG_MAX), TAG_MAX));
+            let name = if message.kind == MessageKind::Append { "AppendEntries\n" } else { "" };
+            return Some(name.to_owned() + &clipped(&entry(&flight.label, TAG_MAX), TAG_MAX));
         }
         (MessageKind::Append, true)
             if matches!(field("result"), Some("success" | "partial_success")) =>
@@ -91,14 +96,14 @@ pub(crate) fn tag(flight: &Flight, lab: &Lab) -> Option<String> {
         (MessageKind::Append, true) => "refused",
         // A restarted leader compares logs with pre-votes, and does not stand for election.
         (MessageKind::PreVote, _) if leads => return None,
-        (MessageKind::PreVote, false) => "would you vote?",
+        (MessageKind::PreVote, false) => "PreVote",
         (MessageKind::PreVote, true) if is_granted => "I would",
-        (MessageKind::Vote, false) => "vote for me",
-        (MessageKind::Vote, true) if is_granted => "my vote",
+        (MessageKind::Vote, false) => "RequestVote",
+        (MessageKind::Vote, true) if is_granted => "yes",
         (MessageKind::PreVote | MessageKind::Vote, true) => "no",
         (MessageKind::ReadIndex, false) => "what is committed?",
         (MessageKind::ReadIndex, true) => return field("index").map(|it| format!("entry {it}")),
-        (MessageKind::Snapshot, false) => "snapshot",
+        (MessageKind::Snapshot, false) => "InstallSnapshot",
         (MessageKind::TransferLeader, false) => "new leader, please",
         _ => return None,
     };
@@ -131,6 +136,20 @@ pub(crate) fn link(delay_us: u32, loss_ppm: u32) -> Option<String> {
     };
     let loss = (loss_ppm >= 10_000).then(|| format!("{} % lost", loss_ppm / 10_000));
     delay.into_iter().chain(loss).reduce(|delay, loss| format!("{delay}, {loss}"))
+}
+
+pub(crate) fn joining(node: NodeNumber) -> String {
+    format!(
+        "Node {node} waits to join. The cluster accepts a new member only when all its members \
+         have been reachable for some seconds."
+    )
+}
+
+pub(crate) fn not_joined(node: NodeNumber) -> String {
+    format!(
+        "Node {node} was not added, because a member was not reachable. Repair the cluster, and \
+         add it again."
+    )
 }
 
 #[cfg(test)]

@@ -2,9 +2,9 @@
 
 use crate::classroom::tour::Tour;
 
-pub(crate) const TITLE: &str = "Break a real etcd cluster";
-pub(crate) const ABOUT: &str =
-    "These nodes run in your browser, with the code of a real server. The tour takes a minute.";
+pub(crate) const TITLE: &str = "Break a real Raft cluster";
+pub(crate) const ABOUT: &str = "These etcd nodes run in your browser, and agree by the Raft \
+                                algorithm. The tour takes a minute.";
 pub(crate) const STEPS: [&str; 4] = [
     "The nodes elect a leader",
     "The cluster takes a write",
@@ -50,3 +50,5 @@ pub(crate) fn now(tour: &Tour) -> String {
         ),
     }
 }
+
+pub(crate) const STORY: &str = "New to Raft? See Raft in ten minutes";

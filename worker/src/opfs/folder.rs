@@ -48,6 +48,10 @@ impl Folder {
         Ok(JsFuture::from(promise).await?.unchecked_into())
     }
 
+    pub(crate) async fn lacks(&self, name: &str) -> bool {
+        self.file(name, false).await.is_err_and(|error| scope::name(&error) == "NotFoundError")
+    }
+
     /// Opens a file exclusively. Returns `None` if it does not exist and `create` is false.
     pub(crate) async fn open(
         &self,
@@ -98,4 +102,11 @@ impl Folder {
 /// Whether another worker has the file open.
 fn is_held(error: &JsValue) -> bool {
     scope::name(error) == "NoModificationAllowedError"
+}
+
+/// The size of a file. A browser that has dropped the file may return a code of an error instead.
+pub(crate) fn size(file: &FileSystemSyncAccessHandle) -> Result<u64, JsValue> {
+    let size = file.get_size()?;
+    let is_possible = (0.0..f64::from(i32::MAX)).contains(&size);
+    is_possible.then_some(size as u64).ok_or_else(|| "the browser has removed the file".into())
 }

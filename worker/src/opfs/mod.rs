@@ -21,5 +21,5 @@ mod header;
 mod pool;
 
 pub(super) use disk::OpfsDisk;
-pub(super) use folder::{Folder, site};
+pub(super) use folder::{Folder, site, size};
 pub(super) use header::split;

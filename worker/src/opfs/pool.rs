@@ -177,7 +177,8 @@ impl Slot {
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.handle.read_with_u8_array_and_options(buffer, &at_offset(offset));
-        Ok(count.map_err(failure)? as usize)
+        let count = count.map_err(failure)? as usize;
+        if count > buffer.len() { Err(ErrorKind::NotFound.into()) } else { Ok(count) }
     }
 
     fn write(&self, mut offset: u64, mut data: &[u8]) -> io::Result<()> {
@@ -185,7 +186,7 @@ impl Slot {
             let options = at_offset(offset);
             let count = self.handle.write_with_u8_array_and_options(data, &options);
             let count = count.map_err(failure)? as usize;
-            if count == 0 {
+            if count == 0 || count > data.len() {
                 return Err(ErrorKind::WriteZero.into());
             }
             data = &data[count..];
@@ -220,8 +221,8 @@ impl Data<'_> {
     }
 
     pub(super) fn len(&self) -> io::Result<u64> {
-        let size = self.0.handle.get_size().map_err(failure)?;
-        Ok((size as u64).saturating_sub(HEADER_BYTES as u64))
+        let size = super::size(&self.0.handle).map_err(failure)?;
+        Ok(size.saturating_sub(HEADER_BYTES as u64))
     }
 
     pub(super) fn sync(&self) -> io::Result<()> {

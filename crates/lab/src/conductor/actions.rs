@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::client::Operation;
 use crate::protocol::{
     Action, CLIENT, Condition, DiskFaults, Fault, Input, MAX_NODES, MILLISECOND, Nanos, NodeNumber,
-    Tamper, What,
+    Rule, Tamper, What,
 };
 
 use super::clients::{client_of, is_client};
@@ -22,7 +22,9 @@ impl Conductor {
         self.record(CLIENT, What::Acted(action.clone()));
         self.actions.push((self.now, action.clone()));
         self.pace.settle_after(self.now);
-        self.carry_out(action)
+        let result = self.carry_out(action);
+        self.chart_moment(true);
+        result
     }
 
     /// Returns an error if the action is impossible or has invalid arguments.
@@ -96,6 +98,10 @@ impl Conductor {
             self.checker.expect_losses();
         }
         match action {
+            Action::RuleOff(rule) => self.switch_off(rule),
+            Action::Crash(node) if self.rules.is_off(Rule::Sync) => {
+                self.tamper(node, Tamper::PutBack)
+            }
             Action::Crash(node) => self.crash(node, Condition::Down),
             Action::Restart(node) => self.restart(node),
             Action::Pause(node) => self.node(node).condition = Condition::Paused,
@@ -303,6 +309,10 @@ impl Conductor {
                 Condition::Down | Condition::Stopped(_) => self.restart(node),
                 _ => {}
             }
+            // The operator gives up a promotion if the fault lasts.
+            if self.node(node).promote && !self.is_changing(node) {
+                self.operate(Operation::Promote { node }, node);
+            }
         }
         self.heal_clients();
     }
@@ -361,14 +371,13 @@ impl Conductor {
         }
         match operation {
             Operation::Add { .. } | Operation::AddVoter { .. } | Operation::Replace { .. } => {
-                if !self.nodes.contains_key(&node) || self.node(node).has_process() {
-                    return;
-                }
-                let state = self.node(node);
-                state.existing = true;
-                state.disk_lost = false;
+                let Some(state) = self.nodes.get_mut(&node) else { return };
                 let promote = state.promote;
-                self.spawn(node, Some(super::DiskImage::new()));
+                // A repair may have started the process while the cluster refused the change.
+                if !state.has_process() {
+                    (state.existing, state.disk_lost) = (true, false);
+                    self.spawn(node, Some(super::DiskImage::new()));
+                }
                 if promote {
                     self.operate(Operation::Promote { node }, node);
                 }

@@ -14,8 +14,10 @@ use coracle_core::api::etcdserverpb::{
 };
 use coracle_core::api::mvccpb::event::EventType;
 
+use super::chart::Chart;
 use super::entry_labels::EntryLabels;
 use super::labels::{self, key_range};
+use super::operations::Operations;
 use crate::looks::activity::{
     Activity, Call, LeaseUse, Origin, Reply, Transaction, WatchEvent, Watcher,
 };
@@ -29,6 +31,8 @@ const OPEN_MAX: usize = 1_000;
 #[derive(Default)]
 pub(super) struct Recorder {
     pub(super) entries: EntryLabels,
+    pub(super) chart: Chart,
+    pub(super) operations: Operations,
     open: BTreeMap<ClientCall, (Origin, Method)>,
     calls: VecDeque<(ClientCall, Call)>,
     transactions: VecDeque<(ClientCall, Transaction)>,
@@ -36,7 +40,7 @@ pub(super) struct Recorder {
     leases: VecDeque<LeaseUse>,
 }
 
-fn decode<T: prost::Message + Default>(data: &[u8]) -> T {
+pub(super) fn decode<T: prost::Message + Default>(data: &[u8]) -> T {
     T::decode(Bytes::copy_from_slice(data)).unwrap_or_default()
 }
 
@@ -82,6 +86,7 @@ impl Recorder {
             }
         }
         self.open.insert(caller, (origin, method));
+        self.operations.asked(call, origin, method, data);
         let label = method.name().to_owned();
         let mut call = Call { origin, method, label, range: None, revision: 0, reply: None };
         match method {
@@ -195,7 +200,7 @@ impl Recorder {
             }
             _ => {}
         }
-        self.end(caller, Reply { at, ..reply(method, data) });
+        self.end(caller, Reply { at, ..reply(method, data) }, data);
     }
 
     fn notified(&mut self, at: Nanos, caller: ClientCall, response: WatchResponse) {
@@ -229,14 +234,15 @@ impl Recorder {
     }
 
     fn fail(&mut self, at: Nanos, caller: ClientCall, error: &str) {
-        self.end(caller, Reply { at, label: error.to_owned(), is_error: true, revision: 0 });
+        self.end(caller, Reply { at, label: error.to_owned(), is_error: true, revision: 0 }, &[]);
     }
 
-    fn end(&mut self, caller: ClientCall, reply: Reply) {
+    fn end(&mut self, caller: ClientCall, reply: Reply, data: &[u8]) {
         if self.open.remove(&caller).is_none() {
             return;
         }
         self.entries.ended(caller);
+        self.operations.ended(caller, &reply, data);
         if let Some(transaction) = of(&mut self.transactions, caller) {
             transaction.reply = Some(reply.clone());
         }
@@ -275,6 +281,7 @@ impl Recorder {
         let last = append.entries.last().and_then(|entry| entry.log_id.as_ref());
         let label = last.map(|id| self.entries.entry(leader, id.index, id.term));
         match (append.entries.len(), label.unwrap_or_default()) {
+            _ if last.is_some_and(|id| id.index < self.entries.set_up) => "set-up".to_owned(),
             (1, label) if !label.is_empty() => label,
             (1, _) => "1 entry".to_owned(),
             (count, _) => format!("{count} entries"),
@@ -282,7 +289,7 @@ impl Recorder {
     }
 }
 
-fn has_written(operation: &ResponseOp) -> bool {
+pub(super) fn has_written(operation: &ResponseOp) -> bool {
     match &operation.response {
         Some(Operated::ResponsePut(_)) => true,
         Some(Operated::ResponseDeleteRange(response)) => response.deleted > 0,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use coracle_core::trace::{Event, Note};
+use coracle_core::trace::{Change, Event, Note};
 
 use super::labels;
 use crate::protocol::{ClientCall, LogView, NodeNumber, TAIL};
@@ -15,6 +15,10 @@ const LATEST: NodeNumber = 0;
 
 #[derive(Default)]
 pub(super) struct EntryLabels {
+    /// See [`Lab::set_up`](crate::protocol::Lab::set_up).
+    pub(super) set_up: u64,
+    /// Whether one of these entries has the name of a member.
+    has_names: bool,
     calls: BTreeMap<ClientCall, String>,
     commands: BTreeMap<u64, String>,
     /// The label of the latest request that each node has proposed.
@@ -41,11 +45,25 @@ impl EntryLabels {
                 }
             }
             Event::Note(Note::Entry { index, term, command, change }) => {
+                self.extend_set_up(*index, change);
                 let label = self.commands.remove(command).unwrap_or_else(|| labels::entry(change));
                 insert(&mut self.entries, (*index, *term, node), label.clone());
                 insert(&mut self.entries, (*index, *term, LATEST), label);
             }
             _ => {}
+        }
+    }
+
+    fn extend_set_up(&mut self, index: u64, change: &Change) {
+        let is_set_up = match change {
+            Change::MemberPublish { .. } | Change::ClusterVersionSet { .. } | Change::Other => true,
+            Change::Blank | Change::Membership { .. } => !self.has_names,
+            Change::MemberAdd { learner, .. } => !learner,
+            _ => false,
+        };
+        if is_set_up && index <= self.set_up.max(1) {
+            self.set_up = self.set_up.max(index + 1);
+            self.has_names |= matches!(change, Change::MemberPublish { .. });
         }
     }
 

@@ -21,6 +21,7 @@ const GLANCE: Nanos = 100 * MILLISECOND;
 /// In a run that is shown it is checked at these distances alone: the moment at which time stops
 /// must not depend on the speed.
 const SHOWN_GLANCE: Nanos = 20 * MILLISECOND;
+const FORGOTTEN: &str = "This part of the run is no longer stored.";
 
 #[derive(Default)]
 pub(super) struct Looks {
@@ -220,6 +221,7 @@ impl Conductor {
         if let Some(node) = look.node().filter(|node| !self.nodes.contains_key(node)) {
             return Err(format!("there is no node {node}"));
         }
+        let chart = self.recorder.as_ref().map(|recorder| &recorder.chart);
         let seen = match look {
             Look::State => Seen::State(State::of(&self.lab())),
             Look::Messages => Seen::Messages(self.under_way().map(Into::into).collect()),
@@ -245,6 +247,13 @@ impl Conductor {
                     (log.committed, log.applied) = (state.status.commit, state.status.applied);
                 }
                 Seen::Log(log)
+            }
+            Look::Diagram(stretch) => Seen::Diagram(self.diagram(*stretch)),
+            Look::Exchange(id) => {
+                Seen::Exchange(chart.and_then(|it| it.exchange(*id)).ok_or(FORGOTTEN)?.into())
+            }
+            Look::Moment(time) => {
+                Seen::Moment(chart.and_then(|it| it.moment(*time)).ok_or(FORGOTTEN)?.into())
             }
             Look::Activity => {
                 Seen::Activity(self.recorder.as_ref().map(Recorder::activity).unwrap_or_default())

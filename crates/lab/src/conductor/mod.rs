@@ -15,6 +15,7 @@ mod actions;
 mod activity;
 mod answers;
 mod bandwidth;
+mod chart;
 mod check;
 mod clients;
 mod describe;
@@ -28,11 +29,13 @@ mod logs;
 mod looks;
 mod network;
 mod nodes;
+mod operations;
 mod pace;
 mod packed;
 mod replay;
 mod requests;
 mod round;
+mod rules;
 mod slow_motion;
 mod tools;
 mod trace;
@@ -82,6 +85,20 @@ pub struct Boot {
     pub disks: BTreeMap<NodeNumber, DiskImage>,
 }
 
+impl Boot {
+    /// Whether the disks are those of an earlier cluster, and most of its nodes have a log.
+    pub fn has_cluster(&self) -> bool {
+        let memory =
+            self.memory.as_deref().and_then(|text| serde_json::from_str::<Memory>(text).ok());
+        let mut nodes = memory.map(|memory| memory.nodes).unwrap_or_default();
+        nodes.retain(|node| !node.disk_lost && !node.promote);
+        let is_log =
+            |(name, data): (&String, &Vec<u8>)| name.starts_with("wal-") && !data.is_empty();
+        let disks = nodes.iter().filter_map(|node| self.disks.get(&node.number));
+        disks.filter(|disk| disk.iter().any(is_log)).count() >= nodes.len().div_ceil(2).max(1)
+    }
+}
+
 /// Work for the host, which must keep the order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Task {
@@ -123,6 +140,7 @@ pub struct Conductor {
     /// See [`Action::SelfHealing`].
     self_healing: bool,
     links: Links,
+    rules: rules::Rules,
     /// Packets that have not arrived, by arrival time and number.
     parcels: BTreeMap<(Nanos, PacketId), Parcel>,
     /// The arrival time of each of these packets.
@@ -205,6 +223,7 @@ impl Conductor {
             cancel_changes: None,
             self_healing: false,
             links: Links::new(seed, boot.settings.network),
+            rules: rules::Rules::default(),
             boots: memory.boots,
             boot,
             parcels: BTreeMap::new(),
@@ -372,6 +391,7 @@ impl Conductor {
             Request::Show { id, condition, limit_ms, speed } => {
                 self.run_shown(id, condition.as_deref(), limit_ms, speed);
             }
+            Request::Hurry => self.pace.hurry(self.now),
             Request::TraceHash { id } => {
                 let hash = self.trace.hash();
                 self.answer(id, Ok(Answer::Text(hash)));
@@ -621,6 +641,9 @@ impl Conductor {
 
     /// Appends a record to the trace and to the history.
     fn tell(&mut self, record: Record) {
+        if let Some(recorder) = &mut self.recorder {
+            recorder.chart.record(&record);
+        }
         self.history.push(&record);
         self.trace.push(record);
     }

@@ -182,6 +182,8 @@ impl NodeState {
             store_hash: status.store_hash,
             log: LogView::default(),
             tail: Vec::new(),
+            followers: Vec::new(),
+            is_joining: false,
         }
     }
 }

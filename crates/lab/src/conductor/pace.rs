@@ -71,11 +71,16 @@ impl Pace {
         self.set_speed(speed, now);
     }
 
-    /// Ends the run that was asked for; time stands still then. Returns its request.
-    pub(super) fn end_run(&mut self, now: Nanos) -> Option<u64> {
+    /// Stops showing the run, which then goes to its end at full speed.
+    pub(super) fn hurry(&mut self, now: Nanos) {
         if std::mem::take(&mut self.is_shown) {
             self.set_speed(Speed::Paused, now);
         }
+    }
+
+    /// Ends the run that was asked for; time stands still then. Returns its request.
+    pub(super) fn end_run(&mut self, now: Nanos) -> Option<u64> {
+        self.hurry(now);
         self.run.take().map(|(id, _)| id)
     }
 

@@ -11,10 +11,9 @@ use super::logs::is_line;
 use super::nodes::NodeState;
 use super::replay::Replay;
 use super::slow_motion::Transit;
-use super::{Conductor, Task, journal};
+use super::{Conductor, Task};
 use crate::client::{ClientProcess, Ended, Operation, REFUSED};
 use crate::looks::activity::Origin;
-use crate::node::node_name;
 use crate::protocol::{
     Action, Answer, Body, CLIENT, ClientCall, Condition, Flight, Input, Loss, Message, MessageKind,
     Nanos, NodeNumber, PacketId, Record, Report, Speed, Step, StepInput, StepOutput, Stopped, What,
@@ -165,6 +164,7 @@ impl Conductor {
             Some((_, Later::Silent(call))) => self.give_up(call),
             None => {}
         }
+        self.chart_moment(true);
         true
     }
 
@@ -344,24 +344,20 @@ impl Conductor {
         self.now = until;
         let mut stopped = Vec::new();
         for (node, output) in outputs {
-            let StepOutput { packets: sent, events, callers, warnings, next, status } = output;
-            let mut warnings = warnings.into_iter().peekable();
+            let StepOutput { packets: sent, events, callers, log, next, status } = output;
+            self.journal.write(node, log);
             let mut callers = callers.into_iter().peekable();
             let is_end = |(_, event): &&(Nanos, Event)| matches!(event, Event::Stopped { .. });
             let end = events.iter().find(is_end).map_or(from, |(at, _)| *at);
             packets.extend(sent.into_iter().map(|p| (p.at, node, p.to, p.body)));
             for (place, (at, event)) in events.into_iter().enumerate() {
                 let caller = callers.next_if(|(of, _)| *of as usize == place);
-                while let Some((at, text)) = warnings.next_if(|(time, _)| *time < at) {
-                    self.journal.write(node, at, text);
-                }
                 self.follow_event(at, node, &event, caller.map(|(_, caller)| caller));
                 self.look_at(node, at, &event, &mut records);
                 if is_line(&event) {
                     records.push(Record { at, node, what: What::Node(event) });
                 }
             }
-            warnings.for_each(|(at, text)| self.journal.write(node, at, text));
             let Some(state) = self.nodes.get_mut(&node) else { continue };
             if !state.has_process() {
                 continue;
@@ -391,6 +387,7 @@ impl Conductor {
             let _ = self.act(Action::Failed { node, reason });
         }
         self.client_ended(ended);
+        self.chart_moment(false);
         self.answer_hashes();
         match self.pace.step {
             Some(Step::Event) => self.pace.step = None,
@@ -424,6 +421,7 @@ impl Conductor {
         body: Body,
         records: &mut Vec<Record>,
     ) {
+        let body = self.rules.apply(body);
         let fate = self.links.transmit(at, (from, to), &body);
         let asked = self.kind_of_call(from, to, &body);
         let message = describe(&body, asked);
@@ -459,14 +457,18 @@ impl Conductor {
         let is_stopped = self.links.stops(from, to, &body);
         let parcel = Parcel { from, to, sent, body, kind: message.kind, lost, incarnation };
         let label = self.present(&parcel, arrives, lost || is_stopped);
-        self.parcels.insert((arrives, id), parcel);
         self.flights.insert(id, arrives);
         if self.sent.len() == FLIGHTS_PER_FRAME {
             self.sent.pop_front();
         }
         let lost = lost || is_stopped;
         let message = message.clone();
-        self.sent.push_back(Flight { id, from, to, sent, arrives, message, label, lost });
+        let flight = Flight { id, from, to, sent, arrives, message, label, lost };
+        if let Some(recorder) = &mut self.recorder {
+            recorder.chart.sent(&flight, &parcel.body);
+        }
+        self.parcels.insert((arrives, id), parcel);
+        self.sent.push_back(flight);
         id
     }
 
@@ -547,11 +549,8 @@ impl Conductor {
             nodes.values().find(|node| node.status.member == member).map(|node| node.number)
         };
         self.followed.look(at, node, event, caller, number_of);
-        let name = |member| number_of(member).map_or_else(|| format!("{member:x}"), node_name);
-        if let Some(text) = journal::line(event, name) {
-            self.journal.write(node, at, text);
-        }
         if let Some(recorder) = &mut self.recorder {
+            recorder.chart.look(at, node, event);
             recorder.entries.look(node, event, caller);
         }
     }

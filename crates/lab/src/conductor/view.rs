@@ -4,6 +4,7 @@ use coracle_core::trace::Role;
 
 use super::Conductor;
 use super::nodes::NodeState;
+use crate::client::Operation;
 use crate::protocol::{
     Answer, Condition, Frame, Input, Lab, LessonMode, NodeNumber, NodeView, Report,
 };
@@ -69,15 +70,21 @@ impl Conductor {
             heartbeat_ms: self.boot.settings.heartbeat_ms,
             election_ms: self.boot.settings.election_ms,
             violations: self.checker.violations.clone(),
+            set_up: self.recorder.as_ref().map_or(0, |recorder| recorder.entries.set_up),
         }
     }
 
     /// The same with the labels of the latest entries, if a page shows the experiment.
-    fn labelled_lab(&self) -> Lab {
+    pub(super) fn labelled_lab(&self) -> Lab {
         let mut lab = self.lab();
         if let Some(recorder) = &self.recorder {
             for node in &mut lab.nodes {
                 node.tail = recorder.entries.tail(node.id, &node.log);
+                node.followers = recorder.chart.followers(node);
+                node.is_joining = self.operations.contains(&Operation::Add { node: node.id });
+                if node.is_joining {
+                    (node.condition, node.role) = (Condition::Starting, Role::Learner);
+                }
             }
         }
         lab

@@ -10,12 +10,13 @@
 //! | [`state`] | the cluster at one moment |
 //! | [`events`] | the history |
 //! | [`requests`] | the steps of clients' requests |
-//! | [`activity`], [`history`] | what only the page's pictures use |
+//! | [`activity`], [`diagram`], [`history`] | what only the page's pictures use |
 //! | [`condition`] | patterns for answers |
 //! | [`json`] | formats of numbers, bytes and leases |
 
 pub mod activity;
 pub mod condition;
+pub mod diagram;
 pub mod events;
 pub mod history;
 pub mod json;
@@ -29,7 +30,7 @@ use serde_json::Value;
 pub use state::State;
 
 use crate::protocol::{
-    ClientStatus, ClientView, Flight, MILLISECOND, MessageKind, NodeNumber, PacketId,
+    ClientStatus, ClientView, Flight, Lab, MILLISECOND, MessageKind, Nanos, NodeNumber, PacketId,
 };
 
 /// The maximum number of keys in an answer.
@@ -57,6 +58,11 @@ pub enum Look {
     Activity,
     /// Of a store with many keys, the section that begins with this key.
     History(Vec<u8>),
+    Diagram(diagram::Stretch),
+    /// The request and the answer of which this message is one.
+    Exchange(PacketId),
+    /// The cluster at an earlier time.
+    Moment(Nanos),
 }
 
 /// Selects the latest `limit` requests, of all clients, of one client, or of one command in the
@@ -209,6 +215,9 @@ pub enum Seen {
     Requests(Vec<requests::Request>),
     Activity(activity::Activity),
     History(history::History),
+    Diagram(diagram::Diagram),
+    Exchange(Box<diagram::Exchange>),
+    Moment(Box<(Lab, Vec<Flight>)>),
 }
 
 impl Seen {
@@ -223,7 +232,11 @@ impl Seen {
             Seen::Messages(messages) => serde_json::to_value(messages),
             Seen::Clients(clients) => serde_json::to_value(clients),
             Seen::Requests(requests) => serde_json::to_value(requests),
-            Seen::Activity(_) | Seen::History(_) => Ok(Value::Null),
+            Seen::Diagram(_)
+            | Seen::Exchange(_)
+            | Seen::Moment(_)
+            | Seen::Activity(_)
+            | Seen::History(_) => Ok(Value::Null),
             Seen::Events(events) => Ok(events.to_json(|_| None)),
         };
         // Serialization cannot fail, because these types contain only data.

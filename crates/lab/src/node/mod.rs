@@ -8,6 +8,7 @@
 mod clock;
 mod disk;
 mod hang;
+pub(crate) mod log;
 mod look;
 mod metrics;
 mod passwords;
@@ -27,6 +28,7 @@ use coracle_core::api::etcdserverpb::{HashKvRequest, MoveLeaderRequest};
 use coracle_core::auth::Caller;
 use coracle_core::error::Error;
 use coracle_core::limits::COMPACTION_BATCH;
+use coracle_core::logging::{self, Line};
 use coracle_core::node::{InitialClusterState, Limits, NodeConfig, Repair, StartError, StopReason};
 use coracle_core::platform::Disk;
 use coracle_core::platform::step::{Executor, StepRuntime, Tag};
@@ -97,8 +99,8 @@ pub(crate) struct State {
     pub(crate) packets: Vec<Packet>,
     pub(crate) events: Vec<(Nanos, Event)>,
     pub(crate) callers: Vec<(u32, ClientCall)>,
-    warnings: Vec<(Nanos, String)>,
-    /// When each other node last answered a call.
+    log: Vec<String>,
+    /// When each other node last answered a call, or its silence was logged.
     pub(crate) answered: BTreeMap<NodeNumber, Nanos>,
     /// The client's call that the node currently handles.
     pub(crate) caller: Option<ClientCall>,
@@ -142,9 +144,8 @@ impl State {
         (self.node.take(), self.repair.take())
     }
 
-    /// Adds a line to the node's log.
-    pub(crate) fn warn(&mut self, text: &str) {
-        self.warnings.push((self.now, format!("warn: {text}")));
+    fn log(&mut self, lines: impl IntoIterator<Item = Line>) {
+        self.log.extend(lines.into_iter().map(|line| log::format(self.now, line)));
     }
 }
 
@@ -250,7 +251,8 @@ impl NodeProcess {
 
     fn run_at(&mut self, at: Nanos) {
         self.set_time(at);
-        self.executor.run_until_idle();
+        let lines = logging::capture(|| self.executor.run_until_idle());
+        self.shared.lock().log(lines);
         self.end_if_stopped();
     }
 
@@ -365,6 +367,12 @@ impl NodeProcess {
             None => return,
         };
         if self.setup.take().is_some() {
+            if !power_is_off {
+                let mut state = self.shared.lock();
+                let last =
+                    state.stopped.as_ref().and_then(|it| log::last_line(it, state.node.is_some()));
+                state.log(last);
+            }
             self.calls.refuse_all(&self.shared);
             // Dropped after the lock is released, because its destructor may need the lock.
             let node = self.shared.lock().take_node();
@@ -447,7 +455,7 @@ impl NodeProcess {
             packets: std::mem::take(&mut state.packets),
             events: std::mem::take(&mut state.events),
             callers: std::mem::take(&mut state.callers),
-            warnings: std::mem::take(&mut state.warnings),
+            log: std::mem::take(&mut state.log),
             next,
             status,
         }

@@ -8,6 +8,7 @@ use coracle_core::api::coraclepb::peer_request::Request;
 use coracle_core::api::coraclepb::peer_response::Response;
 use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
 use coracle_core::journal::Journal;
+use coracle_core::logging;
 use coracle_core::platform::step::{Executor, StepRuntime, StepWorker};
 use coracle_core::platform::{
     Disk, Passwords, PeerTarget, Platform, Transport, TransportError, Worker,
@@ -30,12 +31,10 @@ const EPOCH_MILLIS: u64 = 1_767_225_600_000;
 /// The name of the worker whose jobs take as long as a sync of the disk.
 const LOG_WORKER: &str = "wal";
 
-/// The node logs a sync that takes this long.
-const SLOW_SYNC: Duration = Duration::from_millis(100);
 /// The node logs a call that it gives up after this time, if the other node has not answered any
-/// call for [`SILENCE`].
+/// call for [`SILENCE`]. This replaces the server's probes, which would add messages to all runs.
 const UNANSWERED: Nanos = 50 * MILLISECOND;
-const SILENCE: Nanos = 1_000 * MILLISECOND;
+const SILENCE: Nanos = 2_000 * MILLISECOND;
 
 /// The platform of one node.
 pub(crate) struct Lab {
@@ -99,9 +98,7 @@ impl Platform for Lab {
                 let latency = Duration::from_micros(state.disk.latency_us.into());
                 state.sync_ends = now + latency;
                 state.sync_time += latency;
-                if latency >= SLOW_SYNC {
-                    state.warn(&format!("slow fdatasync: took {} ms", latency.as_millis()));
-                }
+                logging::report_sync(latency);
                 latency
             }
             false => Duration::ZERO,
@@ -163,7 +160,8 @@ impl Transport for LabTransport {
                 call
             };
             let sent = shared.lock().now;
-            let _forget = Forget { shared: shared.clone(), call, to: number, sent };
+            let _forget =
+                Forget { shared: shared.clone(), call, to: number, member: target.id, sent };
             let member = shared.lock().member_id();
             let data = request.encode_to_vec();
             shared.send(number, Body::PeerRequest { call, member, to: target.id, data });
@@ -186,6 +184,7 @@ struct Forget {
     shared: Arc<Shared>,
     call: u64,
     to: NodeNumber,
+    member: u64,
     sent: Nanos,
 }
 
@@ -195,7 +194,11 @@ impl Drop for Forget {
         let is_unanswered = state.waiting.remove(&self.call).is_some();
         let answered = state.answered.get(&self.to).copied().unwrap_or(0);
         if is_unanswered && state.now >= (self.sent + UNANSWERED).max(answered + SILENCE) {
-            state.warn(&format!("no answer from {}", member_url(self.to)));
+            let now = state.now;
+            state.answered.insert(self.to, now);
+            let error =
+                TransportError::Timeout(Duration::from_millis((now - self.sent) / MILLISECOND));
+            logging::report_silence(self.member, &error);
         }
     }
 }

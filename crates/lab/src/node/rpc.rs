@@ -99,9 +99,7 @@ impl Calls {
                 self.open.insert((client, call), Call { requests, abort });
                 let mut work = Box::pin(async move {
                     let result = serve(node, &by, method, stream, &replies).await;
-                    if let Err((_, message)) = &result {
-                        replies.shared.lock().warn(&format!("{} failed: {message}", method.name()));
-                    }
+
                     replies.end(result);
                 });
                 let shared = shared.clone();

@@ -105,6 +105,19 @@ pub enum Action {
     /// For visitors too: as [`Action::CorruptLog`], and the node starts again with
     /// `--self-healing`.
     DamageDisk(NodeNumber),
+    /// Makes the network or the disks defeat one of Raft's rules for the rest of the run.
+    RuleOff(Rule),
+}
+
+/// A rule of Raft. The nodes still follow it, so only its effect can be switched off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Rule {
+    /// A voter checks the candidate's log. The network makes each candidate's log look newest.
+    LogCheck,
+    /// A node syncs before it answers. A crash undoes all that its disk has stored since this
+    /// action.
+    Sync,
 }
 
 /// The files of a disk that hang.

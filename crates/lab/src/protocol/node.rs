@@ -91,8 +91,8 @@ pub struct StepOutput {
     pub events: Vec<(Nanos, Event)>,
     /// For events that belong to a client's call: the index of the event, and the call.
     pub callers: Vec<(u32, ClientCall)>,
-    /// Lines for the node's log about what is not an event. They are not part of the trace.
-    pub warnings: Vec<(Nanos, String)>,
+    /// The lines that the node has logged. They are not part of the trace.
+    pub log: Vec<String>,
     /// When the process must run again, unless an input arrives before.
     pub next: Option<Nanos>,
     pub status: NodeStatus,

@@ -66,12 +66,16 @@ pub enum StorageReason {
     OtherTab,
     /// In memory, because the browser does not permit files. Contains the browser's reason.
     Refused(String),
+    /// In the browser's file system, which had no whole cluster of an earlier visit.
+    Empty,
+    /// In memory, because the browser has removed or damaged the files.
+    Lost,
 }
 
 impl StorageReason {
     pub fn kind(&self) -> StorageKind {
         match self {
-            StorageReason::Browser => StorageKind::Browser,
+            StorageReason::Browser | StorageReason::Empty => StorageKind::Browser,
             _ => StorageKind::Memory,
         }
     }

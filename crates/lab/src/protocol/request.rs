@@ -85,6 +85,8 @@ pub enum Request {
         limit_ms: f64,
         speed: Speed,
     },
+    /// Lets the rest of a [`Request::Show`] pass at full speed, if there is one.
+    Hurry,
     TraceHash {
         id: u64,
     },

@@ -23,6 +23,8 @@ pub struct Lab {
     pub election_ms: u32,
     /// Guarantees of Raft and etcd that were violated, in words. Each is a bug of Coracle.
     pub violations: Vec<String>,
+    /// The entries before this index only set the cluster up.
+    pub set_up: u64,
 }
 
 impl Lab {
@@ -98,6 +100,18 @@ pub struct NodeView {
     pub log: LogView,
     /// The labels of the last [`TAIL`] entries of its log. Only reports for a page have them.
     pub tail: Vec<String>,
+    /// For a leader. Only reports for a page have them.
+    pub followers: Vec<FollowerView>,
+    /// Whether it waits until the cluster accepts it as a member.
+    pub is_joining: bool,
+}
+
+/// A leader's `nextIndex` and `matchIndex` for a follower, as its messages and their answers show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FollowerView {
+    pub node: NodeNumber,
+    pub next: u64,
+    pub matched: u64,
 }
 
 /// Why a node rejects all puts.
@@ -110,7 +124,7 @@ pub enum Refusal {
 }
 
 /// The number of entries at the end of a log that have labels.
-pub const TAIL: u64 = 5;
+pub const TAIL: u64 = 7;
 
 /// Which entries a node's log has.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -182,6 +196,12 @@ pub struct Message {
     pub kind: MessageKind,
     pub answer: bool,
     pub fields: Vec<(String, String)>,
+}
+
+impl Message {
+    pub fn field(&self, name: &str) -> Option<&str> {
+        self.fields.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

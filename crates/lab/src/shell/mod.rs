@@ -7,8 +7,10 @@
 //! | `scan` | words, quotes and operators |
 //! | `input` | the lines that follow `txn` and `watch -i` |
 //! | `settings` | variables and endpoints |
+//! | `expand` | variables and `$(…)` in a command |
 //! | `refusal` | the sentences for what the terminal cannot do |
 
+mod expand;
 mod input;
 mod refusal;
 mod scan;
@@ -16,9 +18,11 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
+pub use self::expand::{Insertion, pieces};
 pub use self::input::{TRANSACTION_PARTS, take_transaction};
 use self::scan::{Input, Scanned, is_blank};
-use self::settings::{Variables, is_assignment};
+pub use self::settings::Variables;
+use self::settings::is_assignment;
 use crate::conductor::TOOLS;
 use crate::split_words;
 
@@ -29,17 +33,28 @@ const TEXT_BYTES_MAX: usize = 4 * 1024 * 1024;
 const LINES_MAX: usize = 5_000;
 /// Programs that manuals use beside etcdctl. Any other unknown word may be a mistyped command, for
 /// which etcdctl suggests the right one.
-const OTHER_PROGRAMS: &str = "awk base64 bash cat cd coracle curl cut docker echo etcd for \
+const OTHER_PROGRAMS: &str = "awk base64 bash cat cd coracle curl cut docker egrep etcd for \
                               grep head jq kubectl printf sed sh sleep sort ssh systemctl tail \
                               wc wget while xargs";
 
-/// A command of etcdctl.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The programs that may follow a `|` (`www/filters.js`).
+const FILTERS: [&str; 7] = ["grep", "egrep", "head", "tail", "wc", "cut", "awk"];
+/// The commands that the page carries out itself.
+const BUILTINS: [&str; 4] = ["clear", "echo", "export", "unset"];
+
+/// A command of the terminal. An assignment is the command `export`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShellCommand {
     /// The command line without the program's name, in the notation of [`split_words`].
     pub line: String,
     /// The lines of its standard input, if the text contains them.
     pub input: Option<Vec<String>>,
+    /// Whether variables in the input stay as they are.
+    pub is_input_literal: bool,
+    /// The commands after each `|`.
+    pub filters: Vec<String>,
+    /// Whether it has named one member on the reader's machine, for which a node must be chosen.
+    pub is_for_one_node: bool,
 }
 
 /// When the command after this one begins.
@@ -84,21 +99,26 @@ impl Kind {
 /// a manual are skipped, so there may be none.
 ///
 /// # Errors
-/// Returns a sentence if the text needs more than etcdctl, for example a pipe.
+/// Returns a sentence if the text needs more than etcdctl, for example a file.
 pub fn split_commands(text: &str) -> Result<Vec<ShellCommand>, String> {
-    Ok(split_script(text)?.into_iter().map(|(command, _)| command).collect())
+    let commands = split_script(text, &Variables::default())?.into_iter().map(|(it, _)| it);
+    Ok(commands.filter(|command| !command.line.starts_with("export ")).collect())
 }
 
-/// Like [`split_commands`], and says for each command when the next one begins.
+/// Like [`split_commands`] with the assignments, and says for each command when the next one
+/// begins.
 ///
 /// # Errors
 /// As [`split_commands`].
-pub fn split_script(text: &str) -> Result<Vec<(ShellCommand, Next)>, String> {
+pub fn split_script(
+    text: &str,
+    variables: &Variables,
+) -> Result<Vec<(ShellCommand, Next)>, String> {
     if text.len() > TEXT_BYTES_MAX || text.lines().count() > LINES_MAX {
         return Err(refusal::TOO_LONG.into());
     }
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    let mut reader = Reader::new(&text);
+    let mut reader = Reader { variables: variables.clone(), ..Reader::new(&text) };
     while !reader.rest.is_empty() {
         reader.line()?;
     }
@@ -156,32 +176,51 @@ impl<'a> Reader<'a> {
     }
 
     fn add(&mut self, scanned: Scanned) -> Result<(), String> {
+        let has_endpoint = scanned.words.iter().any(|it| it.starts_with("--endpoints"))
+            && scanned.words.iter().any(|it| it.ends_with(":2379"));
+        for words in &scanned.filters {
+            if scanned.words.is_empty() || !words.first().is_some_and(|it| FILTERS.contains(&&**it))
+            {
+                return Err(refusal::PIPE.into());
+            }
+            words.iter().try_for_each(|word| self.variables.check(word))?;
+        }
         let Some(line) = self.command_line(scanned.words)? else { return Ok(()) };
         let kind = Kind::of(&line);
         let input = self.input(kind, scanned.input)?;
-        if kind == Kind::Transaction {
+        if kind == Kind::Transaction && !scanned.is_input_literal {
             input.iter().flatten().try_for_each(|line| self.variables.check(line))?;
         }
         let is_endless = matches!(kind, Kind::Endless | Kind::InteractiveWatch);
         let next = if is_endless { Next::AtOnce } else { scanned.next };
-        self.commands.push((ShellCommand { line, input }, next));
+        let command = ShellCommand {
+            is_for_one_node: has_endpoint && !line.contains("--endpoints"),
+            line,
+            input,
+            is_input_literal: scanned.is_input_literal,
+            filters: scanned.filters.iter().map(|words| words.join(" ")).collect(),
+        };
+        self.commands.push((command, next));
         if self.commands.len() > COMMANDS_MAX { Err(refusal::too_many()) } else { Ok(()) }
     }
 
-    /// The words after the program's name, or `None` if the words only set variables.
+    /// The words after the program's name, or `None` if there is nothing to do.
     fn command_line(&mut self, words: Vec<String>) -> Result<Option<String>, String> {
         let mut variables = self.variables.clone();
         let mut words = words.into_iter().peekable();
         let mut has_prefix = false;
+        let mut assignments = String::new();
         while let Some(word) = words.next_if(|it| is_setting(it) || has_prefix && it == "-E") {
             has_prefix = true;
             if is_assignment(&word) {
+                variables.check(&word)?;
                 variables.set(&word)?;
+                assignments.extend([" ", &word]);
             }
         }
         let Some(first) = words.peek().cloned() else {
             self.variables = variables;
-            return Ok(None);
+            return Ok((!assignments.is_empty()).then(|| format!("export{assignments}")));
         };
         let mut words: Vec<String> = words.collect();
         let name = file_name(&first);
@@ -193,8 +232,13 @@ impl<'a> Reader<'a> {
             return Err(refusal::program(name));
         }
         // Variables of etcdctl do not apply to the operator's tools.
-        if !words.first().is_some_and(|word| TOOLS.contains(&word.as_str())) {
-            words = settings::with_nodes([variables.flags(), words].concat())?;
+        if first == "unset" {
+            words.iter().for_each(|name| self.variables.assign(name, None));
+        } else if !words
+            .first()
+            .is_some_and(|it| TOOLS.contains(&&**it) || BUILTINS.contains(&&**it))
+        {
+            words = settings::with_nodes([variables.flags(), words].concat(), &variables)?;
         }
         words.iter().try_for_each(|word| variables.check(word))?;
         let line = if words.is_empty() { "help".into() } else { words.join(" ") };
@@ -293,13 +337,13 @@ fn is_setting(word: &str) -> bool {
     matches!(word, "sudo" | "env" | "export" | "time") || is_assignment(word)
 }
 
-/// Whether a command line may begin with this word. The page carries out `clear` itself.
+/// Whether a command line may begin with this word.
 fn begins_command(word: &str) -> bool {
     let is_flag = word.trim_start_matches('-').starts_with(|it: char| it.is_ascii_lowercase());
     is_program(word)
         || is_setting(word)
         || word.starts_with('-') && is_flag
-        || word == "clear"
+        || BUILTINS.contains(&word)
         || TOOLS.contains(&word)
         || coracle_ctl::command_names(&[word.to_owned()]) == [word]
 }

@@ -2,15 +2,17 @@
 
 use super::COMMANDS_MAX;
 
-pub(super) const PIPE: &str = "this terminal has no pipes (|). Run the command of etcdctl alone. \
-                               If the | is a part of a value, put the value in single quotes.";
+pub(super) const PIPE: &str = "this terminal has pipes (|) only into grep, egrep, head, tail, wc, \
+                               cut and awk. If the | is a part of a value, put the value in single \
+                               quotes.";
 pub(super) const OR: &str = "this terminal has no ||. Run the commands one at a time.";
 pub(super) const REDIRECTION: &str = "this terminal has no files to redirect to or from (> and <). \
                                       Remove the redirection. If the sign is a part of a value, \
                                       put the value in single quotes.";
-pub(super) const SUBSTITUTION: &str = "this terminal cannot insert the output of a command, as \
-                                       $(…) and `…` do. Run the inner command first, and copy its \
-                                       result.";
+pub(super) const SUBSTITUTION: &str = "a $(…) or `…` has no end, or no command of this terminal. \
+                                       If it is a part of a value, put the value in single \
+                                       quotes.";
+pub(super) const NESTED: &str = "there are too many $(…) inside of each other. Use variables.";
 pub(super) const OLD_API: &str = "ETCDCTL_API=2 selects etcd's old API, which is not available. \
                                   Use the commands of version 3, such as put and get.";
 pub(super) const CUT_OFF: &str = "the transaction ends after its comparisons. Paste it together \
@@ -23,8 +25,8 @@ pub(super) fn too_many() -> String {
 
 pub(super) fn variable(name: &str) -> String {
     format!(
-        "this terminal has no variables. Write the value in place of ${name}. If the $ is a part \
-         of a value, put the value in single quotes."
+        "${name} is not set. Set it with {name}=value. If the $ is a part of a value, put the \
+         value in single quotes."
     )
 }
 

@@ -3,6 +3,7 @@
 //! A sign such as `#`, `;` or `|` in the middle of a word is a part of a value, as in `#fff` or
 //! `a;b`, unless a command follows it.
 
+use super::expand::insertion;
 use super::{Next, begins_command, is_other_program, refusal};
 use crate::split_words;
 
@@ -19,6 +20,10 @@ pub(super) struct Scanned {
     /// The words with their quotes, in the notation of [`split_words`].
     pub(super) words: Vec<String>,
     pub(super) input: Option<Input>,
+    /// Whether variables in the input stay as they are.
+    pub(super) is_input_literal: bool,
+    /// The words of each command after a `|`.
+    pub(super) filters: Vec<Vec<String>>,
     pub(super) next: Next,
     /// Whether another command may follow in the same line.
     pub(super) is_mid_line: bool,
@@ -40,13 +45,18 @@ pub(super) fn command(text: &mut &str) -> Result<Scanned, String> {
         let operators = [("&&", Next::IfSucceeded), ("&", Next::AtOnce), (";", Next::AfterEnd)];
         if rest.starts_with("||") {
             return Err(refusal::OR.into());
-        } else if rest.starts_with('|') {
-            return Err(refusal::PIPE.into());
+        } else if eat(text, "|") {
+            *text = text.trim_start();
+            scanned.filters.push(Vec::new());
+        } else if eat(text, "2>&1") || eat(text, "2>/dev/null") {
+            // The terminal always shows errors.
         } else if eat(text, "<<<") {
             skip_blanks(text);
+            scanned.is_input_literal = text.starts_with('\'');
             scanned.input = Some(Input::Text(value(&word(text)?)?));
         } else if eat(text, "<<-") || eat(text, "<<") {
             skip_blanks(text);
+            scanned.is_input_literal = text.starts_with(['\'', '"']);
             scanned.input = Some(Input::Until(value(&word(text)?)?));
         } else if [">", "1>", "2>", "&>"].iter().any(|sign| rest.starts_with(sign))
             || rest.starts_with('<') && !first.contains('>')
@@ -55,7 +65,7 @@ pub(super) fn command(text: &mut &str) -> Result<Scanned, String> {
         } else if let Some((_, next)) = operators.iter().find(|(sign, _)| eat(text, sign)) {
             return Ok(Scanned { next: *next, is_mid_line: true, ..scanned });
         } else {
-            scanned.words.push(word(text)?);
+            scanned.filters.last_mut().unwrap_or(&mut scanned.words).push(word(text)?);
         }
     }
 }
@@ -107,6 +117,9 @@ fn word(text: &mut &str) -> Result<String, String> {
             return Ok(word);
         }
         let may_open = word.is_empty() || word.ends_with('=');
+        if copy_insertion(text, false, &mut word) {
+            continue;
+        }
         if text.starts_with("$(") || letter == '`' && may_open {
             return Err(refusal::SUBSTITUTION.into());
         }
@@ -152,17 +165,27 @@ fn dashes(text: &mut &str) -> &'static str {
 
 /// Copies a text in quotes unchanged. [`split_words`] reports a quote that is not closed.
 fn quoted(text: &mut &str, quote: char, word: &mut String) {
-    let mut letters = text.chars();
     word.push(quote);
-    while let Some(letter) = letters.next() {
-        word.push(letter);
-        match letter {
-            '\\' if quote == '"' => word.extend(letters.next()),
-            _ if letter == quote => break,
-            _ => {}
+    let mut is_escaped = false;
+    while let Some(letter) = text.chars().next() {
+        if quote == '"' && !is_escaped && copy_insertion(text, true, word) {
+            continue;
         }
+        word.push(letter);
+        *text = &text[letter.len_utf8()..];
+        if letter == quote && !is_escaped {
+            break;
+        }
+        is_escaped = letter == '\\' && quote == '"' && !is_escaped;
     }
-    *text = letters.as_str();
+}
+
+/// Copies the variable or the `$(…)` at the beginning of `text`. Returns whether there is one.
+fn copy_insertion(text: &mut &str, is_quoted: bool, word: &mut String) -> bool {
+    let Some((_, length)) = insertion(text, is_quoted) else { return false };
+    word.push_str(&text[..length]);
+    *text = &text[length..];
+    true
 }
 
 /// Copies a text in typographic quotes with straight ones. Only a quote at the end of a word closes

@@ -1,20 +1,44 @@
 //! Adapts the variables and endpoints of a manual's commands to the laboratory.
 
+use super::expand::{Insertion, pieces, quote};
 use super::refusal;
 use super::scan::value;
 use crate::node::node_name;
 
 const ENDPOINTS: &str = "--endpoints";
+/// The maximum number of `$(…)` inside of another one.
+const INNER_MAX: usize = 8;
 
-/// The variables that the pasted text has set so far, as `NAME=value`.
+/// The terminal's variables, each as the word `NAME=value`.
 #[derive(Clone, Default)]
-pub(super) struct Variables(Vec<String>);
+pub struct Variables(Vec<String>);
 
 impl Variables {
+    pub fn get(&self, wanted: &str) -> Option<String> {
+        value(&self.0.iter().find(|it| name(it) == wanted)?[wanted.len() + 1..]).ok()
+    }
+
+    /// Sets a variable, or without a value removes it.
+    pub fn assign(&mut self, wanted: &str, value: Option<&str>) {
+        self.0.retain(|it| name(it) != wanted);
+        self.0.extend(value.map(|value| format!("{wanted}={}", quote(value))));
+    }
+
+    /// Whether `text` inserts a variable that names nodes of the laboratory, or a command's output.
+    fn may_name_nodes(&self, text: &str) -> bool {
+        let has_nodes = |text: &str| text.contains("node") || text.contains("$(");
+        has_nodes(text)
+            || pieces(text, true).iter().any(|piece| match piece.inserts {
+                Some(Insertion::Variable(name)) => self.get(name).is_some_and(|it| has_nodes(&it)),
+                _ => false,
+            })
+    }
+
     pub(super) fn set(&mut self, assignment: &str) -> Result<(), String> {
         if value(assignment)? == "ETCDCTL_API=2" {
             return Err(refusal::OLD_API.into());
         }
+        self.assign(name(assignment), None);
         self.0.push(assignment.into());
         Ok(())
     }
@@ -30,24 +54,18 @@ impl Variables {
         self.0.iter().filter_map(flag).collect()
     }
 
-    /// Fails if a shell would insert a variable into `word`. In double quotes, `$name` is a part of
-    /// the value unless the pasted text has set this variable.
+    /// Fails if `word` inserts a variable that is not set, or commands that cannot run. In double
+    /// quotes, such a `$name` is a part of the value.
     pub(super) fn check(&self, word: &str) -> Result<(), String> {
-        let mut open = None;
-        let mut letters = word.chars();
-        while let Some(letter) = letters.next() {
-            match (open, letter) {
-                (Some(quote), _) if quote == letter => open = None,
-                (Some('\''), _) => {}
-                (None, '"' | '\'') => open = Some(letter),
-                (_, '\\') => _ = letters.next(),
-                (_, '$') => {
-                    let name = name(letters.as_str().trim_start_matches('{'));
-                    let is_set = || self.0.iter().any(|it| self::name(it) == name);
-                    if !name.is_empty() && (open.is_none() || is_set()) {
-                        return Err(refusal::variable(name));
-                    }
+        for piece in pieces(word, false) {
+            match piece.inserts {
+                Some(Insertion::Variable(name)) if !piece.is_quoted && self.get(name).is_none() => {
+                    return Err(refusal::variable(name));
                 }
+                Some(Insertion::Output(text)) if text.matches("$(").count() > INNER_MAX => {
+                    return Err(refusal::NESTED.into());
+                }
+                Some(Insertion::Output(text)) => _ = super::split_script(text, self)?,
                 _ => {}
             }
         }
@@ -56,7 +74,7 @@ impl Variables {
 }
 
 /// The name of a variable at the beginning of `text`. It is empty if there is none.
-fn name(text: &str) -> &str {
+pub(super) fn name(text: &str) -> &str {
     let rest = text.trim_start_matches(|it: char| it.is_ascii_alphanumeric() || it == '_');
     let is_number = text.starts_with(|it: char| it.is_ascii_digit());
     if is_number { "" } else { &text[..text.len() - rest.len()] }
@@ -68,8 +86,8 @@ pub(super) fn is_assignment(word: &str) -> bool {
 }
 
 /// Replaces the endpoints of a cluster on the reader's own machine. `localhost:2379` and a variable
-/// mean the node that the terminal has selected, so the flag is removed.
-pub(super) fn with_nodes(words: Vec<String>) -> Result<Vec<String>, String> {
+/// with other hosts mean the node that the terminal has selected, so the flag is removed.
+pub(super) fn with_nodes(words: Vec<String>, variables: &Variables) -> Result<Vec<String>, String> {
     let mut adapted = Vec::new();
     let mut words = words.into_iter().peekable();
     while let Some(word) = words.next() {
@@ -80,7 +98,7 @@ pub(super) fn with_nodes(words: Vec<String>) -> Result<Vec<String>, String> {
         };
         let list = list.map(value).transpose()?.unwrap_or_default();
         let nodes: Option<Vec<_>> = list.split(',').map(local_node).collect();
-        if nodes.is_none() && !list.contains('$') {
+        if nodes.is_none() && (!list.contains('$') || variables.may_name_nodes(&list)) {
             let is_last_flag = word == "--";
             adapted.push(word);
             adapted.extend(words.by_ref().take(if is_last_flag { usize::MAX } else { 0 }));

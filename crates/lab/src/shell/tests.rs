@@ -125,7 +125,11 @@ fn a_waiting_transaction_takes_only_the_parts_that_it_lacks() {
 #[test]
 fn the_next_command_does_not_wait_for_an_endless_one() {
     let text = "-w json watch a\nlease keep-alive 1\nlease keep-alive --once 1\nget a && get b &";
-    let next: Vec<_> = split_script(text).unwrap().into_iter().map(|(_, next)| next).collect();
+    let next: Vec<_> = split_script(text, &Variables::default())
+        .unwrap()
+        .into_iter()
+        .map(|(_, next)| next)
+        .collect();
     assert_eq!(next, [Next::AtOnce, Next::AtOnce, Next::AfterEnd, Next::IfSucceeded, Next::AtOnce]);
 }
 
@@ -133,16 +137,18 @@ fn the_next_command_does_not_wait_for_an_endless_one() {
 fn what_needs_a_shell_is_refused_as_a_whole() {
     for (text, cause) in [
         ("get a | jq .", "pipes"),
-        ("get a|grep b", "pipes"),
+        ("get a|sort", "pipes"),
+        ("get a |", "pipes"),
         ("echo b | etcdctl put a", "pipes"),
         ("get a || get b", "||"),
         ("get a > file", "redirect"),
-        ("get a 2>&1", "redirect"),
+        ("get a 2>file", "redirect"),
         ("txn < file", "redirect"),
-        ("ID=$(etcdctl lease grant 5)", "$(…)"),
+        ("ID=$(etcdctl lease grant 5", "$(…)"),
+        ("ID=$(get a | jq .)", "pipes"),
         ("put a `date`", "$(…)"),
         ("put a b --lease=$ID", "$ID"),
-        ("KEY=a; put \"${KEY}\" b", "$KEY"),
+        ("KEY=a; unset KEY; put ${KEY} b", "$KEY"),
         ("curl -L http://localhost:2379/health", "curl"),
         ("docker exec etcd etcdctl get a", "before etcdctl"),
         ("ETCDCTL_API=2 etcdctl ls", "old API"),
@@ -162,5 +168,17 @@ fn no_beginning_or_end_of_a_text_panics() {
     let text = "é@~$ A=“b” ./etcdctl –w ‘é’ txn <<<'é' \\\n; x\\é&& ❯ $é ${ <<É\n> é\n#é\nÉ\n–";
     for (at, _) in text.char_indices() {
         let _ = (split_commands(&text[..at]), split_commands(&text[at..]));
+    }
+}
+
+#[test]
+fn an_inserted_value_is_never_read_as_quotes_or_commands() {
+    let value = r#"it's "a" \ $(del a); b"#;
+    for (line, is_one_word) in [("$A", true), ("\"${A}\"", false), ("\"$(get \"a)\")\"", false)] {
+        let insert = |it: &expand::Piece<'_>| {
+            it.inserts.map_or(it.text.into(), |_| it.escape(value, is_one_word))
+        };
+        let line: String = pieces(line, false).iter().map(insert).collect();
+        assert_eq!(split_words(&line).unwrap(), [value]);
     }
 }

@@ -6,6 +6,7 @@ use std::cell::{Cell, RefCell};
 use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{Action, Lab, NodeNumber, SETTLE_MS, Settings};
 
+use super::challenge;
 use super::facts::Facts;
 use super::goals::{Progress, Ran};
 use super::{Laboratory, prepare};
@@ -54,6 +55,9 @@ pub async fn play<T: Terminal>(
     script: &[Instruction],
     pause_ms: u32,
 ) -> Result<Verdict, String> {
+    if task.challenge.is_some() {
+        return challenge::play(terminal, task, script, false).await;
+    }
     let mut player = prepare(terminal, task).await?;
     let progress = RefCell::new(Progress::new(task, player.beginning));
     let learner = Learner { terminal, task, progress, was_advised: Cell::new(false) };
@@ -93,6 +97,11 @@ pub async fn check(terminal: &impl Terminal, task: &Task, pause_ms: u32) -> Vec<
             let unexpected = violations.first().filter(|_| !is_expected);
             faults.extend(unexpected.map(|it| format!("The solution breaks a promise: {it}.")));
         }
+    }
+    if task.challenge.as_ref().is_some_and(|it| !it.rule_off.is_empty())
+        && challenge::play(terminal, task, &task.solution, true).await.is_ok_and(|it| it.is_done)
+    {
+        faults.push("The solution also reaches the goals with the rule on.".to_owned());
     }
     match play(terminal, task, &task.mistake, 0).await {
         Err(reason) => faults.push(format!("The mistake cannot be played: {reason}.")),

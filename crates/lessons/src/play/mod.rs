@@ -17,8 +17,10 @@
 //! | [`variant`] | the details of an incident |
 //! | [`facts`] | conditions that only the nodes can check: keys, leases, watches |
 //! | [`feedback`] | what an attempt did, in words |
+//! | [`story`], [`challenge`] | the stops of a story; the moves of a challenge |
 //! | [`check`] | plays a script as a learner, to check a lesson |
 
+pub mod challenge;
 pub mod check;
 mod cluster;
 mod facts;
@@ -30,6 +32,7 @@ mod nodes;
 mod output;
 mod reads;
 mod service;
+pub mod story;
 mod transcript;
 mod variant;
 mod writes;
@@ -69,6 +72,10 @@ pub trait Laboratory {
     }
     /// Advances time by this number of virtual milliseconds.
     async fn run(&self, millis: u32) -> Result<(), String>;
+    /// The same between two checks of a condition.
+    async fn stride(&self, millis: u32) -> Result<(), String> {
+        self.run(millis).await
+    }
     /// Runs a command, and waits for its end unless it runs until it is interrupted. Returns its
     /// output.
     async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String>;
@@ -110,6 +117,8 @@ pub struct Player {
     /// The time at which the cluster was ready.
     pub ready_at: Nanos,
     pub details: Details,
+    /// The interval in which `until` checks its condition, in place of the usual one.
+    stride_ms: Option<u32>,
     /// The member that was added last.
     member: String,
     /// The lease in the first key of the list of a lock that was printed last.
@@ -222,16 +231,48 @@ impl Player {
         serde_json::from_str(&text).map_err(|error| error.to_string())
     }
 
+    /// Carries out a script without waiting for the ends of its commands.
+    async fn perform(
+        &mut self,
+        terminal: &impl check::Terminal,
+        script: &[Instruction],
+    ) -> Result<(), String> {
+        for instruction in script {
+            let Instruction::Exec(command) = instruction else {
+                self.play(terminal, instruction).await?;
+                continue;
+            };
+            let lab = terminal.state().await?;
+            let node = command.node.as_ref().map(|name| self.find(&lab, name)).transpose()?;
+            terminal.begin(&Command { line: self.line(&command.line), ..command.clone() }, node);
+        }
+        Ok(())
+    }
+
+    /// Whether a condition holds now, for the cluster and for these commands.
+    async fn holds(
+        &self,
+        laboratory: &impl Laboratory,
+        wanted: &Condition,
+        runs: &[&dyn Ran],
+    ) -> Result<bool, String> {
+        let lab = laboratory.state().await?;
+        let mut questions = Vec::new();
+        judge::questions(wanted, &mut questions);
+        let facts = Facts::ask(laboratory, lab.time, questions).await?;
+        let attempts: Vec<_> =
+            runs.iter().map(|run| judge::Attempt { run: *run, moments: [&lab; 2] }).collect();
+        let judge = Judge { attempts: &attempts, ..Judge::of_state(&lab, self.beginning, &facts) };
+        Ok(judge.check(wanted).is_ok())
+    }
+
     async fn wait(&self, laboratory: &impl Laboratory, wanted: &Condition) -> Result<(), String> {
-        for _ in 0..PATIENCE_MS / STRIDE_MS {
-            let lab = laboratory.state().await?;
-            let mut questions = Vec::new();
-            judge::questions(wanted, &mut questions);
-            let facts = Facts::ask(laboratory, lab.time, questions).await?;
-            if Judge::of_state(&lab, self.beginning, &facts).check(wanted).is_ok() {
+        let stride_ms = self.stride_ms.unwrap_or(STRIDE_MS);
+        for _ in 0..PATIENCE_MS / stride_ms {
+            if self.holds(laboratory, wanted, &[]).await? {
                 return Ok(());
             }
-            laboratory.run(STRIDE_MS).await?;
+            laboratory.stride(stride_ms).await?;
         }
         Err(format!("the cluster did not come to what was awaited within {PATIENCE_MS} ms"))
     }

@@ -118,7 +118,7 @@ fn node(part: &str, value: Value) -> Result<Value, String> {
 /// Converts a condition of `window.coracle.holds` to JSON.
 fn looks(value: &Value) -> Result<String, String> {
     let is_known = |(name, look): (&Value, &Value)| match name.as_str() {
-        Some("clients") => look.is_sequence(),
+        Some("clients" | "messages") => look.is_sequence(),
         Some("keys" | "leases" | "watches" | "log" | "state" | "events") => look.is_mapping(),
         _ => false,
     };

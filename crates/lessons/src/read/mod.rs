@@ -6,9 +6,11 @@
 //! | [`text`] | CommonMark as a tree with few kinds of nodes |
 //! | [`options`] | the YAML of front matter and blocks |
 //! | [`task`] | the block `coracle` |
+//! | [`challenge`] | the moves of a challenge |
 //! | [`script`] | instructions |
 //! | [`condition`] | conditions |
 
+mod challenge;
 mod condition;
 mod options;
 mod script;
@@ -145,6 +147,9 @@ impl Reader {
         };
         if !has_task {
             (step.id, step.task) = (name_of(&step.title), task::without_options());
+        }
+        if let Some(stop) = &mut step.task.stop {
+            stop.is_first |= earlier.last().is_none_or(|before| before.task.stop.is_none());
         }
         let is_read = step.task.goals.is_empty();
         let problem = match () {

@@ -18,8 +18,8 @@ const EXAMPLE: &str = "a list of commands, such as `put /a 1`, and of actions, s
 
 /// The actions of `window.coracle.act`, with a letter for each part of their values: N a node, F a
 /// number, B true or false, T true, O changes of a network, G groups of nodes, X a fault, C a
-/// client.
-const ACTIONS: [(&str, &str, &str); 28] = [
+/// client, R a rule.
+const ACTIONS: [(&str, &str, &str); 29] = [
     ("crash", "N", "leader"),
     ("restart", "N", "old-leader"),
     ("pause", "N", "leader"),
@@ -48,6 +48,7 @@ const ACTIONS: [(&str, &str, &str); 28] = [
     ("fault", "NX", "[follower, keep_copy]"),
     ("add_client", "C", "{name: web-1, does: {register: {key: /web/1, ttl: 10}}}"),
     ("remove_client", "N", "11"),
+    ("rule_off", "R", "log_check"),
 ];
 
 /// The programs of clients.
@@ -157,6 +158,7 @@ fn part_of_action(value: Value, shape: char) -> Option<Value> {
     };
     match shape {
         'N' => text(value).ok().filter(|it| is_in_script(it) || is_client(it)).map(Value::String),
+        'R' => matches!(value.as_str(), Some("log_check" | "sync")).then_some(value),
         'F' => value.as_f64().is_some().then_some(value),
         'B' => value.is_bool().then_some(value),
         'T' => (value == Value::Bool(true)).then_some(value),

@@ -5,21 +5,22 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_yaml_ng::Value;
 
+use super::challenge;
 use super::condition::condition;
 use super::options::{Options, list, text, typed};
 use super::script::script;
 use super::text::inline;
 use super::{Problem, json};
 use crate::condition::Condition;
-use crate::lesson::{Goal, PICTURES_MAX, Picture, Prediction, Task, Text};
+use crate::lesson::{Goal, PICTURES_MAX, Picture, Prediction, Stop, Task, Text};
 use crate::script::{Instruction, runs_on};
 
 const MARK: &str = "#|";
-const KNOWN: &str =
-    "step, setup, incident, do, show, predict, goal, advice, stuck, wait, hint, solution, mistake";
+const KNOWN: &str = "step, setup, incident, do, show, predict, goal, advice, stuck, wait, hint, \
+                     solution, mistake, play, expect, challenge";
 /// The options that only a step with a goal can have.
 const OF_GOALS: &[&str] =
-    &["predict", "goal", "advice", "stuck", "wait", "hint", "solution", "mistake"];
+    &["challenge", "predict", "goal", "advice", "stuck", "wait", "hint", "solution", "mistake"];
 const ID: &str = "a name for links, of small letters, digits and hyphens, for example stale-read";
 const GOAL: &str = "what is to be reached, in words and as a condition, for example \
                     {say: Another node leads, leader: new}";
@@ -42,6 +43,7 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
     let mut options = Options::read(line, &yaml).map_err(|error| problems.push(error)).ok()?;
     let id = options.take("step", step_name, problems);
     let setup = options.take_if_there("setup", setup, problems);
+    let is_first = setup.is_some() || options.has("do");
     let mut task = Task {
         setup: setup.unwrap_or_else(|| json(&Setup::default())),
         incident: options.take_if_there("incident", incident, problems),
@@ -57,8 +59,20 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
         task.stuck = options.take_if_there("stuck", goals, problems).unwrap_or_default();
         task.wait = options.take_if_there("wait", conditions, problems).unwrap_or_default();
         task.hints = options.take_if_there("hint", hints, problems).unwrap_or_default();
+        task.challenge = options.take_if_there("challenge", challenge::read, problems);
+        let script = |value| match &task.challenge {
+            Some(rules) => challenge::names(rules, value),
+            None => script(value),
+        };
         task.solution = options.take("solution", script, problems).unwrap_or_default();
         task.mistake = options.take("mistake", script, problems).unwrap_or_default();
+        if options.take_if_there("play", Ok, problems).is_some() {
+            problems
+                .push(Problem::new(line, "a step with `play` has no goal: make two steps of it"));
+        }
+    } else if let Some(script) = options.take_if_there("play", script, problems) {
+        let expected = options.take_if_there("expect", condition, problems).unwrap_or_default();
+        task.stop = Some(Stop { is_first, script, expected });
     }
     options.end(KNOWN, problems);
     Some((id.unwrap_or_default(), task))
@@ -69,7 +83,7 @@ pub(super) fn without_options() -> Task {
     Task { setup: json(&Setup::default()), ..Task::default() }
 }
 
-fn step_name(value: Value) -> Result<String, String> {
+pub(super) fn step_name(value: Value) -> Result<String, String> {
     let is_of_name =
         |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-';
     text(value).ok().filter(|name| name.chars().all(is_of_name)).ok_or_else(|| ID.to_owned())
@@ -185,7 +199,7 @@ fn setup(mut value: Value) -> Result<String, String> {
     }
 }
 
-fn formatted(value: Value) -> Result<Vec<Text>, String> {
+pub(super) fn formatted(value: Value) -> Result<Vec<Text>, String> {
     inline(&text(value)?)
 }
 

@@ -14,6 +14,7 @@ use std::{env, fs};
 
 use coracle_lab::split_commands;
 use coracle_lessons::lesson::{Step, Text, plain};
+use coracle_lessons::play::challenge;
 use coracle_lessons::play::check::{Verdict, play};
 use coracle_lessons::read::script;
 use coracle_lessons::script::{Command, Instruction};
@@ -132,6 +133,17 @@ fn judge(step: &Step, lines: &[Value], is_right: bool, pause_ms: u32) -> Result<
     }
     if verdict.is_done != is_right {
         return Err(format!("is {}; {said}", if is_right { "refused" } else { "accepted" }));
+    }
+    if is_right && task.challenge.is_some() && script.len() < task.solution.len() {
+        return Err("is shorter than the best known solution".to_owned());
+    }
+    if task.challenge.as_ref().is_some_and(|it| !it.rule_off.is_empty()) {
+        let ruled = challenge::play(&Bench::new(), &task, &script, true)
+            .now_or_never()
+            .expect("no wait")?;
+        if ruled.is_done || !ruled.violations.is_empty() {
+            return Err("also works with the rule on".to_owned());
+        }
     }
     let mut reached = vec![false; task.goals.len()];
     for (line, progress) in script.iter().zip(&verdict.lines) {

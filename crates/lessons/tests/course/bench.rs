@@ -100,12 +100,13 @@ impl Bench {
         }
     }
 
-    /// Prints what happens, with the time and the roles of the nodes.
-    fn say(&self, what: &str) {
+    /// Prints what happens, with the time and each node's role, term, commit index and last index.
+    pub(crate) fn say(&self, what: &str) {
         if is_verbose() {
             let lab = self.with(|it| it.conductor.lab());
             let nodes = lab.nodes.iter().map(|it| {
-                format!("{} {} {} t{}", it.id, it.condition.name(), it.role.name(), it.term)
+                let (condition, role, log) = (it.condition.name(), it.role.name(), it.last_index);
+                format!("{} {condition} {role} t{} {}/{log}", it.id, it.term, it.commit)
             });
             let nodes = nodes.collect::<Vec<_>>().join(", ");
             println!("    {:8.3} s  {what}    [{nodes}]", lab.time as f64 / 1e9);

@@ -14,6 +14,7 @@ use std::{env, fs, thread};
 
 use coracle_lessons::lesson::Step;
 use coracle_lessons::play::check::check;
+use coracle_lessons::play::story;
 use coracle_lessons::{Lesson, read};
 use futures_util::FutureExt;
 
@@ -85,4 +86,19 @@ fn solutions_reach_the_goals_with_pauses_of_a_minute_and_mistakes_do_not() {
     for_each_step(|_, step| {
         check(&Bench::new(), &step.task, MINUTE_MS).now_or_never().expect("nothing here waits")
     });
+}
+
+#[test]
+fn each_stop_of_a_story_shows_what_its_text_says() {
+    let mut faults = Vec::new();
+    for (file, lesson) in lessons() {
+        for (index, step) in lesson.steps.iter().enumerate().filter(|it| it.1.task.stop.is_some()) {
+            let bench = Bench::new();
+            let result =
+                story::check(&bench, &lesson.steps[..=index]).now_or_never().expect("no wait");
+            bench.say(&format!("end of {}", step.id));
+            faults.extend(result.err().map(|it| format!("{file}/{}: {it}", step.id)));
+        }
+    }
+    assert!(faults.is_empty(), "{faults:#?}");
 }

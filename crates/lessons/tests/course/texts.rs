@@ -30,13 +30,18 @@ fn links_lead_to_lessons_and_every_step_names_a_source() {
         for link in links(&lesson.intro).iter().filter(|link| link.starts_with('#')) {
             assert!(targets.iter().any(|it| it == link), "{name} links to {link}");
         }
-        // Each incident is a task of its own, of up to 10 minutes.
-        let incidents = lesson.steps.iter().filter(|step| step.task.incident.is_some()).count();
+        // Each incident or challenge is a task of its own, of up to 10 minutes.
+        let incidents = lesson
+            .steps
+            .iter()
+            .filter(|step| step.task.incident.is_some() || step.task.challenge.is_some())
+            .count();
         let most = 15.max(10 * incidents as u32);
         assert!((8..=most).contains(&lesson.minutes), "{name} takes {} minutes", lesson.minutes);
         for step in &lesson.steps {
             let place = format!("{name}/{}", step.id);
-            assert!(links(&step.after).iter().any(|link| link.starts_with("https://")), "{place}");
+            let has_source = links(&step.after).iter().any(|link| link.starts_with("https://"));
+            assert!(has_source || step.task.goals.is_empty(), "{place}");
             let all = links(&step.text).into_iter().chain(links(&step.after));
             for link in all.filter(|link| link.starts_with('#')) {
                 assert!(targets.iter().any(|it| it == link), "{place} links to {link}");
@@ -58,5 +63,15 @@ fn no_place_among_the_choices_is_right_in_most_predictions() {
             place + 1,
             rights.len()
         );
+    }
+}
+
+#[test]
+fn the_files_in_the_map_of_figure_2_exist() {
+    let text = std::fs::read_to_string(format!("{}/24-figure-two.md", crate::LESSONS)).unwrap();
+    let files: Vec<&str> = text.split('`').filter(|code| code.ends_with(".rs")).collect();
+    assert!(files.len() > 10);
+    for file in files {
+        assert!(std::path::Path::new("../../core/src/raft").join(file).exists(), "{file}");
     }
 }

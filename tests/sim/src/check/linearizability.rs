@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use coracle_core::api::mvccpb::KeyValue;
 use coracle_core::api::mvccpb::event::EventType;
+use coracle_lab::linearizability::{Interval, newest_known};
 
 use super::watch::revision_of;
 use super::{
@@ -328,23 +329,19 @@ fn check_processes(sightings: &[Sighting<'_>], violations: &mut Violations) {
 }
 
 /// Calls `judge` with each sighting and with the newest sighting that had ended before it started.
-fn for_each_with_known<'s, 'a>(
-    mut by_start: Vec<&'s Sighting<'a>>,
+fn for_each_with_known<'a>(
+    mut by_start: Vec<&Sighting<'a>>,
     mut judge: impl FnMut(&Sighting<'a>, &Sighting<'a>),
 ) {
     by_start.sort_by_key(|sighting| sighting.started);
-    let mut by_end = by_start.clone();
-    by_end.sort_by_key(|sighting| sighting.ended);
-    let mut ended = by_end.into_iter().peekable();
-    let mut newest: Option<&'s Sighting<'a>> = None;
-    for sighting in by_start {
-        while let Some(earlier) = ended.next_if(|earlier| earlier.ended < sighting.started) {
-            if newest.is_none_or(|newest| newest.revision < earlier.revision) {
-                newest = Some(earlier);
-            }
-        }
-        if let Some(known) = newest {
-            judge(sighting, known);
+    let interval = |it: &&Sighting<'_>| {
+        let [started, ended] = [it.started, it.ended].map(|time| time.as_nanos() as u64);
+        Interval { started, ended, revision: it.revision }
+    };
+    let known = newest_known(&by_start.iter().map(interval).collect::<Vec<_>>());
+    for (sighting, known) in by_start.iter().zip(known) {
+        if let Some(known) = known {
+            judge(sighting, by_start[known]);
         }
     }
 }

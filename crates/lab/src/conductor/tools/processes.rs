@@ -71,7 +71,7 @@ impl Conductor {
 
     fn stop_node(&mut self, node: NodeNumber) {
         if self.node(node).has_process() {
-            self.journal.write(node, self.now, "info: stopped by a command".to_owned());
+            self.journal.write(node, vec![crate::node::log::terminated(self.now)]);
             self.crash(node, Condition::Down);
         }
     }

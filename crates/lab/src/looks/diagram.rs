@@ -1,0 +1,42 @@
+//! The data of the space-time diagram.
+
+use serde::{Deserialize, Serialize};
+
+use crate::protocol::{Flight, NodeNumber, PacketId, Record};
+
+/// A period of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stretch {
+    pub from_ms: u64,
+    pub to_ms: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Diagram {
+    /// The properties of `window.coracle.diagram` that need no words of the page.
+    pub json: String,
+    pub exchanges: Vec<Exchange>,
+    pub faults: Vec<Record>,
+    /// The node of each member id.
+    pub members: Vec<(u64, NodeNumber)>,
+}
+
+/// A call between two nodes, or a single message from or to a client.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Exchange {
+    pub(crate) call: u64,
+    pub request: Flight,
+    pub answer: Option<Flight>,
+    /// The voter's reason, if it has refused its vote.
+    pub refusal: Option<Record>,
+}
+
+impl Exchange {
+    pub fn flights(&self) -> impl Iterator<Item = &Flight> {
+        [&self.request].into_iter().chain(&self.answer)
+    }
+
+    pub(crate) fn has(&self, id: PacketId) -> bool {
+        self.flights().any(|flight| flight.id == id)
+    }
+}

@@ -1,0 +1,41 @@
+//! Formats the node's log as the server does: a JSON object in each line.
+
+use coracle_core::logging::{Line, Value};
+use serde_json::Value as Json;
+
+use crate::protocol::{Nanos, Stopped};
+
+/// The text of a line. Virtual time begins on 2026-01-01.
+pub(super) fn format(at: Nanos, line: Line) -> String {
+    let (seconds, micros) = (at / 1_000_000_000, at / 1_000 % 1_000_000);
+    let (day, hour, minute) = (seconds / 86_400 + 1, seconds / 3_600 % 24, seconds / 60 % 60);
+    let time = format!("2026-01-{day:02}T{hour:02}:{minute:02}:{:02}.{micros:06}Z", seconds % 60);
+    let (level, message) = (line.level, Json::String(line.message));
+    let mut text = format!(r#"{{"level":"{level}","ts":"{time}","msg":{message}"#);
+    for (name, value) in line.fields {
+        let value = match value {
+            Value::Text(text) => Json::String(text).to_string(),
+            Value::Literal(text) => text,
+        };
+        text += &format!(r#","{}":{value}"#, name.replace('_', "-"));
+    }
+    text + "}\n"
+}
+
+/// The last line of a server that ends in this way.
+pub(super) fn last_line(stopped: &Stopped, has_started: bool) -> Option<Line> {
+    const REMOVED: &str = "the member has been permanently removed from the cluster";
+    let (level, message, name, value) = match stopped {
+        Stopped::Removed => ("warn", "server error", "error", REMOVED),
+        Stopped::Failed(why) if has_started => ("fatal", "the member must stop", "reason", &**why),
+        Stopped::Failed(why) => ("fatal", "failed to start etcd", "error", &**why),
+        Stopped::Damaged => return None,
+    };
+    Some(Line { level, message: message.into(), fields: vec![(name, Value::Text(value.into()))] })
+}
+
+/// The line of a server that an operator stops.
+pub(crate) fn terminated(at: Nanos) -> String {
+    let fields = vec![("signal", Value::Text("terminated".into()))];
+    format(at, Line { level: "info", message: "received signal; shutting down".into(), fields })
+}

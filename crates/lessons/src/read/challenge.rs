@@ -1,0 +1,67 @@
+//! Parses the option `challenge`.
+
+use serde_yaml_ng::Value;
+
+use super::options::{list, text};
+use super::task::{formatted, step_name};
+use super::{json, script};
+use crate::lesson::{Challenge, Move};
+use crate::script::Instruction;
+
+const EXAMPLE: &str = "{turn_ms: 3000, moves: {crash: {say: Crash node, for: [1, 2], do: {crash: \
+                       $1}}, wait: {say: Wait}}}, and optionally `rule_off` with `rule_on`";
+const MOVES_MAX: usize = 60;
+const TURN_MS_MAX: u64 = 60_000;
+
+pub(super) fn read(value: Value) -> Result<Challenge, String> {
+    let Value::Mapping(mut parts) = value else { return Err(EXAMPLE.into()) };
+    let Some(Value::Mapping(groups)) = parts.remove("moves") else { return Err(EXAMPLE.into()) };
+    let Some(turn_ms @ 1..=TURN_MS_MAX) = parts.remove("turn_ms").and_then(|it| it.as_u64()) else {
+        return Err(format!("a `turn_ms` from 1 to {TURN_MS_MAX}"));
+    };
+    let mut moves = Vec::new();
+    for (name, group) in groups {
+        let name = step_name(name)?;
+        moves
+            .extend(expand(&name, group).map_err(|right| format!("for the move {name}: {right}"))?);
+    }
+    let rule_off = parts.remove("rule_off").map(script).transpose()?.unwrap_or_default();
+    let rule_on = parts.remove("rule_on").map(formatted).transpose()?.unwrap_or_default();
+    match () {
+        () if !(1..=MOVES_MAX).contains(&moves.len()) => Err(format!("1 to {MOVES_MAX} moves")),
+        () if !parts.is_empty() || rule_off.is_empty() != rule_on.is_empty() => Err(EXAMPLE.into()),
+        () => Ok(Challenge { turn_ms: turn_ms as u32, moves, rule_off, rule_on }),
+    }
+}
+
+/// One move for each choice of `for`, whose values replace `$1` and `$2` in the script.
+fn expand(name: &str, group: Value) -> Result<Vec<Move>, String> {
+    let Value::Mapping(mut parts) = group else { return Err(EXAMPLE.into()) };
+    let say = text(parts.remove("say").ok_or(EXAMPLE)?)?;
+    let choices = parts.remove("for").map_or(vec![Value::Sequence(Vec::new())], list);
+    let lines = parts.remove("do").map(list).unwrap_or_default();
+    let template = serde_json::to_string(&lines).map_err(|_| EXAMPLE)?;
+    if !parts.is_empty() || choices.len() > MOVES_MAX {
+        return Err(EXAMPLE.into());
+    }
+    let one = |choice: Value| {
+        let (mut filled, mut words) = (template.clone(), vec![name.to_owned()]);
+        for value in list(choice).into_iter().take(2) {
+            let (mark, word) = (format!("${}", words.len()), step_name(value.clone())?);
+            filled = filled.replace(&json(&mark), &json(&value)).replace(&mark, &word);
+            words.push(word);
+        }
+        let script = script(serde_yaml_ng::from_str(&filled).map_err(|it| it.to_string())?)?;
+        Ok(Move { name: words.join("-"), say: say.clone(), choice: words[1..].join("–"), script })
+    };
+    choices.into_iter().map(one).collect()
+}
+
+/// Parses a script whose lines are names of moves.
+pub(super) fn names(challenge: &Challenge, value: Value) -> Result<Vec<Instruction>, String> {
+    let known: Vec<&str> = challenge.moves.iter().map(|it| it.name.as_str()).collect();
+    match list(value.clone()).iter().all(|it| it.as_str().is_some_and(|it| known.contains(&it))) {
+        true => script(value),
+        false => Err(format!("a list of these moves: {}", known.join(", "))),
+    }
+}

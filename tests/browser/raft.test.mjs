@@ -1,0 +1,142 @@
+// The story, the challenges, and the pictures in the language of the Raft paper.
+import { readFile } from "node:fs/promises";
+import { test } from "node:test";
+import { assert, browser, lab, open, ready, violations } from "./harness.mjs";
+import { LAYOUTS, hidden } from "./layouts.mjs";
+import { begin, reach } from "./learner.mjs";
+import { advance, sees, settled } from "./time.mjs";
+import { elected, id, node, press, visitor } from "./visitor.mjs";
+
+// With reduced motion, a script's time passes at once.
+const QUICK = { reducedMotion: "reduce" };
+const is = (page, step, state = "ready") =>
+  page.locator(`[data-step=${step}][data-state=${state}]`).waitFor();
+
+test("the story goes forward and back, and recovers from the reader's fault", async (t) => {
+  const context = await browser(t, { ...QUICK, viewport: LAYOUTS.phone, hasTouch: true });
+  const page = await open(context, "raft.html");
+  const { steps } = await (await fetch(`${process.env.CORACLE_URL}lessons/en/raft.json`)).json();
+  const hashes = {};
+  for (const step of steps) {
+    await is(page, step.id);
+    hashes[step.id] = await lab(page).trace_hash();
+    assert.deepEqual(await hidden(page, [[".story-text"], [".story button"]]), [], step.id);
+    await page.keyboard.press("ArrowRight");
+  }
+  await page.keyboard.press("ArrowLeft");
+  await is(page, "repair");
+  assert.equal(await lab(page).trace_hash(), hashes.repair);
+  assert.deepEqual(await violations(page), []);
+
+  await page.evaluate(() => (location.hash = "lesson=raft&step=votes"));
+  await is(page, "votes");
+  await node(page, 1).locator(".node-body").click();
+  await id(page, "action-crash").click();
+  await is(page, "votes", "disturbed");
+  const session = await context.newCDPSession(page);
+  for (const [type, x] of [["touchStart", 300], ["touchMove", 200], ["touchMove", 80], ["touchEnd"]]) {
+    await session.send("Input.dispatchTouchEvent", { type, touchPoints: x ? [{ x, y: 680 }] : [] });
+  }
+  await is(page, "leader");
+  assert.equal(await lab(page).trace_hash(), hashes.leader);
+});
+
+test("a challenge is solved with the keyboard, has a link, and fails with its rule", async (t) => {
+  const page = await open(await browser(t, QUICK), "#lesson=challenges&step=stale-leader");
+  await is(page, "stale-leader");
+  await press(page, "h");
+  await sees(id(page, "notice").getByText("only its moves"));
+  // Neither a script's action nor an undone move has an effect.
+  await id(page, "move-mend-2-3").press("Enter");
+  await id(page, "undo").press("Enter");
+  await is(page, "stale-leader");
+  await lab(page).act({ heal: true });
+  await page.locator("#classroom-heading").focus();
+  for (const move of ["mend-2-4", "mend-4-5", "read-4"]) {
+    await reach(page, `move-${move}`);
+    await press(page, "Enter");
+  }
+  await is(page, "stale-leader", "done");
+  assert.match(await id(page, "score").innerText(), /Solved in 3 moves/);
+  assert.equal(await page.evaluate(() => localStorage["coracle-lessons"]), "challenges/stale-leader");
+  assert.deepEqual(await violations(page), []);
+  const [hash, link] = [await lab(page).trace_hash(), await id(page, "solution-link").getAttribute("href")];
+  await id(page, "rule").press("Enter");
+  await id(page, "rule-why").getByText("refuses a candidate").waitFor();
+  await page.evaluate((link) => (location.hash = link), link);
+  await is(page, "stale-leader", "done");
+  assert.equal(await lab(page).trace_hash(), hash);
+  await sees(id(page, "no-credit"));
+});
+
+test("the diagram names a stale read, goes to a message, and is saved", async (t) => {
+  const { page, first, rest } = await visitor(t);
+  await id(page, "show-diagram").click();
+  await lab(page).exec("put <b> 1");
+  await lab(page).run(200);
+  await lab(page).act({ isolate: rest[0] });
+  await lab(page).exec("put <b> 2", { node: first });
+  await advance(page, 10);
+  await id(page, "diagram-verdict").getByText("✓ Linearizable").waitFor();
+  await lab(page).exec("get <b> --consistency=s", { node: rest[0] });
+  await settled(page);
+  await id(page, "diagram-verdict").getByText(/“get <b>.*began after “put <b> 2/).waitFor();
+  const vote = page.locator("[data-item]").filter({ hasText: "RequestVote from" }).last();
+  for (const event of ["pointerdown", "pointerup"]) await vote.dispatchEvent(event);
+  await id(page, "diagram-about").getByText(/lastLogIndex.*says yes/).waitFor();
+  await sees(node(page, first).and(page.locator("[data-role=candidate]")));
+  await page.locator("[data-testid=message][data-kind=vote]").first().click();
+  await sees(id(page, "message-reason").getByText("voted for no other node"));
+  await press(page, "Escape");
+  await id(page, "diagram-now").click();
+  await id(page, "diagram-tools").click();
+  const { operations } = await page.evaluate(() => coracle.diagram());
+  await id(page, "diagram-from").fill(String((operations[1].begun_ms - 1) / 1000));
+  await id(page, "diagram-from").blur();
+  await vote.waitFor({ state: "detached" });
+  const [download] = await Promise.all([page.waitForEvent("download"), id(page, "diagram-save").click()]);
+  const file = await readFile(await download.path(), "utf8");
+  assert.match(file, /^<svg xmlns.*put &lt;b&gt; 2.*Not linearizable/s);
+  assert.doesNotMatch(file, /var\(|RequestVote/);
+});
+
+test("the grid shows terms, and what the leader knows of a node that is down", async (t) => {
+  const page = await open(await browser(t), "#course");
+  await begin(page, "raft-logs", "missing-entries");
+  const { last, entries } = await lab(page).log({ node: 1 });
+  const variables = await id(page, "grid-1").locator(".variable").allInnerTexts();
+  assert.deepEqual(variables.slice(1), [String(Number(last) + 1), last]);
+  await sees(id(page, "grid-1").getByText(`term ${entries.at(-1).term}`).first());
+  assert.doesNotMatch(await id(page, "pictures").innerText(), /member add|start-up/);
+});
+
+test("disks that shrink or vanish get a sentence and a new cluster", async (t) => {
+  const { page } = await visitor(t);
+  for (const size of [0, 4200, undefined]) {
+    await lab(page).start();
+    await elected(page);
+    await lab(page).exec("put a 1");
+    await page.goto(`${process.env.CORACLE_URL}icon.svg`);
+    await page.evaluate(async (size) => {
+      const damage = async (folder) => {
+        for await (const entry of folder.values()) {
+          if (entry.kind === "directory") await damage(entry);
+          else if (size === undefined) await folder.removeEntry(entry.name);
+          else if ((await entry.getFile()).size > Math.max(size, 4096)) {
+            const file = await entry.createWritable({ keepExistingData: true });
+            await file.truncate(size);
+            await file.close();
+          }
+        }
+      };
+      // The workers of the page that was left may still have the files open.
+      const isHeld = (error) => error.name === "NoModificationAllowedError" || Promise.reject(error);
+      while (await damage(await navigator.storage.getDirectory()).catch(isHeld));
+    }, size);
+    await page.goto(`${process.env.CORACLE_URL}#laboratory`);
+    await ready(page);
+    await id(page, "notice").getByText("new cluster").waitFor();
+    await elected(page);
+    assert.equal((await lab(page).keys()).count, 0);
+  }
+});

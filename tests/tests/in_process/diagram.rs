@@ -1,0 +1,129 @@
+//! Compares the diagram's verdict on simulated histories with a search through all orders, which
+//! knows only the printed values and the times.
+
+use std::collections::BTreeSet;
+
+use coracle_core::platform::SplitMix64;
+use coracle_lab::looks::diagram::Stretch;
+use coracle_lab::looks::{Look, Seen};
+use coracle_lab::protocol::{Action, Answer, Request, Rule};
+use coracle_tests::laboratory::{Laboratory, settings};
+use serde_json::Value;
+
+#[derive(Clone, Debug)]
+struct Call {
+    begun: f64,
+    /// Infinite without an answer.
+    ended: f64,
+    key: usize,
+    writes: bool,
+    /// 0 if the key does not exist.
+    value: u32,
+}
+
+/// Overlapping commands during faults. Every third run has serializable reads, and every fifth
+/// loses writes.
+fn simulate(seed: u64) -> Value {
+    let (mut lab, mut random) = (Laboratory::with_pictures(settings(3, seed)), SplitMix64(seed));
+    lab.leader();
+    lab.run(500);
+    if seed.is_multiple_of(5) {
+        lab.act(Action::RuleOff(Rule::Sync));
+    }
+    for number in 1..=30 {
+        let (node, key) = (random.below(3) as u8 + 1, random.below(2));
+        match number {
+            6 | 21 => lab.act(Action::Isolate(node)),
+            18 => {
+                (1..=3).for_each(|node| lab.act(Action::Crash(node)));
+                lab.act(Action::Heal(true));
+                lab.leader();
+            }
+            _ => {}
+        }
+        let line = match random.below(10) {
+            0..4 => format!("put {key} {number}"),
+            4 => format!("del {key}"),
+            5..8 if seed.is_multiple_of(3) => format!("get {key} --consistency=s"),
+            _ => format!("get {key}"),
+        };
+        lab.begin(&format!("{line} --command-timeout=400ms"), node, None);
+        lab.run(1 + random.below(20).pow(2) / 2);
+    }
+    lab.run(500);
+    let look = Look::Diagram(Stretch { from_ms: 0, to_ms: 0 });
+    let Ok(Answer::Seen(seen)) = lab.ask(|id| Request::Look { id, look }) else { panic!() };
+    let Seen::Diagram(diagram) = *seen else { panic!("{seen:?}") };
+    serde_json::from_str(&diagram.json).unwrap()
+}
+
+fn call(operation: &Value) -> Call {
+    let words: Vec<&str> = operation["label"].as_str().unwrap().split(' ').collect();
+    let result = operation["result"].as_str().unwrap_or_default();
+    let value = if words[0] == "put" { Some(words[2]) } else { result.split('=').nth(1) };
+    let ended = operation["ended_ms"].as_f64().filter(|_| operation["revision"] != "0");
+    Call {
+        begun: operation["begun_ms"].as_f64().unwrap(),
+        ended: ended.unwrap_or(f64::INFINITY),
+        key: words[1].parse().unwrap(),
+        writes: words[0] != "get" && result != "0 deleted",
+        value: value.and_then(|it| it.parse().ok()).unwrap_or(0),
+    }
+}
+
+/// The calls that are carried out, as bits, and the values of both keys.
+type State = (u64, [u32; 2]);
+
+fn step(calls: &[Call], (done, mut values): State, next: usize) -> Option<State> {
+    let (call, is_done) = (&calls[next], |at: usize| done >> at & 1 == 1);
+    let is_due = (0..calls.len()).all(|at| is_done(at) || calls[at].ended >= call.begun);
+    let fits = call.writes || values[call.key] == call.value && call.ended.is_finite();
+    values[call.key] = call.value;
+    (is_due && fits && !is_done(next)).then_some((done | 1 << next, values))
+}
+
+fn is_complete(calls: &[Call], (done, _): State) -> bool {
+    (0..calls.len()).all(|at| done >> at & 1 == 1 || calls[at].ended.is_infinite())
+}
+
+fn search(calls: &[Call], state: State, tried: &mut BTreeSet<State>) -> bool {
+    let mut next = (0..calls.len()).filter_map(|at| step(calls, state, at));
+    is_complete(calls, state) || tried.insert(state) && next.any(|it| search(calls, it, tried))
+}
+
+#[test]
+fn the_verdict_is_right_for_100_histories() {
+    let (mut faulty, mut only_by_revisions) = (0, 0);
+    for seed in 1..=100 {
+        let run = simulate(seed);
+        let calls: Vec<Call> = run["operations"].as_array().unwrap().iter().map(call).collect();
+        let place = |number: &Value| number.as_u64().unwrap() as usize;
+        let (kind, found) = run["verdict"].as_object().unwrap().iter().next().unwrap();
+        if let Some(order) = found.as_array() {
+            let end = order.iter().try_fold(State::default(), |it, at| step(&calls, it, place(at)));
+            assert!(end.is_some_and(|end| is_complete(&calls, end)), "seed {seed}: {run}");
+            continue;
+        }
+        assert!(seed % 3 == 0 || seed % 5 == 0, "seed {seed} has broken no rule: {run}");
+        faulty += 1;
+        // Linearizability is decided for each key alone.
+        let has_order = |key| {
+            let calls: Vec<Call> = calls.iter().filter(|it| it.key == key).cloned().collect();
+            search(&calls, State::default(), &mut BTreeSet::new())
+        };
+        if has_order(0) && has_order(1) {
+            // The values hide the fault, so the revisions in the answers must prove it.
+            let first =
+                place(if found["link"].is_null() { &found["earlier"] } else { &found["link"] });
+            let later = place(&found["later"]);
+            let revision = |at: usize| -> i64 {
+                run["operations"][at]["revision"].as_str().unwrap().parse().unwrap()
+            };
+            let goes_back = revision(later) < revision(first) + i64::from(kind == "reused");
+            assert!(calls[first].ended < calls[later].begun && goes_back, "seed {seed}: {run}");
+            only_by_revisions += 1;
+        }
+    }
+    println!("{faulty} histories are faulty, {only_by_revisions} of them only by their revisions");
+    assert!(faulty - only_by_revisions >= 20);
+}

@@ -1,0 +1,89 @@
+//! The moves of a challenge as buttons, the count of those that were made, and the ways on from a
+//! solution.
+
+use coracle_lessons::lesson::Move;
+use coracle_lessons::play::challenge::names;
+use yew::prelude::*;
+
+use super::director::{Direction, Phase};
+use super::load::link;
+use super::state::Open;
+use super::text::texts;
+use crate::hooks::Visitor;
+use crate::words::directed as words;
+
+fn label(it: &Move) -> String {
+    format!("{} {}", it.say, it.choice).trim().to_owned()
+}
+
+pub(super) fn buttons(visitor: &Visitor, open: &Open) -> Html {
+    let Some(rules) = &open.task().challenge else { return html! {} };
+    let button = |it: &Move| {
+        let (visitor, name) = (visitor.clone(), it.name.clone());
+        let onclick = Callback::from(move |_| visitor.make_move(&name));
+        // A disabled button would lose the focus.
+        html! {
+            <button data-testid={format!("move-{}", it.name)} aria-label={label(it)} {onclick}
+                aria-disabled={open.is_over().to_string()}>
+                { if it.choice.is_empty() { &it.say } else { &it.choice } }
+            </button>
+        }
+    };
+    let row = |moves: &[Move]| {
+        html! {
+            <li>
+                if !moves[0].choice.is_empty() { <span>{ &moves[0].say }</span> }
+                { for moves.iter().map(button) }
+            </li>
+        }
+    };
+    let rows =
+        rules.moves.chunk_by(|a, b| a.say == b.say || a.choice.is_empty() && b.choice.is_empty());
+    let made = open
+        .direction
+        .moves
+        .iter()
+        .filter_map(|name| rules.moves.iter().find(|it| it.name == *name));
+    let made: Vec<String> = made.map(label).collect();
+    html! {
+        <>
+            <ul class="moves">{ for rows.map(row) }</ul>
+            <p class="faint" data-testid="moves-made">
+                { if made.is_empty() { words::turn(rules.turn_ms) } else { made.join(" → ") } }
+            </p>
+            if open.direction.has_rule && open.direction.phase == Phase::Stopped
+                && !open.is_done() {
+                <p class="hint is-revealed" data-testid="rule-why" role="status">
+                    <strong>{ words::FAILS_WITH_RULE }</strong>{ texts(&rules.rule_on, open) }
+                </p>
+            }
+        </>
+    }
+}
+
+pub(super) fn score(visitor: &Visitor, open: &Open) -> Html {
+    let Some(rules) = &open.task().challenge else { return html! {} };
+    let Direction { ref moves, has_rule, .. } = open.direction;
+    let replay = |id: &'static str, label: &'static str, moves: &[String], has_rule, is_shown| {
+        let (visitor, moves) = (visitor.clone(), moves.to_vec());
+        let onclick = Callback::from(move |_| visitor.replay(moves.clone(), has_rule, is_shown));
+        html! { <button data-testid={id} {onclick}>{ label }</button> }
+    };
+    let best = names(&open.task().solution);
+    let href = format!("{}&moves={}", link(&open.name, &open.step().id), moves.join(","));
+    let switch = if has_rule { words::RULE_OFF } else { words::RULE_ON };
+    html! {
+        <p class="score">
+            <b data-testid="score">{ words::score(moves.len(), best.len(), open.is_done()) }</b>
+            { replay("undo", words::UNDO, &moves[..moves.len().saturating_sub(1)], false, false) }
+            if open.is_done() { <a {href} data-testid="solution-link">{ words::LINK }</a> }
+            if has_rule { <span>{ words::HAS_RULE }</span> }
+            if has_rule || open.is_done() && !rules.rule_off.is_empty() {
+                { replay("rule", switch, moves, !has_rule, !has_rule) }
+            }
+            if open.is_solution_shown() {
+                { replay("play-solution", words::PLAY_SOLUTION, &best, false, true) }
+            }
+        </p>
+    }
+}

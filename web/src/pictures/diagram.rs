@@ -1,0 +1,62 @@
+//! The place of the space-time diagram. `www/diagram.js` draws it, and is loaded when it is first
+//! shown.
+
+use coracle_lab::looks::{Look, Seen};
+use coracle_lab::protocol::{MILLISECOND, Speed};
+use wasm_bindgen_futures::spawn_local;
+use yew::prelude::*;
+
+use crate::dom;
+use crate::hooks::{use_slice, use_visitor};
+use crate::state::Msg;
+
+#[component]
+pub(super) fn Diagram() -> Html {
+    let visitor = use_visitor();
+    let (version, since, moment) = use_slice((), |state, ()| {
+        let (lab, open) = (state.present(), state.classroom.lesson());
+        let time = if lab.is_paused() { lab.time } else { lab.time / (20 * MILLISECOND) };
+        let version = format!("{} {time} {}", state.attempt, state.actions);
+        // A step that is only read shows its preparation.
+        let since = match open {
+            Some(open) if open.task().challenge.is_some() => open.player.ready_at,
+            Some(open) if open.has_goals() => open.player.ready_at + MILLISECOND,
+            _ => 0,
+        };
+        let moment = state.is_looking_back().then(|| (state.lab.time as f64 / 1e6).to_string());
+        ((!state.classroom.is_preparing()).then_some(version), since / MILLISECOND, moment)
+    });
+    use_effect_with((), {
+        let visitor = visitor.clone();
+        move |()| {
+            spawn_local(async move {
+                if let Err(sentence) = dom::call_script("diagram", "").await {
+                    visitor.notice(&sentence);
+                }
+            })
+        }
+    });
+    let speed = use_mut_ref(|| Speed::Paused);
+    let onchange = Callback::from(move |event: Event| {
+        let Some(chosen) = dom::marked(&event, "data-chosen") else { return };
+        let Ok(time) = chosen.parse() else {
+            visitor.dispatch(Msg::LookBack(None));
+            return visitor.speed(*speed.borrow());
+        };
+        if !visitor.store.read().is_looking_back() {
+            speed.replace(visitor.store.read().speed);
+            visitor.pause();
+        }
+        let visitor = visitor.clone();
+        spawn_local(async move {
+            match visitor.looks(&[Look::Moment(time)]).await.pop() {
+                Some(Ok(Seen::Moment(moment))) => visitor.dispatch(Msg::Moment(moment)),
+                _ => visitor.look_back(time),
+            }
+        });
+    });
+    html! {
+        <space-time data-testid="picture-diagram" data-version={version} data-moment={moment}
+            data-since={since.to_string()} {onchange} />
+    }
+}

@@ -1,0 +1,31 @@
+//! The texts of stories and challenges.
+
+use super::plural;
+
+pub(crate) const INTERFERE: &str = "You can click a node to crash it or cut it off.";
+pub(crate) const DISTURBED: &str =
+    "You have changed the cluster, so time runs freely. “Next” returns to the story.";
+pub(crate) const REPEAT: &str = "Play this stop again";
+pub(crate) const ONLY_MOVES: &str =
+    "In a challenge, only its moves change the cluster or let time pass.";
+pub(crate) const TOO_MANY: &str = "A solution has at most 100 moves. Undo some, or begin again.";
+pub(crate) const UNDO: &str = "Undo";
+pub(crate) const LINK: &str = "Link to this solution";
+pub(crate) const RULE_ON: &str = "Repeat these moves with the rule on";
+pub(crate) const RULE_OFF: &str = "Switch the rule off again";
+pub(crate) const HAS_RULE: &str = "The rule is on.";
+pub(crate) const FAILS_WITH_RULE: &str = "With the rule on, the same moves fail. ";
+pub(crate) const PLAY_SOLUTION: &str = "Play the best known solution";
+
+pub(crate) fn turn(millis: u32) -> String {
+    format!("After each move, the cluster runs for {} s.", f64::from(millis) / 1e3)
+}
+
+pub(crate) fn score(moves: usize, best: usize, is_done: bool) -> String {
+    let made = plural(moves as u64, "move");
+    format!("{}{made}. Best known: {best}.", if is_done { "Solved in " } else { "" })
+}
+
+pub(crate) fn no_effect(reason: &str) -> String {
+    format!("This move only let time pass: {reason}.")
+}
