@@ -57,6 +57,7 @@ export class Program {
   savedStream(call: number): Uint8Array | undefined;
   alarmAt(): number | undefined;
   hasStarted(): boolean;
+  revision(): number | undefined;
   memory(): number;
   claim(): number;
   need(): number;

@@ -59,9 +59,10 @@ export function headOf(request, secret) {
 /**
  * Answers a plain request.
  * @param {import("./runner.js").Runner} runner @param {Request} request
+ * @param {(bytes: Uint8Array<ArrayBuffer>) => BodyInit} bodyOf converts a complete answer
  * @returns {Promise<Response>}
  */
-export function serve(runner, request) {
+export function serve(runner, request, bodyOf = (bytes) => bytes) {
   return new Promise((resolve) => {
     /** @type {ReadableStreamDefaultController<Uint8Array> | undefined} */
     let pieces;
@@ -80,17 +81,17 @@ export function serve(runner, request) {
     const headers = { "content-type": "application/json", ...CORS };
     const call = runner.ask(headOf(request, runner.settings.secret), {
       answer: (bytes, status, own) =>
-        resolve(new Response(bytes, { status, headers: { ...own, ...CORS } })),
+        resolve(new Response(bodyOf(bytes), { status, headers: { ...own, ...CORS } })),
       begin: () => resolve(new Response(body(), { headers })),
       piece: (bytes) => {
         isWithinLine = bytes.at(-1) !== 10 && bytes.length > 1;
         pieces?.enqueue(bytes);
       },
       end: () => pieces?.close(),
-      fail: (message) => {
-        if (pieces === undefined) return resolve(errorResponse(503, UNAVAILABLE, message));
+      fail: (message, code = UNAVAILABLE) => {
+        if (pieces === undefined) return resolve(errorResponse(503, code, message));
         if (isWithinLine) return pieces.error(new Error(message));
-        const line = JSON.stringify({ error: { code: UNAVAILABLE, message } });
+        const line = JSON.stringify({ error: { code, message } });
         pieces.enqueue(new TextEncoder().encode(`${line}\n`));
         pieces.close();
       },

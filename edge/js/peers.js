@@ -130,6 +130,12 @@ export class Peers {
     }
   }
 
+  /** Closes all sockets for good. */
+  close() {
+    for (const link of this.#links.values()) link.reset();
+    this.#links.clear();
+  }
+
   /** A ticket for one socket. Clients can send any header, but cannot make this call.
    * @param {number} from */
   invite(from) {
@@ -153,6 +159,7 @@ export class Peers {
   #adopt(link, socket, opener) {
     socket.binaryType = "arraybuffer";
     socket.accept();
+    if (this.#links.size === 0) return close(socket, 1000);
     const now = Date.now();
     // If both members open one at once, both keep that of the lower number.
     if (link.socket && link.opener < opener && now < link.openedAt + CROSSING_MILLIS) {

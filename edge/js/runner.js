@@ -9,7 +9,7 @@ import { load } from "./glue.js";
  * @property {() => void} begin begins an answer that is sent in pieces
  * @property {(data: Uint8Array<ArrayBuffer>) => void} piece
  * @property {() => void} end
- * @property {(message: string) => void} fail ends the answer with an error
+ * @property {(message: string, code?: number) => void} fail ends the answer with an error
  */
 
 /**
@@ -102,6 +102,15 @@ export class Runner {
     this.suspend = undefined;
     this.#calls.clear();
     this.#program = this.#instance = undefined;
+  }
+
+  /** Ends the member for good. Its calls fail, and it no longer touches its rows.
+   * @param {string} reason @param {number} [code] gRPC's code for the open calls */
+  stop(reason, code) {
+    this.platform.clock.clearTimeout(this.#timer);
+    this.#failure = { until: Infinity, reason };
+    this.#program = this.#instance = this.suspend = undefined;
+    this.#endAll(reason, code);
   }
 
   /** The member, which is opened on first use. */
@@ -218,9 +227,9 @@ export class Runner {
     this.platform.rows().removeNotes("summary");
   }
 
-  /** @param {string} reason */
-  #endAll(reason) {
-    for (const call of [...this.#calls.keys()]) this.#take(call)?.fail(reason);
+  /** @param {string} reason @param {number} [code] */
+  #endAll(reason, code) {
+    for (const call of [...this.#calls.keys()]) this.#take(call)?.fail(reason, code);
     for (const resolve of this.#messages.values()) resolve();
     this.#messages.clear();
     for (const resume of this.#waiting.splice(0)) resume();

@@ -2,6 +2,7 @@
 //
 // The platform keeps them open while it ends an idle object. Before the member sleeps, each socket
 // therefore gets the state of its stream as an attachment, from which the next object continues.
+import { PING } from "./client/ping.js";
 import { UNAVAILABLE, headOf } from "./http.js";
 import { socketBytes } from "./isolate.js";
 
@@ -41,6 +42,8 @@ export class Sockets {
   /** The bytes of waiting requests. */
   #waiting = 0;
   #areSaved = true;
+  /** @type {number | undefined} The revision in the runtime's answer to a ping. */
+  #announced;
 
   /** @param {DurableObjectState} ctx @param {import("./runner.js").Runner} runner */
   constructor(ctx, runner) {
@@ -60,6 +63,17 @@ export class Sockets {
       headers.set("sec-websocket-protocol", "Bearer");
     }
     return new Response(null, { status: 101, webSocket: client, headers });
+  }
+
+  /** Lets the runtime answer the pings of clients, so that they do not wake a single member.
+   * @param {import("./glue.js").Program} member */
+  answerPings(member) {
+    if (this.runner.settings.members > 1 || this.#sessions.size === 0) return;
+    const revision = member.revision();
+    if (revision === undefined || revision === this.#announced) return;
+    this.#announced = revision;
+    const pong = JSON.stringify({ pong: revision });
+    this.ctx.setWebSocketAutoResponse(new WebSocketRequestResponsePair(PING, pong));
   }
 
   /** Continues the streams of an earlier object. */
@@ -136,7 +150,7 @@ export class Sockets {
           runner.setRoom(call, ROOM_BYTES);
         },
         end,
-        fail: (message) => this.#refuse(socket, message, UNAVAILABLE),
+        fail: (message, code = UNAVAILABLE) => this.#refuse(socket, message, code),
       },
     );
     runner.setRoom(call, ROOM_BYTES);

@@ -1,6 +1,7 @@
 // The Worker that receives the requests, and the Durable Object that runs a member.
 import { DurableObject } from "cloudflare:workers";
 import module from "./coracle.wasm";
+import { Deletion, isDeletion, refusalOfDeletion } from "./deletion.js";
 import { CORS, UNAVAILABLE, errorResponse, isSocket, serve } from "./http.js";
 import { Tenant } from "./isolate.js";
 import { Peers, TICKET } from "./peers.js";
@@ -22,6 +23,8 @@ import { Sockets } from "./sockets.js";
 /** The platform removes an object from memory after one or two minutes without a request. An alarm
  * counts as one. */
 const AWAKE_ALARM_MILLIS = 30_000;
+/** gRPC's code. */
+const NOT_FOUND = 5;
 
 /** @param {Env} env @param {string} store @param {number} number */
 function stubOf(env, store, number) {
@@ -46,7 +49,7 @@ async function forward(request, env, store) {
     const text = `this store has the members ${numbers.join(", ")}\n`;
     return new Response(text, { status: 404, headers: CORS });
   }
-  return await stubOf(env, store, Number(member ?? any)).fetch(request);
+  return await stubOf(env, store, isDeletion(request) ? 1 : Number(member ?? any)).fetch(request);
 }
 
 /** Answers with what `answer` returns, or with the reason why it fails.
@@ -92,6 +95,18 @@ export class Member extends DurableObject {
   #alarmAt;
   /** @type {ReturnType<typeof setTimeout> | undefined} Keeps the object from sleeping. */
   #keepAwake;
+  #deletion = new Deletion(this.ctx.storage, {
+    stop: () => this.#stop(),
+    others: () => {
+      const own = memberOf(this.#name);
+      return own?.number === 1 ? [2, 3].map((it) => this.#stubOfThree(own.store, it)) : [];
+    },
+  });
+
+  /** @param {string} store @param {number} number @returns {import("./deletion.js").Other} */
+  #stubOfThree(store, number) {
+    return this.#env.MEMBER.getByName(objectName(store, number, 3));
+  }
 
   /** The object's name. An alarm of an earlier release does not tell it. */
   get #name() {
@@ -111,9 +126,11 @@ export class Member extends DurableObject {
     return this.#parts?.runner.memory ?? 0;
   }
 
-  /** The running member; undefined if another number of members is deployed now. */
+  /** The running member; undefined if another number of members is deployed now, or while the
+   * store is being deleted. */
   get #member() {
     if (this.#parts) return this.#parts;
+    if (this.#deletion.isBegun) return undefined;
     const [settings, ofThree] = [settingsOf(this.#env), memberOf(this.#name)];
     if (settings.members !== (ofThree ? 3 : 1)) return undefined;
     const { store, number } = ofThree ?? { store: this.#name, number: 1 };
@@ -157,6 +174,7 @@ export class Member extends DurableObject {
     if (!member.hasStarted()) return;
     clearTimeout(this.#keepAwake ?? null);
     if (sockets.dormant.size > 0) return sockets.resume();
+    sockets.answerPings(member);
     if (isAsleep && sockets.save(member)) return this.#setAlarm(member.alarmAt());
     sockets.discardSaved();
     if (isAsleep) this.#keepAwake = setTimeout(() => {}, 2 * AWAKE_ALARM_MILLIS);
@@ -177,9 +195,43 @@ export class Member extends DurableObject {
     if (time < (this.#alarmAt ?? Infinity)) this.#setAlarm(time);
   }
 
+  /** Ends the member and its connections, because the store is being deleted. */
+  #stop() {
+    const parts = this.#parts;
+    this.#parts = this.#alarmAt = undefined;
+    clearTimeout(this.#keepAwake ?? null);
+    // A client would repeat a call after `Unavailable`, and so create the store again.
+    parts?.sockets.resume();
+    parts?.runner.stop("the store was deleted", NOT_FOUND);
+    parts?.peers.close();
+  }
+
+  /** @param {Request} request @param {Runner} runner */
+  async #delete(request, runner) {
+    const { store, number } = memberOf(this.#name) ?? { store: this.#name, number: 1 };
+    if (number !== 1) return forward(request, this.#env, store);
+    return (await refusalOfDeletion(runner, request)) ?? this.#deletion.run();
+  }
+
+  /** Called by the first member, which deletes the store. */
+  beginDeletion() {
+    this.#deletion.begin();
+  }
+
+  /** Called by the first member when all members have stopped. */
+  finishDeletion() {
+    return this.#deletion.finish();
+  }
+
+  /** Whether this object has begun to delete its store, and must complete that. */
+  get #leadsDeletion() {
+    return this.#deletion.isBegun && (memberOf(this.#name)?.number ?? 1) === 1;
+  }
+
   /** An object that this deployment does not use does nothing. */
   async alarm() {
     this.#alarmAt = undefined;
+    if (this.#leadsDeletion) return void (await this.#deletion.run());
     this.#member?.runner.start();
     await this.#member?.peers.open();
   }
@@ -187,10 +239,15 @@ export class Member extends DurableObject {
   /** @param {Request} request */
   fetch(request) {
     return respond(request, () => {
+      if (this.#leadsDeletion && isDeletion(request)) return this.#deletion.run();
+      if (this.#deletion.isBegun) {
+        return errorResponse(503, UNAVAILABLE, "the store is being deleted: try again later");
+      }
       const member = this.#member;
       if (member === undefined) {
         return forward(request, this.#env, memberOf(this.#name)?.store ?? this.#name);
       }
+      if (isDeletion(request)) return this.#delete(request, member.runner);
       const ticket = request.headers.get(TICKET);
       if (ticket !== null) return member.peers.accept(ticket);
       return isSocket(request) ? member.sockets.accept(request) : serve(member.runner, request);
@@ -199,6 +256,7 @@ export class Member extends DurableObject {
 
   /** Called by another member before it opens a socket. @param {number} from */
   invite(from) {
+    if (this.#deletion.isBegun) throw new Error("the store is being deleted");
     if (this.#member === undefined) throw new Error("this deployment has one member");
     return this.#member.peers.invite(from);
   }

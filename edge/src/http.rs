@@ -77,6 +77,10 @@ async fn route(
         reply.whole(page);
         return Ok(());
     }
+    // This comes first, because a member that is cut off would wait to learn of a new token.
+    if head.needs_leader && context.lacks_leader() {
+        return Err(Error::NoLeader);
+    }
     let access::Admitted { by, has_credentials } = access::check(context, head, &path).await?;
     if has_credentials {
         body.allow_large(context.memory.clone());
@@ -88,7 +92,7 @@ async fn route(
             only_post(head)?;
             // With authentication, this needs the role root.
             node.user_list(&by, AuthUserListRequest {}).await?;
-            restore::restore(context, body).await?;
+            restore::restore(context, body, &Query(&head.query)).await?;
             reply.whole(content(JSON, "{}"));
             context.replace_after(Last::Answer(reply.call));
         }

@@ -160,6 +160,11 @@ impl Context {
         }
     }
 
+    /// Whether this is one of several members, and runs without a leader.
+    pub(crate) fn lacks_leader(&self) -> bool {
+        self.settings.members > 1 && matches!(self.node.peek(), Some(Ok(it)) if !it.has_leader())
+    }
+
     /// What is known about a node that has not started.
     pub(crate) fn summary(&self) -> Option<Summary> {
         lock(&self.unstarted).as_ref()?.1.clone()
@@ -435,6 +440,11 @@ impl Member {
     /// Whether the node has started.
     pub fn has_started(&self) -> bool {
         lock(&self.context.unstarted).is_none()
+    }
+
+    /// The store's revision, once the node runs.
+    pub fn revision(&self) -> Option<i64> {
+        Some(self.node()?.progress().revision)
     }
 
     /// Whether a snapshot was restored. After its outputs are sent, the host must replace this

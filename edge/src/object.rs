@@ -220,6 +220,10 @@ impl ObjectMember {
         self.0.has_started()
     }
 
+    pub fn revision(&self) -> Option<f64> {
+        self.0.revision().map(|revision| revision as f64)
+    }
+
     /// Bytes of the module's memory, which never shrinks.
     pub fn memory(&self) -> f64 {
         (GAUGE.size)() as f64

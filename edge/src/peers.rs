@@ -42,7 +42,7 @@ pub(crate) struct Letter {
     member_id: u64,
     #[prost(fixed64, tag = "2")]
     cluster_id: u64,
-    #[prost(oneof = "Content", tags = "3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "Content", tags = "3, 4, 5, 6, 7, 8, 9")]
     pub(crate) content: Option<Content>,
 }
 
@@ -63,6 +63,19 @@ pub(crate) enum Content {
     /// The sender has reached its allowance ([`crate::isolate`]). Earlier releases ignore it.
     #[prost(message, tag = "8")]
     Crowded(()),
+    /// In place of `Prepare` if the revision is raised. A member of an earlier release ignores it,
+    /// and so cannot join the new cluster with another revision.
+    #[prost(message, tag = "9")]
+    PrepareBumped(Bump),
+}
+
+/// By how much a restoration raises the snapshot's revision.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub(crate) struct Bump {
+    #[prost(fixed64, tag = "1")]
+    pub(crate) restoration: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) amount: u64,
 }
 
 /// A part of the snapshot that is being restored.

@@ -15,6 +15,9 @@
 //! The new state belongs to a new cluster with its own ID. `Adopt` is sent only after all members
 //! have converted the snapshot. A member that misses `Adopt` can therefore restart safely with the
 //! new state when it receives the first message from the new cluster ([`follow`]).
+//!
+//! Clients use revisions as fencing tokens, so the new state starts above the revision of the state
+//! that it replaces ([`needed_bump`]).
 
 use std::io;
 use std::sync::Arc;
@@ -22,11 +25,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_bolt::{Database, ReadAt, ReadError};
+use coracle_core::backend::Bucket;
 use coracle_core::cluster::cluster_id;
 use coracle_core::error::{Code, Error};
+use coracle_core::mvcc::Revision;
 use coracle_core::node::NodeConfig;
 use coracle_core::platform::{Disk, File};
 use coracle_core::snapshot::{Import, NewCluster};
+use coracle_gateway::pages::Query;
 use sha2::{Digest, Sha256};
 
 use crate::body::Body;
@@ -35,7 +41,7 @@ use crate::isolate::crowded;
 use crate::member::{self, Context, Last};
 use crate::memory::IndexEstimate;
 use crate::notes;
-use crate::peers::{Content, Piece};
+use crate::peers::{Bump, Content, Piece};
 use crate::platform::random;
 
 /// The prefix of the names of all files of a restoration.
@@ -56,6 +62,8 @@ const PIECE_LIMIT: Duration = Duration::from_secs(10);
 const PREPARE_LIMIT: Duration = Duration::from_secs(60);
 /// After this time without a message, another restoration may start.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(90);
+/// More revisions than the old state can gain while the members receive and convert the snapshot.
+const REVISION_MARGIN: i64 = 10_000_000;
 
 /// Whether a file belongs to a restoration and not to the current state.
 pub(crate) fn is_staged(name: &str) -> bool {
@@ -182,11 +190,14 @@ impl Drop for Lead<'_> {
 }
 
 /// Restores the snapshot in `body` in all members. After a success, this member must be restarted.
-pub(crate) async fn restore(context: &Context, body: Body) -> Result<(), Error> {
+pub(crate) async fn restore(context: &Context, body: Body, query: &Query<'_>) -> Result<(), Error> {
+    let invalid = |_| refused(format!("bump-revision must be a number from 0 to {}", u32::MAX));
+    let asked = query.all("bump-revision").next().map(|text| text.parse::<u32>());
+    let least_bump = asked.transpose().map_err(invalid)?.unwrap_or(0).into();
     let (number, staging) = (random(), Staging(context.disk.clone()));
     take_turn(context, number, true).map_err(|busy| Error::Other(Code::Unavailable, busy))?;
     let _lead = Lead(context);
-    if let Err(error) = make(context, &staging, number, body).await {
+    if let Err(error) = make(context, &staging, number, least_bump, body).await {
         staging.clear().map_err(refused)?;
         tell_others(context, &Content::Forget(number)).await;
         return Err(error);
@@ -202,6 +213,7 @@ async fn make(
     context: &Context,
     staging: &Staging,
     number: u64,
+    least_bump: u64,
     mut body: Body,
 ) -> Result<(), Error> {
     // Files of an interrupted restoration may exist.
@@ -218,18 +230,29 @@ async fn make(
     if claim > context.memory.isolate.allowance() {
         return Err(crowded());
     }
-    check_size(context, staging)?;
-    pass_on(context, staging, number, length).await?;
-    import(staging, &config(context, number))
+    let restored = check_size(context, staging)?;
+    let amount = needed_bump(context.node().await?.progress().revision, restored).max(least_bump);
+    pass_on(context, staging, Bump { restoration: number, amount }, length).await?;
+    import(staging, &config(context, number), amount)
+}
+
+/// By how much the revision `restored` must grow to exceed every revision of a store that is at
+/// `current`. A store that was never written has issued no token, and keeps the snapshot's history.
+fn needed_bump(current: i64, restored: i64) -> u64 {
+    match current {
+        ..=1 => 0,
+        _ => (current + REVISION_MARGIN).saturating_sub(restored).try_into().unwrap_or(0),
+    }
 }
 
 /// Sends the snapshot to the other members, and lets them convert it.
 async fn pass_on(
     context: &Context,
     staging: &Staging,
-    number: u64,
+    bump: Bump,
     length: u64,
 ) -> Result<(), Error> {
+    let number = bump.restoration;
     let file = staging.open(SNAPSHOT, false).map_err(refused)?;
     let mut offset = 0;
     while offset < length && context.settings.members > 1 {
@@ -245,7 +268,11 @@ async fn pass_on(
     }
     for other in context.others() {
         take_turn(context, number, true).map_err(refused)?;
-        ask(context, other, Content::Prepare(number), PREPARE_LIMIT).await?;
+        let prepare = match bump.amount {
+            0 => Content::Prepare(number),
+            _ => Content::PrepareBumped(bump),
+        };
+        ask(context, other, prepare, PREPARE_LIMIT).await?;
     }
     Ok(())
 }
@@ -276,6 +303,12 @@ pub(crate) fn take_part(context: &Context, message: u64, part: Content) -> Resul
     let told = |error: Error| error.message().to_owned();
     let is_present =
         |number| context.restoration().as_ref().is_some_and(|present| present.number == number);
+    let prepare = |number, bump| {
+        take_turn(context, number, false)?;
+        check(&staging)
+            .and_then(|()| import(&staging, &config(context, number), bump))
+            .map_err(told)
+    };
     match part {
         Content::Request(_) | Content::Crowded(()) => {}
         Content::Piece(Piece { restoration, offset, data }) => {
@@ -288,12 +321,8 @@ pub(crate) fn take_part(context: &Context, message: u64, part: Content) -> Resul
             }
             staging.add(offset, &data)?;
         }
-        Content::Prepare(number) => {
-            take_turn(context, number, false)?;
-            check(&staging)
-                .and_then(|()| import(&staging, &config(context, number)))
-                .map_err(told)?;
-        }
+        Content::Prepare(number) => prepare(number, 0)?,
+        Content::PrepareBumped(Bump { restoration, amount }) => prepare(restoration, amount)?,
         Content::Adopt(number) => {
             let cluster = cluster(&config(context, number)).map_err(told)?;
             follow(context, message, cluster_id(cluster.members()));
@@ -339,16 +368,21 @@ fn check(staging: &Staging) -> Result<(), Error> {
     }
 }
 
-/// Rejects a snapshot with so many keys that a member could not open it.
-fn check_size(context: &Context, staging: &Staging) -> Result<(), Error> {
+/// Rejects a snapshot with so many keys that a member could not open it. Returns its revision.
+fn check_size(context: &Context, staging: &Staging) -> Result<i64, Error> {
     let file = staging.open(SNAPSHOT, false).map_err(refused)?;
     let database = Database::open(Pages(file)).map_err(refused)?;
     let mut estimate = IndexEstimate::default();
-    for_each(&database, |bucket, _, value| {
+    let mut revision = 1;
+    for_each(&database, |bucket, key, value| {
+        if bucket == Bucket::Key.name() {
+            revision = revision.max(Revision::from_stored_key(&key).map_or(0, |it| it.main));
+        }
         estimate.add(bucket, value);
         Ok(())
     })?;
-    context.memory.check_snapshot(&estimate).map_err(refused)
+    context.memory.check_snapshot(&estimate).map_err(refused)?;
+    Ok(revision)
 }
 
 /// The configuration of this member in the new cluster. The token gives that cluster its own ID.
@@ -365,10 +399,11 @@ fn cluster(config: &NodeConfig) -> Result<NewCluster, Error> {
 }
 
 /// Converts the snapshot to the new state, and marks that as ready.
-fn import(staging: &Staging, config: &NodeConfig) -> Result<(), Error> {
+fn import(staging: &Staging, config: &NodeConfig, bump: u64) -> Result<(), Error> {
     let file = staging.open(SNAPSHOT, false).map_err(refused)?;
     let database = Database::open(Pages(file)).map_err(refused)?;
-    let cluster = cluster(config)?;
+    let mut cluster = cluster(config)?;
+    cluster.bump_revision = (bump > 0).then_some(bump);
     let disk = Arc::new(Staging(staging.0.clone()));
     let mut import = Import::with_options(disk, config.backend_options()).map_err(refused)?;
     for_each(&database, |bucket, key, value| import.entry(bucket, key, value).map_err(refused))?;

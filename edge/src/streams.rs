@@ -114,7 +114,7 @@ pub(crate) async fn serve(
             }
         };
         let lost = async {
-            match request.head.needs_leader {
+            match request.head.needs_leader && request.context.settings.members > 1 {
                 true => request.node.leader_lost().await,
                 false => pending().await,
             }
