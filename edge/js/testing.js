@@ -1,167 +1,76 @@
 // A store inside a Node process, for the tests of applications. Its time passes only when a test
 // advances it.
-import { setMaxListeners } from "node:events";
-import { readFileSync } from "node:fs";
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { connect } from "./client/index.js";
-import { serve } from "./http.js";
-import { Runner } from "./runner.js";
+import { checked } from "./client/options.js";
+import { TestClock } from "./testing/clock.js";
+import { Link } from "./testing/link.js";
+import { TestMember } from "./testing/member.js";
 
-/** The member elects itself within this time, which passes before the test's own. */
+/** @typedef {{ user?: string, password?: string }} Login needed while authentication is enabled */
+
+/** A single member elects itself within this time, which passes before the test's own. */
 const START_MILLIS = 2_000;
+/** The store waits for an election in steps of the first time, and for at most the second. */
+const [STEP_MILLIS, ELECTION_MILLIS] = [100, 60_000];
+/** Passed by `cluster`. The constructor cannot wait for the election among three members. */
+const THREE = {};
 
-/** @type {WebAssembly.Module | undefined} */
-let module;
-
-/** A clock whose timers run in order when it is advanced. Those without a delay run at once. */
-class TestClock {
-  #now = Date.now() - START_MILLIS;
-  /** @type {Set<{ at: number, work: () => void }>} */
-  #timers = new Set();
-  /** The number of timers without a delay that have run. */
-  #immediate = 0;
-  #pending = 0;
-  /** The end of the advances so far, which run one after the other. */
-  #advanced = Promise.resolve();
-
-  now = () => this.#now;
-
-  /** @param {() => void} work @param {number} millis */
-  setTimeout = (work, millis) => {
-    const timer = { at: this.#now + millis, work };
-    this.#timers.add(timer);
-    if (millis > 0) return timer;
-    this.#pending += 1;
-    setImmediate(() => {
-      this.#pending -= 1;
-      this.#immediate += 1;
-      if (this.#timers.delete(timer)) work();
-    });
-    return timer;
-  };
-
-  /** @param {any} timer */
-  clearTimeout = (timer) => void this.#timers.delete(timer);
-
-  /** Waits until the store and its clients have nothing to do at this time. */
-  async #settle() {
-    for (let quiet = 0; quiet < 2; ) {
-      const before = this.#immediate;
-      await nextTurn();
-      quiet = this.#pending === 0 && before === this.#immediate ? quiet + 1 : 0;
-    }
-  }
-
-  /** Moves on to the next timer and runs it, or moves on to `end` and returns false.
-   * @param {number} end */
-  runNext(end) {
-    const [next] = [...this.#timers].filter(({ at }) => at <= end).sort((a, b) => a.at - b.at);
-    this.#now = Math.max(this.#now, next?.at ?? end);
-    if (next === undefined) return false;
-    this.#timers.delete(next);
-    next.work();
-    return true;
-  }
-
-  /** @param {number} millis */
-  async advance(millis) {
-    if (!Number.isFinite(millis) || millis < 0) {
-      throw new RangeError(`cannot advance by the ${typeof millis} ${millis}`);
-    }
-    this.#advanced = this.#advanced.then(async () => {
-      const end = this.#now + millis;
-      do await this.#settle();
-      while (this.runNext(end));
-    });
-    await this.#advanced;
-  }
-}
-
-/** @returns {import("./glue.js").Rows} */
-function memoryRows() {
-  /** @type {Map<number, Uint8Array>} */
-  const pages = new Map();
-  /** @type {Map<string, object>} */
-  const files = new Map();
-  /** @type {Map<string, Uint8Array>} */
-  const notes = new Map();
-  /** @param {string} prefix */
-  const noteNames = (prefix) => [...notes.keys()].filter((name) => name.startsWith(prefix));
-  return {
-    readPage: (id, page) => page.set(pages.get(id) ?? []),
-    writePage: (id, data) => void pages.set(id, data.slice()),
-    removePages(first, end) {
-      if (end === first + 1) return void pages.delete(first);
-      for (const id of pages.keys()) if (id >= first && id < end) pages.delete(id);
-    },
-    files: () => JSON.stringify([...files.values()]),
-    writeFile: (name, number, length) => void files.set(name, { name, number, length }),
-    removeFile: (name) => void files.delete(name),
-    readNote: (name) => notes.get(name),
-    writeNote: (name, data) => void notes.set(name, data.slice()),
-    noteNames,
-    removeNotes(prefix) {
-      for (const name of noteNames(prefix)) notes.delete(name);
-    },
-  };
-}
-
-/** An empty store with one member. It uses no sockets, files or real timers. */
+/** An empty store. It uses no sockets, files or real timers. Members have numbers from 1. */
 export class TestStore {
-  #clock = new TestClock();
-  #runner;
-  /** @type {unknown} */
-  #alarm;
+  // A fake `Date` may begin at 0, and a member's time cannot be negative.
+  #clock = new TestClock(Math.max(0, Date.now() - START_MILLIS));
+  /** @type {TestMember[]} */
+  #members = [];
+  /** @type {Map<string, boolean>} */
+  #tokens = new Map();
 
-  constructor() {
-    module ??= new WebAssembly.Module(readFileSync(new URL("./coracle.wasm", import.meta.url)));
-    const rows = memoryRows();
-    const settings = { members: 1, number: 1, url: "http://localhost", secret: "" };
-    const clock = this.#clock;
-    /** @type {import("./runner.js").Platform["stepped"]} */
-    const stepped = (member, isAsleep) => {
-      clock.clearTimeout(this.#alarm);
-      const at = isAsleep ? member.alarmAt() : undefined;
-      if (at !== undefined) this.#alarm = clock.setTimeout(() => this.#runner.start(), at - clock.now());
-    };
-    this.#runner = new Runner(
-      { module, clock, rows: () => rows, transaction: (work) => work(), stepped },
-      { ...settings, is_named: false, retention: null },
-    );
-    this.#runner.start();
-    for (const end = clock.now() + START_MILLIS; clock.runNext(end); );
+  /** A store with one member. @param {Record<string, never>} [options] there are none */
+  constructor(options = {}) {
+    if (Object.keys(options).length > 0) {
+      throw new TypeError("TestStore has no options; for three members, await TestStore.cluster()");
+    }
+    const [clock, members] = [this.#clock, options === THREE ? 3 : 1];
+    for (let number = 1; number <= members; number++) {
+      this.#members.push(new TestMember(clock, this.#members, { members, number }));
+    }
+    if (members === 1) for (const end = clock.now() + START_MILLIS; clock.runNext(end); );
+  }
+
+  /** A store with three members, of which member 1 leads. */
+  static async cluster() {
+    const store = new TestStore(THREE);
+    await store.advance(START_MILLIS);
+    await store.#moveLeader(await store.leader(), 1, {});
+    return store;
   }
 
   /** Answers a request for etcd's JSON gateway at `http://localhost`.
    * @param {Request | URL | string} input @param {RequestInit} [init] */
   fetch(input, init) {
-    return serve(this.#runner, new Request(input, init));
+    return this.#member(this.#healthy()[0] ?? 1).fetch(new Request(input, init));
   }
 
   /**
-   * A client that uses the store's clock. `disconnect()` cuts it off as a network fault would, so
-   * that its leases and locks end when their time has passed.
+   * A client that uses the store's clock, and member 1 until that fails. `disconnect()` cuts it off
+   * as a network fault would, so that its leases and locks end when their time has passed.
+   * `loseNextAnswer()` lets its next write happen, and then breaks the connection.
    * @param {Parameters<typeof connect>[1]} [options]
    */
   connect(options) {
-    let link = new AbortController();
-    /** @param {Request} request */
-    const fetch = async (request) => {
-      if (link.signal.aborted) throw new TypeError("the test has disconnected this client");
-      const { signal } = link;
-      setMaxListeners(0, signal);
-      const response = await this.fetch(request);
-      if (signal.aborted) throw new TypeError("the test has disconnected this client");
-      return new Response(response.body?.pipeThrough(new TransformStream(), { signal }), response);
-    };
-    const client = connect({ fetch }, { ...options, clock: this.#clock });
+    const link = new Link(this.#tokens);
+    const targets = this.#members.map((member) => link.to(member));
+    const client = connect(targets, { ...options, clock: this.#clock });
     const close = client.close.bind(client);
     return Object.assign(client, {
-      // Without a connection, it would wait for a clock that the test no longer advances.
-      close: async () => (link.signal.aborted ? void close() : close()),
-      disconnect: () => link.abort(),
-      reconnect: () => {
-        if (link.signal.aborted) link = new AbortController();
+      // During a fault, it would wait for a clock that the test no longer advances.
+      close: async () => {
+        const isWhole = !link.isDisconnected && this.#healthy().length === this.#members.length;
+        await (isWhole ? close() : Promise.race([close(), this.#clock.settle()]));
+      },
+      disconnect: () => link.disconnect(),
+      reconnect: () => link.reconnect(),
+      loseNextAnswer: () => {
+        link.losesNextAnswer = true;
       },
     });
   }
@@ -174,5 +83,121 @@ export class TestStore {
   /** Lets time pass for the store and its clients. @param {number} millis */
   advance(millis) {
     return this.#clock.advance(millis);
+  }
+
+  /**
+   * Lets time pass until a promise has settled, and returns its result.
+   * @template T @param {Promise<T>} promise @param {number} millis the most time to let pass
+   */
+  async until(promise, millis = ELECTION_MILLIS) {
+    let isSettled = false;
+    void Promise.allSettled([promise]).then(() => {
+      isSettled = true;
+    });
+    const end = this.now() + millis;
+    for (await this.advance(0); !isSettled; ) {
+      if (this.now() >= end) throw new Error(`the promise is still pending after ${millis} ms`);
+      await this.advance(Math.min(STEP_MILLIS, end - this.now()));
+    }
+    return promise;
+  }
+
+  /** Ends a member and its connections. It keeps its data. */
+  kill(member = 1) {
+    this.#member(member).kill();
+  }
+
+  /** Stops a member as SIGSTOP does. Its connections stay open. */
+  pause(member = 1) {
+    this.#member(member).pause();
+  }
+
+  /** Cuts a member off from the other members. Clients still reach it. */
+  isolate(member = 1) {
+    this.#requireCluster("isolate");
+    this.#member(member).isIsolated = true;
+  }
+
+  /** Drops all data between a member and its clients, without an error. */
+  silence(member = 1) {
+    this.#member(member).silence();
+  }
+
+  /** Replaces a member by a new instance, as a deployment or an eviction does at the edge. */
+  reset(member = 1) {
+    this.kill(member);
+    this.#member(member).start();
+  }
+
+  /** Ends the faults of all members. */
+  heal() {
+    for (const member of this.#members) member.heal();
+  }
+
+  /** Makes the store refuse the tokens that its clients have now. */
+  expireTokens() {
+    for (const token of this.#tokens.keys()) this.#tokens.set(token, true);
+  }
+
+  /** Discards all history. @param {Login} [login] */
+  async compact(login = {}) {
+    const leader = await this.leader(login);
+    const { revision } = (await this.#call(leader, "maintenance/status", {}, login)).header;
+    await this.#call(leader, "kv/compaction", { revision }, login).catch((error) => {
+      if (error.name !== "CompactedError") throw error;
+    });
+  }
+
+  /** The number of the leader. Lets time pass until a member without a fault leads.
+   * @param {Login} [login] */
+  async leader(login = {}) {
+    for (const end = this.now() + ELECTION_MILLIS; this.now() < end; ) {
+      for (const number of this.#healthy()) {
+        const { header, leader } = await this.#call(number, "maintenance/status", {}, login);
+        if (leader === header.member_id) return number;
+      }
+      await this.advance(STEP_MILLIS);
+    }
+    throw new Error("no member without a fault leads the store: call heal() first");
+  }
+
+  /** Makes another member the leader, and returns its number. @param {Login} [login] */
+  async changeLeader(login = {}) {
+    this.#requireCluster("changeLeader");
+    const from = await this.leader(login);
+    const to = this.#healthy().find((number) => number !== from);
+    if (to === undefined) throw new Error("both other members have a fault: call heal() first");
+    await this.#moveLeader(from, to, login);
+    return to;
+  }
+
+  /** @param {number} from @param {number} to @param {Login} login */
+  async #moveLeader(from, to, login) {
+    const targetID = (await this.#call(to, "maintenance/status", {}, login)).header.member_id;
+    await this.#call(from, "maintenance/transfer-leadership", { targetID }, login);
+  }
+
+  /** @param {number} member @param {string} path @param {object} request @param {Login} login */
+  #call(member, path, request, login) {
+    const options = { ...checked(login, "a login", "user", "password"), clock: this.#clock };
+    const client = connect(new Link(new Map()).to(this.#member(member)), options);
+    return this.until(client.call(`/v3/${path}`, request));
+  }
+
+  #healthy() {
+    return this.#members.flatMap((member, index) => (member.isHealthy ? [index + 1] : []));
+  }
+
+  /** @param {number} number */
+  #member(number) {
+    const member = this.#members[number - 1];
+    if (member) return member;
+    throw new RangeError(`members have the numbers 1 to ${this.#members.length}, not ${number}`);
+  }
+
+  /** @param {string} name */
+  #requireCluster(name) {
+    if (this.#members.length > 1) return;
+    throw new TypeError(`${name} needs three members: use await TestStore.cluster()`);
   }
 }

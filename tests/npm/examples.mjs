@@ -30,7 +30,7 @@ async function runTests(folder) {
   await writeFile(join(folder, "example.js"), example);
   await copyFile(new URL("store.js", import.meta.url), join(folder, "store.js"));
   for (const name of ["example.js", "store.js"]) {
-    await execute(process.execPath, [name], { cwd: folder, timeout: 180_000 });
+    await execute(process.execPath, [name], { cwd: folder, timeout: 600_000 });
   }
 }
 

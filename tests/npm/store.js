@@ -1,6 +1,7 @@
 // Tests of `coracle/testing`.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import timers from "node:timers/promises";
 import { TestStore } from "coracle/testing";
 
 const [SECOND, HOUR] = [1_000, 3_600_000];
@@ -89,4 +90,100 @@ test("an observation can be ended while it waits", async () => {
   const waiting = leaders.next();
   await leaders.return();
   assert.equal((await waiting).done, true);
+});
+
+test("the store works while all timers are fake", async (t) => {
+  const names = ["setTimeout", "setInterval", "setImmediate", "queueMicrotask"];
+  for (const name of names) t.mock.method(globalThis, name, () => 0);
+  t.mock.method(timers, "setImmediate", () => new Promise(() => {}));
+  t.mock.method(Date, "now", () => 0);
+  const store = new TestStore();
+  const client = store.connect();
+  await client.put("a", "", { lease: await client.grant(5) });
+  await store.advance(6 * SECOND);
+  assert.equal(await client.get("a"), undefined);
+});
+
+test("a write says whether its outcome is unknown", async () => {
+  const store = new TestStore();
+  const client = store.connect();
+  client.loseNextAnswer();
+  await assert.rejects(client.transact((tx) => tx.put("a", "")), { outcomeUnknown: true });
+  assert.equal((await client.get("a")).version, 1);
+  store.pause();
+  await assert.rejects(store.until(client.put("b", ""), 10 * SECOND), { outcomeUnknown: true });
+  store.kill();
+  await assert.rejects(store.until(client.put("c", ""), 10 * SECOND), { outcomeUnknown: false });
+  store.heal();
+  assert.equal(await client.get("c"), undefined);
+});
+
+test("without a majority, calls end in time, and a watch waits", async () => {
+  const store = await TestStore.cluster();
+  const client = store.connect();
+  const [watch, lock] = [client.watch("a"), await client.lock("l", { ttl: 10 })];
+  const waiter = assert.rejects(client.lock("l", { ttl: 10 }), { name: "LostError" });
+  await store.advance(SECOND);
+  store.kill(2);
+  store.pause(3);
+  const failed = (call) => assert.rejects(call, { code: 14, outcomeUnknown: false });
+  await store.until(Promise.all([client.get("a"), client.put("a", "1")].map(failed)), 10 * SECOND);
+  assert.ok(lock.signal.aborted);
+  await store.until(waiter, 2 * SECOND);
+  await store.advance(30 * SECOND);
+  store.heal();
+  await store.until(client.get("a"));
+  await store.until(client.put("a", "2"));
+  assert.equal((await store.until(watch.next(), 10 * SECOND)).value.value, "2");
+});
+
+test("an idle watch survives compactions, and a reset after them", async () => {
+  const store = new TestStore();
+  const client = store.connect();
+  const watch = client.watch("quiet");
+  await watch.ready;
+  for (const _ of [1, 2]) {
+    for (const value of "12") await client.put("busy", value);
+    await store.compact();
+    await store.advance(25 * SECOND);
+    store.reset();
+    await store.advance(SECOND);
+  }
+  await client.put("quiet", "");
+  assert.equal((await store.until(watch.next())).value.key, "quiet");
+});
+
+test("dead streams are found, also if the key or the history is gone", async () => {
+  const store = new TestStore();
+  const client = store.connect();
+  const holder = await client.lock("l");
+  const [waiter, missed] = [store.connect().lock("l"), client.watch("missed")];
+  await store.advance(0);
+  store.silence();
+  store.heal();
+  await Promise.all([client.put("missed", ""), holder.release()]);
+  await client.put("busy", "");
+  await store.compact();
+  const error = assert.rejects(missed.next(), { name: "CompactedError" });
+  await store.until(Promise.all([waiter, error]), 10 * SECOND);
+  const watches = Array.from({ length: 40 }, () => client.watch("brief"));
+  await store.advance(0);
+  store.silence();
+  store.heal();
+  await client.put("brief", "");
+  await client.delete("brief");
+  const events = await store.until(Promise.all(watches.map((watch) => watch.next())), 10 * SECOND);
+  assert.ok(events.every(({ value }) => value.type === "put"));
+});
+
+test("transact starts again if its revision is compacted", async () => {
+  const store = new TestStore();
+  const client = store.connect();
+  let runs = 0;
+  const read = await client.transact(async (tx) => {
+    await tx.get("a");
+    if (runs++ === 0) await client.put("b", "1").then(() => store.compact());
+    return tx.get("b");
+  });
+  assert.deepEqual([read.value, runs], ["1", 2]);
 });

@@ -125,10 +125,10 @@ function realTime(store, p) {
   };
 }
 
-/** The silence after which a watch tests its connection. */
-const SILENCE_MS = 4 * 60_000;
-/** Whether a watch has received a message since the clock last moved. */
-const isListening = (clock) => [...clock.timers].some(({ at }) => at === clock.now() + SILENCE_MS);
+/** The time between two checks of a watch's connection. */
+const CHECK_MS = 2000;
+/** Lets a client handle what a scripted store has sent, which needs no I/O. */
+const turn = () => new Promise((resolve) => setTimeout(resolve, 0));
 
 /** A store whose watches send what the test gives to `connections[n].send`. */
 function scripted(revision = 1) {
@@ -269,6 +269,66 @@ const TESTS = {
     same([second.succeeded, results[0].entries[0].value, results[1].deleted], [false, "1", 1]);
   },
 
+  async "a namespace confines keys, ranges, watches and locks"({ store, p }) {
+    await store.txn({ success: ["a", "b/", "b0"].map((key) => ({ put: p + key, value: "out" })) });
+    const inner = store.namespace(p).namespace("b/");
+    const watch = inner.watch({ from: "" }, { previous: true });
+    await watch.ready;
+    for (const key of ["x", "x", "y"]) await inner.put(key, key);
+    const events = [(await watch.next()).value, (await watch.next()).value];
+    same([events[0].key, events[1].previous.key], ["x", "x"]);
+    same((await inner.list("", { pageSize: 1 })).entries.map(({ key }) => key), ["x", "y"]);
+    same((await inner.delete({ prefix: "" })).deleted, 2);
+    const [lock, outer] = [await inner.lock("l"), await store.lease()];
+    const { results } = await inner.txn({ compare: [lock.guard], success: [{ get: lock.key }] });
+    same(results[0].entries[0].key, lock.key);
+    same((await store.leader(`${p}b/l`)).key, `${p}b/${lock.key}`);
+    await fails(inner.get(""), { code: 3 });
+    await fails(inner.call("/v3/kv/range", { key: btoa(p) }), { name: "TypeError" });
+    await inner.close();
+    same([keysOf(await store.list(p)), outer.signal.aborted], [["a", "b/", "b0"], false]);
+    const [idle, held] = [store.namespace(p), await store.namespace(p).lock("m")];
+    await store.close();
+    same(held.signal.aborted, true);
+    await fails(idle.get("a"), { message: /closed/ });
+  },
+
+  async "transact runs again after a conflict, and reads one revision"({ store, p }) {
+    const own = store.namespace(p);
+    const add = async (tx) => {
+      tx.put("n", String(Number((await tx.get("n"))?.value ?? 0) + 1));
+      return (await tx.get("n")).value;
+    };
+    same((await Promise.all([1, 2, 3, 4].map(() => own.transact(add)))).sort(), [..."1234"]);
+    const disturbed = async (tx) => {
+      const before = (await tx.get("a"))?.version;
+      await own.txn({ success: [..."ab"].map((put) => ({ put, value: "" })) });
+      same((await tx.get("b"))?.version, before);
+      tx.delete("n");
+    };
+    await fails(own.transact(disturbed, { attempts: 2 }), { code: 10, message: /2 attempts/ });
+    const failing = (tx) => add(tx).then(() => holds(false, "it commits"));
+    await fails(own.transact(failing), { message: /it commits/ });
+    const { guard, release } = await own.lock("l");
+    await release();
+    await fails(own.transact(add, { guard }), { name: "LostError" });
+    same((await own.get("n")).value, "4");
+  },
+
+  async "unknown options are refused"({ store, p, open }) {
+    const wrong = { tll: 1 };
+    const calls = [
+      () => open(undefined, wrong),
+      ...["get", "list", "delete", "watch", "lock", "leader", "observe", "txn", "transact"].map(
+        (name) => () => store[name](p, wrong),
+      ),
+      ...["put", "elect", "call"].map((name) => () => store[name](p, "", wrong)),
+      () => store.lease(wrong),
+    ];
+    const expected = { name: "TypeError", message: /no option "tll"; its options are/ };
+    for (const call of calls) await fails(Promise.resolve().then(call), expected);
+  },
+
   async "errors have etcd's code and message, and wrong input is refused"({ store, p }) {
     const message = "etcdserver: requested lease not found";
     await fails(store.put(p, "", { lease: "7" }), { name: "EtcdError", code: 5, message });
@@ -302,7 +362,7 @@ const TESTS = {
         return response;
       }),
     );
-    await fails(lossy.put(p, "once"), { code: 14 });
+    await fails(lossy.put(p, "once"), { code: 14, outcomeUnknown: true, message: /unknown/ });
     same([(await lossy.get(p)).version, requests, (await store.get(p)).version], [1, 3, 1]);
   },
 
@@ -364,20 +424,17 @@ const TESTS = {
     }
   },
 
-  async "a watch is quiet for minutes, then notices a dead connection"({ store, p, open, link }) {
+  async "a watch notices a dead connection"({ store, p, open, link }) {
     const [line, clock] = [await link(), virtualClock()];
     const watch = open(line.url, { clock }).watch({ prefix: p });
     await watch.ready;
     await line.set("dead");
     await store.put(`${p}a`, "1");
-    const before = await line.count();
-    clock.advance(3 * 60_000);
-    same(await line.count(), before);
     let events;
     take(watch, 1).then((taken) => {
       events = taken;
     });
-    await until(() => events ?? clock.advance(20_000));
+    await until(async () => events ?? clock.advance((await line.watches()).length > 1 ? 25 : CHECK_MS));
     same(events, ["a=1"]);
   },
 
@@ -419,10 +476,31 @@ const TESTS = {
     for (const revision of [20, 30, 40]) {
       clock.advance(90_000);
       first.send(revision, {});
-      await until(() => isListening(clock));
+      await turn();
     }
     first.end();
     same((await script.connection(1)).start_revision, 30);
+  },
+
+  async "a watch passes a compaction only if confirmed reports cover it"({ open }) {
+    for (const compacted of [20, 21]) {
+      const [script, clock] = [scripted(), virtualClock()];
+      const watch = open(script, { clock }).watch("k");
+      const first = await script.connection(0);
+      first.send(5, { created: true });
+      await watch.ready;
+      for (const revision of [20, 30]) {
+        clock.advance(CHECK_MS);
+        first.send(revision, {});
+        await turn();
+      }
+      first.end();
+      const second = await script.connection(1);
+      second.send(30, { created: true });
+      second.send(30, { canceled: true, compact_revision: compacted });
+      if (compacted === 20) same((await script.connection(2)).start_revision, 20);
+      else await fails(watch.next(), { name: "CompactedError" });
+    }
   },
 
   async "a watch fails if the store has gone back to an older revision"({ open }) {
@@ -660,15 +738,29 @@ const SECRET_TESTS = {
   },
 };
 
-/** These apply to a runtime with WebSockets. */
+/** These use WebSockets, which the client has in each runtime. */
 const SOCKET_TESTS = {
+  async "pings do not disturb a watch that starts in the future"({ store, p, open, link }) {
+    const [line, clock] = [await link(), virtualClock()];
+    const revision = (await store.put(p, "")).revision + 30;
+    const watch = open(line.url, { clock }).watch(p, { revision });
+    await watch.ready;
+    await turn();
+    clock.advance(CHECK_MS);
+    let last;
+    do last = await store.put(p, "");
+    while (last.revision < revision);
+    same([(await watch.next()).value.modRevision, await line.watches()], [last.revision, ["GET"]]);
+  },
+
   async "a watch uses a WebSocket, and keeps it while it is idle"({ store, p, open, link }) {
     const [line, clock] = [await link(), virtualClock()];
     const watch = open(line.url, { clock }).watch(`${p}a`);
     await watch.ready;
     for (let round = 0; round < 3; round++) {
-      await until(() => isListening(clock));
-      clock.advance(SILENCE_MS);
+      const before = await line.count();
+      clock.advance(CHECK_MS);
+      await until(async () => (await line.count()) > before);
     }
     await store.put(`${p}a`, "1");
     same([await take(watch, 1), await line.watches()], [["a=1"], ["GET"]]);
@@ -738,7 +830,7 @@ export async function run(connect, target) {
   const queue = Object.entries({
     ...TESTS,
     ...(target.secret && SECRET_TESTS),
-    ...(typeof WebSocket === "function" && SOCKET_TESTS),
+    ...SOCKET_TESTS,
   });
   await Promise.all(Array.from({ length: PARALLEL }, () => work(queue)));
   await work(Object.entries(EXCLUSIVE_TESTS));

@@ -1,8 +1,12 @@
 // One connection of a watch: a WebSocket, or a streamed response.
-import { Code, EtcdError, errorOfResponse } from "./errors.js";
+import { Code, EtcdError, errorIn, errorOfResponse } from "./errors.js";
+import { openNodeSocket } from "./node-socket.js";
+import { isNode } from "./runtime.js";
 
 /** @import { Scope } from "./scope.js" */
-/** @import { Transport } from "./transport.js" */
+/** @import { Endpoint } from "./endpoint.js" */
+
+/** @typedef {{ endpoint: Endpoint, token: string | undefined, asSocket: boolean }} Route */
 
 /**
  * @typedef {object} Channel It is closed when its scope ends.
@@ -20,32 +24,44 @@ const ended = () => new EtcdError(Code.Unavailable, "the connection of the watch
 const asProtocol = (token) =>
   encodeURIComponent(token).replaceAll("(", "%28").replaceAll(")", "%29");
 
-/** @param {Transport} transport */
-export const mayHaveSockets = (transport) =>
-  transport.fetcher !== undefined || typeof WebSocket === "function";
+/** @param {Endpoint} endpoint */
+export const mayHaveSockets = (endpoint) =>
+  endpoint.fetcher !== undefined || isNode || typeof WebSocket === "function";
+
+/** Parses a line of a channel, and throws the error in it. @param {string} line @returns {any} */
+export function messageOf(line) {
+  const message = line.trim() === "" ? {} : JSON.parse(line);
+  const error = errorIn(message);
+  if (error) throw error;
+  return message;
+}
 
 /**
  * Connects, and sends the request that creates the watch.
- * @param {Transport} transport @param {Scope} scope
- * @param {{ endpoint: number, token: string | undefined, asSocket: boolean }} route
- * @param {object} request
+ * @param {Scope} scope @param {Route} route @param {object} request
  * @returns {Promise<Channel>}
  */
-export async function open(transport, scope, { endpoint, token, asSocket }, request) {
+export async function open(scope, { endpoint, token, asSocket }, request) {
   scope.throwIfEnded();
   const message = JSON.stringify({ create_request: request });
-  if (asSocket && !transport.fetcher) {
-    const url = transport.url(endpoint, PATH).replace(/^http/, "ws");
-    const socket = token ? new WebSocket(url, ["Bearer", asProtocol(token)]) : new WebSocket(url);
+  if (asSocket && !endpoint.fetcher) {
+    const protocols = token ? ["Bearer", asProtocol(token)] : [];
+    if (endpoint.tls || typeof WebSocket !== "function") {
+      const channel = await openNodeSocket(scope, endpoint.url(PATH), protocols, endpoint.tls);
+      channel.send(message);
+      return channel;
+    }
+    const url = endpoint.url(PATH).replace(/^http/, "ws");
+    const socket = token ? new WebSocket(url, protocols) : new WebSocket(url);
     socket.addEventListener("open", () => scope.ended || socket.send(message));
     return ofSocket(scope, socket);
   }
   // The body is for a target that ignores the upgrade. Reports of progress would wake a store that
   // sleeps, so only streams ask for them.
-  const body = JSON.stringify({ create_request: { ...request, progress_notify: true } });
-  const headers = asSocket ? { upgrade: "websocket" } : undefined;
+  const body = { create_request: { ...request, progress_notify: true } };
+  const sent = { path: PATH, request: body, token, upgrade: asSocket, needsLeader: true };
   /** @type {Response & { webSocket?: (WebSocket & { accept(): void }) | null }} */
-  const response = await transport.post(scope, endpoint, PATH, body, token, headers);
+  const response = await endpoint.send(scope, sent);
   if (response.webSocket) {
     const channel = ofSocket(scope, response.webSocket);
     response.webSocket.accept();

@@ -21,7 +21,7 @@ const decoder = new TextDecoder("utf-8", { ignoreBOM: true, fatal: false });
 /** The bytes that are converted in one call. Each is an argument, and uses the stack. */
 const CHUNK_BYTES = 8192;
 /** The lowest key. As the end of a range, it means that there is no end. */
-const ZERO = "AA==";
+export const ZERO = "AA==";
 
 /** @param {Data} data */
 function bytesOf(data) {
@@ -42,7 +42,7 @@ export function encode(data) {
   return btoa(binary);
 }
 
-function decode(base64 = "") {
+export function decode(base64 = "") {
   const binary = atob(base64);
   const bytes = new Uint8Array(binary.length);
   for (let index = 0; index < bytes.length; index++) bytes[index] = binary.charCodeAt(index);

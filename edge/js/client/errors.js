@@ -28,6 +28,8 @@ export class EtcdError extends Error {
     this.name = "EtcdError";
     /** One of the numbers in `Code`. */
     this.code = code;
+    /** Whether the request was a write that may have happened, or may still happen. */
+    this.outcomeUnknown = false;
   }
 }
 
@@ -53,6 +55,23 @@ export class LostError extends EtcdError {
   }
 }
 
+/** A TLS handshake has failed for a reason that a repetition does not change. */
+export class CertificateError extends EtcdError {}
+
+/** For a write that has left the client. The reason of a caller's signal stays as it is.
+ * @param {unknown} cause */
+export function withUnknownOutcome(cause) {
+  if (!(cause instanceof EtcdError) || cause instanceof LostError) return cause;
+  const text = `${cause.message}; the outcome is unknown: the write may or may not have happened`;
+  const error = new EtcdError(cause.code, text, { cause: cause.cause ?? cause });
+  return Object.assign(error, { outcomeUnknown: true });
+}
+
+/** etcd 3.5 gives these failures of a member the code `Unknown`. */
+const TRANSIENT = /^(context (deadline exceeded|canceled)|raft proposal dropped|raft: stopped)$/;
+/** etcd's gateway is a gRPC client of its own member, and presents the member's certificate. */
+const OWN_CERTIFICATE = /tls: .*certificate|x509: /;
+
 /**
  * The error in a message of the gateway, if there is one. Streams nest it in `error`.
  * @param {any} message
@@ -61,6 +80,13 @@ export function errorIn(message) {
   const error = typeof message?.error === "object" ? message.error : message;
   const code = error?.grpc_code ?? error?.code;
   if (typeof code !== "number") return undefined;
+  if (TRANSIENT.test(error.message) && code === Code.Unknown) {
+    return new EtcdError(Code.Unavailable, error.message);
+  }
+  if (OWN_CERTIFICATE.test(error.message) && code === Code.Unavailable) {
+    const advice = "the gateway needs a server certificate that also has the usage clientAuth";
+    return new EtcdError(code, `${error.message}; ${advice}`);
+  }
   return error.message === COMPACTED ? new CompactedError() : new EtcdError(code, error.message);
 }
 
@@ -84,14 +110,47 @@ export function errorOfResponse(status, body) {
   } catch {
     // The body is not JSON, so the status decides.
   }
+  if (body.startsWith("CommonName of client")) {
+    const text =
+      "with authentication enabled, the JSON gateway refuses a client certificate that has a " +
+      "CommonName: use a certificate without one, and log in with the options user and password";
+    return new EtcdError(Code.FailedPrecondition, text);
+  }
   const code = CODE_OF_STATUS[status] ?? (status >= 500 ? Code.Unavailable : Code.Unknown);
   return new EtcdError(code, `HTTP ${status}: ${body.trim().slice(0, 200)}`);
 }
+
+/** What to do about a failed handshake, by Node's code or OpenSSL's text.
+ * @type {[RegExp, string][]} */
+const TLS_ADVICE = [
+  [
+    /ALERT.(\w+.)?(CERTIFICATE|UNKNOWN.CA|HANDSHAKE.FAILURE|ACCESS.DENIED|DECRYPT.ERROR)/i,
+    "the server refuses this client: pass cert and key of a valid client certificate from an " +
+      "authority in the server's --trusted-ca-file",
+  ],
+  [/CERT_ALTNAME_INVALID/, "use an address that the server's certificate names"],
+  [/CERT_HAS_EXPIRED|CERT_NOT_YET_VALID/, "renew the server's certificate, or correct the clock"],
+  [
+    /SELF_SIGNED_CERT|UNABLE_TO_(GET_ISSUER|VERIFY)|CERT_(SIGNATURE|UNTRUSTED)|INVALID_CA/,
+    "pass the certificate of the server's authority as the option ca",
+  ],
+  [/INVALID_PURPOSE/, "the server's certificate needs the usage serverAuth"],
+  [/WRONG.VERSION.NUMBER/i, "the server does not use TLS: begin the address with http://"],
+];
+
+/** Node's code for a failure, which `fetch` nests. @param {any} cause */
+const systemCode = (cause) => String(cause?.cause?.code ?? cause?.code);
 
 /** The error for a failed connection. @param {any} cause */
 export function unavailable(cause) {
   if (cause instanceof EtcdError) return cause;
   const detail = cause?.cause?.message || cause?.message || cause;
+  const advice = TLS_ADVICE.find(([known]) => known.test(`${systemCode(cause)} ${detail}`))?.[1];
+  if (advice) {
+    const reason = /SSL routines:\w*:([^:]+)/.exec(detail)?.[1] ?? detail;
+    const text = `TLS has failed (${reason}); ${advice}`;
+    return new CertificateError(Code.FailedPrecondition, text, { cause });
+  }
   return new EtcdError(Code.Unavailable, `the connection failed: ${detail}`, { cause });
 }
 
@@ -103,6 +162,12 @@ export const hasCode = (error, ...codes) =>
  * @param {unknown} error */
 export const isTransient = (error) =>
   hasCode(error, Code.Unavailable, Code.DeadlineExceeded, Code.Canceled);
+
+/** Whether a request has certainly not left, or was refused before it entered the log.
+ * @param {EtcdError} error */
+export const hadNoEffect = ({ cause, message }) =>
+  /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$/.test(systemCode(cause)) ||
+  /^(etcdserver: no leader|raft proposal dropped)$|^other stores take the memory/.test(message);
 
 /** Whether the store did nothing because the token is missing or too old. @param {unknown} error */
 export const needsLogin = (error) =>

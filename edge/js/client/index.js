@@ -2,9 +2,12 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 import { encode, encodeKeys, entriesOf, isRange, revisionOf } from "./encoding.js";
 import { Code, EtcdError } from "./errors.js";
+import { Gateway } from "./gateway.js";
 import { idOf, list, putRequest, range, txn } from "./kv.js";
 import { grant, leaseOf, revoke, Session } from "./lease.js";
 import { acquire, leadershipOf, lockOf, observe, queueOf, readLeader } from "./lock.js";
+import { checked, signalOf } from "./options.js";
+import { transact } from "./transact.js";
 import { Transport } from "./transport.js";
 import { watch } from "./watch.js";
 
@@ -13,6 +16,7 @@ export { Code, CompactedError, EtcdError, LostError } from "./errors.js";
 /** @typedef {import("./scope.js").Clock} Clock */
 /** @typedef {import("./kv.js").Comparison} Comparison */
 /** @typedef {import("./encoding.js").Data} Data */
+/** @typedef {import("./transact.js").Draft} Draft */
 /** @typedef {import("./encoding.js").Entry} Entry */
 /** @typedef {import("./encoding.js").Keys} Keys */
 /** @typedef {import("./lock.js").Leadership} Leadership */
@@ -21,10 +25,11 @@ export { Code, CompactedError, EtcdError, LostError } from "./errors.js";
 /** @typedef {import("./kv.js").ListOptions} ListOptions */
 /** @typedef {import("./lock.js").Lock} Lock */
 /** @typedef {import("./kv.js").Operation} Operation */
-/** @typedef {import("./transport.js").Options} Options */
+/** @typedef {import("./gateway.js").Options} Options */
 /** @typedef {import("./kv.js").Outcome} Outcome */
 /** @typedef {import("./encoding.js").Range} Range */
-/** @typedef {import("./transport.js").Target} Target */
+/** @typedef {import("./gateway.js").Target} Target */
+/** @typedef {import("./transact.js").TransactOptions} TransactOptions */
 /** @typedef {import("./kv.js").Transaction} Transaction */
 /** @typedef {import("./watch.js").Watch} Watch */
 /** @typedef {import("./watch.js").WatchEvent} WatchEvent */
@@ -39,7 +44,8 @@ export { Code, CompactedError, EtcdError, LostError } from "./errors.js";
 
 /**
  * Makes a client. It sends nothing until it is used.
- * @param {Target} target a URL, the URLs of several members, or an object with `fetch`
+ * @param {Target} target a URL, an object with `fetch`, a function that makes such an object, or
+ *   a list with one of these for each member
  * @param {Options} [options]
  */
 export function connect(target, options = {}) {
@@ -55,14 +61,27 @@ export class Client {
 
   /** @param {Target} target @param {Options} [options] */
   constructor(target, options = {}) {
-    this.#transport = new Transport(target, options);
+    this.#transport =
+      target instanceof Transport ? target : new Transport(new Gateway(target, options));
+  }
+
+  /**
+   * A client whose keys, locks and elections are below a prefix, which it adds and removes. It
+   * shares this client's connections, and is closed with it.
+   * @param {Data} prefix @returns {Client}
+   */
+  namespace(prefix) {
+    const client = new Client(/** @type {any} */ (this.#transport.below(prefix)));
+    client.#sessions = this.#sessions;
+    return client;
   }
 
   /**
    * @param {Data} key @param {Abortable & { revision?: number }} [options]
    * @returns {Promise<Entry | undefined>}
    */
-  async get(key, { revision, signal } = {}) {
+  async get(key, options = {}) {
+    const { revision, signal } = checked(options, "get", "revision", "signal");
     return entriesOf(await range(this.#transport, { key: encode(key), revision }, signal))[0];
   }
 
@@ -79,8 +98,10 @@ export class Client {
    * @param {Data} key @param {Data} value @param {Abortable & { lease?: LeaseId }} [options]
    * @returns {Promise<{ revision: number }>}
    */
-  async put(key, value, { lease, signal } = {}) {
-    const answer = await this.call("/v3/kv/put", putRequest(key, value, lease), { signal });
+  async put(key, value, options = {}) {
+    const { lease, signal } = checked(options, "put", "lease", "signal");
+    const request = putRequest(key, value, lease);
+    const answer = await this.#transport.call("/v3/kv/put", request, { signal });
     return { revision: revisionOf(answer) };
   }
 
@@ -88,19 +109,33 @@ export class Client {
    * @param {Keys} keys @param {Abortable} [options]
    * @returns {Promise<{ deleted: number, revision: number }>}
    */
-  async delete(keys, { signal } = {}) {
-    const answer = await this.call("/v3/kv/deleterange", encodeKeys(keys), { signal });
+  async delete(keys, options = {}) {
+    const signal = signalOf(options, "delete");
+    const answer = await this.#transport.call("/v3/kv/deleterange", encodeKeys(keys), { signal });
     return { deleted: Number(answer.deleted ?? 0), revision: revisionOf(answer) };
   }
 
   /** @param {Transaction} transaction @param {Abortable} [options] @returns {Promise<Outcome>} */
-  txn(transaction, { signal } = {}) {
+  async txn(transaction, options = {}) {
+    const signal = signalOf(options, "txn");
     return txn(this.#transport, transaction, { signal });
+  }
+
+  /**
+   * Runs `work`, and commits its writes together unless a key that it has read has changed. In that
+   * case it runs `work` again. Returns the result of the last run.
+   * @template T @param {(draft: Draft) => T | Promise<T>} work @param {TransactOptions} [options]
+   * @returns {Promise<T>}
+   */
+  transact(work, options = {}) {
+    return transact(this.#transport, work, options);
   }
 
   /** Discards the history before a revision.
    * @param {number} revision @param {Abortable} [options] */
-  async compact(revision, { signal } = {}) {
+  async compact(revision, options = {}) {
+    const signal = signalOf(options, "compact");
+    this.#requireWholeStore("compact");
     await this.call("/v3/kv/compaction", { revision }, { signal });
   }
 
@@ -111,18 +146,20 @@ export class Client {
 
   /** Makes a lease that renews itself. @param {LeaseOptions} [options] @returns {Promise<Lease>} */
   async lease(options = {}) {
-    return leaseOf(await this.#session(options));
+    return leaseOf(await this.#session(options, "lease"));
   }
 
   /** Makes a lease that expires after `ttl` seconds, and returns its ID.
    * @param {number} ttl @param {Abortable} [options] @returns {Promise<string>} */
-  async grant(ttl, { signal } = {}) {
+  async grant(ttl, options = {}) {
+    const signal = signalOf(options, "grant");
     return (await grant(this.#transport, ttl, signal)).id;
   }
 
   /** Ends a lease, if it exists, and deletes its keys.
    * @param {LeaseId} lease @param {Abortable} [options] */
-  async revoke(lease, { signal } = {}) {
+  async revoke(lease, options = {}) {
+    const signal = signalOf(options, "revoke");
     const id = idOf(lease);
     const own = [...this.#sessions].find((session) => session.id === id);
     await (own ? own.revoke(signal) : revoke(this.#transport, id, signal));
@@ -132,7 +169,7 @@ export class Client {
    * @param {string} name @param {LeaseOptions} [options] @returns {Promise<Lock>} */
   async lock(name, options = {}) {
     queueOf(name);
-    const session = await this.#session(options);
+    const session = await this.#session(options, "lock");
     return lockOf(session, await acquire(this.#transport, session, name, "", options.signal));
   }
 
@@ -143,13 +180,14 @@ export class Client {
    */
   async elect(name, value, options = {}) {
     queueOf(name);
-    const session = await this.#session(options);
+    const session = await this.#session(options, "elect");
     const claim = await acquire(this.#transport, session, name, value, options.signal);
     return leadershipOf(this.#transport, session, claim);
   }
 
   /** @param {string} name @param {Abortable} [options] @returns {Promise<Entry | undefined>} */
-  async leader(name, { signal } = {}) {
+  async leader(name, options = {}) {
+    const signal = signalOf(options, "leader");
     return (await readLeader(this.#transport, name, signal)).leader;
   }
 
@@ -158,7 +196,8 @@ export class Client {
    * @param {string} name @param {Abortable} [options]
    * @returns {AsyncGenerator<Entry | undefined, void>}
    */
-  observe(name, { signal } = {}) {
+  observe(name, options = {}) {
+    const signal = signalOf(options, "observe");
     const scope = this.#transport.scope.child(signal);
     const leaders = observe(this.#transport, name, scope.signal);
     const finish = leaders.return.bind(leaders);
@@ -175,8 +214,37 @@ export class Client {
    * @param {string} path @param {object} [request] @param {Abortable} [options]
    * @returns {Promise<any>}
    */
-  call(path, request = {}, { signal } = {}) {
+  async call(path, request = {}, options = {}) {
+    const signal = signalOf(options, "call");
+    this.#requireWholeStore("call");
     return this.#transport.call(path, request, { signal });
+  }
+
+  /** Deletes a named store at the edge with all its data, and closes the client.
+   * @param {Abortable} [options] */
+  async deleteStore(options = {}) {
+    const signal = signalOf(options, "deleteStore");
+    this.#requireWholeStore("deleteStore");
+    // A later revocation would create the store again.
+    await this.#abandon(closed());
+    await this.#transport.call("/", {}, { signal, method: "DELETE" }).catch((cause) => {
+      if (!/^HTTP 40[45]|not etcd's gateway/.test(cause?.message)) throw cause;
+      const text = "only a named store at the edge can be deleted: delete the keys instead";
+      throw new EtcdError(Code.Unimplemented, text, { cause });
+    });
+    await this.close();
+  }
+
+  /** @param {string} name */
+  #requireWholeStore(name) {
+    if (!this.#transport.prefix) return;
+    throw new TypeError(`${name} is not confined to a namespace: use the client from connect`);
+  }
+
+  /** @param {unknown} reason */
+  #abandon(reason) {
+    const own = [...this.#sessions].filter((session) => session.belongsTo(this.#transport));
+    return Promise.all(own.map((session) => session.abandon(reason)));
   }
 
   /** Gives up all locks and renewing leases, and ends all watches and requests.
@@ -186,7 +254,7 @@ export class Client {
       const reason = closed();
       // Listeners of the signals may call `close` again.
       await undefined;
-      await Promise.all([...this.#sessions].map((session) => session.abandon(reason)));
+      await this.#abandon(reason);
       this.#transport.scope.end(reason);
     })();
     return this.#closing;
@@ -196,8 +264,9 @@ export class Client {
     return this.close();
   }
 
-  /** @param {LeaseOptions} options */
-  async #session({ ttl = 30, signal }) {
+  /** @param {LeaseOptions} options @param {string} call */
+  async #session(options, call) {
+    const { ttl = 30, signal } = checked(options, call, "ttl", "signal");
     const granted = await grant(this.#transport, ttl, signal);
     // The lease has no keys yet, and expires.
     if (this.#closing) throw closed();

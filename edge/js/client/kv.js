@@ -1,6 +1,7 @@
 // Reads of many keys, and transactions.
 import { encode, encodeKeys, entriesOf, revisionOf, successor } from "./encoding.js";
 import { Code, hasCode } from "./errors.js";
+import { checked } from "./options.js";
 
 /** @import { Data, Entry, Keys, Range } from "./encoding.js" */
 /** @import { Transport } from "./transport.js" */
@@ -68,6 +69,7 @@ export const range = (transport, request, signal) =>
  * @returns {Promise<{ entries: Entry[], revision: number }>}
  */
 export async function list(transport, keys, options) {
+  checked(options, "list", "revision", "limit", "keysOnly", "pageSize", "signal");
   const { limit = Infinity, keysOnly, signal } = options;
   let { revision, pageSize = 1000 } = options;
   // For etcd, a limit of 0 is no limit.
@@ -133,6 +135,7 @@ function encodeOperation(operation) {
   if ("get" in operation) return { request_range: encodeKeys(operation.get) };
   if ("delete" in operation) return { request_delete_range: encodeKeys(operation.delete) };
   if (!("put" in operation)) throw new TypeError("an operation needs get, put or delete");
+  checked(operation, "a put in a transaction", "put", "value", "lease");
   return { request_put: putRequest(operation.put, operation.value, operation.lease) };
 }
 

@@ -1,5 +1,6 @@
 // Leases that renew themselves, and that report when they may have ended.
 import { Code, hasCode, isTransient, LostError } from "./errors.js";
+import { signalOf } from "./options.js";
 import { backoffMs } from "./scope.js";
 
 /** @import { Scope } from "./scope.js" */
@@ -13,8 +14,9 @@ import { backoffMs } from "./scope.js";
  * @property {(options?: { signal?: AbortSignal }) => Promise<void>} revoke
  */
 
-/** How long an abort or `close` waits for the revocation of a lease. */
-const ABANDON_MS = 1000;
+/** How long an abort or `close` waits for the revocation of a lease. It is enough to reach a
+ * second member if the first is silent. */
+const ABANDON_MS = 1500;
 
 /** A repeated grant can leave an unused lease, which expires.
  * @param {Transport} transport @param {number} ttl @param {AbortSignal} [signal] */
@@ -24,10 +26,11 @@ export async function grant(transport, ttl, signal) {
     throw new RangeError(`ttl must be a positive whole number of seconds, not the ${given}`);
   }
   let sent = 0;
-  const onSend = () => {
-    sent = transport.clock.now();
+  /** @param {number} time */
+  const onAnswer = (time) => {
+    sent = time;
   };
-  const options = { signal, repeatable: true, onSend };
+  const options = { signal, repeatable: true, onAnswer };
   const answer = await transport.call("/v3/lease/grant", { TTL: ttl }, options);
   return { id: String(answer.ID), ttl: Number(answer.TTL), sent };
 }
@@ -63,6 +66,11 @@ export class Session {
     this.scope = transport.scope.child();
     this.#confirm(sent, ttl);
     this.#renew(sent).catch((error) => this.scope.end(error));
+  }
+
+  /** Whether a client or one of its namespaces has made the lease. @param {Transport} transport */
+  belongsTo(transport) {
+    return this.#transport.isWithin(transport);
   }
 
   /** Throws if the lease may have ended. In a process that was suspended, the timer is late. */
@@ -128,10 +136,10 @@ export class Session {
     const options = {
       signal: this.scope.signal,
       repeatable: true,
-      // Leaves time for another endpoint.
+      // A short lease tries further endpoints sooner.
       timeoutMs: Math.min(this.#transport.timeoutMs, third),
-      onSend: () => {
-        sent = clock.now();
+      onAnswer: (/** @type {number} */ time) => {
+        sent = time;
       },
     };
     for (let failures = 0; ; ) {
@@ -159,6 +167,6 @@ export const leaseOf = (session) => ({
   id: session.id,
   ttl: session.ttl,
   signal: session.scope.signal,
-  revoke: ({ signal } = {}) => session.revoke(signal),
+  revoke: async (options = {}) => session.revoke(signalOf(options, "revoke")),
   [Symbol.asyncDispose]: () => session.release(),
 });

@@ -3,6 +3,7 @@
 import { encode, encodeKeys, entriesOf, revisionOf } from "./encoding.js";
 import { Code, EtcdError, hasCode, isTransient, LostError } from "./errors.js";
 import { range, txn } from "./kv.js";
+import { signalOf } from "./options.js";
 import { backoffMs } from "./scope.js";
 import { watch } from "./watch.js";
 
@@ -55,7 +56,9 @@ async function insist(scope, request) {
  */
 async function until(transport, keys, options, isWanted) {
   try {
-    for await (const event of watch(transport, keys, options)) if (isWanted(event)) return event;
+    for await (const event of watch(transport, keys, options, true)) {
+      if (isWanted(event)) return event;
+    }
   } catch (error) {
     if (!hasCode(error, Code.OutOfRange)) throw error;
   }
@@ -149,7 +152,7 @@ export async function acquire(transport, session, name, value, signal) {
 /** @param {Session} session @param {Claim} claim @returns {Lock} */
 export const lockOf = (session, claim) => ({
   ...claim,
-  release: ({ signal } = {}) => session.release(signal),
+  release: async (options = {}) => session.release(signalOf(options, "release")),
   [Symbol.asyncDispose]: () => session.release(),
 });
 
@@ -157,7 +160,8 @@ export const lockOf = (session, claim) => ({
  * @returns {Leadership} */
 export const leadershipOf = (transport, session, claim) => ({
   ...claim,
-  async proclaim(value, { signal } = {}) {
+  async proclaim(value, options = {}) {
+    const signal = signalOf(options, "proclaim");
     session.check();
     const put = { put: claim.key, value, lease: claim.lease };
     const outcome = await txn(transport, { compare: [claim.guard], success: [put] }, { signal });
@@ -166,7 +170,7 @@ export const leadershipOf = (transport, session, claim) => ({
     await session.abandon(error);
     throw error;
   },
-  resign: ({ signal } = {}) => session.release(signal),
+  resign: async (options = {}) => session.release(signalOf(options, "resign")),
   [Symbol.asyncDispose]: () => session.release(),
 });
 

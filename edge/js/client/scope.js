@@ -21,7 +21,7 @@ const TIMER_MS_MAX = 2 ** 31 - 1;
 /** The pause after a number of failures in a row. It varies, so that clients do not act together.
  * @param {number} failures */
 export const backoffMs = (failures) =>
-  Math.ceil(Math.min(25 * 2 ** failures, 3000) * (0.5 + Math.random() / 2));
+  Math.ceil(Math.min(25 * 2 ** failures, 2000) * (0.5 + Math.random() / 2));
 
 /** The callbacks share one listener, because Node warns about more than ten on a signal.
  * @type {WeakMap<AbortSignal, Set<() => void>>} */
@@ -41,19 +41,39 @@ function onAbort(signal, callback) {
 }
 
 export class Scope {
-  #clock;
   /** Made on first use, because a Worker may not make one outside of a request.
    * @type {AbortController | undefined} */
   #controller;
   /** @type {Set<() => void>} */
   #cleanups = new Set();
-  ended = false;
+  #ended = false;
   /** @type {unknown} */
-  reason;
+  #reason;
+  /** The parent of a branch. @type {Scope | undefined} */
+  #trunk;
+  /** @type {(() => void) | undefined} */
+  #detach;
 
   /** @param {Clock} clock */
   constructor(clock) {
-    this.#clock = clock;
+    this.clock = clock;
+  }
+
+  /** @returns {boolean} */
+  get ended() {
+    return this.#ended || (this.#trunk?.ended ?? false);
+  }
+
+  /** @returns {unknown} */
+  get reason() {
+    return this.#ended ? this.#reason : this.#trunk?.reason;
+  }
+
+  /** A child that need not be ended: this scope refers to it only while it contains work. */
+  branch() {
+    const branch = new Scope(this.clock);
+    branch.#trunk = this;
+    return branch;
   }
 
   /** Aborts when the scope ends. @returns {AbortSignal} */
@@ -66,7 +86,7 @@ export class Scope {
   /** A scope that ends with this one, or with one of the signals.
    * @param {(AbortSignal | undefined)[]} signals */
   child(...signals) {
-    const child = new Scope(this.#clock);
+    const child = new Scope(this.clock);
     child.onEnd(this.onEnd(() => child.end(this.reason)));
     for (const signal of signals) {
       if (signal?.aborted) child.end(signal.reason);
@@ -77,9 +97,10 @@ export class Scope {
 
   /** @param {unknown} [reason] */
   end(reason) {
-    if (this.ended) return;
-    this.ended = true;
-    this.reason = reason;
+    if (this.#ended) return;
+    this.#ended = true;
+    this.#reason = reason;
+    this.#detach?.();
     for (const cleanup of this.#cleanups) cleanup();
     this.#cleanups.clear();
     this.#controller?.abort(reason);
@@ -93,7 +114,13 @@ export class Scope {
   onEnd(cleanup) {
     if (this.ended) cleanup();
     else this.#cleanups.add(cleanup);
-    return () => void this.#cleanups.delete(cleanup);
+    if (!this.ended) this.#detach ??= this.#trunk?.onEnd(() => this.end(this.reason));
+    return () => {
+      this.#cleanups.delete(cleanup);
+      if (this.#cleanups.size > 0) return;
+      this.#detach?.();
+      this.#detach = undefined;
+    };
   }
 
   /** @param {number} ms @param {() => void} callback @returns {() => void} its cancellation */
@@ -107,13 +134,13 @@ export class Scope {
         forget();
         callback();
       };
-      timer = this.#clock.setTimeout(fire, Math.max(0, Math.min(rest, TIMER_MS_MAX)));
+      timer = this.clock.setTimeout(fire, Math.max(0, Math.min(rest, TIMER_MS_MAX)));
     };
     set(ms);
-    const forget = this.onEnd(() => this.#clock.clearTimeout(timer));
+    const forget = this.onEnd(() => this.clock.clearTimeout(timer));
     return () => {
       forget();
-      this.#clock.clearTimeout(timer);
+      this.clock.clearTimeout(timer);
     };
   }
 

@@ -1,20 +1,23 @@
 // Watches that continue without a gap or a repetition when their connection ends.
-import { mayHaveSockets, open } from "./channel.js";
+import { mayHaveSockets, messageOf, open } from "./channel.js";
 import { encodeKeys, entryOf, revisionOf } from "./encoding.js";
 import {
   Code,
   CompactedError,
   EtcdError,
-  errorIn,
+  hadNoEffect,
   hasCode,
   isTransient,
   needsLogin,
   unavailable,
 } from "./errors.js";
-import { range } from "./kv.js";
+import { Liveness } from "./liveness.js";
+import { checked } from "./options.js";
+import { Position } from "./position.js";
 import { backoffMs } from "./scope.js";
+import { SecondStream } from "./second-stream.js";
 
-/** @import { Channel } from "./channel.js" */
+/** @import { Channel, Route } from "./channel.js" */
 /** @import { Entry, Keys } from "./encoding.js" */
 /** @import { Scope } from "./scope.js" */
 /** @import { Transport } from "./transport.js" */
@@ -38,10 +41,10 @@ import { backoffMs } from "./scope.js";
  * `ready` is fulfilled when the store has created the watch.
  */
 
-/** After this silence, a connection is tested or replaced. Each test wakes a store that sleeps. */
-const SILENCE_MS = 4 * 60_000;
-/** The time after which no event can follow a report of progress that has overtaken it. */
-const OVERTAKING_MS = 60_000;
+/** The part of `timeoutMs` in which a connection must answer. */
+const PATIENCE = 0.4;
+/** That time doubles so often while connections time out, for a large message on a slow link. */
+const DOUBLINGS = 4;
 /** A connection that ends earlier counts as a failure. */
 const STABLE_MS = 1000;
 const FILTERS = { put: ["NODELETE"], delete: ["NOPUT"] };
@@ -66,168 +69,191 @@ function cancellation({ compact_revision, cancel_reason = "" }) {
 }
 
 class Watcher {
-  #transport;
+  #watched;
   #scope;
-  #request;
   #onCreated;
-  /** The revision that the caller asked for, or 0. */
-  #first;
-  /** The first revision whose events are still to come; 0 until it is known. */
-  #next;
-  /** The highest revision that the store has reported. */
-  #highest = 0;
   /** When the current connection was confirmed. @type {number | undefined} */
   #createdAt;
   /** A restored snapshot is a new cluster. @type {string | undefined} */
   #cluster;
+  /** The connections in a row that have failed, and those that have timed out. */
+  #failures = 0;
+  #timeouts = 0;
+  #mayLogIn = true;
+  /** Whether the next connection is a stream, because a WebSocket has failed. */
+  #fallsBack = false;
+  /** The revision of the last probe. */
+  #probed = 0;
 
   /**
-   * @param {Transport} transport @param {Scope} scope @param {{ key: string }} request
-   * @param {number} revision @param {() => void} onCreated
+   * @param {import("./second-stream.js").Watched} watched @param {Scope} scope
+   * @param {() => void} onCreated
    */
-  constructor(transport, scope, request, revision, onCreated) {
-    this.#transport = transport;
+  constructor(watched, scope, onCreated) {
+    this.#watched = watched;
     this.#scope = scope;
-    this.#request = request;
-    this.#next = revision;
     this.#onCreated = onCreated;
-    this.#first = revision;
   }
 
-  /** The events of one connection after the other. @returns {AsyncGenerator<WatchEvent, void>} */
+  /** The events of one connection after the other. @returns {AsyncGenerator<any, void>} */
   async *events() {
-    const [transport, scope] = [this.#transport, this.#scope];
-    let asSocket = mayHaveSockets(transport);
-    let mayLogIn = transport.hasUser;
-    for (let failures = 0; ; ) {
-      const [connection, endpoint] = [scope.child(), transport.endpoint];
-      /** @type {string | undefined} */
-      let token;
-      let isLoggedIn = false;
+    for (;;) {
+      const connection = this.#scope.child();
+      /** @type {Route | undefined} */
+      let route;
       try {
-        token = await transport.token(connection);
-        isLoggedIn = true;
-        yield* this.#follow(connection, { endpoint, token, asSocket });
+        route = await this.#route(connection);
+        yield* this.#follow(connection, route);
       } catch (cause) {
-        scope.throwIfEnded();
+        this.#scope.throwIfEnded();
         const error = unavailable(cause);
         connection.end(error);
-        const createdAt = this.#createdAt;
-        this.#createdAt = undefined;
-        if (error instanceof CompactedError) throw error;
-        // A proxy may not pass sockets, and etcd 3.5 accepts no token on them.
-        if (asSocket && isLoggedIn && createdAt === undefined) {
-          asSocket = false;
-          continue;
-        }
-        asSocket = mayHaveSockets(transport);
-        if (createdAt !== undefined) {
-          mayLogIn = transport.hasUser;
-          if (transport.clock.now() - createdAt >= STABLE_MS) failures = 0;
-        }
-        // etcd 3.5 reports an expired token as a missing permission.
-        const isRefused = needsLogin(error) || hasCode(error, Code.PermissionDenied);
-        if (isRefused && isLoggedIn && mayLogIn) {
-          mayLogIn = false;
-          await transport.forget(scope, token);
-        } else if (isTransient(error)) {
-          transport.avoid(endpoint);
-        } else {
-          throw error;
-        }
-        if (failures++ > 0) await scope.sleep(backoffMs(failures));
+        await this.#recover(error, route);
       } finally {
         connection.end(new EtcdError(Code.Canceled, "the watch has ended"));
       }
     }
   }
 
-  /**
-   * The events of one connection. Ends only with an error.
-   * @param {Scope} connection @param {Parameters<typeof open>[2]} route
-   */
-  async *#follow(connection, route) {
-    const { clock, timeoutMs } = this.#transport;
-    const cancelLimit = connection.limit(timeoutMs);
-    // etcd 3.5 omits the deletions of a compacted revision without an error. A watch that resumes
-    // one revision early gets the error instead.
-    const start = this.#next > this.#first ? this.#next - 1 : this.#next;
-    const request = { ...this.#request, start_revision: start };
-    const channel = await open(this.#transport, connection, route, request);
-    /** @type {any[]} The events of fragments, whose last revision may be incomplete. */
-    let batch = [];
-    /** @type {{ revision: number, at: number } | undefined} */
-    let progress;
-    for (;;) {
-      const result = await this.#receive(connection, channel);
-      if (result.canceled) throw cancellation(result);
-      if (result.created && this.#createdAt === undefined) {
-        cancelLimit();
-        await this.#created(connection, revisionOf(result), result.header?.cluster_id);
-      }
-      if (result.events?.length) {
-        progress = undefined;
-        for (const event of result.events) batch.push(event);
-        if (result.fragment) continue;
-        const fresh = batch.filter(({ kv }) => Number(kv.mod_revision) >= this.#next);
-        this.#advance(Number(batch[batch.length - 1].kv.mod_revision));
-        batch = [];
-        for (const event of fresh) {
-          this.#scope.throwIfEnded();
-          yield eventOf(event);
-        }
-      } else if (result.created) {
-        // A store that has created the watch again begins with a whole revision.
-        batch = [];
-      } else if (batch.length === 0 && (!progress || clock.now() - progress.at >= OVERTAKING_MS)) {
-        // Reports of progress keep an idle watch ahead of compactions. In etcd 3.5 they can
-        // overtake events, so each counts only when a later one has arrived.
-        if (progress) this.#advance(progress.revision);
-        progress = { revision: revisionOf(result), at: clock.now() };
-      }
-    }
+  /** @param {Scope} connection @returns {Promise<Route>} */
+  async #route(connection) {
+    const { gateway, request } = this.#watched;
+    // A member that is cut off would create the watch, and then stay silent.
+    const isInDoubt = this.#failures > 0 || gateway.needsProbe;
+    const probe = isInDoubt ? await gateway.probe(connection, request.key) : undefined;
+    const { endpoint } = probe ?? gateway;
+    this.#probed = probe?.revision ?? 0;
+    const asSocket = gateway.allowsSockets && mayHaveSockets(endpoint) && !this.#fallsBack;
+    return { endpoint, token: await gateway.token(connection), asSocket };
   }
 
-  /** Notes that all events up to a revision have arrived. @param {number} revision */
-  #advance(revision) {
-    this.#next = Math.max(this.#next, revision + 1);
-    this.#highest = Math.max(this.#highest, revision);
+  /** Prepares the next connection, or throws if the watch cannot continue.
+   * @param {EtcdError} error @param {Route} [route] */
+  async #recover(error, route) {
+    const { gateway, position } = this.#watched;
+    const createdAt = this.#createdAt;
+    this.#createdAt = undefined;
+    if (error instanceof CompactedError) {
+      if (position.skip(error.compactRevision ?? Infinity)) return;
+      throw error;
+    }
+    if (route && hasCode(error, Code.DeadlineExceeded)) this.#timeouts += 1;
+    // A proxy may not pass sockets, and etcd 3.5 accepts no token on them.
+    this.#fallsBack = route?.asSocket === true && createdAt === undefined && !hadNoEffect(error);
+    if (this.#fallsBack) return;
+    if (createdAt !== undefined) {
+      this.#mayLogIn = true;
+      if (gateway.clock.now() - createdAt >= STABLE_MS) this.#failures = 0;
+    }
+    // etcd 3.5 reports an expired token as a missing permission.
+    const isRefused = needsLogin(error) || hasCode(error, Code.PermissionDenied);
+    if (isRefused && route && gateway.hasUser && this.#mayLogIn) {
+      this.#mayLogIn = false;
+      await gateway.forget(this.#scope, route.token);
+    } else if (isTransient(error)) {
+      this.#mayLogIn = true;
+      if (route) gateway.avoid(route.endpoint);
+    } else {
+      throw error;
+    }
+    if (this.#failures++ > 0) await this.#scope.sleep(backoffMs(this.#failures));
+  }
+
+  get #patienceMs() {
+    // A single timeout is the usual sign of a failed member, and not of a slow link.
+    const doublings = Math.min(Math.max(this.#timeouts - 1, 0), DOUBLINGS);
+    return this.#watched.gateway.timeoutMs * PATIENCE * 2 ** doublings;
+  }
+
+  /** Creates the watch on a new connection. @param {Scope} connection @param {Route} route */
+  async #create(connection, route) {
+    const { gateway, request, position } = this.#watched;
+    const [{ start }, { endpoint }, patienceMs] = [position, route, this.#patienceMs];
+    position.reconnect();
+    const cancelLimit = connection.limit(patienceMs);
+    const channel = await open(connection, route, { ...request, start_revision: start });
+    let result;
+    while (!result?.created) {
+      ({ result } = messageOf(await channel.read()));
+      if (result?.canceled) throw cancellation(result);
+    }
+    cancelLimit();
+    await this.#created(connection, revisionOf(result), result.header?.cluster_id);
+    const second = new SecondStream(this.#watched, connection, endpoint);
+    const subject = { connection, channel, endpoint, key: request.key, start, patienceMs, second };
+    return { channel, liveness: new Liveness(gateway, subject, revisionOf(result)) };
   }
 
   /** @param {Scope} connection @param {number} revision the member's @param {string} [cluster] */
   async #created(connection, revision, cluster) {
-    this.#createdAt = this.#transport.clock.now();
+    const { gateway, request, position } = this.#watched;
+    this.#createdAt = gateway.clock.now();
     this.#cluster ??= cluster;
     if (cluster !== this.#cluster) {
       throw new EtcdError(Code.OutOfRange, "the store was replaced: list the keys again");
     }
-    if (revision < this.#highest) {
+    if (revision < this.#probed) {
+      throw new EtcdError(Code.Unavailable, "a load balancer has chosen a member that lags");
+    }
+    if (revision < position.highest) {
       // Either the member lags, or the store has an older snapshot. Only then does a read lag too.
-      const request = { key: this.#request.key, count_only: true };
-      const current = revisionOf(await range(this.#transport, request, connection.signal));
-      if (current < this.#highest) {
-        const text = `the store went back from revision ${this.#highest} to ${current}`;
+      const range = { key: request.key, count_only: true };
+      const answer = await gateway.call(connection, "/v3/kv/range", range, { repeatable: true });
+      const [highest, current] = [position.highest, revisionOf(answer)];
+      if (current < highest) {
+        const text = `the store went back from revision ${highest} to ${current}`;
         throw new EtcdError(Code.OutOfRange, text);
       }
     }
-    this.#highest = Math.max(this.#highest, revision);
-    if (this.#next === 0) this.#advance(revision);
+    position.highest = Math.max(position.highest, revision);
+    if (position.next === 0) position.advance(revision);
     this.#onCreated();
   }
 
-  /** The next response. @param {Scope} connection @param {Channel} channel */
-  async #receive(connection, channel) {
+  /** The events of one connection. Ends only with an error.
+   * @param {Scope} connection @param {Route} route */
+  async *#follow(connection, route) {
+    const { gateway, position } = this.#watched;
+    const { channel, liveness } = await this.#create(connection, route);
+    /** @type {any[]} The events of fragments, whose last revision may be incomplete. */
+    let batch = [];
     for (;;) {
-      let cancel = connection.after(SILENCE_MS, () => {
-        channel.send?.('{"progress_request":{}}');
-        cancel = connection.limit(this.#transport.timeoutMs);
-      });
-      const line = await channel.read().finally(() => cancel());
-      if (line.trim() === "") continue;
-      const message = JSON.parse(line);
-      const error = errorIn(message);
-      if (error) throw error;
-      if (message.result) return message.result;
+      const result = await this.#receive(channel, liveness);
+      if (result.canceled) throw cancellation(result);
+      if (result.events?.length) {
+        position.interrupt();
+        for (const event of result.events) batch.push(event);
+        if (result.fragment) continue;
+        const fresh = batch.filter(({ kv }) => Number(kv.mod_revision) >= position.next);
+        position.advance(Number(batch[batch.length - 1].kv.mod_revision));
+        batch = [];
+        for (const event of fresh) {
+          this.#scope.throwIfEnded();
+          yield event;
+        }
+      } else if (result.created) {
+        // A store that has created the watch again begins with a whole revision.
+        batch = [];
+      } else if (batch.length === 0) {
+        // Coracle's reports do not overtake events.
+        if (liveness.isAlone) position.advance(revisionOf(result));
+        else position.report(revisionOf(result), gateway.clock.now());
+      }
+    }
+  }
+
+  /** The next response that concerns the watch.
+   * @param {Channel} channel @param {Liveness} liveness */
+  async #receive(channel, liveness) {
+    for (;;) {
+      liveness.isWaiting = true;
+      const { result, pong } = messageOf(await channel.read());
+      liveness.isWaiting = false;
+      liveness.heard(result, pong);
+      // The revision has changed since the last ping, so the store is awake anyway.
+      if (pong >= this.#watched.position.next) channel.send?.('{"progress_request":{}}');
+      if (result || pong) this.#timeouts = 0;
+      if (result && !liveness.isKnock(result)) return result;
     }
   }
 }
@@ -235,14 +261,20 @@ class Watcher {
 /**
  * Starts a watch at once, so that it also reports what happens before the iteration begins.
  * @param {Transport} transport @param {Keys} keys @param {WatchOptions} options
+ * @param {boolean} rereads whether the caller recovers from a `CompactedError` at little cost
  * @returns {Watch}
  */
-export function watch(transport, keys, { revision = 0, previous, only, signal }) {
+export function watch(transport, keys, options, rereads = false) {
+  checked(options, "watch", "revision", "previous", "only", "signal");
+  const { revision = 0, previous, only, signal } = options;
   if (!Number.isSafeInteger(revision) || revision < 0) {
     throw new RangeError(`a revision is a whole number that is not negative: ${revision}`);
   }
   const filters = only && FILTERS[only];
-  const request = { ...encodeKeys(keys), prev_kv: previous, filters, fragment: true };
+  if (only && !filters) throw new TypeError(`only is "put" or "delete", not "${only}"`);
+  const { gateway, prefix } = transport;
+  const plain = { ...encodeKeys(keys), prev_kv: previous, filters, fragment: true };
+  const request = prefix?.range(plain) ?? plain;
   transport.scope.throwIfEnded();
   const scope = transport.scope.child(signal);
   const close = () => scope.end(new EtcdError(Code.Canceled, "the watch was closed"));
@@ -253,7 +285,8 @@ export function watch(transport, keys, { revision = 0, previous, only, signal })
       onCreated = () => resolve(undefined);
     }),
   );
-  const events = new Watcher(transport, scope, request, revision, onCreated).events();
+  const watched = { gateway, request, position: new Position(revision), rereads };
+  const events = new Watcher(watched, scope, onCreated).events();
   /** @type {IteratorReturnResult<undefined>} */
   const done = { done: true, value: undefined };
   const pull = () =>
@@ -274,7 +307,8 @@ export function watch(transport, keys, { revision = 0, previous, only, signal })
       const step = early ?? pull();
       early = undefined;
       const result = await step;
-      return scope.ended ? done : result;
+      if (scope.ended || result.done) return done;
+      return { done: false, value: eventOf(prefix?.strip(result.value) ?? result.value) };
     },
     async return() {
       close();

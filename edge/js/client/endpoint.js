@@ -1,0 +1,122 @@
+// One address of a store, or one object with `fetch`, and a single HTTP request to it.
+import { Code, EtcdError, errorIn, errorOfResponse } from "./errors.js";
+import { isBrowser } from "./runtime.js";
+import { isStub, renewing } from "./stub.js";
+
+/** @import { Scope } from "./scope.js" */
+
+/** @typedef {{ fetch(request: Request): Response | Promise<Response> }} Fetcher */
+/** @typedef {string | URL | Fetcher | (() => Fetcher)} Address */
+/**
+ * @typedef {{ method: string, headers: Record<string, string>, body: string, signal: AbortSignal }
+ * } Init
+ */
+
+/**
+ * @typedef {object} Message a request
+ * @property {string} path
+ * @property {object} request
+ * @property {string} [token]
+ * @property {string} [method] (default: POST)
+ * @property {boolean} [needsLeader] makes a member without a leader refuse the request
+ * @property {boolean} [upgrade] asks an object with `fetch` for a WebSocket
+ */
+
+/** The name of a fetcher's method that takes a URL and an `Init`. The store for tests has it. */
+export const SEND = Symbol("send");
+
+/** @param {Address} address @returns {Fetcher | undefined} */
+function fetcherOf(address) {
+  if (typeof address === "function") return { fetch: (request) => address().fetch(request) };
+  if (typeof address !== "object" || !("fetch" in address)) return undefined;
+  return isStub(address) ? renewing(address) : address;
+}
+
+export class Endpoint {
+  #base;
+
+  /** @param {Address} address @param {import("./tls.js").Tls} [tls] */
+  constructor(address, tls) {
+    this.fetcher = fetcherOf(address);
+    this.tls = tls;
+    this.#base = new URL(this.fetcher ? "http://localhost" : String(address));
+    if (!/^https?:$/.test(this.#base.protocol)) {
+      throw new TypeError(`the address must begin with http:// or https://: ${address}`);
+    }
+    if (tls && this.#base.protocol !== "https:") {
+      throw new TypeError("with ca, cert or key, each address must begin with https://");
+    }
+  }
+
+  /** @param {string} path */
+  url(path) {
+    const { origin, pathname, search } = this.#base;
+    return origin + pathname.replace(/\/+$/, "") + path + search;
+  }
+
+  /** @param {string} url @param {Init} init @returns {Promise<Response>} */
+  async #fetch(url, init) {
+    /** @type {any} */
+    const fetcher = this.fetcher;
+    if (fetcher) return fetcher[SEND]?.(url, init) ?? fetcher.fetch(new Request(url, init));
+    return this.tls ? this.tls.fetch(url, init) : fetch(url, init);
+  }
+
+  /** Sends a request, which lasts until the scope ends.
+   * @param {Scope} scope @param {Message} message */
+  async send(scope, { path, request, token, method = "POST", needsLeader, upgrade }) {
+    scope.throwIfEnded();
+    const headers = {
+      ...(token && { authorization: token }),
+      ...(upgrade && { upgrade: "websocket" }),
+      // etcd's CORS rules do not permit this header.
+      ...(needsLeader && !isBrowser && { "grpc-metadata-hasleader": "true" }),
+    };
+    const controller = new AbortController();
+    const init = { method, headers, body: JSON.stringify(request), signal: controller.signal };
+    // A scope that ends without a reason has read its response, and has nothing to abort.
+    scope.onEnd(() => scope.reason === undefined || controller.abort());
+    const response = this.#fetch(this.url(path), init);
+    try {
+      return await scope.race(response);
+    } catch (error) {
+      // An object with `fetch` may ignore the signal, and answer later.
+      response.then(({ body }) => body?.cancel()).catch(() => {});
+      throw error;
+    }
+  }
+
+  /**
+   * Sends a request, and returns the gateway's answer.
+   * @param {Scope} scope @param {Message} message
+   * @param {() => void} [onData] is called for each part of a successful response
+   */
+  async exchange(scope, message, onData) {
+    const response = await this.send(scope, message);
+    if (!response.ok) throw errorOfResponse(response.status, await scope.race(response.text()));
+    const body = await scope.race(textOf(response, onData));
+    if (/^\s*[^\s{]/.test(body)) {
+      throw new EtcdError(Code.Unknown, `this is not etcd's gateway: ${body.slice(0, 200)}`);
+    }
+    // A stream, such as that of a renewal, may have an error after its first line.
+    const answer = JSON.parse(/^\s*{"(result|error)"/.test(body) ? firstLine(body) : body);
+    const error = errorIn(answer);
+    if (error) throw error;
+    return answer;
+  }
+}
+
+/** @param {Response} response @param {() => void} [onData] */
+async function textOf(response, onData) {
+  const reader = onData && response.body?.getReader?.();
+  if (!reader) return response.text();
+  const decoder = new TextDecoder();
+  for (let text = ""; ; onData()) {
+    const { done, value } = await reader.read();
+    if (done) return text;
+    text += decoder.decode(value, { stream: true });
+  }
+}
+
+/** @param {string} text */
+const firstLine = (text) => text.trimStart().split("\n", 1)[0];

@@ -1,0 +1,118 @@
+// Optimistic transactions: a function reads and writes keys, and runs again after a conflict.
+import { decode, encode, entriesOf, entryOf, revisionOf } from "./encoding.js";
+import { Code, CompactedError, EtcdError, LostError } from "./errors.js";
+import { putRequest, range, txn } from "./kv.js";
+import { checked } from "./options.js";
+
+/** @import { Data, Entry } from "./encoding.js" */
+/** @import { Comparison, LeaseId, Operation } from "./kv.js" */
+/** @import { Transport } from "./transport.js" */
+
+/**
+ * @typedef {object} Draft Its reads see one revision and its own writes, whose revisions are 0.
+ * @property {(key: Data) => Promise<Entry | undefined>} get
+ * @property {(key: Data, value: Data, options?: { lease?: LeaseId }) => void} put
+ * @property {(key: Data) => void} delete
+ */
+
+/**
+ * @typedef {object} TransactOptions
+ * @property {number} [attempts] the most runs of the function (default: 1,000)
+ * @property {Comparison} [guard] that of a lock, which must still be held at the commit
+ * @property {AbortSignal} [signal]
+ */
+
+/** One run of the function. Its maps have encoded keys. */
+class Attempt {
+  /** @type {Map<string, Promise<Entry | undefined>>} */
+  #reads = new Map();
+  /** @type {Map<string, { operation: Operation, entry?: Entry }>} */
+  #writes = new Map();
+  /** The answer to the first read, which sets the revision. @type {Promise<any> | undefined} */
+  #first;
+  isOver = false;
+  isCompacted = false;
+
+  /** @param {Transport} transport @param {AbortSignal} [signal] */
+  constructor(transport, signal) {
+    this.transport = transport;
+    this.signal = signal;
+  }
+
+  /** @type {Draft} */
+  draft = {
+    get: async (given) => {
+      const key = this.#keyOf(given);
+      if (this.#writes.has(key)) return this.#writes.get(key)?.entry;
+      if (!this.#reads.has(key)) this.#reads.set(key, this.#read(key));
+      return this.#reads.get(key);
+    },
+    put: (key, value, options = {}) => {
+      const { lease } = checked(options, "put", "lease");
+      const entry = entryOf(putRequest(key, value, lease));
+      const operation = { put: entry.keyBytes, value: entry.valueBytes, lease };
+      this.#writes.set(this.#keyOf(key), { operation, entry });
+    },
+    delete: (key) => void this.#writes.set(this.#keyOf(key), { operation: { delete: key } }),
+  };
+
+  /** @param {Data} key */
+  #keyOf(key) {
+    if (this.isOver) throw new TypeError("the transaction has ended: await all work inside it");
+    return encode(key);
+  }
+
+  /** @param {string} key */
+  async #read(key) {
+    const revision = this.#first && revisionOf(await this.#first);
+    const answer = range(this.transport, { key, revision }, this.signal);
+    this.#first ??= answer;
+    try {
+      return entriesOf(await answer)[0];
+    } catch (error) {
+      this.isCompacted ||= error instanceof CompactedError;
+      throw error;
+    }
+  }
+
+  /** Returns false after a conflict. @param {Comparison} [guard] */
+  async commit(guard) {
+    this.isOver = true;
+    const { transport, signal } = this;
+    const success = [...this.#writes.values()].map(({ operation }) => operation);
+    if (success.length === 0 && !guard) return true;
+    const compare = guard ? [guard] : [];
+    for (const [key, entry] of this.#reads) {
+      compare.push({ key: decode(key), modRevision: (await entry)?.modRevision ?? 0 });
+    }
+    if ((await txn(transport, { compare, success }, { signal })).succeeded) return true;
+    if (!guard || (await txn(transport, { compare: [guard] }, { signal })).succeeded) return false;
+    throw new LostError("the guard of the transaction no longer holds, so nothing was written");
+  }
+}
+
+/**
+ * There is no pause between attempts: each conflict means that another writer has succeeded.
+ * @template T
+ * @param {Transport} transport @param {(draft: Draft) => T | Promise<T>} work
+ * @param {TransactOptions} options @returns {Promise<T>}
+ */
+export async function transact(transport, work, options) {
+  checked(options, "transact", "attempts", "guard", "signal");
+  const { attempts = 1000, guard, signal } = options;
+  if (!(attempts >= 1)) throw new RangeError("attempts must be positive");
+  for (let runs = 0; runs < attempts; runs++) {
+    signal?.throwIfAborted();
+    const attempt = new Attempt(transport, signal);
+    try {
+      const result = await work(attempt.draft);
+      if (await attempt.commit(guard)) return result;
+    } catch (error) {
+      if (!attempt.isCompacted) throw error;
+    } finally {
+      attempt.isOver = true;
+    }
+  }
+  const text = `other writers changed the transaction's keys in all ${attempts} attempts`;
+  throw new EtcdError(Code.Aborted, `${text}: raise attempts, or take a lock first`);
+}

@@ -1,0 +1,85 @@
+// The time of a store for tests and of its clients.
+import { MessageChannel } from "node:worker_threads";
+
+/**
+ * Runs `work` in a later turn of the event loop. Test frameworks replace `setImmediate`, also in
+ * `node:timers`, and may have done so before this module is loaded.
+ * @param {() => void} work
+ */
+function later(work) {
+  const { port1, port2 } = new MessageChannel();
+  port1.once("message", () => {
+    port1.close();
+    work();
+  });
+  port2.postMessage(0);
+}
+
+/** A clock whose timers run in order when it is advanced. Those without a delay run at once. */
+export class TestClock {
+  #now;
+  /** @type {Set<{ at: number, work: () => void }>} */
+  #timers = new Set();
+  /** The number of timers without a delay that have run. */
+  #immediate = 0;
+  #pending = 0;
+  /** The end of the advances so far, which run one after the other. */
+  #advanced = Promise.resolve();
+
+  /** @param {number} now */
+  constructor(now) {
+    this.#now = now;
+  }
+
+  now = () => this.#now;
+
+  /** @param {() => void} work @param {number} millis */
+  setTimeout = (work, millis) => {
+    const timer = { at: this.#now + millis, work };
+    this.#timers.add(timer);
+    if (millis > 0) return timer;
+    this.#pending += 1;
+    later(() => {
+      this.#pending -= 1;
+      this.#immediate += 1;
+      if (this.#timers.delete(timer)) work();
+    });
+    return timer;
+  };
+
+  /** @param {any} timer */
+  clearTimeout = (timer) => void this.#timers.delete(timer);
+
+  /** Waits until the store and its clients have nothing to do at this time. */
+  async settle() {
+    for (let quiet = 0; quiet < 2; ) {
+      const before = this.#immediate;
+      await new Promise((resolve) => later(() => resolve(0)));
+      quiet = this.#pending === 0 && before === this.#immediate ? quiet + 1 : 0;
+    }
+  }
+
+  /** Moves on to the next timer and runs it, or moves on to `end` and returns false.
+   * @param {number} end */
+  runNext(end) {
+    const [next] = [...this.#timers].filter(({ at }) => at <= end).sort((a, b) => a.at - b.at);
+    this.#now = Math.max(this.#now, next?.at ?? end);
+    if (next === undefined) return false;
+    this.#timers.delete(next);
+    next.work();
+    return true;
+  }
+
+  /** @param {number} millis */
+  async advance(millis) {
+    if (!Number.isFinite(millis) || millis < 0) {
+      throw new RangeError(`cannot advance by the ${typeof millis} ${millis}`);
+    }
+    this.#advanced = this.#advanced.then(async () => {
+      const end = this.#now + millis;
+      do await this.settle();
+      while (this.runNext(end));
+    });
+    await this.#advanced;
+  }
+}

@@ -1,0 +1,120 @@
+// One member of a store for tests, and the effect of faults on it.
+import { readFileSync } from "node:fs";
+import { serve } from "../http.js";
+import { Runner } from "../runner.js";
+import { memoryRows } from "./rows.js";
+
+/** @type {WebAssembly.Module | undefined} */
+let module;
+
+/** Node reads other kinds of bodies with `queueMicrotask`, which Jest's fake timers replace.
+ * @param {Uint8Array} bytes */
+export const streamOf = (bytes) =>
+  new ReadableStream({
+    start(controller) {
+      controller.enqueue(bytes);
+      controller.close();
+    },
+  });
+
+/** A request that has certainly not arrived, as Node reports it. @param {string} text */
+const refused = (text) => Object.assign(new TypeError(text), { code: "ECONNREFUSED" });
+
+/** @returns {Promise<never>} */
+const never = () => new Promise(() => {});
+
+export class TestMember {
+  #clock;
+  #all;
+  #settings;
+  #rows = memoryRows();
+  /** @type {Runner | undefined} Undefined while the member is killed. */
+  #runner;
+  /** @type {unknown} */
+  #alarm;
+  /** @type {Set<() => void> | undefined} While the member is paused: its timers that are due. */
+  #held;
+  /** Shared by the clients' connections. Those that were silent once stay so. */
+  #network = { isSilent: false };
+  isIsolated = false;
+
+  /**
+   * @param {import("./clock.js").TestClock} clock @param {TestMember[]} all
+   * @param {{ members: number, number: number }} place
+   */
+  constructor(clock, all, place) {
+    this.#clock = clock;
+    this.#all = all;
+    const access = { url: "http://localhost", secret: "" };
+    this.#settings = { ...place, ...access, is_named: false, retention: null };
+    this.start();
+  }
+
+  get isHealthy() {
+    return this.#runner !== undefined && !this.#held && !this.isIsolated && !this.#network.isSilent;
+  }
+
+  start() {
+    module ??= new WebAssembly.Module(readFileSync(new URL("../coracle.wasm", import.meta.url)));
+    const { now, setTimeout, clearTimeout } = this.#clock;
+    /** @type {import("../runner.js").Platform} */
+    const platform = {
+      module,
+      clock: {
+        now,
+        setTimeout: (work, millis) => setTimeout(() => this.#held?.add(work) ?? work(), millis),
+        clearTimeout,
+      },
+      rows: () => this.#rows,
+      transaction: (work) => work(),
+      sendPeer: (to, data) => this.#send(this.#all[to - 1], data),
+      stepped: (member, isAsleep) => {
+        clearTimeout(this.#alarm);
+        const at = isAsleep ? member.alarmAt() : undefined;
+        if (at !== undefined) this.#alarm = setTimeout(() => this.#runner?.start(), at - now());
+      },
+    };
+    this.#runner ??= new Runner(platform, this.#settings);
+    this.#runner.start();
+  }
+
+  /** @param {TestMember} to @param {Uint8Array} data */
+  async #send(to, data) {
+    if (this.isIsolated || to.isIsolated || to.#held) return never();
+    return to.#runner?.hear(data);
+  }
+
+  kill() {
+    this.#runner?.stop("the test has ended this member");
+    this.#runner = this.#held = undefined;
+  }
+
+  pause() {
+    this.#held ??= new Set();
+  }
+
+  silence() {
+    this.#network.isSilent = true;
+  }
+
+  heal() {
+    for (const work of this.#held ?? []) this.#clock.setTimeout(work, 0);
+    this.#held = undefined;
+    this.isIsolated = false;
+    if (this.#network.isSilent) this.#network = { isSilent: false };
+    this.start();
+  }
+
+  /** @param {Request} request @param {AbortSignal} [signal] breaks off the response */
+  async fetch(request, signal) {
+    const network = this.#network;
+    if (network.isSilent) return never();
+    if (!this.#runner) throw refused("the test has killed this member");
+    const response = await serve(this.#runner, request, streamOf);
+    const wire = new TransformStream({
+      transform: (bytes, controller) => void (network.isSilent || controller.enqueue(bytes)),
+      flush: () => (network.isSilent ? never() : undefined),
+    });
+    return new Response(response.body?.pipeThrough(wire, { signal }), response);
+  }
+}
