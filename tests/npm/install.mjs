@@ -49,6 +49,8 @@ export async function withWorkerd(app, words, work) {
   // workerd chooses a free port, and reports it on the fourth pipe.
   const all = ["serve", "--socket-addr=http=127.0.0.1:0", "--control-fd=3", ...words];
   const child = spawn(variable("CORACLE_WORKERD"), all, { cwd: app, stdio: Array(4).fill("pipe") });
+  const kill = () => child.kill("SIGKILL");
+  process.once("exit", kill);
   const ended = once(child, "close");
   let said = "";
   for (const output of [child.stdout, child.stderr]) {
@@ -63,9 +65,10 @@ export async function withWorkerd(app, words, work) {
     }
     throw new Error("workerd has ended");
   } catch (error) {
-    throw new Error(`${error}\n${said}`);
+    throw new Error(`${error}\n${said}`, { cause: error });
   } finally {
-    child.kill("SIGKILL");
+    process.off("exit", kill);
+    kill();
     await ended;
   }
 }

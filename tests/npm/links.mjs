@@ -17,7 +17,7 @@ async function listen(server) {
   return server.address().port;
 }
 
-async function makeLink(store) {
+export async function makeLink(store) {
   const pairs = new Set();
   let state = "open";
   const report = { sent: 0, watches: [] };

@@ -54,3 +54,69 @@ async fn the_documented_worker_and_the_store_for_tests_run_from_the_package() ->
     }
     Ok(())
 }
+
+/// Runs a script of `tests/npm/faults`, which starts its own stores.
+fn faults(script: &str, words: &[&str]) -> Result<()> {
+    let mut node = Command::new("node");
+    let status = node.args(["npm/faults/run.mjs", script]).args(words).status()?;
+    ensure!(status.success(), "{script} {words:?}: {status}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs the package: cargo xtask test edge"]
+fn the_table_of_faults_holds_with_its_times_in_the_store_for_tests() -> Result<()> {
+    faults("table.js", &["test-store", "test-store-1"])
+}
+
+#[test]
+#[ignore = "needs the package: cargo xtask test edge"]
+fn the_table_of_faults_holds_with_native_members() -> Result<()> {
+    faults("table.js", &["coracle"])
+}
+
+#[test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+fn stores_at_the_edge_are_reset_restored_and_deleted() -> Result<()> {
+    faults("objects.js", &[])
+}
+
+#[test]
+#[ignore = "needs the package, etcd and openssl: cargo xtask test edge"]
+fn the_client_uses_tls_and_explains_refused_certificates() -> Result<()> {
+    faults("tls.js", &[])
+}
+
+#[test]
+#[ignore = "needs the package: cargo xtask test edge"]
+fn a_counter_under_a_lock_survives_a_few_faults() -> Result<()> {
+    faults("counter.js", &["coracle", "10"])
+}
+
+#[test]
+#[ignore = "needs the package and openssl: cargo xtask test edge"]
+fn the_examples_of_the_manual_run() -> Result<()> {
+    faults("manual.js", &[])
+}
+
+mod long {
+    use super::{Result, faults};
+
+    #[test]
+    #[ignore = "needs etcd and workerd: cargo xtask test edge --long"]
+    fn the_table_of_faults_holds_with_etcd_and_at_the_edge() -> Result<()> {
+        faults("table.js", &["etcd", "edge-1", "edge-3", "edge-3-one-url"])
+    }
+
+    #[test]
+    #[ignore = "takes ten minutes: cargo xtask test edge --long"]
+    fn a_counter_under_a_lock_survives_ten_minutes_of_faults() -> Result<()> {
+        faults("counter.js", &["coracle", "600"])
+    }
+
+    #[test]
+    #[ignore = "takes ten minutes: cargo xtask test edge --long"]
+    fn a_counter_under_a_lock_survives_ten_minutes_of_faults_in_etcd() -> Result<()> {
+        faults("counter.js", &["etcd", "600"])
+    }
+}
