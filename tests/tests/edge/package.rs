@@ -109,13 +109,13 @@ mod long {
     }
 
     #[test]
-    #[ignore = "takes ten minutes: cargo xtask test edge --long"]
+    #[ignore = "needs the package and ten minutes: cargo xtask test edge --long"]
     fn a_counter_under_a_lock_survives_ten_minutes_of_faults() -> Result<()> {
         faults("counter.js", &["coracle", "600"])
     }
 
     #[test]
-    #[ignore = "takes ten minutes: cargo xtask test edge --long"]
+    #[ignore = "needs the package and ten minutes: cargo xtask test edge --long"]
     fn a_counter_under_a_lock_survives_ten_minutes_of_faults_in_etcd() -> Result<()> {
         faults("counter.js", &["etcd", "600"])
     }
