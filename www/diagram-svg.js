@@ -216,7 +216,7 @@ export class Drawing {
       const [x, width] = [this.x(from), this.x(to) - this.x(from)];
       if (width <= 0 || state === "removed") continue;
       const isOff = ["down", "stopped", "paused", "starting"].includes(state);
-      const isFirst = ["leader", "holding", "leading"].includes(state);
+      const isFirst = /^(leader|holding|leading)/.test(state);
       const tint = this.color(isOff ? "soft" : isClient(id) ? "lease" : `term-${Number(term) % 7}`);
       const border = { stroke: tint, "stroke-dasharray": isOff ? "2 3" : "none" };
       const fill = { fill: tint, "fill-opacity": isOff ? 0 : isFirst ? 0.5 : 0.16 };

@@ -17,7 +17,7 @@ const CONTENT = `
     <button data-testid="diagram-now" class="primary" hidden>Back to now</button>
     <button data-testid="diagram-open" class="diagram-open" aria-expanded="false">Diagram</button>
     <details>
-      <summary data-testid="diagram-tools">Zoom, save</summary>
+      <summary data-testid="diagram-tools">Legend, save</summary>
       <form>
         <p>${LEGEND} Drag over the diagram to choose a stretch.</p>
         <label>From <input data-testid="diagram-from" type="number" min="0" step="any"> s</label>

@@ -153,7 +153,7 @@ test("a phone shows three entries of five logs, and the IDs of leases", async (t
   for (const step of ["old-log", "conflict"]) {
     await begin(page, "raft-logs", step);
     for (const node of [1, 2, 3, 4, 5])
-      await sees(id(page, `tail-${node}`).locator(".entry").nth(2));
+      await sees(id(page, `grid-${node}`).locator(".entry").nth(2));
     assert.deepEqual(await hidden(page, [[".entry"]]), []);
   }
   await begin(page, "leases", "revoke");

@@ -13,7 +13,7 @@ const collect = (page) =>
     window.seen = new Set();
     new MutationObserver(() => {
       for (const shown of document.querySelectorAll(".tag, .node-votes"))
-        window.seen.add(shown.textContent);
+        window.seen.add(shown.textContent.trim());
       for (const entry of document.querySelectorAll(".entry")) {
         if (entry.textContent.includes("=h")) window.seen.add(entry.dataset.state);
       }

@@ -21,7 +21,7 @@ struct Call {
     value: u32,
 }
 
-/// Overlapping commands during faults. Every third run has serializable reads, and every fifth
+/// Overlapping commands during faults. Every second run has serializable reads, and every fifth
 /// loses writes.
 fn simulate(seed: u64) -> Value {
     let (mut lab, mut random) = (Laboratory::with_pictures(settings(3, seed)), SplitMix64(seed));
@@ -44,7 +44,7 @@ fn simulate(seed: u64) -> Value {
         let line = match random.below(10) {
             0..4 => format!("put {key} {number}"),
             4 => format!("del {key}"),
-            5..8 if seed.is_multiple_of(3) => format!("get {key} --consistency=s"),
+            5..8 if seed.is_multiple_of(2) => format!("get {key} --consistency=s"),
             _ => format!("get {key}"),
         };
         lab.begin(&format!("{line} --command-timeout=400ms"), node, None);
@@ -54,18 +54,18 @@ fn simulate(seed: u64) -> Value {
     let look = Look::Diagram(Stretch { from_ms: 0, to_ms: 0 });
     let Ok(Answer::Seen(seen)) = lab.ask(|id| Request::Look { id, look }) else { panic!() };
     let Seen::Diagram(diagram) = *seen else { panic!("{seen:?}") };
-    serde_json::from_str(&diagram.json).unwrap()
+    serde_json::from_str(&diagram.json).expect("JSON")
 }
 
 fn call(operation: &Value) -> Call {
-    let words: Vec<&str> = operation["label"].as_str().unwrap().split(' ').collect();
+    let words: Vec<&str> = operation["label"].as_str().expect("a label").split(' ').collect();
     let result = operation["result"].as_str().unwrap_or_default();
     let value = if words[0] == "put" { Some(words[2]) } else { result.split('=').nth(1) };
     let ended = operation["ended_ms"].as_f64().filter(|_| operation["revision"] != "0");
     Call {
-        begun: operation["begun_ms"].as_f64().unwrap(),
+        begun: operation["begun_ms"].as_f64().expect("a time"),
         ended: ended.unwrap_or(f64::INFINITY),
-        key: words[1].parse().unwrap(),
+        key: words[1].parse().expect("a key"),
         writes: words[0] != "get" && result != "0 deleted",
         value: value.and_then(|it| it.parse().ok()).unwrap_or(0),
     }
@@ -104,7 +104,7 @@ fn the_verdict_is_right_for_100_histories() {
             assert!(end.is_some_and(|end| is_complete(&calls, end)), "seed {seed}: {run}");
             continue;
         }
-        assert!(seed % 3 == 0 || seed % 5 == 0, "seed {seed} has broken no rule: {run}");
+        assert!(seed % 2 == 0 || seed % 5 == 0, "seed {seed} has broken no rule: {run}");
         faulty += 1;
         // Linearizability is decided for each key alone.
         let has_order = |key| {

@@ -10,7 +10,7 @@ use coracle_lessons::script::Instruction;
 use wasm_bindgen_futures::spawn_local;
 
 use super::bench::Bench;
-use super::load::link;
+use super::load::{Place, link};
 use super::state::{Change, Open};
 use crate::dom;
 use crate::hooks::Visitor;
@@ -67,11 +67,14 @@ impl Visitor {
     /// Goes to the next stop of a story, or to the one before.
     pub(super) fn turn_page(&self, is_forward: bool) {
         let Some(open) = self.open() else { return };
-        if is_forward && open.direction.phase == Phase::Moving {
+        // The address changes before the page does.
+        let Place::Lesson { step: name, .. } = Place::now() else { return };
+        let step = open.lesson.steps.iter().position(|it| it.id == name).unwrap_or(open.step);
+        if is_forward && step == open.step && open.direction.phase == Phase::Moving {
             self.direct(|it| it.skipped += 1);
             self.engine().send(Request::Hurry);
         } else {
-            go_to(&open, if is_forward { open.step + 1 } else { open.step.saturating_sub(1) });
+            go_to(&open, if is_forward { step + 1 } else { step.saturating_sub(1) });
         }
     }
 
@@ -88,7 +91,7 @@ impl Visitor {
 
     /// Begins the open challenge with these moves. With `is_shown`, the learner sees each turn.
     pub(super) fn replay(&self, moves: Vec<String>, has_rule: bool, is_shown: bool) {
-        self.change(Change::Left);
+        self.change(Change::Rewind);
         self.direct(|it| *it = Direction { moves, has_rule, ..Direction::default() });
         self.play_moves(is_shown);
     }

@@ -124,6 +124,8 @@ pub(crate) enum Change {
     Progress(Box<Progress>),
     /// Time must not wait at the present goal.
     Hurry,
+    /// A challenge begins again, and keeps its hints.
+    Rewind,
     Direction(Direction),
     Predict(usize),
     Hint,
@@ -140,6 +142,10 @@ impl Classroom {
             Change::Left => {
                 self.attempt += 1;
                 self.open(|open| open.direction.phase = Phase::Free);
+            }
+            Change::Rewind => {
+                self.attempt += 1;
+                self.open(|open| (open.cluster, open.progress) = Default::default());
             }
             Change::Direction(direction) => self.open(|open| open.direction = direction),
             Change::Course(course) => self.course = Rc::new(course),

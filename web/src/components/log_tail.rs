@@ -12,15 +12,13 @@ use crate::words::pictures::clipped;
 use crate::words::raft as text;
 
 /// The width of a character of a label, and that of an entry's index and sign.
-const LETTER: f64 = 6.7;
+const LETTER: f64 = 6.05;
 const INDEX: f64 = 19.0;
 const SIGN: f64 = 12.0;
 /// The width of each digit of an index after the second one.
 const DIGIT: f64 = 5.4;
 /// From this width on, an entry has room for an index of six digits.
 const WIDE: f64 = 124.0;
-/// From this width on, it has room for the word "term".
-const SPELLED: f64 = 150.0;
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -65,11 +63,11 @@ fn slot(slot: &Slot, row: usize, width: f64) -> Html {
         index => index.to_string(),
     };
     let left = INDEX + DIGIT * index.chars().count().saturating_sub(2) as f64;
-    let word = if width >= SPELLED { "term " } else { "t" };
+
     let term = slot
         .entry
         .filter(|_| slot.label != text::SET_UP)
-        .map(|it| format!("{word}{}", it.term))
+        .map(|it| format!("t{}", it.term))
         .unwrap_or_default();
     let start = left + DIGIT * term.len() as f64 + 3.0;
     let letter = if text::is_internal(&slot.label) { DIGIT } else { LETTER };

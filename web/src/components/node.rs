@@ -108,8 +108,9 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
                     transform={format!("translate(0 {}) scale({})", -radius - crown.0, crown.1)} />
             }
             if let Some(votes) = votes {
-                <text class="node-votes" data-testid="votes" y={above.to_string()}>{ votes }</text>
-                { " " }
+                <text class="node-votes" data-testid="votes" y={above.to_string()}>
+                    { votes }{ " " }
+                </text>
             }
             if face.is_small {
                 <text class="node-number" font-size={radius.to_string()}>{ node }</text>

@@ -151,7 +151,7 @@ impl Flights {
 
     /// Draws all messages where they are, however fast time runs, and omits the nodes' probes.
     pub(crate) fn draw_exactly(&mut self) {
-        self.0.retain(|_, dot| dot.flight.message.kind != MessageKind::Other);
+        self.0.retain(|_, dot| !dot.flight.message.is_probe());
         self.0.values_mut().for_each(|dot| dot.is_slow = true);
     }
 

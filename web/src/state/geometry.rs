@@ -312,8 +312,8 @@ impl Geometry {
         let logs = self.logs.iter().map(|(_, log)| *log);
         let taken: Vec<Rect> = nodes.chain(logs).chain(others.iter().copied()).collect();
         let centred = Rect { x: at.x - width / 2.0, y: at.y - height / 2.0, width, height };
-        let around = directions(12);
-        let shifts = (0..=16).map(|step| f64::from(step) * 5.0);
+        let around = directions(16);
+        let shifts = (0..=28).map(|step| f64::from(step) * 5.0);
         let shifts =
             shifts.flat_map(|by| around.iter().map(move |it| Point { x: it.x * by, y: it.y * by }));
         shifts.map(|by| centred.moved(by)).find(|it| self.is_free(*it, &taken))

@@ -65,8 +65,9 @@ fn row(node: &NodeView, nodes: &[&NodeView], first: u64) -> Row {
     let has_leader = nodes.iter().any(|node| node.role == Role::Leader);
     let entry = |index: u64| {
         let term = node.log.term(index)?;
-        is_overwritten |=
-            has_leader && committed_term(nodes, index).is_some_and(|other| other != term);
+        is_overwritten |= has_leader
+            && index > node.commit
+            && committed_term(nodes, index).is_some_and(|other| other != term);
         let fate = match index {
             _ if is_overwritten => Fate::Overwritten,
             _ if index <= node.applied => Fate::Applied,
@@ -184,7 +185,7 @@ mod tests {
     #[test]
     fn entries_after_a_conflicting_committed_one_are_overwritten() {
         let old_leader = node(1, 0, &[(1, 9)], 4);
-        let leader = node(2, 0, &[(1, 6), (2, 8)], 6);
+        let leader = NodeView { role: Role::Leader, ..node(2, 0, &[(1, 6), (2, 8)], 6) };
         let behind = node(3, 0, &[(1, 6)], 4);
         let lab = Lab { nodes: vec![old_leader, leader, behind], ..Lab::default() };
         let table = table(&lab);

@@ -474,6 +474,7 @@ impl State {
             Report::Done { result: Ok(_), .. } => {}
             Report::Storage(reason) => {
                 if reason == StorageReason::Lost {
+                    self.notices.clear();
                     self.notice(engine::storage(&reason), false);
                 }
                 self.storage = Some(reason);

@@ -264,6 +264,7 @@ fn find(text: &str, word: &str) -> Option<(usize, usize)> {
     let is_verb = |start: usize| {
         let before = text[..start].split_whitespace().next_back().unwrap_or_default();
         word == "watch"
+            && text != word
             && !["a", "the", "each", "one", "no", "this", "its", "your", "new"].contains(&before)
     };
     text.match_indices(word).map(|(start, found)| (start, start + found.len())).find(
@@ -300,6 +301,14 @@ mod tests {
             })
             .collect();
         assert_eq!(whole, caption);
+    }
+
+    #[test]
+    fn watch_is_explained_only_as_a_noun() {
+        assert!(
+            split("Crash it, and watch the others.").iter().all(|it| *it != Piece::Word("watch"))
+        );
+        assert!(split("Start a watch.").contains(&Piece::Word("watch")));
     }
 
     #[test]

@@ -106,7 +106,7 @@ pub(crate) mod legend {
     pub(crate) const TITLE: &str = "What the shapes mean";
     pub(crate) const MORE: &str = "Filled: a request. Outline: the answer. A red cross: the \
          message was lost. Beside each node is the end of its log: an entry is dashed until the \
-         node knows that it is committed. Each shows its index and term. \
+         node knows that it is committed. “12 t3” is index 12 of term 3. \
          The arc around a node grows while \
          it hears from no leader; when it is complete, the node asks for votes. At full speed \
          messages are too fast to see, so they are drawn a little longer than they travel.";

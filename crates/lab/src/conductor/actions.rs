@@ -99,10 +99,7 @@ impl Conductor {
         }
         match action {
             Action::RuleOff(rule) => self.switch_off(rule),
-            Action::Crash(node) if self.rules.is_off(Rule::Sync) => {
-                self.tamper(node, Tamper::PutBack)
-            }
-            Action::Crash(node) => self.crash(node, Condition::Down),
+            Action::Crash(node) => self.kill(node),
             Action::Restart(node) => self.restart(node),
             Action::Pause(node) => self.node(node).condition = Condition::Paused,
             Action::Resume(node) => self.resume(node),
@@ -189,6 +186,13 @@ impl Conductor {
         lost.into_iter().for_each(|id| self.drop_message(id));
         let member = self.node(node).status.member;
         self.input(other, Input::Disconnect { node, member });
+    }
+
+    fn kill(&mut self, node: NodeNumber) {
+        match self.rules.is_off(Rule::Sync) {
+            true => self.tamper(node, Tamper::PutBack),
+            false => self.crash(node, Condition::Down),
+        }
     }
 
     fn restart(&mut self, node: NodeNumber) {

@@ -47,7 +47,7 @@ pub(super) fn millis(time: Nanos) -> f64 {
 
 /// Whether the diagram has no arrow for this message.
 fn is_routine(flight: &Flight) -> bool {
-    matches!(flight.message.kind, MessageKind::Heartbeat | MessageKind::Other)
+    flight.message.kind == MessageKind::Heartbeat || flight.message.is_probe()
 }
 
 fn push<T>(list: &mut VecDeque<T>, limit: usize, element: T) {
@@ -223,9 +223,13 @@ impl Conductor {
         }
         for client in &mut lab.clients {
             client.lines.drain(..client.lines.len().saturating_sub(1));
-            let status = json!(client.status);
-            let status = status.as_str().filter(|_| client.condition == Condition::Up);
-            chart.set_state(self.now, client.id, status.unwrap_or(client.condition.name()), 0);
+            let status = json!(client.status).as_str().unwrap_or_default().to_owned();
+            let state = match &client.condition {
+                Condition::Up => status,
+                Condition::Paused => status + " (paused)",
+                other => other.name().to_owned(),
+            };
+            chart.set_state(self.now, client.id, &state, 0);
         }
         for number in chart.latest_states.keys().copied().collect::<Vec<_>>() {
             let exists = if is_client(number) {

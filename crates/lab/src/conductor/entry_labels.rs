@@ -41,12 +41,16 @@ impl EntryLabels {
                 let label = caller.and_then(|caller| self.calls.get(&caller)).cloned();
                 self.proposed.insert(node, label.clone().unwrap_or_default());
                 if let Some(label) = label {
-                    insert(&mut self.commands, *command, label);
+                    if self.commands.len() == REMEMBERED {
+                        self.commands.clear();
+                    }
+                    self.commands.insert(*command, label);
                 }
             }
             Event::Note(Note::Entry { index, term, command, change }) => {
                 self.extend_set_up(*index, change);
-                let label = self.commands.remove(command).unwrap_or_else(|| labels::entry(change));
+                let label =
+                    self.commands.get(command).cloned().unwrap_or_else(|| labels::entry(change));
                 insert(&mut self.entries, (*index, *term, node), label.clone());
                 insert(&mut self.entries, (*index, *term, LATEST), label);
             }

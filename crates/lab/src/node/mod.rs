@@ -129,6 +129,7 @@ pub(crate) struct State {
     /// When the election timer was last restarted: the node heard its leader, or granted a vote.
     heard: Option<Nanos>,
     election_timeout_ms: u64,
+    leads: bool,
     /// Since when entries have waited without any commit, and the index of the last one.
     uncommitted: Option<(Nanos, u64)>,
 }
@@ -171,6 +172,15 @@ impl coracle_core::trace::Listener for Shared {
         if let Event::ElectionTimeout { millis } = event {
             state.heard = Some(now);
             state.election_timeout_ms = millis;
+        }
+        if let Event::Role { role, term, .. } = event {
+            if std::mem::replace(&mut state.leads, role == Role::Leader) {
+                state.heard = Some(now);
+            }
+            // No timer runs while votes are counted. In term 1, members only begin as candidates.
+            if role == Role::Candidate && term > 1 {
+                state.heard = None;
+            }
         }
         state.uncommitted = match (&event, state.uncommitted) {
             (Event::Note(Note::Entry { index, .. }), before) => {

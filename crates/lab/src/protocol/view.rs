@@ -199,6 +199,13 @@ pub struct Message {
 }
 
 impl Message {
+    /// Whether it is no part of Raft's elections and replication, nor of a client's read or write.
+    /// A restarted node asks for the ends of other logs with pre-votes in term 0.
+    pub fn is_probe(&self) -> bool {
+        self.kind == MessageKind::Other
+            || self.kind == MessageKind::PreVote && self.field("term") == Some("0")
+    }
+
     pub fn field(&self, name: &str) -> Option<&str> {
         self.fields.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }

@@ -33,7 +33,7 @@ const TEXT_BYTES_MAX: usize = 4 * 1024 * 1024;
 const LINES_MAX: usize = 5_000;
 /// Programs that manuals use beside etcdctl. Any other unknown word may be a mistyped command, for
 /// which etcdctl suggests the right one.
-const OTHER_PROGRAMS: &str = "awk base64 bash cat cd coracle curl cut docker egrep etcd for \
+const OTHER_PROGRAMS: &str = "awk base64 bash cat cd coracle curl cut date docker egrep etcd for \
                               grep head jq kubectl printf sed sh sleep sort ssh systemctl tail \
                               wc wget while xargs";
 

@@ -3,6 +3,8 @@ elect-three:
   right:
     - [crash-1, crash-2, restart-1]
     - [crash-2, write-3, crash-1, restart-2]
+    - [crash-2, crash-1, restart-2]
+    - [crash-1, restart-1, crash-2]
     - [crash-2, write-1, crash-1, restart-2]
   wrong:
     - [crash-1, wait]
@@ -86,6 +88,7 @@ same-term:
     - [isolate-1, crash-3, crash-2, restart-2, mend-1-2]
     - [isolate-1, crash-2, crash-3, restart-2, mend-1-2, wait]
   wrong:
+    - [isolate-1, crash-3, isolate-2, restart-3, mend-1-3]
     - [isolate-1, crash-3, mend-1-2]
     - [isolate-1, crash-2, restart-2, mend-1-2]
     - [isolate-1, mend-1-2, mend-1-3]
