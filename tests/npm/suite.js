@@ -329,6 +329,22 @@ const TESTS = {
     for (const call of calls) await fails(Promise.resolve().then(call), expected);
   },
 
+  async "a misspelt range deletes nothing, and options have their types"({ store, p, open }) {
+    await store.put(p, "1");
+    const calls = [
+      () => store.delete({ from: p, end: `${p}a` }),
+      () => store.namespace(p).delete({ from: "", end: "a" }),
+      () => store.txn({ success: [{ delete: { prefix: p, to: p } }] }),
+      () => store.txn({ success: [{ put: p, value: "2", delete: p }] }),
+      () => store.lock(p, AbortSignal.abort()),
+      () => store.get(p, { revision: Number.NaN }),
+      () => store.call("v3/kv/range"),
+      () => open(undefined, { timeoutMs: "5000" }),
+    ];
+    for (const call of calls) await fails(Promise.resolve().then(call), { name: "TypeError" });
+    holds((await store.get(p)).value === "1", "the key is unchanged");
+  },
+
   async "errors have etcd's code and message, and wrong input is refused"({ store, p }) {
     const message = "etcdserver: requested lease not found";
     await fails(store.put(p, "", { lease: "7" }), { name: "EtcdError", code: 5, message });

@@ -1,5 +1,7 @@
 // Converts keys, values and ranges to and from the gateway's JSON.
 
+import { checked } from "./options.js";
+
 /** @typedef {string | Uint8Array} Data text, which is stored as UTF-8, or bytes */
 /** @typedef {{ prefix: Data } | { from: Data, to?: Data }} Range `to` is not included */
 /** @typedef {Data | Range} Keys one key, or a range */
@@ -56,6 +58,7 @@ export const isRange = (keys) => typeof keys === "object" && !ArrayBuffer.isView
 export function encodeKeys(keys) {
   if (!isRange(keys)) return { key: encode(keys) };
   if (!("prefix" in keys)) {
+    checked(keys, "a range", "from", "to");
     const key = encode(keys.from) || ZERO;
     if (keys.to === undefined) return { key, range_end: ZERO };
     const end = encode(keys.to);
@@ -63,6 +66,7 @@ export function encodeKeys(keys) {
     if (end === "" || end === ZERO) throw new RangeError("no key is below the end of this range");
     return { key, range_end: end };
   }
+  checked(keys, "a range with a prefix", "prefix");
   const prefix = bytesOf(keys.prefix);
   let length = prefix.length;
   while (prefix[length - 1] === 0xff) length--;

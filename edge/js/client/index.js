@@ -217,6 +217,7 @@ export class Client {
   async call(path, request = {}, options = {}) {
     const signal = signalOf(options, "call");
     this.#requireWholeStore("call");
+    if (!path.startsWith("/")) throw new TypeError(`the path must begin with a slash: /${path}`);
     return this.#transport.call(path, request, { signal });
   }
 

@@ -132,8 +132,13 @@ function encodeComparison({ key, is = "=", ...rest }) {
 
 /** @param {Operation} operation */
 function encodeOperation(operation) {
-  if ("get" in operation) return { request_range: encodeKeys(operation.get) };
-  if ("delete" in operation) return { request_delete_range: encodeKeys(operation.delete) };
+  if ("get" in operation) {
+    return { request_range: encodeKeys(checked(operation, "a get in a transaction", "get").get) };
+  }
+  if ("delete" in operation) {
+    checked(operation, "a delete in a transaction", "delete");
+    return { request_delete_range: encodeKeys(operation.delete) };
+  }
   if (!("put" in operation)) throw new TypeError("an operation needs get, put or delete");
   checked(operation, "a put in a transaction", "put", "value", "lease");
   return { request_put: putRequest(operation.put, operation.value, operation.lease) };
