@@ -95,7 +95,8 @@ export async function firefox(t) {
   };
   await send("session.new", { capabilities: {} });
   await send("session.subscribe", { events: ["log.entryAdded"] });
-  const { contexts: [{ context }] } = await send("browsingContext.getTree", {});
+  // In the first tab, the address bar keeps the focus, and keys press no button.
+  const { context } = await send("browsingContext.create", { type: "tab" });
   const viewport = { width: 1440, height: 900 };
   await send("browsingContext.setViewport", { context, viewport });
   t.after(() => {
