@@ -40,6 +40,8 @@ struct Face {
     is_inviting: bool,
     is_focused: bool,
     is_small: bool,
+    /// A story omits the revision, which it does not explain.
+    has_facts: bool,
     /// Only for a real member.
     live: Option<Label>,
 }
@@ -53,6 +55,7 @@ fn face(state: &State, node: &NodeNumber) -> Face {
         is_inviting: state.invited() == Some(*node),
         is_focused: state.is_focused(),
         is_small: state.geometry.plan.is_row,
+        has_facts: !state.classroom.is_story() || !panels::troubles(view).is_empty(),
         live: state.label(*node).cloned(),
     }
 }
@@ -84,7 +87,8 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
     let label = match &face.live {
         Some(label) => words::console::node_label(view, label),
         None => {
-            format!("{} {}", votes.clone().unwrap_or_default(), panels::node_label(view, is_short))
+            let facts = if face.has_facts { panels::facts(view, is_short) } else { String::new() };
+            format!("{} {facts} {}", panels::node_label(view), votes.clone().unwrap_or_default())
         }
     };
     let is_crowned = view.role == Role::Leader && view.condition == Condition::Up;
@@ -107,11 +111,6 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
                 <path class="node-crown" d={shapes::CROWN}
                     transform={format!("translate(0 {}) scale({})", -radius - crown.0, crown.1)} />
             }
-            if let Some(votes) = votes {
-                <text class="node-votes" data-testid="votes" y={above.to_string()}>
-                    { votes }{ " " }
-                </text>
-            }
             if face.is_small {
                 <text class="node-number" font-size={radius.to_string()}>{ node }</text>
             } else {
@@ -125,6 +124,9 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
                 { labels(&face, props, is_short) }
             }
             { badge }
+            if let Some(votes) = votes {
+                <text class="node-votes" data-testid="votes" y={above.to_string()}>{ votes }</text>
+            }
         </g>
     }
 }
@@ -191,7 +193,7 @@ fn labels(face: &Face, props: &Props, is_short: bool) -> Html {
     html! {
         <>
             <text class="node-role" y={y.to_string()}>{ first }{ " " }</text>
-            if has_troubles || !props.is_crowded {
+            if has_troubles || face.has_facts && !props.is_crowded {
                 <text {class} y={(y + 14.0).to_string()}>{ second }{ " " }</text>
             }
         </>

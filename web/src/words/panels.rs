@@ -31,7 +31,7 @@ pub(crate) fn about_node(view: &NodeView) -> String {
 }
 
 /// The label of a node for screen readers.
-pub(crate) fn node_label(view: &NodeView, is_dense: bool) -> String {
+pub(crate) fn node_label(view: &NodeView) -> String {
     // The words have the same order as in the picture, so that people can select the node by voice.
     let first = node_first(view.id);
     // The picture hides the term of a node without a process.
@@ -39,7 +39,7 @@ pub(crate) fn node_label(view: &NodeView, is_dense: bool) -> String {
         Condition::Down | Condition::Stopped(_) | Condition::Starting => String::new(),
         _ => term(view.term) + " ",
     };
-    format!("{first} {term}{} {}", role_or_condition(view), facts(view, is_dense))
+    format!("{first} {term}{}", role_or_condition(view))
 }
 
 /// The line below a node's role: its faults, or else its progress.
