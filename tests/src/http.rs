@@ -30,6 +30,8 @@ pub struct HttpClient {
     connection: Option<SendRequest<Body>>,
     /// When the last request began.
     used: Instant,
+    /// How many requests the server may answer before one of this client.
+    queue: u32,
 }
 
 /// A complete response.
@@ -59,7 +61,12 @@ impl Reply {
 impl HttpClient {
     /// A client for the server at `address` (`host:port`).
     pub fn new(address: &str) -> HttpClient {
-        HttpClient { address: address.to_owned(), connection: None, used: Instant::now() }
+        HttpClient { address: address.to_owned(), connection: None, used: Instant::now(), queue: 0 }
+    }
+
+    /// The same client for a request that waits behind `queue` others, each with its own deadline.
+    pub fn behind(self, queue: u32) -> HttpClient {
+        HttpClient { queue, ..self }
     }
 
     /// Sends a request and reads the complete response.
@@ -75,13 +82,14 @@ impl HttpClient {
     ) -> Result<Reply> {
         let body = Full::new(body.into()).boxed_unsync();
         let request = self.request(method, path, headers, body)?;
+        let limit = DEADLINE * (1 + self.queue);
         let answer = async {
             let response = self.connection().await?.send_request(request).await?;
             let (head, body) = response.into_parts();
             let body = body.collect().await?.to_bytes();
             anyhow::Ok(Reply { status: head.status, headers: head.headers, body })
         };
-        let answer = timeout(DEADLINE, answer).await;
+        let answer = timeout(limit, answer).await;
         answer.with_context(|| format!("no answer of {path} in time"))?
     }
 

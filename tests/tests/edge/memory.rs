@@ -167,7 +167,7 @@ async fn many_large_values_at_once_take_turns() -> Result<()> {
         // Encoding and decoding between the requests would stall the other connections.
         let txns: Vec<_> = (0..30).map(|number| shape.txn(number..number + 1)).collect();
         let put_and_get = async |number: usize| {
-            let mut client = store.client();
+            let mut client = store.client().behind(29);
             let reply = client.post("/v3/kv/txn", &txns[number]).await?;
             ensure!(reply.status.is_success(), "{}\n{}", reply.text(), store.said());
             client.post("/v3/kv/range", &json!({ "key": shape.key(number) }).to_string()).await
