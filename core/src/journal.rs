@@ -20,12 +20,23 @@ pub enum Action {
     Defragment,
     Disarm,
     Compact,
+    Backup,
 }
 
 impl Action {
-    pub const ALL: [Action; 8] = {
+    pub const ALL: [Action; 9] = {
         use Action::*;
-        [Scrub, Restart, RepairValues, RepairDatabase, RepairLog, Defragment, Disarm, Compact]
+        [
+            Scrub,
+            Restart,
+            RepairValues,
+            RepairDatabase,
+            RepairLog,
+            Defragment,
+            Disarm,
+            Compact,
+            Backup,
+        ]
     };
 
     /// The value of `action` in the log and the metrics.
@@ -39,6 +50,7 @@ impl Action {
             Action::Defragment => "defragment",
             Action::Disarm => "disarm",
             Action::Compact => "compact",
+            Action::Backup => "backup",
         }
     }
 
@@ -93,9 +105,10 @@ pub(crate) fn allow_repair(platform: &dyn Platform) -> bool {
 }
 
 /// Logs and counts an action of the member on `platform`.
-pub(crate) fn record(platform: &dyn Platform, action: Action, text: String) {
+pub fn record(platform: &dyn Platform, action: Action, text: String) {
     match action.follows_damage() {
         true => crate::log!(warn, action = action.name(), "self-healing: {text}"),
+        false if action == Action::Backup => crate::log!(info, "backup: {text}"),
         false => crate::log!(info, action = action.name(), "self-healing: {text}"),
     }
     let (journal, unix_millis) = (platform.journal(), platform.unix_millis());

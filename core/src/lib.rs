@@ -27,6 +27,7 @@ pub mod raft;
 mod record_file;
 pub mod snapshot;
 mod sync;
+pub mod timeline;
 pub mod trace;
 pub mod wal;
 pub mod watch;

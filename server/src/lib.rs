@@ -15,6 +15,7 @@ pub mod embed;
 pub mod server;
 
 mod announcements;
+mod backup;
 mod console;
 mod discovery;
 mod front;

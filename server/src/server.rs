@@ -40,6 +40,7 @@ use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::announcements::{self, Served};
+use crate::backup;
 use crate::config::Config;
 use crate::console::{self, Console, Reporter};
 pub use crate::discovery::DiscoveryError;
@@ -83,6 +84,8 @@ pub enum ServeError {
     Tracing(String),
     #[error("cannot serve the console: {0}")]
     Console(io::Error),
+    #[error("cannot use --backup-to: {0:#}")]
+    Backup(anyhow::Error),
     #[error("a file is damaged, and the disk hangs; check the disk and start the member again")]
     StillWriting,
     #[error("cannot start a thread: {0}")]
@@ -121,6 +124,7 @@ pub struct Server {
     node: NodeThread,
     serving: watch::Sender<bool>,
     traces: Option<Arc<Traces>>,
+    backup: Option<coracle_backup::writer::Threads>,
     restart: Restart,
 }
 
@@ -168,6 +172,7 @@ impl Server {
         let secrets = Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
         let security = Security::new(&config).map_err(ServeError::Tls)?;
         let console = console::Settings::of(&config).map_err(ServeError::Console)?;
+        let destination = backup::destination(&config).map_err(ServeError::Backup)?;
         let max_message_bytes = config.node.max_request_bytes + GRPC_OVERHEAD_BYTES;
         let max_concurrent_streams = config.max_concurrent_streams;
         let (clients, monitoring) = listen_for_clients(&config, &security, max_message_bytes)?;
@@ -186,6 +191,8 @@ impl Server {
         let traces = traces.map_err(ServeError::Tracing)?.map(Arc::new);
         let (node, member, outlook) = NodeThread::start(restart.clone(), secrets, peers).await?;
         served.announce_peers();
+        let backup = destination.map(|to| backup::start(&config, to, &member, &node.handle));
+        let backup = backup.transpose().map_err(ServeError::Backup)?;
         let (serving, is_serving) = watch::channel(true);
         let router = Arc::new(Router::new(
             member.clone(),
@@ -221,7 +228,7 @@ impl Server {
         let clients = Front::start(clients, threads, &services)?;
         tracing::info!("ready to serve client requests");
         served.announce_clients();
-        Ok(Server { member, fronts: [monitoring, clients], node, serving, traces, restart })
+        Ok(Server { member, fronts: [monitoring, clients], node, serving, traces, backup, restart })
     }
 
     /// Waits until the node stops by itself; returns the reason.
@@ -250,6 +257,9 @@ impl Server {
             front.stop();
         }
         self.node.stop();
+        if let Some(threads) = self.backup {
+            backup::stop(threads).await;
+        }
         if let Some(traces) = self.traces {
             traces.stop().await;
         }

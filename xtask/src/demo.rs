@@ -42,6 +42,8 @@ pub(crate) fn demo(options: &Options) -> Result<()> {
     let (mut command, binary) = build::command("coracle");
     // The generators turn on a parser in `prost-reflect` that the server does not use.
     command.args(["--exclude", "coracle-generate"]);
+    // The library for S3 would take another minute.
+    command.arg("--no-default-features");
     let log = paths::target().join("demo-build.log");
     let build = Beside::start(command, &log)?;
     println!("    its progress is in {}", paths::shown(&log));

@@ -46,7 +46,12 @@ impl Member {
 
     fn apply(&mut self, who: &Identity, request: Request) -> Outcome {
         self.index += 1;
-        let command = Command { id: self.index, request: Some(request), asker: who.to_asker() };
+        let command = Command {
+            id: self.index,
+            request: Some(request),
+            asker: who.to_asker(),
+            ..Command::default()
+        };
         self.applier.apply(self.index, Ok(command)).unwrap().2
     }
 

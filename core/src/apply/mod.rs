@@ -53,6 +53,7 @@ use crate::error::{Answer, Code, Error, Fatal};
 use crate::lease::Lessor;
 use crate::mvcc::{Changes, Committed, Loaded, Store};
 use crate::quota::Quota;
+use crate::timeline::{Timeline, is_backed_up};
 use crate::watch::{Hub, RevisionEvents, WatchOptions};
 
 /// The result of applying one entry. An error is the same on every member, so it is a reply.
@@ -114,6 +115,7 @@ pub struct Applier {
     pub version: Arc<ClusterVersion>,
     pub quota: Arc<Quota>,
     pub hub: Arc<Hub>,
+    pub timeline: Timeline,
 }
 
 impl Applier {
@@ -146,7 +148,8 @@ impl Applier {
         let version = Arc::new(ClusterVersion::open(backend.clone())?);
         let hub = Hub::new(store.clone(), watch);
         let quota = Arc::new(quota);
-        Ok(Applier { backend, store, lessor, members, alarms, auth, version, quota, hub })
+        let timeline = Timeline::open(backend.clone(), store.clone())?;
+        Ok(Applier { backend, store, lessor, members, alarms, auth, version, quota, hub, timeline })
     }
 
     /// Switches to the state that a finished raft snapshot left beside the backend's. All of it is
@@ -167,6 +170,7 @@ impl Applier {
         self.members.reload()?;
         self.alarms.reload()?;
         self.version.reload()?;
+        self.timeline.reload()?;
         self.hub.reset(self.store.current_revision());
         Ok(())
     }
@@ -218,19 +222,25 @@ impl Applier {
     ) -> Result<(u64, &'static str, Outcome), Fatal> {
         // Every member rejects the same bytes, and so does a member that replays them after a
         // restart.
-        let command = match command {
+        let mut command = match command {
             Ok(command) => command,
             Err(refused) => return Ok((0, UNDECODABLE, Err(refused))),
         };
-        let id = command.id;
-        let Some(request) = command.request else {
+        let advances = is_backed_up(&command);
+        let Some(request) = command.request.take() else {
             return Err(unknown_kind());
         };
         let operation = name(&request);
-        if let Some(refused) = refusal {
-            return Ok((id, operation, Err(refused)));
+        let outcome = match refusal {
+            Some(refused) => Err(refused),
+            None => self.carry_out(index, request, is_awaited)?,
+        };
+        if advances {
+            self.timeline.advance(index, &command);
+        } else {
+            self.timeline.apply_mark(&command.backup_mark);
         }
-        Ok((id, operation, self.carry_out(index, request, is_awaited)?))
+        Ok((command.id, operation, outcome))
     }
 
     fn carry_out(&self, index: u64, request: Request, is_awaited: bool) -> Result<Outcome, Fatal> {

@@ -31,7 +31,7 @@ fn too_deep() -> Bytes {
         ..Default::default()
     });
     assert_eq!(pb::TxnRequest::decode(&txn.encode_to_vec()[..]), Ok(txn.clone()));
-    Command { id: 7, request: Some(Request::Txn(txn)), asker: None }.encode_to_vec().into()
+    Command { id: 7, request: Some(Request::Txn(txn)), ..Command::default() }.encode_to_vec().into()
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn put_all(applier: &Applier, from: u64, value: &str) {
     for n in 0..400_u64 {
         let (key, value) = (format!("k{n:03}"), value.repeat(1_000));
         let request = pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
-        let command = Command { id: n, request: Some(Request::Put(request)), asker: None };
+        let command = Command { id: n, request: Some(Request::Put(request)), ..Command::default() };
         applier.apply(from + n, Ok(command)).unwrap().2.unwrap();
     }
 }
@@ -166,7 +166,7 @@ fn a_member_stops_at_a_protocol_that_it_does_not_know() {
     let applier = applier();
     let set = |protocol| {
         let request = Some(Request::ProtocolSet(ProtocolSet { protocol }));
-        let encoded = Command { id: 7, request, asker: None }.encode_to_vec();
+        let encoded = Command { id: 7, request, ..Command::default() }.encode_to_vec();
         applier.apply(1, decode(encoded.into()))
     };
     assert_eq!(set(1).expect("every release knows it").2, Ok(Reply::ClusterVersion));

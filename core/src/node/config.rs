@@ -95,6 +95,10 @@ pub struct NodeConfig {
     pub self_healing: bool,
     /// `--scrub-interval`; zero: never.
     pub scrub_interval: Duration,
+    /// Whether the member, as leader, gives each command the time of the cluster's clocks.
+    pub revision_times: bool,
+    /// `--backup-log-bytes`; 0 without a continuous backup.
+    pub backup_log_bytes: u64,
     /// The newest protocol that this member knows; differs from [`protocol::NEWEST`] only in tests.
     pub newest_protocol: u32,
     /// `--force-new-cluster`
@@ -225,6 +229,8 @@ impl NodeConfig {
             lease_reads: false,
             self_healing: false,
             scrub_interval: Duration::ZERO,
+            revision_times: false,
+            backup_log_bytes: 0,
             newest_protocol: protocol::NEWEST,
             force_new_cluster: false,
             bootstrap_defrag_threshold: 0,

@@ -98,6 +98,7 @@ impl<R: AsyncRuntime> Node<R> {
         if !self.is_writable() {
             return Err(ProposeError::NotAccepted);
         }
+        let command = self.stamped(command);
         let Some(change) = change else { return self.consensus.propose(command).await };
         let (done, outcome) = oneshot::channel();
         {
@@ -122,6 +123,9 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// One round of the leader of `term`: derives Raft's membership, and makes one waiting change.
     pub(super) async fn lead_membership(&self, term: u64) {
+        if !self.is_writable() {
+            self.compare_clocks().await;
+        }
         self.while_leading(term, self.follow_table(term, false)).await;
         let Some(Queued { command, change, done }) = self.member_changes.queue().pop_front() else {
             return;

@@ -10,7 +10,9 @@
 //! `read_index` confirms the leader, then the store is read on the caller's own thread.
 
 mod admission;
+mod backup;
 mod bootstrap;
+mod clock;
 mod config;
 mod forward;
 mod hand_over;
@@ -96,6 +98,7 @@ pub struct Node<R: AsyncRuntime> {
     log: LogStore<R>,
     shared: Arc<StateMachineShared>,
     leadership: Leadership,
+    peer_clocks: clock::PeerClocks,
     lost_cluster: LostCluster,
 
     // Work in progress.
@@ -191,6 +194,7 @@ impl<R: AsyncRuntime> Node<R> {
             commit_stall: CommitStall::default(),
             meters,
             leadership: Leadership::default(),
+            peer_clocks: Default::default(),
             incoming: IncomingSnapshot::default(),
             trace: platform.trace(),
             platform,

@@ -147,6 +147,7 @@ impl<R: AsyncRuntime> Node<R> {
             up_millis: self.time_up_here().as_millis() as u64,
             newest_protocol: self.state.members.protocol.newest(),
             takes_large_messages: true,
+            unix_millis: if self.config.revision_times { self.platform.unix_millis() } else { 0 },
         }
     }
 

@@ -72,7 +72,7 @@ impl<R: AsyncRuntime> Node<R> {
                 }
                 self.pause_for_leader().await?;
             }
-            match self.consensus.propose_in_term(term, encoded).await {
+            match self.consensus.propose_in_term(term, self.stamped(encoded)).await {
                 Ok((_, outcome)) => outcome,
                 Err(ProposeError::NotAccepted) => Err(Error::NotLeader),
                 Err(ProposeError::Unknown) => Err(Error::TimeoutDueToLeaderFail),
@@ -85,7 +85,8 @@ impl<R: AsyncRuntime> Node<R> {
     /// Encodes the command for the log. Rejects commands that are too large, and all commands while
     /// this member is too far behind in applying.
     fn encode(&self, id: u64, who: &Identity, request: CommandRequest) -> Result<Bytes, Error> {
-        let command = Command { id, request: Some(request), asker: who.to_asker() };
+        let command =
+            Command { id, request: Some(request), asker: who.to_asker(), ..Command::default() };
         if command.encoded_len() > self.config.max_request_bytes {
             return Err(Error::RequestTooLarge);
         }
@@ -94,7 +95,10 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// Waits for a proposal's outcome, at most for the request timeout.
-    async fn await_outcome(&self, proposed: impl Future<Output = Outcome> + Send) -> Outcome {
+    pub(super) async fn await_outcome(
+        &self,
+        proposed: impl Future<Output = Outcome> + Send,
+    ) -> Outcome {
         let _pending = Pending::count(&self.counters.proposals_pending);
         let outcome = R::timeout(self.request_timeout(), proposed).await;
         outcome.unwrap_or_else(|_| {
@@ -105,7 +109,7 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// Tries until a leader accepts the command. `change` is what it does to the members.
     /// `refused` is set while the command is certainly in no log.
-    async fn propose_until_accepted(
+    pub(super) async fn propose_until_accepted(
         &self,
         id: u64,
         command: Bytes,

@@ -24,7 +24,7 @@ pub trait Platform: Any + Send + Sync {
     /// Time since an arbitrary start; never decreases. Leases depend on it.
     fn monotonic(&self) -> Duration;
 
-    /// The system's clock, in milliseconds since the Unix epoch. Used only to create IDs.
+    /// The system's clock, in milliseconds since the Unix epoch. It may jump.
     fn unix_millis(&self) -> u64;
 
     /// A random number, for lease and proposal IDs.

@@ -15,7 +15,9 @@ use crate::checksum::Sha256;
 use crate::cluster::{MemberIdentity, alarm_of_key};
 use crate::error::{Fatal, hex};
 use crate::mvcc::{FINISHED_COMPACTION, SCHEDULED_COMPACTION};
+use crate::raft::storage::snapshot::first_term_in;
 use crate::raft::storage::snapshot::view_applied;
+use crate::timeline::time_records;
 
 /// Bytes of entries in one step; a single entry may exceed this.
 const STEP_BYTES: usize = 512 * 1024;
@@ -252,7 +254,8 @@ fn removed(view: &BackendView) -> Result<Entries, Fatal> {
 }
 
 fn meta(view: &BackendView, members: &[Member]) -> Result<Entries, Fatal> {
-    let mut meta = Vec::new();
+    let times = time_records(view)?.into_iter();
+    let mut meta: Entries = times.map(|(key, value)| (key.into(), value.into())).collect();
     for name in [FINISHED_COMPACTION, SCHEDULED_COMPACTION] {
         if let Some(revision) = view.get(Bucket::Meta, name)? {
             meta.push((name.to_vec(), revision.to_vec()));
@@ -264,7 +267,9 @@ fn meta(view: &BackendView, members: &[Member]) -> Result<Entries, Fatal> {
     let (applied, _) = view_applied(view)?;
     let (index, term) = applied.map_or((0, 0), |id| (id.index, id.leader_id.term));
     meta.push((CONSISTENT_INDEX.to_vec(), index.max(1).to_be_bytes().to_vec()));
-    // etcd 3.6 rejects a file with term 0.
+
+    // etcd 3.6 rejects a file with term 0, which is that of a restored state without entries.
+    let term = if term == 0 { first_term_in(view)? } else { term };
     meta.push((TERM.to_vec(), term.max(1).to_be_bytes().to_vec()));
     let ids = |learners: bool| -> Vec<String> {
         let chosen = members.iter().filter(|member| member.is_learner == learners);

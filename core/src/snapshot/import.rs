@@ -27,6 +27,7 @@ use crate::error::{Fatal, hex};
 use crate::mvcc::{FINISHED_COMPACTION, Revision, SCHEDULED_COMPACTION};
 use crate::platform::Disk;
 use crate::raft::storage::snapshot::{applied_record, first_term_record};
+use crate::timeline::TIMES_PREFIX;
 
 /// Buckets that describe the snapshot's own cluster, or that are not needed.
 const LEFT_BEHIND: [&str; 4] = ["cluster", "members", "members_removed", "meta"];
@@ -120,6 +121,8 @@ pub struct Import {
     checksum: u64,
     /// Unknown buckets with the number of their entries.
     unknown: BTreeMap<String, u64>,
+    /// The times of revisions, which are dropped with the history if the revision is raised.
+    times: Vec<(Bytes, Bytes)>,
 }
 
 impl Import {
@@ -132,7 +135,14 @@ impl Import {
     /// As [`Import::create`], within the memory that `options` allow.
     pub fn with_options(disk: Arc<dyn Disk>, options: BackendOptions) -> Result<Import, Fatal> {
         let restorer = Restorer::create(disk, options)?;
-        Ok(Import { restorer, latest: 1, term: 0, checksum: 0, unknown: BTreeMap::new() })
+        Ok(Import {
+            restorer,
+            latest: 1,
+            term: 0,
+            checksum: 0,
+            unknown: BTreeMap::new(),
+            times: Vec::new(),
+        })
     }
 
     /// Adds an entry from the snapshot's bucket `name`.
@@ -164,6 +174,10 @@ impl Import {
             // because the index, and with etcd 3.4 the term, begins again.
             Some(Bucket::Meta) if key == ORIGIN => {
                 self.add_to_checksum(&key, &value);
+                return Ok(());
+            }
+            Some(Bucket::Meta) if key.starts_with(TIMES_PREFIX) => {
+                self.times.push((key, value));
                 return Ok(());
             }
             _ if LEFT_BEHIND.contains(&name) => return Ok(()),
@@ -200,6 +214,10 @@ impl Import {
     pub fn finish(mut self, cluster: &NewCluster) -> Result<(), ImportError> {
         if let Some(amount) = cluster.bump_revision {
             self.bump(amount)?;
+        } else {
+            for (key, value) in std::mem::take(&mut self.times) {
+                self.restorer.record(Bucket::Meta, key, value)?;
+            }
         }
         let cluster_id = match cluster.id_from_data {
             true => restored_cluster_id(&cluster.members, self.checksum),
@@ -233,12 +251,18 @@ impl Import {
         let bumped = bumped
             .filter(|bumped| *bumped <= LAST_NUMBER)
             .ok_or_else(|| ImportError::Cluster(format!("the revision cannot grow by {amount}")))?;
-        let change = Bytes::from(Revision::put(bumped, 0).stored_key());
-        self.record(Bucket::Key, change.clone(), Bytes::new())?;
-        let name = Bytes::from_static(SCHEDULED_COMPACTION);
-        self.restorer.record(Bucket::Meta, name, change)?;
+        for (bucket, key, value) in raised_to(bumped) {
+            self.record(bucket, key, value)?;
+        }
         Ok(())
     }
+}
+
+/// The records that make `revision` the newest one, and compact the history before it.
+pub(super) fn raised_to(revision: i64) -> [(Bucket, Bytes, Bytes); 2] {
+    let change = Bytes::from(Revision::put(revision, 0).stored_key());
+    let compaction = Bytes::from_static(SCHEDULED_COMPACTION);
+    [(Bucket::Key, change.clone(), Bytes::new()), (Bucket::Meta, compaction, change)]
 }
 
 fn is_compaction(key: &[u8]) -> bool {

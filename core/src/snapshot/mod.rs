@@ -22,12 +22,14 @@
 
 mod export;
 mod import;
+mod replay;
 #[cfg(test)]
 mod tests;
 
 pub use crate::checksum::Sha256;
 pub use export::{Export, Piece};
 pub use import::{Import, ImportError, NewCluster, Predecessor};
+pub use replay::Replay;
 
 /// etcd's keys in the bucket `meta`, besides those about compaction.
 const CONSISTENT_INDEX: &[u8] = b"consistent_index";

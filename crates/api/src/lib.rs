@@ -11,9 +11,11 @@ pub mod console;
 pub mod error;
 pub mod go;
 pub mod humanize;
+pub mod moment;
 pub mod raft;
 mod rpcs;
 pub mod text;
+pub mod undo;
 
 #[allow(unreachable_pub, unused_qualifications, clippy::all)]
 pub mod mvccpb {

@@ -101,10 +101,17 @@ impl Command {
     pub(crate) fn subcommand(&self, name: &[u8]) -> Option<&Command> {
         let exact = self.subcommands.iter().find(|command| command.name.as_bytes() == name);
         exact.or_else(|| {
-            let is_match = |command: &&Command| command.name.as_bytes().starts_with(name);
+            let is_match =
+                |command: &&Command| command.name.as_bytes().starts_with(name) && !command.is_own();
             let mut matches = self.subcommands.iter().filter(is_match);
             matches.next().filter(|_| matches.next().is_none())
         })
+    }
+
+    /// Whether etcdctl lacks the command. It has no abbreviations then, so that etcdctl's keep
+    /// working.
+    pub(crate) fn is_own(&self) -> bool {
+        self.short.ends_with("(not in etcd)")
     }
 }
 

@@ -13,6 +13,7 @@
 //! if the request was never sent.
 
 use coracle_api::etcdserverpb::*;
+use coracle_api::moment::{Moment, MomentRequest};
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::LocalBoxStream;
 
@@ -120,6 +121,8 @@ pub trait Client {
     unary_calls!(declare);
     // The laboratory does not have this one.
     declare! { downgrade Downgrade Writes DowngradeRequest DowngradeResponse; }
+    // Only Coracle's server has this one.
+    declare! { moment Moment Reads MomentRequest Moment; }
 
     /// Opens a watch stream that needs its member to have a leader (metadata `hasleader: true`). It
     /// returns at once, because a server may send its first header only with its first reply, which

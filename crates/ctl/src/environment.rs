@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 
+use crate::args::Parsed;
 use crate::client::{Client, RpcError};
 
 /// Where and how to connect: the connection flags of the command line.
@@ -59,6 +60,16 @@ pub struct Tls {
     pub insecure_transport: bool,
     /// The name that the servers' certificates must have, if it is not that of the endpoint.
     pub server_name: Option<String>,
+}
+
+/// The command `undo`, after its arguments were checked.
+pub struct Undo<'a> {
+    pub client: &'a dyn Client,
+    pub parsed: &'a Parsed,
+    /// The first key and the end of the range.
+    pub range: (Vec<u8>, Vec<u8>),
+    /// The earlier revision, if it is read from the cluster.
+    pub revision: i64,
 }
 
 /// A file being written, from [`Environment::create_file`].
@@ -159,6 +170,20 @@ pub trait Environment {
     /// not start with it.
     fn check_server_flags(&self, _vars: &str) -> Result<Vec<String>, String> {
         Ok(Vec::new())
+    }
+
+    /// Reads a time as the user has typed it, in milliseconds since 1970.
+    fn parse_time(&self, _text: &str) -> Result<u64, String> {
+        Err("revisions have no times here; use --rev".into())
+    }
+
+    fn show_time(&self, unix_millis: u64) -> String {
+        unix_millis.to_string()
+    }
+
+    /// Carries out the command `undo`, which reads plans and backups from files.
+    fn undo<'a>(&'a self, _: Undo<'a>) -> LocalBoxFuture<'a, Result<(), String>> {
+        Box::pin(std::future::ready(Err("nothing can be undone here".into())))
     }
 
     /// Resolves when the system asks the program to end (`SIGTERM`). Only commands that have

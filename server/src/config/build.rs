@@ -74,6 +74,8 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
     Ok(Config {
         listen_console_urls: console_urls(&values, &client_urls)?,
         console_write: values.boolean("console-write"),
+        backup_to: super::backup::address(&values)?,
+        backup: super::backup::options(&values)?,
         initial_cluster_fault,
         data_dir: data_dir.into(),
         wal_dir: Some(values.text("wal-dir")).filter(|path| !path.is_empty()).map(Into::into),
@@ -209,6 +211,8 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         lease_reads: values.boolean("lease-reads"),
         self_healing: values.boolean("self-healing"),
         scrub_interval: values.duration("scrub-interval"),
+        revision_times: true,
+        backup_log_bytes: super::backup::log_bytes(values),
         force_new_cluster: values.boolean("force-new-cluster"),
         advertise_peer_urls,
         ..NodeConfig::single(&name, "")

@@ -5,6 +5,7 @@
 //! the configuration file; it binds, creates and logs nothing.
 
 mod auth;
+mod backup;
 mod build;
 mod cluster;
 mod file;

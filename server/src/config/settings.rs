@@ -29,6 +29,8 @@ pub struct Config {
     pub listen_console_urls: Vec<Url>,
     /// Whether the console may change keys.
     pub console_write: bool,
+    pub backup_to: Option<coracle_backup::destination::Address>,
+    pub backup: coracle_backup::writer::Options,
     pub max_concurrent_streams: u32,
     pub keepalive: KeepaliveConfig,
     pub socket_reuse_port: bool,

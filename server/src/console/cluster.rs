@@ -82,6 +82,7 @@ impl Reporter {
             slow_requests: self.slow.latest(),
             certificates: self.expiries.get(),
             self_healing: member.platform().journal().latest().into_iter().map(healed).collect(),
+            backup: Native::of(member).backup().map(|writer| writer.status().0),
         }
     }
 }
@@ -154,6 +155,9 @@ fn redact(report: &mut Report, rights: &Rights) {
     // The causes name the server's files.
     for entry in &mut report.self_healing {
         entry.text.truncate(entry.text.find(" because ").unwrap_or(usize::MAX));
+    }
+    if let Some(error) = report.backup.as_mut().and_then(|backup| backup.error.as_mut()) {
+        *error = "its log has the cause".to_owned();
     }
     for slow in &mut report.slow_requests {
         (slow.key, slow.client) = (None, None);

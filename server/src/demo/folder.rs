@@ -14,6 +14,7 @@ use crate::ports::Ports;
 
 const IDENTITY: &str = "demo.json";
 const LOCK: &str = "demo.lock";
+pub(super) const BACKUP: &str = "demo-backup";
 
 /// What the members' IDs are made from. Their data has these peer URLs, so the ports cannot change.
 #[derive(Serialize, Deserialize)]
@@ -52,8 +53,9 @@ impl Folder {
             ensure!(is_demos, "{} is not from a demo; choose another --data-dir", data.display());
         }
         if fresh {
-            let data = (0..MEMBERS).map(|index| folder.data(index)).filter(|data| data.exists());
-            for data in data {
+            let data = (0..MEMBERS).map(|index| folder.data(index));
+            let backup = is_demos.then(|| folder.path.join(BACKUP));
+            for data in data.chain(backup).filter(|data| data.exists()) {
                 let removed = fs::remove_dir_all(&data);
                 removed.with_context(|| format!("cannot delete {}", data.display()))?;
             }
@@ -122,6 +124,7 @@ impl fmt::Display for Folder {
             Some(_) => "They are deleted at the end; --data-dir keeps them",
             None => "The data stays for the next demo; --fresh deletes it first",
         };
-        write!(f, "Data and logs are in {}. {fate}.", self.path.display())
+        writeln!(f, "Data and logs are in {}. {fate}.", self.path.display())?;
+        write!(f, "The members keep a backup in {}.", self.path.join(BACKUP).display())
     }
 }

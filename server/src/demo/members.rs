@@ -255,6 +255,9 @@ fn arguments(index: usize, ports: MemberPorts, identity: &Identity, data: &Path)
         "--console-write".to_owned(),
         "--auto-compaction-mode=space".to_owned(),
         "--auto-compaction-retention=5m".to_owned(),
+        format!("--backup-to={}", data.with_file_name(super::folder::BACKUP).display()),
+        "--backup-snapshot-interval=20m".to_owned(),
+        "--backup-retention=1h".to_owned(),
     ]
 }
 

@@ -5,9 +5,10 @@ mod transport;
 mod worker;
 
 use std::any::Any;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use coracle_backup::writer::Writer;
 use coracle_core::journal::Journal;
 use coracle_core::platform::{Disk, Passwords, Platform, TokenSigner, Transport, Worker};
 use coracle_native::disk::NativeDisk;
@@ -27,6 +28,8 @@ pub(crate) struct Native {
     secrets: Secrets,
     journal: Arc<Journal>,
     started: Instant,
+    /// The writer owns the member, so the member must not own the writer.
+    backup: OnceLock<Weak<Writer>>,
 }
 
 impl Native {
@@ -36,13 +39,29 @@ impl Native {
         secrets: Secrets,
         journal: Arc<Journal>,
     ) -> Native {
-        Native { disk, transport, secrets, journal, started: Instant::now() }
+        Native {
+            disk,
+            transport,
+            secrets,
+            journal,
+            started: Instant::now(),
+            backup: OnceLock::new(),
+        }
     }
 
     /// The platform that `member` was started with.
     pub(crate) fn of(member: &Member) -> &Native {
         let platform: &dyn Any = member.platform();
         platform.downcast_ref().expect("the server starts its node with `Native`")
+    }
+
+    pub(crate) fn set_backup(&self, writer: &Arc<Writer>) {
+        self.backup.get_or_init(|| Arc::downgrade(writer));
+    }
+
+    /// `None` without `--backup-to`.
+    pub(crate) fn backup(&self) -> Option<Arc<Writer>> {
+        self.backup.get()?.upgrade()
     }
 
     /// The traffic with other members.
@@ -86,7 +105,7 @@ impl Platform for Native {
     }
 
     fn unix_millis(&self) -> u64 {
-        // A clock before 1970 counts as 1970, because the time is only used for identifiers.
+        // A clock before 1970 counts as 1970.
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
     }

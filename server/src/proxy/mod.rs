@@ -88,6 +88,7 @@ async fn serve(flags: Parsed) -> Result<()> {
         methods: rpc::SERVICES
             .into_iter()
             .flatten()
+            .chain(rpc::OWN)
             .map(|method| (method.path, (method, Arc::default())))
             .collect(),
         revision: AtomicI64::new(0),

@@ -115,6 +115,9 @@ macro_rules! methods {
 pub(crate) const SERVICES: [&[Method]; 4] =
     [coracle_core::rpcs!(methods), &health::METHODS, &reflection::V1, &reflection::V1_ALPHA];
 
+/// The methods that etcd lacks. Reflection and the metrics of calls leave them out.
+pub(crate) const OWN: &[Method] = &[method!("coraclepb.History" "Moment" unary moment)];
+
 /// The methods that a learner answers (W-07); of `Range`, only serializable requests.
 const LEARNERS_SERVE: [&str; 5] = [
     "/etcdserverpb.KV/Range",
@@ -150,7 +153,7 @@ impl Router {
     ) -> Router {
         let is_on =
             |methods: &&[Method]| reflection || !methods[0].service.starts_with("grpc.reflection.");
-        let methods = SERVICES.into_iter().filter(is_on).flatten();
+        let methods = SERVICES.into_iter().filter(is_on).flatten().chain(OWN);
         let by_path = methods.map(|method| (method.path, (method, Arc::default()))).collect();
         let (client_versions, watch_sends) = Default::default();
         Router { member, by_path, outlook, serving, slow, client_versions, watch_sends, traces }

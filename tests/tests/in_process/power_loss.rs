@@ -291,7 +291,7 @@ fn random_command(random: &mut SplitMix64, id: u64, store: &Store) -> Command {
             Request::Compaction(CompactionRequest { revision, physical: false })
         }
     };
-    Command { id, request: Some(request), asker: None }
+    Command { id, request: Some(request), ..Command::default() }
 }
 
 fn key(number: u64) -> Bytes {

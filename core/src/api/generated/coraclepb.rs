@@ -8,6 +8,13 @@ pub struct Command {
     /// The caller on whose behalf it was proposed; absent for a client without credentials.
     #[prost(message, optional, tag = "50")]
     pub asker: ::core::option::Option<Asker>,
+    /// Older releases ignore the next two fields, so the outcome of a command must not depend on them.
+    /// When the leader appended the command, in milliseconds since 1970; 0 if it keeps no times.
+    #[prost(uint64, tag = "51")]
+    pub unix_millis: u64,
+    /// An encoded BackupMark, on a command that changes nothing else.
+    #[prost(bytes = "bytes", tag = "52")]
+    pub backup_mark: ::prost::bytes::Bytes,
     #[prost(
         oneof = "command::Request",
         tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 1300, 1302"
@@ -54,6 +61,38 @@ pub mod command {
         #[prost(message, tag = "1302")]
         DowngradeInfoSet(super::super::etcdserverpb::DowngradeInfo),
     }
+}
+/// The state after one command.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Position {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// The command's ID. It is random, so it tells apart the logs of clusters with a common past.
+    #[prost(uint64, tag = "2")]
+    pub command: u64,
+    #[prost(int64, tag = "3")]
+    pub revision: i64,
+    /// The latest time of this and all earlier commands.
+    #[prost(uint64, tag = "4")]
+    pub unix_millis: u64,
+}
+/// Which member writes the continuous backup, and how far it has come.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BackupMark {
+    /// A mark replaces only one with a lower number, so one of two simultaneous claims fails.
+    #[prost(uint64, tag = "1")]
+    pub sequence: u64,
+    /// The random ID under which this cluster's files are stored.
+    #[prost(uint64, tag = "2")]
+    pub history: u64,
+    #[prost(uint64, tag = "3")]
+    pub member: u64,
+    /// The end of what can be restored.
+    #[prost(message, optional, tag = "4")]
+    pub saved: ::core::option::Option<Position>,
+    /// The first entry that members keep in their logs for the backup.
+    #[prost(uint64, tag = "5")]
+    pub keep_from: u64,
 }
 /// The caller of a request, as identified by the member that received it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -565,6 +604,9 @@ pub struct MembersResponse {
     /// Whether the responding member accepts messages above 64 MiB.
     #[prost(bool, tag = "8")]
     pub takes_large_messages: bool,
+    /// The responding member's clock; 0 if it keeps no times.
+    #[prost(uint64, tag = "9")]
+    pub unix_millis: u64,
 }
 /// Asks how fast the receiver reaches a majority without the sender.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -648,4 +690,7 @@ pub struct AppliedState {
     /// That member. Another one may read this, because Raft snapshots contain it.
     #[prost(uint64, tag = "4")]
     pub logged_by: u64,
+    /// The last command that a backup contains. An older release drops this when it applies an entry.
+    #[prost(message, optional, tag = "5")]
+    pub position: ::core::option::Option<Position>,
 }

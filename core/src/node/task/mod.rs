@@ -33,7 +33,7 @@ impl<R: AsyncRuntime> Node<R> {
             node.consensus.hold_elections(&|| node.platform.random()).await
         });
         self.spawn(|node| async move { node.consensus.compare_logs().await });
-        self.spawn(|node| async move { node.consensus.purge_log().await });
+        self.spawn(|node| async move { node.consensus.purge_log(&|| node.backup_backlog()).await });
         self.spawn(|node| async move { node.check_leader_link().await });
         self.spawn(|node| async move { node.expire_leases().await });
         self.spawn(|node| async move { node.flush_backend().await });

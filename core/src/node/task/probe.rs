@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 
 use crate::api::coraclepb::Members;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
+use crate::api::coraclepb::peer_response::Response as PeerAnswer;
 use crate::node::Node;
 use crate::platform::TransportError;
 use crate::raft::types::AsyncRuntime;
@@ -45,13 +46,16 @@ impl<R: AsyncRuntime> Node<R> {
         }
     }
 
-    async fn probe(&self, id: u64) -> Result<(), TransportError> {
+    pub(in crate::node) async fn probe(&self, id: u64) -> Result<(), TransportError> {
         let (start, peer) = (self.meters.now(), self.meters.peer(id));
         let question = PeerMessage::Members(Members {});
         let answer = self.call_peer(id, question, self.config.election_timeout).await;
         match &answer {
             Ok(_) => peer.round_trip.took(self.meters.since(start)),
             Err(_) => peer.send_failures.add(1),
+        }
+        if let Ok(PeerAnswer::Members(answer)) = &answer {
+            self.note_clock(id, answer.unix_millis);
         }
         answer.map(drop)
     }

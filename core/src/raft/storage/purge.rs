@@ -14,8 +14,9 @@ use crate::raft::consensus::Consensus;
 const PURGE_BATCH: u64 = 256;
 
 impl<R: AsyncRuntime> Consensus<R> {
-    /// Purges after each snapshot, until Raft stops.
-    pub async fn purge_log(&self) {
+    /// Purges after each snapshot, until Raft stops. `backlog` returns the first entry that a
+    /// backup needs, and how many bytes may be kept for it.
+    pub async fn purge_log(&self, backlog: &(dyn Fn() -> Option<(u64, u64)> + Sync)) {
         let mut snapshots = self.raft.watch_snapshot_progress();
         let batch = self.context.options.snapshot_count.clamp(1, PURGE_BATCH);
         while snapshots.changed().await.is_ok() {
@@ -25,6 +26,13 @@ impl<R: AsyncRuntime> Consensus<R> {
                 let by_count = after_snapshot.saturating_sub(options.snapshot_catchup_entries);
                 let by_bytes = log.first_within(after_snapshot, options.snapshot_log_bytes);
                 let wanted = by_count.max(by_bytes.unwrap_or(0));
+                // A part of the backlog is of no use, so it is kept whole or not at all.
+                let fits = |&(from, bytes): &(u64, u64)| {
+                    (log.first_index()..wanted).contains(&from)
+                        && (log.size().is_ok_and(|(_, all)| all <= bytes)
+                            || log.first_within(wanted, bytes).is_none_or(|first| first <= from))
+                };
+                let wanted = backlog().filter(fits).map_or(wanted, |(from, _)| from);
                 let first = self.first_to_keep(wanted);
                 if first >= log.first_index() + if by_bytes.is_some() { 1 } else { batch } {
                     // Fails only if Raft has stopped, which is reported elsewhere.

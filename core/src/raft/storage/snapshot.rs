@@ -8,6 +8,8 @@ use prost::Message;
 
 use super::log::DurableEnd;
 use crate::api::coraclepb::AppliedState;
+use crate::api::coraclepb::Position;
+use crate::backend::Contents;
 use crate::backend::{Backend, BackendView, Bucket, Restorer};
 use crate::error::{Fatal, hex};
 use crate::raft::types::{LogId, StoredMembership};
@@ -32,10 +34,12 @@ pub fn store_applied(
     applied: Option<LogId>,
     membership: &StoredMembership,
     log: &DurableEnd,
+    position: Option<Position>,
 ) {
     let mut state = AppliedState {
         last_applied: applied.map(Into::into),
         membership: Some(membership.into()),
+        position,
         ..AppliedState::default()
     };
     log.record(&mut state);
@@ -55,6 +59,11 @@ pub fn first_term_record(term: u64) -> (Bytes, Bytes) {
 
 /// Reads the record of [`first_term_record`]; 0 without one.
 pub fn load_first_term(backend: &Backend) -> Result<u64, Fatal> {
+    first_term_in(backend)
+}
+
+/// The same for a view.
+pub fn first_term_in(backend: &dyn Contents) -> Result<u64, Fatal> {
     let Some(stored) = backend.get(Bucket::Meta, FIRST_TERM_KEY)? else { return Ok(0) };
     let term = stored[..].try_into().map(u64::from_be_bytes);
     term.map_err(|_| Fatal::Backend(format!("the first term is {}", hex(&stored))))
@@ -73,6 +82,11 @@ pub fn load_state(backend: &Backend) -> Result<AppliedState, Fatal> {
 /// The same for a view, whose content may be older than the backend's.
 pub fn view_applied(view: &BackendView) -> Result<(Option<LogId>, StoredMembership), Fatal> {
     applied_in(decode_state(view.get(Bucket::Meta, APPLIED_KEY)?)?)
+}
+
+/// The last command in `view` that a backup contains.
+pub fn view_position(view: &BackendView) -> Result<Option<Position>, Fatal> {
+    Ok(decode_state(view.get(Bucket::Meta, APPLIED_KEY)?)?.position)
 }
 
 fn decode_state(stored: Option<Bytes>) -> Result<AppliedState, Fatal> {

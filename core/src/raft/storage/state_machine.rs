@@ -243,8 +243,8 @@ impl StateMachine {
                 }
                 answers.push((responder, outcome));
             }
-            let backend = &self.applier.backend;
-            snapshot::store_applied(backend, self.applied, &self.membership, &self.log);
+            let (backend, position) = (&self.applier.backend, self.applier.timeline.write());
+            snapshot::store_applied(backend, self.applied, &self.membership, &self.log, position);
             batch.end();
         }
         self.shared.applied.advance(self.applied.map_or(0, |id| id.index));
@@ -496,7 +496,7 @@ mod tests {
     }
 
     fn entry(index: u64, request: Option<Request>) -> EntryResponder<TypeConfig<StepRuntime>> {
-        let command = Command { id: index, request, asker: None }.encode_to_vec();
+        let command = Command { id: index, request, ..Command::default() }.encode_to_vec();
         let payload = EntryPayload::Normal(ProposedCommand(command.into()));
         let log_id = LogId { leader_id: CommittedLeaderId::new(1), index };
         (Entry { log_id, payload }, None)

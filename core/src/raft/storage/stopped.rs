@@ -122,7 +122,7 @@ pub fn recover(
                 }
             }
         }
-        store_applied(backend, applied, &membership, &log.durable_end());
+        store_applied(backend, applied, &membership, &log.durable_end(), applier.timeline.write());
         batch.end();
         backend.flush()?;
     }

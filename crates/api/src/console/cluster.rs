@@ -87,6 +87,23 @@ pub struct Report {
     pub certificates: Vec<Certificate>,
     /// What the member has lately done by itself, the newest first.
     pub self_healing: Vec<SelfHealing>,
+    /// `None` without `--backup-to`.
+    pub backup: Option<Backup>,
+}
+
+/// The continuous backup, as one member sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Backup {
+    /// The age of the oldest write that is not backed up, and `--backup-max-lag`.
+    pub lag_ms: u64,
+    pub max_lag_ms: u64,
+    /// The last revision that is backed up; 0 before the first snapshot.
+    pub revision: i64,
+    /// Whether this member writes the files.
+    pub is_writer: bool,
+    /// Why this member's last attempt has failed. Only administrators get the cause.
+    pub error: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

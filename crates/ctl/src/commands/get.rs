@@ -4,6 +4,7 @@ use coracle_api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use coracle_api::etcdserverpb::{RangeRequest, RangeResponse};
 use futures_util::StreamExt;
 
+use super::revision;
 use super::{Context, Exit, Failure, UNIMPLEMENTED, range};
 use crate::args::{Command, Flag, Kind, Parsed};
 use crate::client::{Client, RpcError};
@@ -23,7 +24,7 @@ pub(super) const COMMAND: Command = Command {
 pub(super) const CONSISTENCY: Flag =
     Flag::new("consistency", Kind::Text, "l", "Linearizable(l) or Serializable(s)");
 
-pub(super) static FLAGS: [Flag; 15] = [
+pub(super) static FLAGS: [Flag; 16] = [
     CONSISTENCY,
     Flag::switch("count-only", "Get only the count"),
     Flag::switch(
@@ -42,11 +43,16 @@ pub(super) static FLAGS: [Flag; 15] = [
     Flag::new("rev", Kind::Int64, "0", "Specify the kv revision"),
     Flag::new("sort-by", Kind::Text, "", "Sort target; CREATE, KEY, MODIFY, VALUE, or VERSION"),
     Flag::switch("stream", "Read the range in pieces, however long it is"),
+    revision::TIME,
 ];
 
 async fn get(context: &Context<'_>) -> Result<(), Failure> {
-    let request = request(&context.parsed)?;
+    let mut request = request(&context.parsed)?;
+    let time = revision::time(context, &context.parsed)?;
     let client = context.client().await?;
+    if let Some(time) = time {
+        request.revision = revision::at(context, &*client, time).await?;
+    }
     let response = if context.parsed.is_on("stream") {
         let stream = Box::pin(read_stream(&*client, request));
         context.within_timeout(stream).await?

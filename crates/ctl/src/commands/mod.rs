@@ -42,6 +42,7 @@ mod move_leader;
 #[cfg(feature = "native")]
 mod options;
 mod put;
+mod revision;
 mod role;
 mod script;
 mod session;
@@ -49,6 +50,8 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 mod txn;
+#[cfg(feature = "native")]
+mod undo;
 mod user;
 mod version;
 mod watch;
@@ -108,9 +111,13 @@ pub(crate) static ROOT: Command = Command {
         #[cfg(feature = "native")]
         options::COMMAND,
         put::COMMAND,
+        #[cfg(feature = "native")]
+        revision::COMMAND,
         role::COMMAND,
         snapshot::COMMAND,
         txn::COMMAND,
+        #[cfg(feature = "native")]
+        undo::COMMAND,
         user::COMMAND,
         version::COMMAND,
         watch::COMMAND,

@@ -173,6 +173,7 @@ async fn parse_operation(line: &[u8]) -> Result<RequestOp, Failure> {
     let parsed = Parsed::parse(&[command.flags], words).map_err(|_| unknown())?;
     let request = match command.name {
         "put" => request_op::Request::RequestPut(put::request(&parsed, None).await?),
+        "get" if parsed.is_set("time") => return Err(unknown()),
         "get" => request_op::Request::RequestRange(get::request(&parsed)?),
         _ => request_op::Request::RequestDeleteRange(del::request(&parsed)?),
     };

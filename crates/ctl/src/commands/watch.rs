@@ -17,6 +17,7 @@ use coracle_api::mvccpb::Event;
 use futures_util::StreamExt;
 use futures_util::future::{Either, select};
 
+use super::revision;
 use super::txn::split_words;
 use super::{Context, Exit, Failure, INTERNAL, UNAVAILABLE, prefix_range};
 use crate::args::{Command, Flag, FlagError, Kind, Parsed};
@@ -34,12 +35,13 @@ pub(super) const COMMAND: Command = Command {
     run: Some(|context| Box::pin(watch(context))),
 };
 
-static FLAGS: [Flag; 5] = [
+static FLAGS: [Flag; 6] = [
     Flag::switch("interactive", "Interactive mode").short('i'),
     Flag::switch("prefix", "Watch on a prefix if prefix is set"),
     Flag::switch("prev-kv", "get the previous key-value pair before the event happens"),
     Flag::switch("progress-notify", "get periodic watch progress notification from server"),
     Flag::new("rev", Kind::Int64, "0", "Revision to start watching"),
+    revision::TIME,
 ];
 
 /// The error of a member that has lost its leader.
@@ -56,9 +58,10 @@ async fn watch(context: &Context<'_>) -> Result<(), Failure> {
     let connect = async || context.patient_client(context.connection().await?).await;
     if !context.parsed.is_on("interactive") {
         let watcher = Watcher::parse(&context.parsed, &given)?.map_err(Failure::arguments)?;
+        let time = revision::time(context, &context.parsed)?;
         let client = client.insert(connect().await?);
         let mut watches = Watches::open(context, client.as_ref());
-        watches.add(watcher);
+        watches.add_from(time, watcher).await?;
         while !watches.is_empty() {
             let reply = watches.next().await;
             watches.take(reply).await?;
@@ -76,7 +79,7 @@ async fn watch(context: &Context<'_>) -> Result<(), Failure> {
         };
         match first {
             Either::Left(input) => {
-                interact(context, &given, input, &mut watches)?;
+                interact(context, &given, input, &mut watches).await?;
                 line = context.environment.read_line();
             }
             Either::Right((reply, unread)) => {
@@ -88,7 +91,7 @@ async fn watch(context: &Context<'_>) -> Result<(), Failure> {
 }
 
 /// Handles a line of interactive input.
-fn interact(
+async fn interact(
     context: &Context<'_>,
     given: &Given,
     input: Result<Option<Vec<u8>>, String>,
@@ -119,7 +122,7 @@ fn interact(
                 FlagError::Help => Failure::arguments("pflag: help requested"),
             })?;
             match Watcher::parse(&parsed, given)? {
-                Ok(watcher) => watches.add(watcher),
+                Ok(watcher) => watches.add_from(revision::time(context, &parsed)?, watcher).await?,
                 Err(error) => context.complain(&format!("Invalid command {shown} ({error})")),
             }
         }
@@ -247,6 +250,16 @@ impl<'a> Watches<'a> {
     /// Adds a watch whose replies the caller handles itself, without [`Watches::take`].
     pub(super) fn follow(&mut self, request: WatchCreateRequest) {
         self.add(Watcher { request, command: Vec::new(), is_created: false });
+    }
+
+    /// With a `time`, the watch begins with the first revision that was not made before it.
+    async fn add_from(&mut self, time: Option<u64>, mut watcher: Watcher) -> Result<(), Failure> {
+        if let Some(time) = time {
+            let before = revision::at(self.context, self.client, time.saturating_sub(1)).await?;
+            watcher.request.start_revision = before + 1;
+        }
+        self.add(watcher);
+        Ok(())
     }
 
     fn add(&mut self, mut watcher: Watcher) {

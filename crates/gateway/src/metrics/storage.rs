@@ -18,7 +18,7 @@ pub(super) fn write(page: &mut Page, info: &NodeInfo, meters: &Meters) {
 pub(super) fn self_healing(page: &mut Page, journal: &Journal) {
     let name = "coracle_self_healing_total";
     page.family(name, "counter", "What this member has done by itself.");
-    for action in Action::ALL {
+    for action in Action::ALL.into_iter().filter(|action| *action != Action::Backup) {
         page.sample(name, &[("action", action.name())], journal.count(action));
     }
 }

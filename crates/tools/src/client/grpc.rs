@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_api::error::{Code, Error};
 use coracle_api::etcdserverpb::*;
+use coracle_api::moment::{self, Moment, MomentRequest};
 use coracle_ctl::client::{Client, Duplex, Effect, Replies, Reply, RpcError};
 use coracle_ctl::environment::{Connection, Credentials};
 use futures_util::stream::BoxStream;
@@ -227,7 +228,11 @@ fn path_of(rpc: &str) -> Result<PathAndQuery, Status> {
         };
     }
     const PATHS: &[(&str, &str)] = coracle_api::rpcs!(paths);
-    match PATHS.iter().find(|(name, _)| name.eq_ignore_ascii_case(rpc)) {
+    match PATHS
+        .iter()
+        .chain(&[("Moment", moment::PATH)])
+        .find(|(name, _)| name.eq_ignore_ascii_case(rpc))
+    {
         Some((_, path)) => Ok(PathAndQuery::from_static(path)),
         None => Err(Status::unimplemented(format!("unknown method {rpc}"))),
     }
@@ -274,6 +279,7 @@ macro_rules! unary {
 impl Client for GrpcClient {
     coracle_ctl::unary_calls!(unary);
     unary! { downgrade Downgrade Writes DowngradeRequest DowngradeResponse; }
+    unary! { moment Moment Reads MomentRequest Moment; }
 
     fn watch(&self) -> Duplex<WatchRequest, WatchResponse> {
         duplex(|requests| self.replies("Watch", requests.boxed(), Leader::Required))

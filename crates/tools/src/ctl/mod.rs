@@ -3,6 +3,7 @@
 
 mod process;
 mod terminal;
+mod undo;
 
 use std::cell::Cell;
 use std::ffi::OsString;
@@ -18,6 +19,7 @@ use std::time::{Duration, Instant};
 use crate::client::{Dialers, GrpcClient, JsonClient};
 use bytes::Bytes;
 use coracle_ctl::client::{Client, RpcError};
+use coracle_ctl::environment::Undo;
 use coracle_ctl::environment::{Connection, Environment, FileWriter, Tls};
 use coracle_net::srv;
 use futures_util::future::LocalBoxFuture;
@@ -200,6 +202,18 @@ impl Environment for Native {
 
     fn check_server_flags(&self, vars: &str) -> Result<Vec<String>, String> {
         (self.check_server_flags)(vars)
+    }
+
+    fn parse_time(&self, text: &str) -> Result<u64, String> {
+        coracle_backup::time::parse(text)
+    }
+
+    fn show_time(&self, unix_millis: u64) -> String {
+        coracle_backup::time::show(unix_millis)
+    }
+
+    fn undo<'a>(&'a self, undo: Undo<'a>) -> LocalBoxFuture<'a, Result<(), String>> {
+        Box::pin(async move { undo::run(self, undo).await.map_err(|error| format!("{error:#}")) })
     }
 
     fn interrupted(&self) -> LocalBoxFuture<'static, ()> {

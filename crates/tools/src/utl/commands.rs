@@ -3,6 +3,7 @@
 use coracle_ctl::args::{Flag, Kind, Parsed};
 use coracle_ctl::{FlagOutline, Outline, describe_flag};
 
+use super::backup;
 use super::{Failure, GLOBAL, completion, hashkv, maintain, restore, status, to_etcd, version};
 
 /// A command's function; returns its output.
@@ -37,6 +38,7 @@ const DATA_DIR: Flag = Flag::new("data-dir", Kind::Text, "", "Path to the etcd d
 pub(super) static ROOT: Command = Command {
     name: "etcdutl",
     subcommands: &[
+        BACKUP,
         Command {
             name: "completion",
             arguments: "[bash|zsh|fish|powershell]",
@@ -122,6 +124,78 @@ pub(super) static ROOT: Command = Command {
     ..NONE
 };
 
+const PEER_URLS: Flag = Flag::new(
+    "initial-advertise-peer-urls",
+    Kind::Text,
+    "http://localhost:2380",
+    "List of this member's peer URLs to advertise to the rest of the cluster",
+);
+const INITIAL_CLUSTER: Flag = Flag::new(
+    "initial-cluster",
+    Kind::Text,
+    "default=http://localhost:2380",
+    "Initial cluster configuration for restore bootstrap",
+);
+const CLUSTER_TOKEN: Flag = Flag::new(
+    "initial-cluster-token",
+    Kind::Text,
+    "etcd-cluster",
+    "Initial cluster token for the etcd cluster during restore bootstrap",
+);
+const NAME: Flag = Flag::new("name", Kind::Text, "default", "Human-readable name for this member");
+const HISTORY: Flag = Flag::new(
+    "history",
+    Kind::Text,
+    "",
+    "Which cluster's backup to use, as `backup list` shows it",
+);
+
+const BACKUP: Command = Command {
+    name: "backup",
+    short: "Lists, verifies and restores what --backup-to has written (not in etcd)",
+    subcommands: &[
+        Command {
+            name: "list",
+            arguments: "<folder or s3://bucket/prefix>",
+            short: "Lists the moments that can be restored",
+            flags: &[HISTORY],
+            run: Some(backup::list),
+            ..NONE
+        },
+        Command {
+            name: "restore",
+            arguments: "<folder or s3://bucket/prefix>",
+            short: "Restores the end or an earlier moment, as a data directory or a snapshot",
+            flags: &[
+                Flag::new("data-dir", Kind::Text, "", "Write a data directory to this path"),
+                HISTORY,
+                Flag::new("index", Kind::Uint64, "0", "Restore up to this entry of the log"),
+                PEER_URLS,
+                INITIAL_CLUSTER,
+                CLUSTER_TOKEN,
+                Flag::switch("keep-revisions", "Neither raise the revision nor compact"),
+                NAME,
+                Flag::new("new-revision", Kind::Int64, "0", "Raise the revision to this one"),
+                Flag::new("rev", Kind::Int64, "0", "Restore this revision"),
+                Flag::new("snapshot", Kind::Text, "", "Write a snapshot for etcdutl to this file"),
+                Flag::new("time", Kind::Text, "", "Restore this time, such as 14:05 or 10m ago"),
+                Flag::new("wal-dir", Kind::Text, "", "The member's --wal-dir, if it has one"),
+            ],
+            run: Some(backup::restore),
+            ..NONE
+        },
+        Command {
+            name: "verify",
+            arguments: "<folder or s3://bucket/prefix>",
+            short: "Restores all files in $TMPDIR, and compares hashes",
+            flags: &[HISTORY],
+            run: Some(backup::verify),
+            ..NONE
+        },
+    ],
+    ..NONE
+};
+
 const RESTORE: Command = Command {
     name: "restore",
     arguments: "<filename> --data-dir {output dir} [options]",
@@ -134,24 +208,9 @@ const RESTORE: Command = Command {
             "How much to increase the latest revision after restore",
         ),
         Flag::new("data-dir", Kind::Text, "", "Path to the output data directory"),
-        Flag::new(
-            "initial-advertise-peer-urls",
-            Kind::Text,
-            "http://localhost:2380",
-            "List of this member's peer URLs to advertise to the rest of the cluster",
-        ),
-        Flag::new(
-            "initial-cluster",
-            Kind::Text,
-            "default=http://localhost:2380",
-            "Initial cluster configuration for restore bootstrap",
-        ),
-        Flag::new(
-            "initial-cluster-token",
-            Kind::Text,
-            "etcd-cluster",
-            "Initial cluster token for the etcd cluster during restore bootstrap",
-        ),
+        PEER_URLS,
+        INITIAL_CLUSTER,
+        CLUSTER_TOKEN,
         Flag::new(
             "initial-memory-map-size",
             Kind::Uint64,
@@ -163,7 +222,7 @@ const RESTORE: Command = Command {
             "Mark the latest revision after restore as the point of scheduled compaction \
              (required if --bump-revision > 0, disallowed otherwise)",
         ),
-        Flag::new("name", Kind::Text, "default", "Human-readable name for this member"),
+        NAME,
         Flag::switch(
             "skip-hash-check",
             "Ignore snapshot integrity hash value (required if copied from data directory)",

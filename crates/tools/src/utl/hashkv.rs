@@ -6,7 +6,7 @@ use std::sync::Arc;
 use coracle_core::backend::{Backend, BackendOptions};
 use coracle_core::mvcc::Store;
 use coracle_core::platform::Disk;
-use coracle_core::snapshot::NewCluster;
+
 use coracle_ctl::args::Parsed;
 use coracle_native::disk::NativeDisk;
 use serde::Serialize;
@@ -42,10 +42,7 @@ fn of_file(path: &str, revision: i64) -> Result<HashKv, Failure> {
     let folder = tempfile::tempdir().map_err(Failure::error)?;
     let disk = NativeDisk::open(folder.path(), false).map_err(Failure::error)?;
     let disk: Arc<dyn Disk> = Arc::new(disk);
-    let url = "http://localhost:2380".to_owned();
-    let alone = [("default".to_owned(), url.clone())];
-    let cluster = NewCluster::new(&alone, "", "default", &[url]).map_err(Failure::error)?;
-    restore::import(&database, disk.clone(), &cluster)?;
+    restore::import(&database, disk.clone(), &restore::any_cluster()?, &mut |_| Ok(()))?;
     of_backend(disk, revision)
 }
 

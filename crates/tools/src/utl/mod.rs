@@ -5,6 +5,7 @@
 //! the database in a real etcd's directory (`member/snap/db`). A server that is started on such a
 //! directory first takes over its state (`takeover`), and `to_etcd` converts it back.
 
+pub(crate) mod backup;
 mod commands;
 mod completion;
 mod data_dir;
@@ -79,6 +80,18 @@ impl Failure {
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Failure {
         Failure::error(error)
+    }
+}
+
+impl From<anyhow::Error> for Failure {
+    fn from(error: anyhow::Error) -> Failure {
+        Failure::error(format!("{error:#}"))
+    }
+}
+
+impl From<Failure> for anyhow::Error {
+    fn from(failure: Failure) -> anyhow::Error {
+        anyhow::Error::msg(failure.message)
     }
 }
 

@@ -1,6 +1,6 @@
 //! `snapshot restore`: makes a member's data directory from an etcd snapshot.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use coracle_core::limits::LARGE_VALUE_BYTES;
@@ -22,11 +22,7 @@ pub(super) fn restore(parsed: &Parsed) -> Result<String, Failure> {
         return Err(Failure::arguments("--mark-compacted required if --revision-bump > 0"));
     }
     let cluster = cluster(parsed, (bump > 0).then_some(bump))?;
-    let data_dir = match parsed.text("data-dir") {
-        "" => format!("{}.etcd", parsed.text("name")),
-        given => given.to_owned(),
-    };
-    check_folders(&data_dir, parsed.text("wal-dir"))?;
+    let (data_dir, wal_dir) = new_folders(parsed)?;
     if !parsed.is_on("skip-hash-check") {
         snapshot_file::check_hash(&path)?;
     }
@@ -35,13 +31,10 @@ pub(super) fn restore(parsed: &Parsed) -> Result<String, Failure> {
         Box::new(|disk| salvage::import(&path, disk, new_cluster))
     } else {
         let database = snapshot_file::open(&path)?;
-        Box::new(move |disk| import(&database, disk, new_cluster))
+        Box::new(move |disk| import(&database, disk, new_cluster, &mut |_| Ok(())))
     };
     tracing::info!(path, data_dir, "restoring snapshot");
-    let wal_dir = match parsed.text("wal-dir") {
-        "" => Path::new(&data_dir).join("member/wal"),
-        given => given.into(),
-    };
+
     restore_into(&data_dir, &wal_dir, fill)?;
     for member in cluster.members() {
         tracing::info!(
@@ -79,16 +72,21 @@ fn restore_into(data_dir: &str, wal_dir: &Path, fill: Fill<'_>) -> Result<(), Fa
     imported
 }
 
-/// Imports `database` as the state of a new member on the empty `disk`.
+/// Imports `database` as the state of a new member on the empty `disk`. `progress` gets the bytes
+/// of each entry.
 pub(super) fn import(
     database: &coracle_bolt::Database<Positioned>,
     disk: Arc<dyn Disk>,
     cluster: &NewCluster,
+    progress: &mut dyn FnMut(usize) -> anyhow::Result<()>,
 ) -> Result<(), Failure> {
     let mut import = Import::create(disk, LARGE_VALUE_BYTES).map_err(Failure::error)?;
     snapshot_file::for_each(database, |bucket, entry| match entry {
         None => Ok(()),
-        Some((key, value)) => import.entry(bucket, key, value).map_err(Failure::error),
+        Some((key, value)) => {
+            progress(key.len() + value.len())?;
+            import.entry(bucket, key, value).map_err(Failure::error)
+        }
     })?;
     for (bucket, entries) in import.unknown() {
         tracing::warn!(bucket, entries, "ignored an unknown bucket");
@@ -97,7 +95,7 @@ pub(super) fn import(
 }
 
 /// The cluster that the flags describe, with etcd's checks.
-fn cluster(parsed: &Parsed, bump_revision: Option<u64>) -> Result<NewCluster, Failure> {
+pub(super) fn cluster(parsed: &Parsed, bump_revision: Option<u64>) -> Result<NewCluster, Failure> {
     let urls = Url::parse_list(parsed.text("initial-advertise-peer-urls"));
     let urls: Vec<_> = urls.map_err(Failure::error)?.iter().map(ToString::to_string).collect();
     let initial = parse_initial_cluster(parsed.text("initial-cluster")).map_err(Failure::error)?;
@@ -113,9 +111,20 @@ fn cluster(parsed: &Parsed, bump_revision: Option<u64>) -> Result<NewCluster, Fa
     Ok(cluster)
 }
 
-/// Fails if data would be overwritten.
-fn check_folders(data_dir: &str, wal_dir: &str) -> Result<(), Failure> {
-    let folder = Path::new(data_dir);
+/// A cluster for a state that no member will run.
+pub(super) fn any_cluster() -> Result<NewCluster, Failure> {
+    let url = "http://localhost:2380".to_owned();
+    let alone = [("default".to_owned(), url.clone())];
+    NewCluster::new(&alone, "", "default", &[url]).map_err(Failure::error)
+}
+
+/// The data directory and the folder of the log. Fails if data would be overwritten.
+pub(super) fn new_folders(parsed: &Parsed) -> Result<(String, PathBuf), Failure> {
+    let data_dir = match parsed.text("data-dir") {
+        "" => format!("{}.etcd", parsed.text("name")),
+        given => given.to_owned(),
+    };
+    let (folder, wal_dir) = (Path::new(&data_dir), parsed.text("wal-dir"));
     let is_empty = || folder.read_dir().is_ok_and(|mut entries| entries.next().is_none());
     if folder.exists() && !is_empty() {
         let message = format!("data-dir {data_dir:?} not empty or could not be read");
@@ -124,7 +133,8 @@ fn check_folders(data_dir: &str, wal_dir: &str) -> Result<(), Failure> {
     if !wal_dir.is_empty() && Path::new(wal_dir).exists() {
         return Err(Failure::error(format!("wal-dir {wal_dir:?} exists")));
     }
-    Ok(())
+    let wal_dir = if wal_dir.is_empty() { folder.join("member/wal") } else { wal_dir.into() };
+    Ok((data_dir, wal_dir))
 }
 
 #[cfg(test)]

@@ -42,6 +42,7 @@ pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
     };
     metrics::write(&mut page, &shared);
     features(&mut page, gates);
+    crate::backup::metrics(&mut page, member);
     watch_sends(&mut page, router.watch_sends());
     process(&mut page, &Process::read());
     metrics::answer(page)

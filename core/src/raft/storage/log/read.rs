@@ -7,7 +7,9 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::vec;
 
+use bytes::Bytes;
 use futures_util::stream::{self, Stream};
+use openraft::EntryPayload;
 use openraft::errors::LeaderChanged;
 use openraft::storage::{LeaderBoundedStreamError, LeaderBoundedStreamResult};
 
@@ -79,6 +81,19 @@ impl<R: AsyncRuntime> LogStore<R> {
         limit: usize,
     ) -> io::Result<Vec<Entry>> {
         self.read_with_vote(bounds(&range), limit).map(|(_, entries)| entries)
+    }
+
+    /// The command of each of the first entries in `range`, or no bytes for another entry. Empty if
+    /// the log lacks the first entry.
+    pub(crate) fn commands(&self, range: Range<u64>, limit: usize) -> Vec<Bytes> {
+        // The log has reported a failure to its node.
+        let entries = self.read(range.clone(), limit).unwrap_or_default();
+        let wanted = entries.into_iter().zip(range).take_while(|(it, at)| it.log_id.index == *at);
+        let command = |(entry, _): (Entry, u64)| match entry.payload {
+            EntryPayload::Normal(command) => command.0,
+            _ => Bytes::new(),
+        };
+        wanted.map(command).collect()
     }
 
     /// The log id at `index`, and entries after it for one message, while this member has `vote`.

@@ -157,9 +157,11 @@ impl Takeover {
             log,
         };
         let staged = Arc::new(NativeDisk::open(&dir.staging(), true)?);
-        restore::import(&etcd.database.file, staged.clone(), &cluster).map_err(|failure| {
-            Refusal::Damaged(format!("its database cannot be copied ({})", failure.message))
-        })?;
+        restore::import(&etcd.database.file, staged.clone(), &cluster, &mut |_| Ok(())).map_err(
+            |failure| {
+                Refusal::Damaged(format!("its database cannot be copied ({})", failure.message))
+            },
+        )?;
         if let Some(log) = &mut takeover.log {
             let kept = (log.base.index - etcd.database.facts.applied) as usize;
             trial::run(staged, &etcd.database.facts, &mut log.entries, kept)?;

@@ -57,7 +57,7 @@ pub(super) fn translate(data: &Bytes, node: &NodeConfig) -> Result<Option<Comman
     );
     let asker =
         Asker { user: header.username, auth_revision: header.auth_revision, internal: !is_checked };
-    Ok(Some(Command { id: 0, request: Some(request), asker: Some(asker) }))
+    Ok(Some(Command { id: 0, request: Some(request), asker: Some(asker), ..Command::default() }))
 }
 
 /// etcd counts whole heartbeats.

@@ -84,7 +84,8 @@ fn settle(applier: &Applier, index: u64, entry: &mut Option<Command>) -> Result<
         request => permit.command(request),
     };
     let internal = Some(Asker { internal: true, ..Asker::default() });
-    let command = Command { id: 0, request: Some(request.clone()), asker: internal };
+    let command =
+        Command { id: 0, request: Some(request.clone()), asker: internal, ..Command::default() };
     let outcome = if permitted.is_ok() {
         applier.apply_unawaited(index, command.clone())?
     } else {

@@ -1,0 +1,78 @@
+//! What a host needs from its node to write a continuous backup.
+
+use std::ops::Range;
+use std::sync::atomic::AtomicBool;
+
+use bytes::Bytes;
+use prost::Message;
+
+use super::Node;
+use crate::api::coraclepb::command::Request;
+use crate::api::coraclepb::{BackupMark, Command, Position};
+use crate::auth::Identity;
+use crate::error::Error;
+use crate::platform::on_worker;
+use crate::raft::storage::snapshot::view_position;
+use crate::raft::types::AsyncRuntime;
+use crate::snapshot::Export;
+
+/// The bytes of one read from the log, which is locked while it finds the entries.
+const READ_BYTES: usize = 256 << 10;
+
+impl<R: AsyncRuntime> Node<R> {
+    /// The last applied command that a backup contains.
+    pub fn position(&self) -> Option<Position> {
+        self.state.timeline.position()
+    }
+
+    pub fn backup_mark(&self) -> Option<BackupMark> {
+        self.state.timeline.backup_mark()
+    }
+
+    /// Replicates `mark`. It has taken effect if [`Node::backup_mark`] then returns it.
+    pub async fn propose_backup_mark(&self, mark: BackupMark) -> Result<(), Error> {
+        let id = self.shared.command_ids.next();
+        let command = Command {
+            id,
+            request: Some(no_change()),
+            asker: Identity::Internal.to_asker(),
+            backup_mark: mark.encode_to_vec().into(),
+            ..Command::default()
+        };
+        let (encoded, refused) = (command.encode_to_vec().into(), AtomicBool::new(false));
+        self.await_outcome(self.propose_until_accepted(id, encoded, None, &refused)).await.map(drop)
+    }
+
+    /// The first entries in `range` that are applied: a command, or no bytes, for each. Empty if
+    /// the log lacks the first one. Reads the disk on the calling thread.
+    pub fn applied_commands(&self, range: Range<u64>) -> Vec<Bytes> {
+        let last = self.position().map_or(0, |position| position.index);
+        self.log.commands(range.start..range.end.min(last + 1), READ_BYTES)
+    }
+
+    /// Begins a snapshot, and returns the position of exactly its content.
+    pub async fn backup_snapshot(&self) -> Result<(Position, Export), Error> {
+        // The state has no position if an older release has applied its last entry.
+        self.propose(&Identity::Internal, no_change()).await?;
+        let backend = self.state.backend.clone();
+        let begin = move || {
+            backend.flush()?;
+            let view = backend.client_view();
+            Ok((view_position(&view)?, Export::new(view)?))
+        };
+        let (position, export) = self.or_stop(on_worker(&self.shared.worker, begin).await)?;
+        Ok((position.ok_or(Error::LeaderChanged)?, export))
+    }
+
+    /// The first entry that the backup needs, and the bytes that the log may take for it.
+    pub(super) fn backup_backlog(&self) -> Option<(u64, u64)> {
+        let mark = self.backup_mark().filter(|_| self.config.backup_log_bytes > 0)?;
+        let free = self.platform.disk().free_bytes(crate::raft::storage::log::LOG_END_FILE);
+        Some((mark.keep_from, self.config.backup_log_bytes.min(free.unwrap_or(u64::MAX) / 2)))
+    }
+}
+
+/// A request that every release applies without any effect.
+fn no_change() -> Request {
+    Request::LeaseCheckpoint(Default::default())
+}

@@ -1,0 +1,123 @@
+//! The time that a leader gives to commands, and questions about the times of revisions.
+//!
+//! Times never go back, so one clock that is a year ahead would stop them for a year. A member
+//! therefore uses the median of all members' clocks if its own is far from that.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use coracle_api::moment::{Moment, MomentRequest};
+use futures_util::future::select_ok;
+use prost::Message;
+
+use super::Node;
+use crate::api::coraclepb::Command;
+use crate::auth::Caller;
+use crate::error::{Code, Error};
+use crate::raft::types::AsyncRuntime;
+use crate::sync::Mutex;
+
+/// The difference to the median up to which a member uses its own clock, in milliseconds.
+const TOLERANCE: u64 = 1_000;
+/// How far a client's clock may be ahead when it asks for the present, in milliseconds.
+const CLIENT_TOLERANCE: u64 = 60_000;
+/// For how long a reading of a peer's clock counts. Probes renew it.
+const READING_LIFE: Duration = Duration::from_secs(30);
+
+/// For each peer: the monotonic time of its last answer, and its clock then.
+#[derive(Default)]
+pub(super) struct PeerClocks(Mutex<BTreeMap<u64, (Duration, u64)>>);
+
+impl<R: AsyncRuntime> Node<R> {
+    pub(super) fn note_clock(&self, peer: u64, unix_millis: u64) {
+        self.peer_clocks.0.lock().insert(peer, (self.platform.monotonic(), unix_millis));
+    }
+
+    /// The clocks of the peers that have answered lately; `None` for one of an older release.
+    fn peer_times(&self) -> Vec<Option<u64>> {
+        let (now, mut readings) = (self.platform.monotonic(), self.peer_clocks.0.lock());
+        readings.retain(|_, (at, _)| now.saturating_sub(*at) < READING_LIFE);
+        let current = |&(at, read): &(Duration, u64)| {
+            (read != 0).then(|| read.saturating_add(now.saturating_sub(at).as_millis() as u64))
+        };
+        readings.values().map(current).collect()
+    }
+
+    /// Asks for a peer's clock if none is known. A new leader does this before it accepts writes.
+    pub(super) async fn compare_clocks(&self) {
+        let others = self.others();
+        if self.config.revision_times && !others.is_empty() && self.peer_times().is_empty() {
+            // A leader without any answer commits nothing.
+            _ = select_ok(others.into_iter().map(|id| Box::pin(self.probe(id)))).await;
+        }
+    }
+
+    /// The cluster's time, in milliseconds since 1970.
+    pub fn cluster_time(&self) -> u64 {
+        agreed(self.platform.unix_millis(), self.peer_times().into_iter().flatten())
+    }
+
+    /// Adds the time to an encoded command. Protobuf merges messages that follow each other.
+    pub(super) fn stamped(&self, command: Bytes) -> Bytes {
+        if !self.config.revision_times {
+            return command;
+        }
+        let stamp = Command { unix_millis: self.cluster_time(), ..Command::default() };
+        let mut stamped = Vec::with_capacity(command.len() + stamp.encoded_len());
+        stamped.extend_from_slice(&command);
+        stamp.encode_raw(&mut stamped);
+        stamped.into()
+    }
+
+    /// Finds a revision and its time. Every user may ask, as every response tells the revision.
+    pub async fn moment(&self, by: &Caller, request: MomentRequest) -> Result<Moment, Error> {
+        self.require_user(by).await?;
+        if !request.serializable {
+            self.linearize().await?;
+        }
+        let Some(at) = request.unix_millis else {
+            let newest =
+                self.position().map_or(self.state.store.current_revision(), |it| it.revision);
+            let revision = if request.revision > 0 { request.revision } else { newest };
+            return Ok(Moment { revision, unix_millis: Some(self.time_of(revision)?) });
+        };
+        let latest = self.cluster_time().max(self.position().map_or(0, |it| it.unix_millis));
+        if at > latest.saturating_add(CLIENT_TOLERANCE) {
+            let text = "that time is in the future; check the date and the time zone";
+            return Err(Error::Other(Code::OutOfRange, text.to_owned()));
+        }
+        let revision = self.or_stop(self.state.timeline.revision_at(at))??;
+        Ok(Moment { revision, unix_millis: self.time_of(revision).ok() })
+    }
+
+    /// When `revision` was made, in milliseconds since 1970.
+    pub fn time_of(&self, revision: i64) -> Result<u64, Error> {
+        self.or_stop(self.state.timeline.time_of(revision))?
+    }
+}
+
+/// Of two middle clocks the earlier one counts, because times can catch up but not go back.
+fn agreed(own: u64, peers: impl Iterator<Item = u64>) -> u64 {
+    let mut all: Vec<u64> = peers.chain([own]).collect();
+    all.sort_unstable();
+    let median = all[(all.len() - 1) / 2];
+    if own.abs_diff(median) <= TOLERANCE { own } else { median }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn one_wrong_clock_does_not_set_the_time() {
+        for (own, peers, time) in [
+            (50_000, &[][..], 50_000),
+            (50_000, &[49_800, 49_900], 50_000),
+            (50_000, &[1, 50_100], 50_000),
+            (99_000, &[50_000, 50_100], 50_100),
+            (99_000, &[50_000], 50_000),
+            (1, &[50_000, 50_100], 50_000),
+        ] {
+            assert_eq!(super::agreed(own, peers.iter().copied()), time, "{own} {peers:?}");
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Applies the commands of a backup to an imported snapshot. No node runs, so no lease expires.
+
+use std::sync::Arc;
+
+use super::import::raised_to;
+use crate::api::coraclepb::Command;
+use crate::api::coraclepb::command::Request;
+use crate::apply::Applier;
+use crate::backend::{Backend, BackendOptions, Bucket, Contents};
+use crate::cluster::{MemberIdentity, Members, restored_cluster_id};
+use crate::error::Fatal;
+use crate::limits::COMPACTION_BATCH;
+use crate::mvcc::Store;
+use crate::platform::Disk;
+use crate::quota::Quota;
+use crate::raft::storage::snapshot::{first_term_record, load_first_term};
+use crate::timeline::time_records;
+use crate::watch::WatchOptions;
+
+/// Applied bytes that may wait in memory.
+const FLUSH_BYTES: usize = 8 << 20;
+/// A compaction makes one step after this many commands. Finishing each one at once would read the
+/// whole store as often as the cluster was compacted.
+const COMMANDS_PER_STEP: u64 = 64;
+
+pub struct Replay {
+    state: Applier,
+    commands: u64,
+}
+
+impl Replay {
+    /// Continues the state that an [`Import`](super::Import) has left on `disk`.
+    pub fn open(disk: Arc<dyn Disk>) -> Result<Replay, Fatal> {
+        let options = BackendOptions { cache_bytes: 16 << 20, recent_bytes: 0, ..<_>::default() };
+        let backend = Arc::new(Backend::open(disk, options)?);
+        let members = Arc::new(Members::open(backend.clone())?);
+        let watch = WatchOptions { ring_revisions: 1, ..WatchOptions::default() };
+        Ok(Replay { state: Applier::open(backend, members, Quota::new(-1), watch)?, commands: 0 })
+    }
+
+    pub fn store(&self) -> &Store {
+        &self.state.store
+    }
+
+    pub fn apply(&mut self, index: u64, command: Command) -> Result<(), Fatal> {
+        use Request::*;
+        // The restored cluster has its own members and version.
+        if let Some(
+            MemberAdd(_) | MemberRemove(_) | MemberUpdate(_) | MemberPromote(_) | MemberPublish(_)
+            | ClusterVersionSet(_) | DowngradeInfoSet(_),
+        ) = command.request
+        {
+            return Ok(());
+        }
+        // A command that fails here has failed in the cluster too.
+        _ = self.state.apply_unawaited(index, command)?;
+        self.commands += 1;
+        let is_full = self.state.backend.pending_bytes() >= FLUSH_BYTES;
+        if is_full || self.commands.is_multiple_of(COMMANDS_PER_STEP) {
+            self.state.store.compact_step(COMPACTION_BATCH)?;
+        }
+        if is_full { self.state.backend.flush() } else { Ok(()) }
+    }
+
+    /// A checksum of the leases, users and roles, which the hash of the keys does not cover.
+    pub fn hash_of_leases_and_users(&self) -> Result<u32, Fatal> {
+        let mut hash = 0;
+        for bucket in [Bucket::Lease, Bucket::Auth, Bucket::AuthUsers, Bucket::AuthRoles] {
+            self.state.backend.visit(bucket, &mut |key, value| {
+                hash = crc32c::crc32c_append(crc32c::crc32c_append(hash, key), value);
+                Ok(())
+            })?;
+        }
+        Ok(hash)
+    }
+
+    /// Makes the state that of a new cluster without alarms, which begins at `revision` if one is
+    /// given, and in `term` or later. The cluster's ID depends on `origin`, which must identify the
+    /// restored moment: members that were restored to different moments then refuse each other.
+    pub fn finish(
+        self,
+        origin: u64,
+        revision: Option<i64>,
+        term: u64,
+    ) -> Result<Arc<Backend>, Fatal> {
+        let Applier { backend, members, timeline, .. } = self.state;
+        timeline.write();
+        for (key, _) in backend.all(Bucket::Alarm)? {
+            backend.delete(Bucket::Alarm, key);
+        }
+        if let Some(revision) = revision {
+            for (key, _) in time_records(&*backend)? {
+                backend.delete(Bucket::Meta, key);
+            }
+            for (bucket, key, value) in raised_to(revision) {
+                backend.put(bucket, key, value);
+            }
+        }
+        if let Some(own) = MemberIdentity::load(&backend)? {
+            let origin = origin.wrapping_add_signed(revision.unwrap_or(0).rotate_left(32));
+            MemberIdentity { cluster_id: restored_cluster_id(&members.list(), origin), ..own }
+                .store(&backend);
+        }
+        let (key, record) = first_term_record(term.max(load_first_term(&backend)?));
+        backend.put(Bucket::Meta, key, record);
+        backend.flush().map(|()| backend)
+    }
+}

@@ -1,0 +1,122 @@
+//! What a member records about its past: the times of revisions, and the progress of its backup.
+//!
+//! Both come from fields of commands that older releases ignore, and are stored in the bucket
+//! `meta`, which no hash covers. No outcome of a command depends on them. So they need no newer
+//! protocol: a member that ran an older release only lacks the times of that period, and says so.
+
+#[cfg(test)]
+mod tests;
+mod times;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message;
+
+use self::times::Times;
+pub(crate) use self::times::{TIMES_PREFIX, time_records};
+use crate::api::coraclepb::auth_command::Request as AuthRequest;
+use crate::api::coraclepb::command::Request;
+use crate::api::coraclepb::{BackupMark, Command, Position};
+use crate::api::etcdserverpb::alarm_request::AlarmAction;
+use crate::backend::{Backend, Bucket};
+use crate::error::{Answer, Fatal};
+use crate::mvcc::Store;
+use crate::raft::storage::snapshot::load_state;
+use crate::sync::Mutex;
+
+/// The key of the [`BackupMark`]. Snapshots in etcd's format leave it out, so a restored cluster
+/// begins a history of its own.
+const MARK_KEY: &[u8] = b"backup";
+
+/// Whether a backup contains `command`. A login changes no stored data, and contains a live token.
+pub fn is_backed_up(command: &Command) -> bool {
+    match &command.request {
+        Some(Request::Auth(auth)) => !matches!(auth.request, Some(AuthRequest::Authenticate(_))),
+        Some(Request::Alarm(alarm)) => alarm.action() != AlarmAction::Get,
+        request => request.is_some() && command.backup_mark.is_empty(),
+    }
+}
+
+pub struct Timeline {
+    backend: Arc<Backend>,
+    store: Arc<Store>,
+    state: Mutex<State>,
+}
+
+struct State {
+    times: Times,
+    position: Option<Position>,
+    mark: Option<BackupMark>,
+}
+
+impl State {
+    fn load(backend: &Backend, store: &Store) -> Result<State, Fatal> {
+        let mark = backend.get(Bucket::Meta, MARK_KEY)?;
+        Ok(State {
+            times: Times::load(backend, store.current_revision())?,
+            position: load_state(backend)?.position,
+            mark: mark.and_then(|mark| BackupMark::decode(mark).ok()),
+        })
+    }
+}
+
+impl Timeline {
+    pub(crate) fn open(backend: Arc<Backend>, store: Arc<Store>) -> Result<Timeline, Fatal> {
+        let state = Mutex::new(State::load(&backend, &store)?);
+        Ok(Timeline { backend, store, state })
+    }
+
+    /// Reads everything again, after a Raft snapshot has replaced the backend.
+    pub(crate) fn reload(&self) -> Result<(), Fatal> {
+        State::load(&self.backend, &self.store).map(|state| *self.state.lock() = state)
+    }
+
+    /// Records that `command`, the entry at `index`, was applied or refused.
+    pub(crate) fn advance(&self, index: u64, command: &Command) {
+        let (mut state, revision) = (self.state.lock(), self.store.current_revision());
+        let former = state.position.map_or(0, |it| it.unix_millis).max(state.times.latest());
+        let unix_millis = former.max(command.unix_millis);
+        let time = (command.unix_millis != 0).then_some(unix_millis);
+        state.times.advance(&self.backend, revision, time);
+        state.position = Some(Position { index, command: command.id, revision, unix_millis });
+    }
+
+    pub(crate) fn apply_mark(&self, encoded: &Bytes) {
+        let Ok(mark) = BackupMark::decode(&encoded[..]) else { return };
+        let mut state = self.state.lock();
+        if mark.sequence > state.mark.map_or(0, |former| former.sequence) {
+            state.mark = Some(mark);
+            self.backend.put(Bucket::Meta, Bytes::from_static(MARK_KEY), encoded.clone());
+        }
+    }
+
+    /// Writes the new times to the backend, at the end of a group of entries. Returns the position
+    /// to store with them; a cluster without times and backups stores none.
+    pub(crate) fn write(&self) -> Option<Position> {
+        let mut state = self.state.lock();
+        state.times.write(&self.backend);
+        state.times.compact(&self.backend, self.store.compact_revision());
+        state.position.filter(|position| position.unix_millis != 0 || state.mark.is_some())
+    }
+
+    /// The last applied command that [`is_backed_up`].
+    pub fn position(&self) -> Option<Position> {
+        self.state.lock().position
+    }
+
+    pub fn backup_mark(&self) -> Option<BackupMark> {
+        self.state.lock().mark
+    }
+
+    /// When `revision` was made, in milliseconds since 1970.
+    pub fn time_of(&self, revision: i64) -> Answer<u64> {
+        self.state.lock().times.time_of(&self.backend, revision, self.store.compact_revision())
+    }
+
+    /// The last revision that was made at or before `unix_millis`.
+    pub fn revision_at(&self, unix_millis: u64) -> Answer<i64> {
+        let compacted = self.store.compact_revision();
+        self.state.lock().times.revision_at(&self.backend, unix_millis, compacted)
+    }
+}

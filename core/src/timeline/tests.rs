@@ -1,0 +1,88 @@
+//! Tests the times of revisions and the backup's mark, on an applier without Raft.
+
+use super::*;
+use crate::api::etcdserverpb::{CompactionRequest, PutRequest};
+use crate::apply::Applier;
+use crate::backend::BackendOptions;
+use crate::cluster::Members;
+use crate::error::Error;
+use crate::platform::MemoryDisk;
+use crate::quota::Quota;
+
+fn applier() -> Applier {
+    let backend = Backend::open(Arc::new(MemoryDisk::default()), BackendOptions::default());
+    let backend = Arc::new(backend.unwrap());
+    let members = Arc::new(Members::open(backend.clone()).unwrap());
+    Applier::open(backend, members, Quota::new(-1), Default::default()).unwrap()
+}
+
+fn apply(applier: &Applier, unix_millis: u64, request: Request) {
+    let command = Command { request: Some(request), unix_millis, ..Command::default() };
+    applier.apply_unawaited(1, command).unwrap().unwrap();
+    applier.timeline.write();
+}
+
+fn put_at(applier: &Applier, times: impl IntoIterator<Item = u64>) {
+    for time in times {
+        apply(applier, time, Request::Put(PutRequest { key: "k".into(), ..<_>::default() }));
+    }
+}
+
+#[test]
+fn times_take_little_space_survive_a_restart_and_end_with_a_compaction() {
+    let applier = applier();
+    let timeline = &applier.timeline;
+    put_at(&applier, (2..1_000).map(|revision| revision * 10));
+    timeline.reload().unwrap();
+    put_at(&applier, (1_000..2_000).map(|revision| revision * 10));
+    for revision in 2..2_000 {
+        let time = revision as u64 * 10;
+        assert_eq!(timeline.time_of(revision).unwrap(), Ok(time));
+        assert_eq!(timeline.revision_at(time).unwrap(), Ok(revision));
+        assert_eq!(timeline.revision_at(time - 1).unwrap(), Ok(revision - 1));
+    }
+    assert_eq!(timeline.time_of(2_000).unwrap(), Err(Error::FutureRev));
+    let records = || time_records(&*applier.backend).unwrap();
+    assert!(records().iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() < 2_300);
+
+    let compaction = CompactionRequest { revision: 1_900, physical: false };
+    apply(&applier, 20_000, Request::Compaction(compaction));
+    assert_eq!(records().len(), 1);
+    assert_eq!(timeline.revision_at(19_000).unwrap(), Ok(1_900));
+    for time in [0, 18_999] {
+        assert_eq!(timeline.revision_at(time).unwrap(), Err(Error::Compacted));
+    }
+}
+
+#[test]
+fn times_stand_still_while_the_clock_is_behind() {
+    let applier = applier();
+    put_at(&applier, [500, 100]);
+    applier.timeline.reload().unwrap();
+    put_at(&applier, [200, 600]);
+    let times = [2, 3, 4, 5].map(|revision| applier.timeline.time_of(revision).unwrap());
+    assert_eq!(times, [500, 500, 500, 600].map(Ok));
+}
+
+#[test]
+fn revisions_of_an_older_release_have_no_times() {
+    let applier = applier();
+    put_at(&applier, [0, 100, 200, 0]);
+    apply(&applier, 400, Request::LeaseCheckpoint(Default::default()));
+    put_at(&applier, [500]);
+    let times = [2, 3, 4, 5, 6].map(|revision| applier.timeline.time_of(revision).unwrap().ok());
+    assert_eq!(times, [None, Some(100), Some(200), None, Some(500)]);
+    let found = [50, 150, 300, 450, 900].map(|at| applier.timeline.revision_at(at).unwrap().ok());
+    assert_eq!(found, [None, Some(3), None, Some(5), Some(6)]);
+}
+
+#[test]
+fn the_first_of_two_simultaneous_claims_wins() {
+    let timeline = applier().timeline;
+    for member in [7, 8] {
+        let mark = BackupMark { sequence: 1, member, ..BackupMark::default() };
+        timeline.apply_mark(&mark.encode_to_vec().into());
+    }
+    timeline.reload().unwrap();
+    assert_eq!(timeline.backup_mark().map(|mark| mark.member), Some(7));
+}

@@ -1,0 +1,93 @@
+//! Where a backup's files are. A destination needs no locks and no conditional writes.
+
+mod folder;
+#[cfg(feature = "s3")]
+mod s3;
+
+use std::fmt;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Result, bail, ensure};
+use bytes::Bytes;
+
+/// The content of a file, in pieces.
+pub type Pieces<'a> = &'a mut dyn Iterator<Item = Result<Bytes>>;
+
+/// Names are relative, with `/` between folders. Errors contain no credentials.
+pub trait Destination: fmt::Display + Send + Sync {
+    /// The files and folders directly in `folder`, with their sizes; none if it is missing.
+    fn list(&self, folder: &str) -> Result<Vec<(String, u64)>>;
+
+    /// Creates or replaces a file durably, and either completely or not at all.
+    fn put(&self, name: &str, pieces: Pieces<'_>) -> Result<()>;
+
+    /// `None` if the file is missing.
+    fn open(&self, name: &str) -> Result<Option<Box<dyn Read>>>;
+
+    /// Succeeds also if the file is missing.
+    fn remove(&self, name: &str) -> Result<()>;
+
+    /// The file's path, if it can be read without a download.
+    fn path(&self, _name: &str) -> Option<PathBuf> {
+        None
+    }
+}
+
+/// A folder, or `s3://BUCKET/PREFIX`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Address {
+    Folder(PathBuf),
+    S3 { bucket: String, prefix: String },
+}
+
+impl Address {
+    /// The errors do not repeat `text`, which may contain credentials.
+    pub fn parse(text: &str) -> Result<Address> {
+        match text.split_once("://").unwrap_or(("file", text)) {
+            ("file", path) if !path.is_empty() && !path.starts_with("s3:") => {
+                ensure!(!path.starts_with('~'), "the shell has not expanded ~; use $HOME");
+                Ok(Address::Folder(path.into()))
+            }
+            ("s3", rest) if !rest.is_empty() => {
+                let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+                let is_valid =
+                    |letter: char| letter.is_ascii_alphanumeric() || ".-_".contains(letter);
+                ensure!(
+                    !bucket.is_empty()
+                        && bucket.chars().all(is_valid)
+                        && !prefix.contains(['@', '?']),
+                    "write s3://BUCKET/PREFIX, and set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY \
+                     and AWS_ENDPOINT_URL for the rest"
+                );
+                Ok(Address::S3 {
+                    bucket: bucket.to_owned(),
+                    prefix: prefix.trim_matches('/').to_owned(),
+                })
+            }
+            _ => bail!("a backup is in a folder or at s3://BUCKET/PREFIX"),
+        }
+    }
+
+    /// Makes no request yet. A folder leaves room on the disks that contain the folders `spared`.
+    pub fn open(&self, spared: &[&Path]) -> Result<Arc<dyn Destination>> {
+        match self {
+            Address::Folder(root) => Ok(Arc::new(folder::Folder::new(root, spared))),
+            #[cfg(feature = "s3")]
+            Address::S3 { bucket, prefix } => Ok(Arc::new(s3::S3::new(bucket, prefix)?)),
+            #[cfg(not(feature = "s3"))]
+            Address::S3 { .. } => {
+                bail!("this binary was built without S3; use a package or `cargo build --release`")
+            }
+        }
+    }
+}
+
+/// The bytes that a backup may still write to the disk of `path`. It leaves a member a tenth of the
+/// disk, or 2 GB if that is less.
+pub(crate) fn spare_bytes(path: &Path) -> Result<u64> {
+    let disk = rustix::fs::statvfs(path)?;
+    let reserve = (disk.f_blocks.saturating_mul(disk.f_frsize) / 10).min(2_000_000_000);
+    Ok(disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(reserve))
+}

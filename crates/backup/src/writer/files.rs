@@ -1,0 +1,124 @@
+//! Uploads one log or one snapshot.
+
+use std::io::{Read, Seek, Write};
+use std::iter::{from_fn, once};
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use coracle_api::humanize::humanize_bytes;
+use coracle_core::apply::decode;
+use coracle_core::snapshot::{Export, Piece};
+use coracle_core::timeline::is_backed_up;
+
+use super::Writer;
+use crate::destination::{Pieces, spare_bytes};
+use crate::format::{History, Position, Snapshot, Span, hex};
+use crate::log_file::Encoder;
+
+/// The bytes that are read from the spooled snapshot at a time.
+const PIECE_BYTES: u64 = 1 << 20;
+/// The spooled snapshot is synced after this many pieces, so that the member's log never waits
+/// until the system has written gigabytes.
+const SYNC_PIECES: usize = 16;
+
+impl Writer {
+    pub(super) fn put(&self, name: &str, pieces: Pieces<'_>) -> Result<()> {
+        let mut bytes = 0;
+        let mut counted = pieces.inspect(|piece| {
+            bytes += piece.as_ref().map_or(0, Bytes::len) as u64;
+            self.state().progressed = Instant::now();
+        });
+        self.destination.put(name, &mut counted)?;
+        self.state().counts.bytes += bytes;
+        Ok(())
+    }
+
+    pub(super) fn put_log(&self, history: History, span: Span) -> Result<()> {
+        let (mut encoder, mut rest) = (Encoder::new(span), span.from.index + 1..span.to.index + 1);
+        let mut next = || {
+            if rest.is_empty() {
+                return Ok(None);
+            }
+            let commands = self.source.commands(rest.clone());
+            ensure!(!commands.is_empty(), "the destination is slower than the clients write");
+            for (command, index) in commands.into_iter().zip(&mut rest) {
+                if decode(command.clone()).is_ok_and(|decoded| is_backed_up(&decoded)) {
+                    encoder.push(index, &command);
+                }
+            }
+            Ok(Some(encoder.take()))
+        };
+        self.put(&history.log(span), &mut from_fn(|| next().transpose()))
+    }
+
+    /// While an export lasts, the database cannot reuse its space. So the snapshot goes to a local
+    /// file first, if that leaves room for the database to be written once more.
+    pub(super) fn put_snapshot(
+        &self,
+        history: History,
+        position: Position,
+        export: Export,
+    ) -> Result<Snapshot> {
+        let (name, taken_millis) = (history.snapshot(position), self.source.cluster_time());
+        let mut exported =
+            Exported { writer: self, export: Some(export), bytes: 0, sha256: String::new() };
+        let first = exported.piece()?.context("the snapshot is empty")?;
+        let fits = spare_bytes(&self.spool)? / 3 >= exported.bytes;
+        let mut pieces = once(Ok(first)).chain(from_fn(|| exported.piece().transpose()));
+        if fits {
+            let mut file = tempfile::tempfile_in(&self.spool)?;
+            for (piece, number) in pieces.zip(1_usize..) {
+                file.write_all(&piece?)?;
+                if number.is_multiple_of(SYNC_PIECES) {
+                    file.sync_data()?;
+                }
+            }
+            file.rewind()?;
+            let next = || {
+                ensure!(!self.is_stopping(), "the member stops");
+                let mut piece = Vec::with_capacity(PIECE_BYTES as usize);
+                let read = (&file).take(PIECE_BYTES).read_to_end(&mut piece)?;
+                Ok((read > 0).then(|| piece.into()))
+            };
+            self.put(&name, &mut from_fn(|| next().transpose()))?;
+        } else {
+            self.put(&name, &mut pieces)?;
+        }
+        self.state().counts.snapshots += 1;
+        let (revision, size) = (position.revision, humanize_bytes(exported.bytes));
+        self.source
+            .record(format!("saved a snapshot of revision {revision} ({size}) to the backup"));
+        Ok(Snapshot { position, taken_millis, sha256: exported.sha256, gap_from: None })
+    }
+}
+
+struct Exported<'a> {
+    writer: &'a Writer,
+    /// `None` after the last piece, which releases the view of the database.
+    export: Option<Export>,
+    /// The size of the file, from the first piece on.
+    bytes: u64,
+    sha256: String,
+}
+
+impl Exported<'_> {
+    fn piece(&mut self) -> Result<Option<Bytes>> {
+        while let Some(export) = &mut self.export {
+            ensure!(!self.writer.is_stopping(), "the member stops");
+            self.writer.state().progressed = Instant::now();
+            match export.step().context("cannot read the state for a snapshot")? {
+                Piece::Measuring => {}
+                Piece::Bytes { bytes, remaining } => {
+                    self.bytes = self.bytes.max(bytes.len() as u64 + remaining);
+                    return Ok(Some(bytes));
+                }
+                Piece::Checksum(checksum) => {
+                    (self.export, self.sha256) = (None, hex(&checksum));
+                    return Ok(Some(checksum));
+                }
+            }
+        }
+        Ok(None)
+    }
+}

@@ -1,0 +1,73 @@
+//! Decides which files of a history have expired, and deletes them.
+
+use std::time::Duration;
+
+use anyhow::Result;
+
+use crate::catalog::Catalog;
+use crate::destination::Destination;
+use crate::format::Snapshot;
+
+/// So many snapshots are kept whatever the clocks say, with all commands after them.
+const KEPT_SNAPSHOTS: usize = 3;
+
+/// The place of the oldest snapshot that is needed; `None` if nothing before any has expired.
+pub(super) fn oldest_needed(
+    snapshots: &[Snapshot],
+    now: u64,
+    retention: Duration,
+) -> Option<usize> {
+    let oldest_moment =
+        now.checked_sub(retention.as_millis() as u64).filter(|_| !retention.is_zero())?;
+    let candidates = &snapshots[..=snapshots.len().checked_sub(KEPT_SNAPSHOTS)?];
+    // If the clocks were once behind, an old time may follow one that has not expired.
+    let first_kept = |it: &Snapshot| (oldest_moment + 1..=now).contains(&it.taken_millis);
+    let before = &candidates[..candidates.iter().position(first_kept).unwrap_or(candidates.len())];
+    before.iter().rposition(|snapshot| snapshot.taken_millis <= oldest_moment)
+}
+
+/// Deletes the files that only moments before the entry `index` need.
+pub(super) fn delete_before(
+    destination: &dyn Destination,
+    catalog: &Catalog,
+    index: u64,
+) -> Result<()> {
+    // If that snapshot is missing, the one before it is needed instead.
+    let kept = catalog.snapshots.iter().rfind(|snapshot| snapshot.index <= index);
+    let Some(kept) = kept.filter(|_| !catalog.is_forked) else { return Ok(()) };
+    let snapshots = catalog.snapshots.iter().filter(|snapshot| snapshot.index < kept.index);
+    let logs = catalog.logs.iter().filter(|log| log.to.index <= kept.index);
+    let names = snapshots.map(|snapshot| catalog.history.snapshot(*snapshot));
+    names
+        .chain(logs.map(|log| catalog.history.log(*log)))
+        .try_for_each(|name| destination.remove(&name))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_retention_keeps_what_its_moments_need_whatever_the_clocks_do() {
+        for (times, now, retention, needed) in [
+            (&[10, 20, 30, 40, 50, 60][..], 65, 40, Some(1)),
+            (&[10, 20, 30, 40, 50, 60], 65, 60, None),
+            (&[10, 20, 30, 40, 50, 60], 65, 0, None),
+            (&[10, 20, 30, 40, 50, 60], 9_999, 40, Some(3)),
+            (&[10, 30, 1, 40, 50, 60], 65, 40, Some(0)),
+            (&[10, 9_999, 20, 40, 50, 60], 65, 40, Some(2)),
+            (&[10, 20], 9_999, 40, None),
+        ] {
+            let (position, sha256) = (Default::default(), String::new);
+            let snapshot = |&taken_millis| Snapshot {
+                position,
+                taken_millis,
+                sha256: sha256(),
+                gap_from: None,
+            };
+            let snapshots: Vec<_> = times.iter().map(snapshot).collect();
+            let found = oldest_needed(&snapshots, now, Duration::from_millis(retention));
+            assert_eq!(found, needed, "{times:?} at {now}");
+        }
+    }
+}

@@ -1,0 +1,76 @@
+//! `revision`, and the flag `--time` of other commands.
+
+use coracle_api::moment::{Moment, MomentRequest};
+
+use super::{Context, Exit, Failure, UNIMPLEMENTED};
+use crate::args::{Command, Flag, Kind, Parsed};
+use crate::client::Client;
+use crate::format::Format;
+
+pub(super) const COMMAND: Command = command!(
+    "revision" "[revision | --time=TIME]"
+    "Prints when a revision was made, or which was current at a time (not in etcd)"
+    &[TIME], revision
+);
+
+pub(super) const TIME: Flag = Flag::new(
+    "time",
+    Kind::Text,
+    "",
+    "Use the revision of a time: 2027-01-31T14:05:00Z, 14:05, or an age such as 10m (not in etcd)",
+);
+
+async fn revision(context: &Context<'_>) -> Result<(), Failure> {
+    let unix_millis = time(context, &context.parsed)?;
+    let revision = match (context.arguments(), unix_millis) {
+        ([], _) => Some(0),
+        ([number], None) => String::from_utf8_lossy(number).parse().ok().filter(|it| *it >= 0),
+        _ => None,
+    };
+    let revision =
+        revision.ok_or_else(|| Failure::arguments("give either one revision or --time"))?;
+    let request = MomentRequest { revision, unix_millis, serializable: false };
+    let Moment { revision, unix_millis } = ask(context, &*context.client().await?, request).await?;
+    context.print(&match (
+        context.format()?,
+        unix_millis.map(|it| context.environment.show_time(it)),
+    ) {
+        (Format::Json, Some(time)) => format!(r#"{{"revision":{revision},"time":"{time}"}}"#),
+        (Format::Json, None) => format!(r#"{{"revision":{revision}}}"#),
+        (_, time) => format!("{revision}, {}", time.as_deref().unwrap_or("time unknown")),
+    });
+    Ok(())
+}
+
+/// The value of [`TIME`], if it is given.
+pub(super) fn time(context: &Context<'_>, parsed: &Parsed) -> Result<Option<u64>, Failure> {
+    if parsed.is_set("time") && parsed.is_set("rev") {
+        return Err(Failure::arguments("give only one of --rev and --time"));
+    }
+    let time = parsed.is_set("time").then(|| context.environment.parse_time(parsed.text("time")));
+    time.transpose().map_err(Failure::arguments)
+}
+
+/// The revision that was current at `unix_millis`.
+pub(super) async fn at(
+    context: &Context<'_>,
+    client: &dyn Client,
+    unix_millis: u64,
+) -> Result<i64, Failure> {
+    let serializable = context.parsed.text("consistency") == "s";
+    let request = MomentRequest { revision: 0, unix_millis: Some(unix_millis), serializable };
+    Ok(ask(context, client, request).await?.revision)
+}
+
+async fn ask(
+    context: &Context<'_>,
+    client: &dyn Client,
+    request: MomentRequest,
+) -> Result<Moment, Failure> {
+    context.within_timeout(client.moment(request)).await.map_err(|error| match error.code {
+        UNIMPLEMENTED => {
+            Failure::new(Exit::Error, "this server has no times of revisions; use --rev")
+        }
+        _ => error.into(),
+    })
+}

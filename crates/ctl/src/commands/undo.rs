@@ -1,0 +1,59 @@
+//! The arguments of `undo`. The host carries the command out.
+
+use coracle_api::error::Error;
+
+use super::{Context, Exit, Failure, range, revision};
+use crate::args::{Command, Flag, Kind};
+use crate::environment::Undo;
+
+pub(super) const COMMAND: Command = Command {
+    name: "undo",
+    usage: "[options] <key> [range_end]",
+    short: "Brings keys back to an earlier revision or time (not in etcd)",
+    long: "Shows what would bring the keys back, and saves that as a plan. `undo --apply` carries\n\
+           the plan out. It leaves keys alone that were written since, and can be repeated.",
+    flags: &[
+        Flag::switch("apply", "Carry out the saved plan"),
+        Flag::new("from-backup", Kind::Text, "", "Read the earlier keys from this backup"),
+        Flag::new("history", Kind::Text, "", "Which history of that backup to read"),
+        Flag::new("plan", Kind::Text, "undo.plan", "The file of the plan"),
+        Flag::switch("prefix", "Bring back all keys with this prefix"),
+        Flag::new("rev", Kind::Int64, "0", "The revision to go back to"),
+        revision::TIME,
+    ],
+    subcommands: &[],
+    run: Some(|context| Box::pin(undo(context))),
+};
+
+async fn undo(context: &Context<'_>) -> Result<(), Failure> {
+    let parsed = &context.parsed;
+    let (range, time) = (range(parsed)?, revision::time(context, parsed)?);
+    let has_moment = time.is_some() || parsed.int64("rev") > 0;
+    if parsed.is_on("apply") {
+        if has_moment || !parsed.arguments.is_empty() {
+            return Err(Failure::arguments(
+                "run this without --apply to see the plan, and then only `undo --apply`",
+            ));
+        }
+    } else if !has_moment || !(1..=2).contains(&parsed.arguments.len()) {
+        return Err(Failure::arguments(
+            "undo needs a key and --rev or --time, such as: undo --prefix app/ --time=10m",
+        ));
+    }
+    let client = &*context.client().await?;
+    let undone = async {
+        let revision = match time.filter(|_| !parsed.is_set("from-backup")) {
+            Some(time) => revision::at(context, client, time).await?,
+            None => parsed.int64("rev"),
+        };
+        let undone = context.environment.undo(Undo { client, parsed, range, revision }).await;
+        undone.map_err(|error| Failure::new(Exit::Error, error))
+    };
+    undone.await.map_err(|mut failure| {
+        if let Some(text) = failure.message.as_mut().filter(|it| *it == Error::Compacted.message())
+        {
+            text.push_str("; --from-backup reads it from a backup");
+        }
+        failure
+    })
+}

@@ -1,0 +1,152 @@
+//! Compares the keys of two moments page by page, prints the differences, and saves the plan.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, VecDeque};
+
+use anyhow::Result;
+use coracle_api::etcdserverpb::{LeaseTimeToLiveRequest, RangeRequest};
+use coracle_api::go::quote;
+use coracle_api::mvccpb::KeyValue;
+use coracle_api::undo::{Decision, decide};
+
+use super::Session;
+use super::plan::PlanWriter;
+use crate::utl::backup::{Backup, Progress, Restoration, Target};
+
+/// A page has at most this many keys, and fewer after one of more than `PAGE_BYTES`.
+const PAGE_KEYS: i64 = 256;
+const PAGE_BYTES: usize = 4 << 20;
+
+/// The keys of the range at one moment, in order.
+struct Keys {
+    /// Without it, they are read from the cluster.
+    backup: Option<Restoration>,
+    next: Option<RangeRequest>,
+    page: VecDeque<KeyValue>,
+}
+
+impl Keys {
+    async fn peek(&mut self, session: &Session<'_>) -> Result<Option<&KeyValue>> {
+        if let Some(request) = self.next.take_if(|_| self.page.is_empty()) {
+            let response = match &self.backup {
+                Some(backup) => backup.replay.store().range(&request)??,
+                None => session.ask(session.undo.client.range(request.clone())).await?,
+            };
+            let is_large = response.kvs.iter().map(|kv| kv.value.len()).sum::<usize>() > PAGE_BYTES;
+            let limit =
+                if is_large { request.limit / 2 } else { request.limit * 2 }.clamp(1, PAGE_KEYS);
+            let after = |last: &KeyValue| RangeRequest {
+                key: [&last.key, &[0][..]].concat().into(),
+                limit,
+                ..request
+            };
+            self.next = response.kvs.last().filter(|_| response.more).map(after);
+            self.page = response.kvs.into();
+        }
+        Ok(self.page.front())
+    }
+}
+
+impl Session<'_> {
+    pub(super) async fn preview(&self) -> Result<()> {
+        let mut plan = PlanWriter::create(self.plan)?;
+        let backup = self.restore().await?;
+        let earlier = backup.as_ref().map_or(self.undo.revision, |it| it.position.revision);
+        let (key, range_end) = self.undo.range.clone();
+        let range = RangeRequest {
+            key: key.into(),
+            range_end: range_end.into(),
+            limit: 1,
+            ..<_>::default()
+        };
+        let header =
+            self.ask(self.undo.client.range(range.clone())).await?.header.unwrap_or_default();
+        plan.push(&header)?;
+        let keys = |backup, revision| Keys {
+            backup,
+            next: Some(RangeRequest { revision, ..range.clone() }),
+            page: VecDeque::new(),
+        };
+        let counts =
+            self.compare(keys(backup, earlier), keys(None, header.revision), &mut plan).await?;
+        if counts.is_empty() {
+            let hint = if range.range_end.is_empty() {
+                " Add --prefix for the keys below it."
+            } else {
+                ""
+            };
+            self.print(&format!("Nothing differs from revision {earlier}.{hint}"));
+            return Ok(());
+        }
+        plan.save(self.plan)?;
+        let counts: Vec<_> =
+            counts.iter().map(|(verb, count)| format!("{count} to {verb}")).collect();
+        self.print(&format!(
+            "Going back to revision {earlier}: {}. Nothing is changed yet.",
+            counts.join(", ")
+        ));
+        let path = self.plan.display();
+        let flag =
+            if self.undo.parsed.is_set("plan") { format!(" --plan={path}") } else { String::new() };
+        self.print(&format!("The plan is in {path}; carry it out with `undo --apply{flag}`."));
+        Ok(())
+    }
+
+    async fn restore(&self) -> Result<Option<Restoration>> {
+        let parsed = self.undo.parsed;
+        if !parsed.is_set("from-backup") {
+            return Ok(None);
+        }
+        let (target, [address, history]) =
+            (Target::of(parsed)?, ["from-backup", "history"].map(|it| parsed.text(it).to_owned()));
+        tokio::task::spawn_blocking(move || {
+            Backup::open(&address, &history)?.read(target).map(Some)
+        })
+        .await?
+    }
+
+    /// Returns how many keys get each treatment.
+    async fn compare(
+        &self,
+        mut then: Keys,
+        mut now: Keys,
+        plan: &mut PlanWriter,
+    ) -> Result<BTreeMap<&'static str, u64>> {
+        let (mut counts, mut leases, mut progress) =
+            (BTreeMap::new(), BTreeMap::new(), Progress::new());
+        for compared in 0_u64.. {
+            let (order, key) = match (then.peek(self).await?, now.peek(self).await?) {
+                (None, None) => break,
+                (Some(then), Some(now)) => {
+                    (then.key.cmp(&now.key), (&then.key).min(&now.key).clone())
+                }
+                (Some(then), None) => (Ordering::Less, then.key.clone()),
+                (None, Some(now)) => (Ordering::Greater, now.key.clone()),
+            };
+            let then = then.page.pop_front_if(|_| order.is_le());
+            let now = now.page.pop_front_if(|_| order.is_ge());
+            let [id, current] = [&then, &now].map(|kv| kv.as_ref().map_or(0, |kv| kv.lease));
+            if id != 0 && id != current && !leases.contains_key(&id) {
+                let asked =
+                    self.undo.client.lease_time_to_live(LeaseTimeToLiveRequest { id, keys: false });
+                leases.insert(id, self.ask(asked).await?.ttl >= 0);
+            }
+            progress.report(|| format!("compared {compared} keys"))?;
+            let (verb, note) =
+                match decide(then.as_ref(), now.as_ref(), leases.get(&id) != Some(&false)) {
+                    Decision::Unchanged => continue,
+                    Decision::Skip(reason) => ("skip", format!(": {reason}")),
+                    Decision::Change(step) => {
+                        plan.push(&step)?;
+                        (
+                            step.verb(),
+                            if id == 0 { String::new() } else { format!(" with lease {id:x}") },
+                        )
+                    }
+                };
+            *counts.entry(verb).or_default() += 1;
+            self.print(&format!("{verb:6} {}{note}", quote(&key)));
+        }
+        Ok(counts)
+    }
+}

@@ -1,0 +1,68 @@
+//! `backup list`, `verify` and `restore`: reads the files of a continuous backup.
+
+mod list;
+mod progress;
+mod restoration;
+mod restore;
+mod target;
+mod verify;
+
+use std::sync::Arc;
+
+use anyhow::{Result, bail, ensure};
+use coracle_backup::catalog::Catalog;
+use coracle_backup::destination::{Address, Destination};
+use coracle_ctl::args::Parsed;
+
+pub(super) use self::list::list;
+pub(crate) use self::progress::Progress;
+pub(crate) use self::restoration::Restoration;
+use self::restoration::Restorer;
+pub(super) use self::restore::restore;
+pub(crate) use self::target::Target;
+pub(super) use self::verify::verify;
+use super::{Failure, only_argument};
+
+pub(crate) struct Backup {
+    destination: Arc<dyn Destination>,
+    /// The histories that `--history` selects; at least one.
+    catalogs: Vec<Catalog>,
+    /// The highest revision of all histories.
+    highest_revision: i64,
+}
+
+impl Backup {
+    fn of(parsed: &Parsed) -> Result<Backup, Failure> {
+        let address = only_argument(parsed, "give the backup's folder or s3://BUCKET/PREFIX")?;
+        Ok(Backup::open(&address, parsed.text("history"))?)
+    }
+
+    pub(crate) fn open(address: &str, history: &str) -> Result<Backup> {
+        let destination = Address::parse(address)?.open(&[])?;
+        let mut catalogs = Catalog::all(&*destination)?;
+        let highest_revision =
+            catalogs.iter().filter_map(Catalog::newest).map(|it| it.revision).max().unwrap_or(0);
+        let all = list::describe_all(&catalogs);
+        catalogs.retain(|catalog| catalog.history.to_string().starts_with(history));
+        ensure!(!catalogs.is_empty(), "{destination} has no history {history:?}, but:\n{all}");
+        Ok(Backup { destination, catalogs, highest_revision })
+    }
+
+    /// The only history that has `target`. A damaged one counts too: the data of another cluster
+    /// must not be restored in its place.
+    fn choose(&self, target: Target) -> Result<&Catalog> {
+        let may_have = |it: &&Catalog| target.period(it).is_some() || !it.problems().is_empty();
+        let listed = list::describe_all(&self.catalogs);
+        match self.catalogs.iter().filter(may_have).collect::<Vec<_>>()[..] {
+            [only] if target.period(only).is_some() => Ok(only),
+            [] | [_] => bail!("cannot restore {target}. The backup has:\n{listed}"),
+            _ => bail!("several clusters have backups here; choose one with --history:\n{listed}"),
+        }
+    }
+
+    /// Restores `target` in a temporary folder, to read its keys.
+    pub(crate) fn read(&self, target: Target) -> Result<Restoration> {
+        let (cluster, scratch) = (super::restore::any_cluster()?, std::env::temp_dir());
+        Restorer::new(self, self.choose(target)?, &cluster, &scratch).restore(target)
+    }
+}

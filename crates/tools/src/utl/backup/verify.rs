@@ -1,0 +1,133 @@
+//! `backup verify`: replays each snapshot's logs, and compares the result with the next snapshot.
+//! The last logs are compared with a hash that the cluster has recorded.
+
+use anyhow::{Result, bail};
+use coracle_backup::catalog::Catalog;
+use coracle_backup::format::{Hash, Position, Span};
+use coracle_core::mvcc::HashKvSteps;
+use coracle_ctl::args::Parsed;
+
+use super::restoration::{BadFile, Restoration, Restorer, with_last_moment};
+use super::{Backup, Progress, Target};
+use crate::utl::restore::any_cluster;
+use crate::utl::{Failure, print};
+
+pub(in crate::utl) fn verify(parsed: &Parsed) -> Result<String, Failure> {
+    let (backup, cluster, scratch) = (Backup::of(parsed)?, any_cluster()?, std::env::temp_dir());
+    let mut problems = Vec::new();
+    for catalog in &backup.catalogs {
+        print(&format!("history {}\n", catalog.history));
+        let restorer = Restorer::new(&backup, catalog, &cluster, &scratch);
+        let hash = catalog.end.as_ref().and_then(|end| end.hash);
+        let mut verification =
+            Verification { catalog, restorer, hash, problems: catalog.problems() };
+        let mut before = None;
+        for period in catalog.periods() {
+            verification.period(period, before.replace(period.to))?;
+        }
+        // A replay leaves out overlapping files, and those after a damaged one.
+        for log in &catalog.logs {
+            let checked = verification.restorer.check_log(*log);
+            let name = catalog.history.log(*log);
+            if checked.is_err() && !verification.problems.iter().any(|it| it.starts_with(&name)) {
+                verification.note(checked)?;
+            }
+        }
+        problems.append(&mut verification.problems);
+    }
+    match problems.is_empty() {
+        true => Ok("The backup is intact.\n".to_owned()),
+        false => Err(Failure::error(problems.join("\nError: "))),
+    }
+}
+
+struct Verification<'a> {
+    catalog: &'a Catalog,
+    restorer: Restorer<'a>,
+    /// The cluster's hash, until it has been compared.
+    hash: Option<Hash>,
+    problems: Vec<String>,
+}
+
+impl Verification<'_> {
+    /// Collects an error about the backup, and returns any other one.
+    fn note<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
+        result.map(Some).or_else(|error| {
+            self.problems.push(error.downcast::<BadFile>()?.0);
+            Ok(None)
+        })
+    }
+
+    fn period(&mut self, period: Span, before: Option<Position>) -> Result<()> {
+        let mut state = None;
+        let is_within = |it: &&Position| (period.from.index..=period.to.index).contains(&it.index);
+        for &snapshot in self.catalog.snapshots.iter().filter(is_within) {
+            state = self.advance(state, snapshot)?;
+            let last = state.as_ref().map(|state| state.position).or(before);
+            let imported = self.restorer.import(snapshot).map_err(|it| with_last_moment(it, last));
+            let Some(imported) = self.note(imported)? else { continue };
+            match &state {
+                Some(replayed) if hashes(replayed)? != hashes(&imported)? => {
+                    let name = self.catalog.history.snapshot(snapshot);
+                    self.problems
+                        .push(format!("{name} differs from the result of the logs before it"));
+                }
+                Some(_) => {
+                    _ = print(&format!(
+                        "  {snapshot}: the logs and the snapshot have equal hashes\n"
+                    ))
+                }
+                None => _ = print(&format!("  {snapshot}: restored the snapshot\n")),
+            }
+            state = Some(imported);
+        }
+        if let Some(state) = self.advance(state, period.to)? {
+            let (Hash { value, compact_revision, .. }, keys) =
+                (hash_at(&state, 0)?, state.replay.store().key_count());
+            print(&format!(
+                "  {}: restored (keys: {keys}, hash: {value}, compacted: {compact_revision})\n",
+                period.to
+            ));
+        }
+        Ok(())
+    }
+
+    /// Applies the logs up to `to`; `None` if one of them cannot be used.
+    fn advance(&mut self, state: Option<Restoration>, to: Position) -> Result<Option<Restoration>> {
+        let Some(mut state) = state else { return Ok(None) };
+        let mut compare = |state: &Restoration| {
+            // Hashes are equal only at equal compactions.
+            let is_due = |hash: &mut Hash| {
+                state.position.revision >= hash.revision
+                    && state.replay.store().compact_revision() == hash.compact_revision
+            };
+            let Some(hash) = self.hash.take_if(is_due) else { return Ok(()) };
+            if hash_at(state, hash.revision)? != hash {
+                bail!("the restored keys differ from the cluster's at revision {}", hash.revision);
+            }
+            print(&format!("  revision {}: the hash equals the cluster's\n", hash.revision));
+            Ok(())
+        };
+        compare(&state)?;
+        let advanced = self.restorer.advance(&mut state, Target::Index(to.index), to, &mut compare);
+        Ok(self.note(advanced)?.map(|()| state))
+    }
+}
+
+fn hashes(state: &Restoration) -> Result<(Hash, u32)> {
+    Ok((hash_at(state, 0)?, state.replay.hash_of_leases_and_users()?))
+}
+
+fn hash_at(state: &Restoration, revision: i64) -> Result<Hash> {
+    let (mut steps, mut progress) = (HashKvSteps::new(revision), Progress::new());
+    loop {
+        if let Some(hash) = steps.step(state.replay.store())?.transpose()? {
+            return Ok(Hash {
+                value: hash.hash,
+                revision: hash.hash_revision,
+                compact_revision: hash.compact_revision,
+            });
+        }
+        progress.report(|| format!("hashing revision {}", state.position.revision))?;
+    }
+}

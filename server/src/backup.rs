@@ -1,0 +1,160 @@
+//! Connects the writer of the continuous backup to the member.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use bytes::Bytes;
+use coracle_backup::destination::Destination;
+use coracle_backup::format::{End, Hash, Position};
+use coracle_backup::writer::{Source, Threads};
+use coracle_core::api::coraclepb::BackupMark;
+use coracle_core::api::etcdserverpb::HashKvRequest;
+use coracle_core::auth::Caller;
+use coracle_core::error::Error;
+use coracle_core::journal::{self, Action};
+use coracle_core::snapshot::Export;
+use coracle_gateway::metrics::Page;
+use futures_util::FutureExt;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+
+use crate::config::Config;
+use crate::platform::Native;
+use crate::rpc::Member;
+
+/// How long a member that stops waits for the upload of its last writes.
+const STOP_LIMIT: Duration = Duration::from_secs(3);
+
+pub(crate) fn destination(config: &Config) -> Result<Option<Arc<dyn Destination>>> {
+    let own = [&*config.data_dir, config.wal_dir.as_deref().unwrap_or(&config.data_dir)];
+    config.backup_to.as_ref().map(|address| address.open(&own)).transpose()
+}
+
+pub(crate) fn start(
+    config: &Config,
+    destination: Arc<dyn Destination>,
+    member: &Arc<Member>,
+    runtime: &Handle,
+) -> Result<Threads> {
+    let source = MemberSource {
+        member: member.clone(),
+        runtime: runtime.clone(),
+        name: config.node.name.clone(),
+    };
+    let threads = Threads::start(
+        Box::new(source),
+        destination,
+        config.backup,
+        config.data_dir.join("member"),
+    )?;
+    Native::of(member).set_backup(threads.writer());
+    Ok(threads)
+}
+
+/// A thread that hangs in its destination is left behind.
+pub(crate) async fn stop(threads: Threads) {
+    let began = Instant::now();
+    while !threads.stop() && began.elapsed() < STOP_LIMIT {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+pub(crate) fn metrics(page: &mut Page, member: &Member) {
+    let Some((backup, counts)) = Native::of(member).backup().map(|it| it.status()) else { return };
+    let lag = backup.lag_ms as f64 / 1e3;
+    page.gauge(
+        "coracle_backup_lag_seconds",
+        lag,
+        "The age of the oldest write that is not backed up.",
+    );
+    page.gauge("coracle_backup_revision", backup.revision, "The last revision that is backed up.");
+    page.gauge(
+        "coracle_backup_is_writer",
+        u8::from(backup.is_writer),
+        "Whether this member writes the backup.",
+    );
+    for (name, count, help) in [
+        ("failures", counts.failures, "Attempts at the backup that have failed."),
+        ("gaps", counts.gaps, "Times that the log no longer had the writes for the backup."),
+        ("snapshots", counts.snapshots, "Snapshots that this member has backed up."),
+        ("written_bytes", counts.bytes, "Bytes that this member has backed up."),
+    ] {
+        page.counter(&format!("coracle_backup_{name}_total"), count, help);
+    }
+}
+
+struct MemberSource {
+    member: Arc<Member>,
+    /// The runtime of the node's thread.
+    runtime: Handle,
+    name: String,
+}
+
+impl MemberSource {
+    fn call<T: Send + 'static, F>(&self, call: impl FnOnce(Arc<Member>) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T, Error>> + Send + 'static,
+    {
+        let (sender, result) = oneshot::channel();
+        self.runtime.spawn(call(self.member.clone()).map(|result| _ = sender.send(result)).boxed());
+        Ok(result.blocking_recv().unwrap_or(Err(Error::Stopped))?)
+    }
+}
+
+impl Source for MemberSource {
+    fn member_id(&self) -> u64 {
+        self.member.member_id()
+    }
+
+    fn is_leader(&self) -> bool {
+        self.member.progress().leader == Some(self.member_id())
+    }
+
+    fn cluster_time(&self) -> u64 {
+        self.member.cluster_time()
+    }
+
+    fn time_of(&self, revision: i64) -> Option<u64> {
+        self.member.time_of(revision).ok()
+    }
+
+    fn position(&self) -> Option<Position> {
+        self.member.position().map(Into::into)
+    }
+
+    fn mark(&self) -> Option<BackupMark> {
+        self.member.backup_mark()
+    }
+
+    fn propose(&self, mark: BackupMark) -> Result<()> {
+        self.call(|member| async move { member.propose_backup_mark(mark).await })
+    }
+
+    fn commands(&self, range: Range<u64>) -> Vec<Bytes> {
+        self.member.applied_commands(range)
+    }
+
+    fn snapshot(&self) -> Result<(Position, Export)> {
+        let (position, export) =
+            self.call(|member| async move { member.backup_snapshot().await })?;
+        Ok((position.into(), export))
+    }
+
+    fn hash(&self, revision: i64) -> Result<Hash> {
+        let request = HashKvRequest { revision };
+        let hash =
+            self.call(|member| async move { member.hash_kv(&Caller::Internal, request).await })?;
+        Ok(Hash { value: hash.hash, revision, compact_revision: hash.compact_revision })
+    }
+
+    fn describe(&self, end: &mut End) {
+        (end.cluster_id, end.member) = (self.member.cluster_id(), self.name.clone());
+        (end.protocol, end.term) = (self.member.protocol(), self.member.progress().term);
+    }
+
+    fn record(&self, text: String) {
+        journal::record(self.member.platform(), Action::Backup, text);
+    }
+}
