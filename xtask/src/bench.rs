@@ -33,6 +33,10 @@ pub(crate) struct Options {
     /// Measure what reading all files in the background costs instead.
     #[arg(long, group = "part")]
     scrub: bool,
+    /// Measure what a backup costs, and restores of 1 GB and 10 GB, instead. It takes 30 GB of
+    /// disk.
+    #[arg(long, group = "part")]
+    backup: bool,
     /// Compare only the server CPU per operation under h2load, and write nothing.
     #[arg(long, group = "part")]
     h2load: bool,
@@ -74,13 +78,14 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         _ if options.growth => "growth",
         _ if options.console => "console",
         _ if options.scrub => "scrub",
+        _ if options.backup => "backup",
         _ if options.h2load => "h2load",
         _ if options.scale => "scale",
         true => "summary",
         false => "compare",
     };
     let h2load = match kind {
-        "compare" | "console" | "distance" | "growth" | "scale" | "scrub" => None,
+        "backup" | "compare" | "console" | "distance" | "growth" | "scale" | "scrub" => None,
         _ => Some(steps.step("h2load", "the HTTP/2 load generator", setup::h2load)?),
     };
     let coracle = match &options.coracle {

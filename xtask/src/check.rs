@@ -85,6 +85,8 @@ enum Part {
     Lasting,
     /// Real members heal 200 damaged files of each kind
     Healing,
+    /// Backups to a folder and to an S3 server, under faults
+    Backups,
     /// The largest requests, on members with limited memory
     Limits,
     /// Patroni and Kubernetes through a move from etcd and back
@@ -98,7 +100,7 @@ enum Part {
 /// The parts after this one run only by name or with `--long`.
 const LAST_DEFAULT: Part = Part::Sim;
 /// The part of a test in Rust, by the first prefix that its name has. All others are in `unit`.
-const PREFIXES: [(&str, Part); 14] = [
+const PREFIXES: [(&str, Part); 15] = [
     ("source::", Part::Source),
     ("processes::rolling::", Part::Upgrade),
     ("processes::conformance::long::sequences_1", Part::Conformance1),
@@ -107,6 +109,7 @@ const PREFIXES: [(&str, Part); 14] = [
     ("processes::conformance::long::sequences_4", Part::Conformance4),
     ("processes::long::lasting_faults::", Part::Lasting),
     ("processes::healing::long::", Part::Healing),
+    ("processes::backup::long::", Part::Backups),
     ("processes::long::largest_requests::", Part::Limits),
     ("processes::long::applications::", Part::Applications),
     ("processes::moving::load::long::", Part::Dist),
@@ -228,6 +231,10 @@ impl Plan<'_> {
             Part::Browser => self.browser()?,
             Part::Sim => self.queue(self.selected(sim::tests(self.is_long)?), &[]),
             Part::Fuzz => self.check("fuzz", || fuzz::fuzz(&fuzz::Options::default())),
+            Part::Backups => {
+                let variables = [("CORACLE_SEAWEEDFS", setup::seaweedfs()?.into())];
+                self.queue(self.process_tests("processes")?, &variables);
+            }
             Part::Applications => {
                 let variables = [("CORACLE_APPLICATIONS", setup::applications()?.into())];
                 self.queue(self.process_tests("processes")?, &variables);
@@ -379,9 +386,10 @@ impl Plan<'_> {
         let (tools, coracle) = (setup::test_tools()?, build::tested("coracle")?);
         for test in &mut tests {
             tools.set_environment(test.command.env("CORACLE_BIN", &coracle));
-            let measures =
-                matches!(self.part, Part::Lasting | Part::Limits | Part::Applications | Part::Dist)
-                    || (self.is_long && test.name.starts_with("processes::chaos::"));
+            let measures = matches!(
+                self.part,
+                Part::Lasting | Part::Backups | Part::Limits | Part::Applications | Part::Dist
+            ) || (self.is_long && test.name.starts_with("processes::chaos::"));
             test.load = if measures { Load::Alone } else { Load::Waits };
         }
         Ok(tests)

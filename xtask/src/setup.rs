@@ -49,6 +49,8 @@ const WORKERD: &str = "workerd@1.20261211.1";
 /// Applications that store their state in etcd, from conda-forge and from PyPI.
 const CONDA_APPLICATIONS: [&str; 2] = ["kubernetes-server=1.34", "postgresql=17"];
 const PATRONI: &str = "patroni[etcd3,psycopg2-binary]==4.1.5";
+/// An S3 server, from conda-forge.
+const SEAWEEDFS: &str = "seaweedfs=4.18";
 
 /// Programs of the distribution and their Debian packages.
 const TEST_PROGRAMS: [(&str, &str); 4] =
@@ -117,14 +119,25 @@ pub(crate) fn protoc() -> Result<PathBuf> {
 pub(crate) fn applications() -> Result<PathBuf> {
     python_packages()?;
     pip_install(&[PATRONI])?;
-    let folder = paths::cache().join("conda");
+    conda("conda", &CONDA_APPLICATIONS, &["kube-apiserver", "postgres"])
+}
+
+/// Installs an S3 server; returns its path.
+pub(crate) fn seaweedfs() -> Result<PathBuf> {
+    programs(&[("curl", "curl")])?;
+    Ok(conda("seaweedfs", &[SEAWEEDFS], &["weed"])?.join("weed"))
+}
+
+/// Installs `packages` into `.cache/NAME`, unless their `programs` are there; returns their folder.
+fn conda(name: &str, packages: &[&str], programs: &[&str]) -> Result<PathBuf> {
+    let folder = paths::cache().join(name);
     let bin = folder.join("bin");
-    if !["kube-apiserver", "postgres"].iter().all(|name| paths::is_program(&bin.join(name))) {
+    if !programs.iter().all(|name| paths::is_program(&bin.join(name))) {
         let installer = ["micromamba", "mamba", "conda"].into_iter().find_map(paths::program);
         let installer = installer.context("please install micromamba, mamba or conda")?;
         let mut create = Command::new(installer);
         create.args(["create", "-y", "--override-channels", "-c", "conda-forge", "-p"]);
-        run::run(create.arg(folder).args(CONDA_APPLICATIONS))?;
+        run::run(create.arg(folder).args(packages))?;
     }
     Ok(bin)
 }

@@ -369,6 +369,11 @@ impl Cluster {
         self.members.iter().map(|member| taken(&member.data)).sum()
     }
 
+    /// The data directory of the first member.
+    pub(crate) fn data_dir(&self) -> &Path {
+        &self.members[0].data
+    }
+
     pub(crate) fn system(&self) -> System {
         self.system
     }

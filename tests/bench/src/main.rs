@@ -74,6 +74,8 @@ enum Command {
     Console(console::Options),
     /// Measure what reading all files in the background costs.
     Scrub(console::Options),
+    /// Measure what a continuous backup costs, and how long restores take.
+    Backup(kubernetes::backup::Options),
     /// Run one load against running members.
     Load(load::Options),
     /// Run the same loads on Coracle and etcd and write a report.
@@ -94,6 +96,7 @@ fn main() -> ExitCode {
         Command::Growth(options) => kubernetes::growth::main(&options),
         Command::Console(options) => console::main(&options),
         Command::Scrub(options) => scrub::main(&options),
+        Command::Backup(options) => kubernetes::backup::main(&options),
         Command::Load(options) => load::main(&options),
         Command::Compare(options) => compare::main(&options).map(drop),
         Command::H2load(options) => h2load::main(&options),

@@ -30,6 +30,7 @@ pub(crate) const GROWTH: &str = "growth";
 /// The part about the console.
 pub(crate) const CONSOLE: &str = "console";
 pub(crate) const SCRUB: &str = "scrub";
+pub(crate) const BACKUP: &str = "backup";
 
 /// What applies to all figures of a report.
 pub(crate) struct Context {

@@ -1,4 +1,4 @@
-//! Runs each section of `docs/operations.md` alone on the page's cluster, and `docs/users.md` as a
+//! Runs each section of `docs/operations.md` alone on the page's cluster, and other pages as a
 //! whole. Also checks the metrics and log texts that the first page names.
 //!
 //! The test only replaces the ports by free ones. It sets a small quota, so that the commands
@@ -152,7 +152,17 @@ fn a_restore_without_its_snapshot_leaves_the_cluster_running() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn the_commands_of_the_users_page_work() -> Result<()> {
-    let page = fs::read_to_string("../docs/users.md")?;
+    run_page("../docs/users.md")
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_commands_of_the_backups_page_work() -> Result<()> {
+    run_page("../docs/backups.md")
+}
+
+fn run_page(path: &str) -> Result<()> {
+    let page = fs::read_to_string(path)?;
     run_on_cluster(&String::from_iter(sections(&page)?.into_iter().map(|(_, commands)| commands)))
         .map(drop)
 }
@@ -169,10 +179,17 @@ fn the_log_texts_of_the_operations_page_exist() -> Result<()> {
         .collect();
     ensure!(texts.len() > 10, "the table has another form: {texts:?}");
     let mut sources = String::new();
-    let mut folders =
-        ["core", "server", "crates/api", "crates/native", "crates/net", "crates/tools"]
-            .map(|it| Path::new("..").join(it).join("src"))
-            .to_vec();
+    let mut folders = [
+        "core",
+        "server",
+        "crates/api",
+        "crates/backup",
+        "crates/native",
+        "crates/net",
+        "crates/tools",
+    ]
+    .map(|it| Path::new("..").join(it).join("src"))
+    .to_vec();
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder)? {
             let path = entry?.path();

@@ -121,6 +121,28 @@ fn both_releases_read_the_same_from_log_and_snapshots() -> Result<()> {
     mixed.expect_snapshot_and_agreement(joined)
 }
 
+#[test]
+#[ignore = "needs a released binary: cargo xtask test upgrade"]
+fn times_and_backups_leave_the_way_back_open() -> Result<()> {
+    use crate::backup::{Backup, backed_up, ctl, refused};
+    let (backup, mut cluster) = (Backup::new()?, Cluster::start(Kind::Released, 1)?);
+    backup.attach(&mut cluster);
+    for (kind, key) in [(Kind::Coracle, "k2"), (Kind::Released, "k3"), (Kind::Coracle, "k4")] {
+        ctl(&cluster, &format!("put {key} v"))?;
+        cluster.kill(0)?;
+        cluster.move_to(kind)?;
+        if kind == Kind::Coracle {
+            backed_up(&cluster, 0)?;
+        }
+    }
+    refused(ctl(&cluster, "revision 2"), "an older release")?;
+    ctl(&cluster, "put k5 v; revision 5")?;
+    refused(ctl(&cluster, "revision 4"), "an older release")?;
+    let restored = backup.restore(Kind::Coracle, 1, "--rev=4")?.started()?;
+    assert_eq!(ctl(&restored, "get --prefix k")?, "k2\nv\nk3\nv\nk4\nv\n");
+    backup.utl("verify").map(drop)
+}
+
 /// Nodes in this process pretend to know a newer protocol. The released version must stop at the
 /// log entry that introduces the protocol, and must not open data that was written after it.
 #[test]

@@ -132,7 +132,7 @@ fn read_plain_file(folder: &Path, gigabytes: f64) -> Result<Usage> {
 
 /// Removes all files below `folder` from the page cache. Otherwise a small store would be read from
 /// memory, and a large one from the disk.
-fn evict(folder: &Path) -> Result<()> {
+pub(super) fn evict(folder: &Path) -> Result<()> {
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
         if path.is_dir() {

@@ -79,7 +79,17 @@ pub(super) fn restore(store: &Store) -> Result<Usage> {
     let (folder, log) = (file(store, "restored"), file(store, "restore.log"));
     let mut command = store.cluster.programs().utility(store.cluster.system());
     command.args(["snapshot", "restore"]).arg(file(store, "db")).arg("--data-dir").arg(&folder);
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(&log)?);
+    let usage = run_utility(&mut command, &log)?;
+    ensure!(cluster::taken(&folder)? >= store.bytes(), "less than the values was restored");
+    fs::remove_dir_all(&folder)?;
+    Ok(usage)
+}
+
+pub(super) fn run_utility(
+    command: &mut std::process::Command,
+    log: &std::path::Path,
+) -> Result<Usage> {
+    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(log)?);
     let (roster, mut utility) = (Roster::default(), None);
     let usage = meter::measure(&roster, Duration::ZERO, || {
         let process = utility.insert(command.spawn().context("the utility does not start")?);
@@ -91,8 +101,6 @@ pub(super) fn restore(store: &Store) -> Result<Usage> {
     })?;
     let status = utility.context("the utility has not run")?.wait()?;
     ensure!(status.success(), "the restore ended with {status}; see {}", log.display());
-    ensure!(cluster::taken(&folder)? >= store.bytes(), "less than the values was restored");
-    fs::remove_dir_all(&folder)?;
     Ok(usage)
 }
 

@@ -5,6 +5,7 @@
 //! Coracle, and [`table`] shows the figures. [`fairness`] measures small requests beside large
 //! ones. [`growth`] is a command of its own with the same objects.
 
+pub(crate) mod backup;
 mod bystanders;
 mod fairness;
 mod front;

@@ -1,0 +1,136 @@
+//! The backup continues when its writer or its destination fails.
+
+use std::fs::File;
+
+use coracle_core::api::etcdserverpb::PutRequest;
+use coracle_tests::picture::Member;
+use futures_util::future::try_join_all;
+use rustix::fs::{CWD, Mode, mkfifoat};
+
+use super::*;
+
+pub(super) const IS_WRITER: &str = "coracle_backup_is_writer";
+
+/// Makes 400 puts of 1 kB, which is eight times what a [`SHORT_LOG`] keeps.
+#[tokio::main(flavor = "current_thread")]
+async fn write_many(cluster: &Cluster, member: usize) -> Result<()> {
+    let kv = Member::connect(cluster.endpoint(member)).await?.kv;
+    for round in 0..20 {
+        let put = |key| PutRequest {
+            key: format!("k{key}").into(),
+            value: vec![b'a' + round; 1_000].into(),
+            ..<_>::default()
+        };
+        try_join_all((0..20).map(async |key| kv.clone().put(put(key)).await)).await?;
+    }
+    Ok(())
+}
+
+fn expect_equal_restore(backup: &Backup, cluster: &Cluster) -> Result<()> {
+    let restored = backup.restore(Kind::Coracle, 1, "")?.started()?;
+    ensure!(
+        ctl(&restored, "get --prefix k")? == ctl(cluster, "get --prefix k")?,
+        "the keys differ"
+    );
+    backup.utl("verify").map(drop)
+}
+
+/// A named pipe among the end markers. Members that open it hang until this is dropped.
+pub(super) struct Hang(PathBuf);
+
+impl Hang {
+    pub(super) fn new(backup: &Backup) -> Result<Hang> {
+        let history = fs::read_dir(backup.files())?.next().context("a history")??.path();
+        let pipe = history.join("end/0000000000000000");
+        mkfifoat(CWD, &pipe, Mode::RWXU)?;
+        Ok(Hang(pipe))
+    }
+}
+
+impl Drop for Hang {
+    fn drop(&mut self) {
+        let _other_end = File::options().read(true).write(true).open(&self.0);
+        _ = fs::remove_file(&self.0);
+    }
+}
+
+#[test]
+fn another_member_continues_from_its_own_log_without_a_gap() -> Result<()> {
+    let backup = Backup::new()?;
+    let mut cluster = backup.start(3, &SHORT_LOG)?;
+    let hang = Hang::new(&backup)?;
+    // A member that has applied each write before the next ones needs no Raft snapshot.
+    let writer = member_with(&cluster, IS_WRITER)?;
+    cluster.kill(writer)?;
+    cluster.wait_healthy()?;
+    let other = (writer + 1) % 3;
+    write_many(&cluster, other)?;
+    eventually("a warning", || Ok(cluster.log(other).contains("the backup is behind")))?;
+    assert!(metric(&cluster, other, "coracle_backup_lag_seconds")? > 0.0);
+    drop(hang);
+    backed_up(&cluster, other)?;
+    assert_eq!(backup.periods()?, [[1, 401]]);
+    expect_equal_restore(&backup, &cluster)
+}
+
+#[test]
+fn a_paused_writer_does_no_harm_when_it_resumes() -> Result<()> {
+    let backup = Backup::new()?;
+    let mut cluster = backup.start(3, &[])?;
+    let writer = member_with(&cluster, IS_WRITER)?;
+    let other = (writer + 1) % 3;
+    write_many(&cluster, writer)?;
+    cluster.pause(writer)?;
+    eventually("a write", || Ok(ctl_at(&cluster, other, "put k later")))?;
+    backed_up(&cluster, other)?;
+    cluster.resume(writer)?;
+    cluster.wait_healthy()?;
+    eventually("a write", || Ok(ctl_at(&cluster, writer, "put k last")))?;
+    backed_up(&cluster, writer)?;
+    assert_eq!(backup.periods()?, [[1, revision(&cluster)?]]);
+    expect_equal_restore(&backup, &cluster)
+}
+
+#[test]
+fn beyond_the_limit_of_the_backlog_a_gap_is_listed() -> Result<()> {
+    let backup = Backup::new()?;
+    let cluster = backup.start(1, &[SHORT_LOG[0], SHORT_LOG[1], "--backup-log-bytes=10000"])?;
+    backup.set_reachable(false)?;
+    write_many(&cluster, 0)?;
+    eventually("a warning", || Ok(cluster.log(0).contains("Not a directory")))?;
+    backup.set_reachable(true)?;
+    backed_up(&cluster, 0)?;
+    ctl(&cluster, "put k after")?;
+    backed_up(&cluster, 0)?;
+    assert_eq!(backup.periods()?, [[1, 1], [401, 402]]);
+    assert_eq!(metric(&cluster, 0, "coracle_backup_gaps_total")?, 1.0);
+    refused(backup.utl("restore --rev=200 --snapshot=s"), "gap:")?;
+    expect_equal_restore(&backup, &cluster)
+}
+
+#[test]
+fn a_member_that_sees_other_files_begins_with_a_snapshot() -> Result<()> {
+    let (first, second) = (Backup::new()?, Backup::new()?);
+    let mut cluster = first.start(1, &[])?;
+    ctl(&cluster, "put k 1")?;
+    backed_up(&cluster, 0)?;
+    cluster.stop(0)?;
+    let cluster = second.run(cluster)?;
+    assert_eq!([first.periods()?, second.periods()?], [[[1, 2]], [[2, 2]]]);
+    expect_equal_restore(&second, &cluster)
+}
+
+#[test]
+fn the_retention_deletes_old_files_and_keeps_three_snapshots() -> Result<()> {
+    let backup = Backup::new()?;
+    let mut cluster =
+        backup.start(1, &["--backup-snapshot-interval=1s", "--backup-retention=1s"])?;
+    let first = files_in(&backup.files())?.pop().context("the first snapshot")?;
+    eventually("the deletion", || ctl(&cluster, "put k v").map(|_| !first.exists()))?;
+    backed_up(&cluster, 0)?;
+    let last = revision(&cluster)?;
+    cluster.stop(0)?;
+    assert!(matches!(backup.periods()?[..], [[from, to]] if from > 1 && to == last));
+    assert!(backup.utl("verify")?.matches("have equal hashes").count() >= 2);
+    Ok(())
+}

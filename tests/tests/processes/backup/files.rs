@@ -1,0 +1,78 @@
+//! Reads the stored backup of format 1, intact and with each file missing or damaged.
+
+use coracle_tests::released::archive::unpack;
+
+use super::*;
+
+/// `tests/data/backups/README.md` has the commands whose results these are.
+const QUESTIONS: &str = "get --prefix app/; user get ann; role get reader";
+const ANSWERS: &str = "app/a\n3\napp/lock\nheld\nUser: ann\nRoles: reader\nRole reader\nKV \
+                       Read:\n\tapp/a\nKV Write:\n";
+
+fn stored() -> Result<Backup> {
+    let backup = Backup::new()?;
+    unpack(Path::new("data/backups/format-1"), &backup.files()).map(|()| backup)
+}
+
+/// Restores a snapshot; returns its hash and revisions.
+fn restored_hash(backup: &Backup, flags: &str) -> Result<String> {
+    let folder = TempDir::new()?;
+    let file = folder.path().join("db");
+    let restored =
+        backup.utl(&format!("restore --keep-revisions {flags} --snapshot={}", file.display()));
+    assert_eq!(fs::read_dir(&folder)?.count(), usize::from(restored.is_ok()));
+    restored.and_then(|_| run(Command::new(programs::coracle()?).args(["utl", "hashkv"]).arg(file)))
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn coracle_and_etcd_serve_a_backup_of_format_1() -> Result<()> {
+    let backup = stored()?;
+    let verified = backup.utl("verify")?;
+    assert!(verified.contains("have equal hashes") && verified.contains("equals the cluster's"));
+    for kind in [Kind::Coracle, Kind::Etcd] {
+        let restored = backup.restore(kind, 1, "")?.started()?;
+        assert_eq!(ctl(&restored, QUESTIONS)?, ANSWERS, "{kind:?}");
+        assert!(ctl(&restored, "lease list")?.starts_with("found 1 leases"));
+        assert_eq!(revision(&restored)?, 2_000_000_000);
+        refused(ctl(&restored, "get app/a --rev=7"), "compacted")?;
+    }
+    let earlier = backup.restore(Kind::Coracle, 1, "--rev=6 --keep-revisions")?.started()?;
+    let time = undo::time_of(&earlier, 3)?;
+    assert_eq!(
+        ctl(&earlier, &format!("get app/a; get app/a --time={time}"))?,
+        "app/a\n2\napp/a\n1\n"
+    );
+    Ok(())
+}
+
+#[test]
+fn each_missing_or_damaged_file_is_named_and_gives_no_wrong_data() -> Result<()> {
+    let backup = stored()?;
+    let (files, intact) = (files_in(&backup.files())?, restored_hash(&backup, "")?);
+    assert!(files.len() >= 6, "{files:?}");
+    for (file, other) in files.iter().zip(files.iter().cycle().skip(1)) {
+        let (bytes, name) =
+            (fs::read(file)?, file.strip_prefix(backup.files())?.display().to_string());
+        let mut flipped = bytes.clone();
+        flipped[bytes.len() / 2] ^= 1;
+        for damaged in
+            [None, Some(flipped), Some(bytes[..bytes.len() - 1].to_vec()), Some(fs::read(other)?)]
+        {
+            let named =
+                if damaged.is_none() && name.contains("/end/") { "the end marker" } else { &name };
+            damaged.map_or_else(|| fs::remove_file(file), |bytes| fs::write(file, bytes))?;
+            refused(backup.utl("verify"), named)?;
+            match restored_hash(&backup, "") {
+                Ok(hash) => assert_eq!(hash, intact, "{name}"),
+                failed => {
+                    let error = refused(failed, named)?;
+                    let way_out = error.split(' ').find(|word| word.starts_with("--index="));
+                    restored_hash(&backup, way_out.with_context(|| error.clone())?)?;
+                }
+            }
+        }
+        fs::write(file, bytes)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,86 @@
+//! Restored clusters, and several clusters with one destination.
+
+use std::os::unix::fs::PermissionsExt;
+
+use coracle_tests::cluster::copy_folder;
+use coracle_tests::http::HttpClient;
+
+use super::*;
+
+#[test]
+fn each_restore_has_new_revisions_and_its_own_history() -> Result<()> {
+    let backup = Backup::new()?;
+    let original = backup.start(1, &[])?;
+    ctl(&original, "put k 1; put k 2")?;
+    backed_up(&original, 0)?;
+    let (time, first) = (undo::time_of(&original, 2)?, backup.histories()?.remove(0));
+    let moment = format!("--time={time} --history={}", first["history"].as_str().context("an ID")?);
+    for (size, raised) in [(3, 2_000_000_000), (1, 4_000_000_000)] {
+        let restored = backup.run(backup.restore(Kind::Coracle, size, &moment)?)?;
+        assert_eq!((revision(&restored)?, &ctl(&restored, "get k")?[..]), (raised, "k\n1\n"));
+        refused(ctl(&restored, "get k --rev=2"), "compacted")?;
+        ctl(&restored, "put k 3")?;
+        backed_up(&restored, 0)?;
+    }
+    assert_eq!(backup.histories()?.len(), 3);
+    refused(backup.utl("restore --snapshot=s"), "choose one with --history")?;
+    backup.utl("verify").map(drop)
+}
+
+#[test]
+fn a_copied_disk_ends_the_common_history() -> Result<()> {
+    let backup = Backup::new()?;
+    let mut original = backup.start(1, &[])?;
+    original.stop(0)?;
+    let copy = Cluster::new(Kind::Coracle, 1, "http", &["--force-new-cluster"])?;
+    copy_folder(&original.data_dir(0), &copy.data_dir(0))?;
+    let clusters = [backup.run(original)?, backup.run(copy)?];
+    for (cluster, value) in clusters.iter().zip(["original", "copy"]) {
+        ctl(cluster, &format!("put k {value}"))?;
+        backed_up(cluster, 0)?;
+    }
+    let mut found = Vec::new();
+    for history in backup.histories()? {
+        let flag = format!("--history={}", history["history"].as_str().context("an ID")?);
+        let restored = backup.restore(Kind::Coracle, 1, &flag)?.started()?;
+        found.push(format!(
+            "{} {}",
+            history["is_forked"],
+            ctl(&restored, "get k --print-value-only")?
+        ));
+    }
+    found.sort();
+    assert_eq!(found, ["false copy\n", "false original\n", "true "]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn files_are_private_and_have_no_tokens_and_a_restore_has_no_alarms() -> Result<()> {
+    let backup = Backup::new()?;
+    let cluster = backup.start(1, &[])?;
+    let post =
+        async |path, body| HttpClient::new(&cluster.client_address(0)).post(path, body).await;
+    post("/v3/maintenance/alarm", r#"{"action":"ACTIVATE","alarm":"NOSPACE"}"#).await?;
+    refused(ctl(&cluster, "put refused v"), "space exceeded")?;
+    ctl(&cluster, "user add root:open-sesame; user grant-role root root; auth enable")?;
+    let login =
+        post("/v3/auth/authenticate", r#"{"name":"root","password":"open-sesame"}"#).await?.json();
+    let (token, _) =
+        login["token"].as_str().and_then(|it| it.split_once('.')).context("a token")?;
+    refused(ctl(&cluster, "revision"), "user name is empty")?;
+    ctl(&cluster, "--user=root:open-sesame role add last")?;
+    backed_up(&cluster, 0)?;
+    drop(cluster);
+    for file in files_in(&backup.files())? {
+        let text = String::from_utf8_lossy(&fs::read(&file)?).into_owned();
+        assert!(!text.contains(token) && !text.contains("open-sesame"), "{file:?}");
+        for path in file.ancestors().take(3) {
+            assert_eq!(path.metadata()?.permissions().mode() & 0o077, 0, "{path:?}");
+        }
+    }
+    let restored = backup.restore(Kind::Coracle, 1, "")?.started()?;
+    let lines = ["put k v", "get refused", "role get last"]
+        .map(|it| format!("--user=root:open-sesame {it}"));
+    assert!(ctl(&restored, &lines.join(";"))?.starts_with("OK\nRole last"));
+    Ok(())
+}

@@ -1,0 +1,163 @@
+//! Three members under load, with killed leaders and a failing destination. Restores to random
+//! revisions must equal what the cluster had there.
+
+mod destinations;
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use coracle_tests::extent::seed;
+use coracle_tests::member::DEFAULT_ELECTIONS;
+use coracle_tests::picture::Member;
+use rand::rngs::StdRng;
+use rand::seq::IteratorRandom;
+use rand::{RngExt, SeedableRng};
+use tokio::runtime::Runtime;
+
+use self::destinations::{CREDENTIALS, Destination, Fault, in_namespace};
+use super::failover::IS_WRITER;
+use super::*;
+
+const RESTORES: usize = 50;
+
+/// The revisions that clients were told, and when.
+type Acknowledged = Arc<Mutex<Vec<(i64, Instant)>>>;
+
+async fn write_for_ever(endpoint: String, acknowledged: Acknowledged) {
+    let write = async || -> Result<()> {
+        let mut member = Member::connect(endpoint.clone()).await?;
+        loop {
+            let (key, value) = (
+                rand::random::<u8>(),
+                format!("{:0>1$}", rand::random::<u64>(), rand::random_range(0..3_000)),
+            );
+            let revision = member.put(&format!("load/{key}"), value.as_bytes(), 0).await?;
+            acknowledged.lock().expect("no panic").push((revision, Instant::now()));
+        }
+    };
+    while write().await.is_err() {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+/// The keys and their hash at `revision`, and the current leases, users and roles.
+fn describe(cluster: &Cluster, revision: i64) -> Result<(Value, Value, Vec<String>)> {
+    let json = |line| {
+        anyhow::Ok(serde_json::from_str::<Value>(&ctl(
+            cluster,
+            &format!("{line} --rev={revision} -w json"),
+        )?)?)
+    };
+    let (keys, hash) = (
+        json("get --prefix l")?["kvs"].take(),
+        json("endpoint hashkv")?[0]["HashKV"]["hash"].take(),
+    );
+    ensure!(keys.is_array() && hash.is_number());
+    let rest = ctl(cluster, "lease list; user list; role list; user get ann; role get reader")?;
+    let mut rest: Vec<_> = rest.lines().map(str::to_owned).collect();
+    rest.sort();
+    Ok((keys, hash, rest))
+}
+
+/// Changes something besides the load, and returns a revision after that.
+fn change(cluster: &Cluster, random: &mut StdRng) -> Result<i64> {
+    let (name, leases) = (random.random::<u32>(), ctl(cluster, "lease grant 9000; lease list")?);
+    let lease = leases.lines().skip(2).choose(random).context("a lease")?;
+    ctl(
+        cluster,
+        &match random.random_range(0..7) {
+            0 => format!("user add u{name}:secret"),
+            1 => format!("role add r{name}; user grant-role ann r{name}"),
+            2 => format!("role grant-permission reader read k{name}"),
+            3 => format!("put leased/{name} v --lease={lease}"),
+            4 => format!("lease revoke {lease}"),
+            5 => format!("compaction {}", revision(cluster)?),
+            _ => "del --prefix load/1".to_owned(),
+        },
+    )?;
+    ctl(cluster, "put last v").and_then(|_| revision(cluster))
+}
+
+fn survives_faults(is_s3: bool) -> Result<()> {
+    let (mut destination, mut random) = (Destination::new(is_s3)?, StdRng::seed_from_u64(seed()?));
+    let mut cluster = destination.backup.start(
+        3,
+        &[DEFAULT_ELECTIONS, "--snapshot-count=1000", "--backup-snapshot-interval=15s"],
+    )?;
+    ctl(&cluster, "user add ann:a; role add reader")?;
+    let (load, acknowledged, mut moments) = (Runtime::new()?, Acknowledged::default(), Vec::new());
+    // Snapshots are large enough to be uploaded in parts.
+    let mut member = load.block_on(Member::connect(cluster.endpoint(0)))?;
+    (0..18).try_for_each(|it| {
+        load.block_on(member.put(&format!("big/{it}"), &vec![it; 1 << 20], 0)).map(drop)
+    })?;
+    (0..3).for_each(|index| {
+        _ = load.spawn(write_for_ever(cluster.endpoint(index), acknowledged.clone()))
+    });
+    for fault in [Fault::None, Fault::Stopped, Fault::Slow, Fault::Full, Fault::None] {
+        destination.with(fault, || {
+            for role in ["etcd_server_is_leader", IS_WRITER] {
+                let victim = member_with(&cluster, role)?;
+                cluster.kill(victim)?;
+                for _ in 0..10 {
+                    let mut record = || {
+                        change(&cluster, &mut random)
+                            .and_then(|at| Ok((at, describe(&cluster, at)?)))
+                    };
+                    moments.push(eventually("a leader", || Ok(record()))?);
+                }
+                cluster.restart(victim).and_then(|()| cluster.wait_healthy())?;
+            }
+            Ok(())
+        })?;
+        println!("{fault:?}: {} s behind", metric(&cluster, 0, "coracle_backup_lag_seconds")?);
+        let last = revision(&cluster)? as f64;
+        eventually("the backup", || Ok(metric(&cluster, 0, "coracle_backup_revision")? >= last))
+            .with_context(|| cluster.log_tails())?;
+    }
+    let (logs, destroyed) = (cluster.logs(), Instant::now());
+    drop((cluster, load));
+    assert!(
+        logs.contains("the backup has failed") && !CREDENTIALS.iter().any(|it| logs.contains(it))
+    );
+    let backup = &destination.backup;
+    println!("{}{}", backup.utl("list")?, backup.utl("verify")?);
+    let [[1, saved]] = backup.periods()?[..] else { anyhow::bail!("the backup has a gap\n{logs}") };
+    let lost = acknowledged
+        .lock()
+        .expect("no panic")
+        .iter()
+        .find(|(revision, _)| *revision > saved)
+        .copied();
+    println!(
+        "with all disks, {:?} of writes were lost",
+        lost.map(|(_, at)| destroyed - at).unwrap_or_default()
+    );
+    for (number, (revision, expected)) in
+        moments.iter().sample(&mut random, RESTORES).into_iter().enumerate()
+    {
+        let kind = if number == 0 { Kind::Etcd } else { Kind::Coracle };
+        let restored =
+            backup.restore(kind, 1, &format!("--rev={revision} --keep-revisions"))?.started()?;
+        let found = describe(&restored, 0)?;
+        assert_eq!(
+            (super::revision(&restored)?, &found.1, &found.2),
+            (*revision, &expected.1, &expected.2),
+            "{kind:?}"
+        );
+        assert!(found.0 == expected.0, "the keys of revision {revision} differ");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn a_folder_survives_faults() -> Result<()> {
+    in_namespace(|| survives_faults(false))
+}
+
+#[test]
+#[ignore = "needs etcd and SeaweedFS"]
+fn a_bucket_survives_faults() -> Result<()> {
+    in_namespace(|| survives_faults(true))
+}

@@ -1,0 +1,103 @@
+//! Reads from a time, and `coracle ctl undo`.
+
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+
+use coracle_tests::running::Running;
+
+use super::*;
+
+pub(super) fn time_of(cluster: &Cluster, revision: i64) -> Result<String> {
+    let line = ctl(cluster, &format!("revision {revision}"))?;
+    Ok(line.split_once(", ").context("a time")?.1.trim().to_owned())
+}
+
+#[test]
+fn all_members_keep_the_same_times_through_snapshots_and_restarts() -> Result<()> {
+    let mut cluster = Cluster::start_with(
+        Kind::Coracle,
+        3,
+        &["--snapshot-count=2", "--snapshot-catchup-entries=1"],
+    )?;
+    cluster.stop(2)?;
+    cluster.wait_healthy()?;
+    ctl(&cluster, "put k 2; put k 3; put k 4; put k 5; put k 6; put k 7")?;
+    let time = time_of(&cluster, 3)?;
+    cluster.kill(0)?;
+    cluster.kill(1)?;
+    let cluster = cluster.started()?;
+    for member in 0..3 {
+        let answers =
+            ctl_at(&cluster, member, &format!("revision --time={time}; get k --time={time}"))?;
+        assert_eq!(answers, format!("3, {time}\nk\n3\n"));
+    }
+    let mut watch = commands::coracle_ctl()?;
+    watch.args(["--endpoints", &cluster.endpoints(), "watch", "k", "--time", &time]);
+    let mut watch = Running(watch.stdout(Stdio::piped()).spawn()?);
+    let mut lines = BufReader::new(watch.0.stdout.take().context("the output")?).lines();
+    assert_eq!(lines.nth(2).context("an event")??, "3");
+    refused(ctl(&cluster, "get k --time=2999-01-01T00:00:00Z"), "in the future").map(drop)
+}
+
+#[test]
+fn an_undo_keeps_later_writes_and_revives_no_lock() -> Result<()> {
+    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let grant =
+        || anyhow::Ok(ctl(&cluster, "lease grant 5000")?[6..22].trim_start_matches('0').to_owned());
+    let (alive, ended, ending) = (grant()?, grant()?, grant()?);
+    ctl(
+        &cluster,
+        &format!(
+            "put a/alive 1 --lease={alive}; put a/ended 1 --lease={ended}; put a/ending 1 \
+             --lease={ending}; put a/changed 1; put a/gone 1; put a/raced 1"
+        ),
+    )?;
+    let time = time_of(&cluster, 0)?;
+    ctl(
+        &cluster,
+        &format!(
+            "del --prefix a/; put a/changed 2; put a/new 2; put b 2; put a/lock 2 --lease={alive}; \
+             lease revoke {ended}"
+        ),
+    )?;
+    let before = revision(&cluster)?;
+    let preview = ctl(&cluster, &format!("undo --prefix a/ --time={time}"))?;
+    assert!(preview.contains("1 to change, 4 to create, 1 to delete, 2 to skip"), "{preview}");
+    assert_eq!(revision(&cluster)?, before);
+
+    let applied = ctl(&cluster, &format!("put a/raced 3; lease revoke {ending}; undo --apply"))?;
+    assert!(applied.contains("brought back: 4, already back: 0, skipped: 2"), "{applied}");
+    let again = ctl(&cluster, "put a/gone 3; undo --apply")?;
+    assert!(again.contains("brought back: 0, already back: 3, skipped: 3"), "{again}");
+    let keys = ctl(&cluster, "get --from-key a")?.replace('\n', " ");
+    assert_eq!(keys, "a/alive 1 a/changed 1 a/gone 3 a/lock 2 a/raced 3 b 2 ");
+    assert!(ctl(&cluster, &format!("lease timetolive {alive} --keys"))?.contains("a/alive"));
+
+    let (other, plan) = (Cluster::start(Kind::Coracle, 1)?, cluster.folder().join("undo.plan"));
+    refused(ctl(&other, &format!("undo --apply --plan={}", plan.display())), "another cluster")
+        .map(drop)
+}
+
+#[test]
+fn an_interrupted_undo_from_the_backup_is_finished_with_its_plan() -> Result<()> {
+    let backup = Backup::new()?;
+    let cluster = backup.start(1, &[])?;
+    ctl(&cluster, "put a1 v; put a2 v; del --prefix a; compaction 4")?;
+    backed_up(&cluster, 0)?;
+    refused(ctl(&cluster, "undo --prefix a --rev=3"), "--from-backup")?;
+    let preview = format!("undo --prefix a --rev=3 --from-backup={}", backup.address);
+    ctl(&cluster, &preview)?;
+    // A user who may write only the first key gets that far.
+    ctl(
+        &cluster,
+        "user add root:r; user grant-role root root; user add ann:a; role add half; user \
+         grant-role ann half; role grant-permission half read a --prefix; role grant-permission \
+         half readwrite a1; auth enable",
+    )?;
+    refused(ctl(&cluster, "--user=ann:a undo --apply"), "unfinished")?;
+    ctl(&cluster, "--user=root:r auth disable; put a1 later")?;
+    refused(ctl(&cluster, &preview), "only partly applied")?;
+    ctl(&cluster, "undo --apply")?;
+    assert_eq!(ctl(&cluster, "get --prefix a")?, "a1\nlater\na2\nv\n");
+    Ok(())
+}
