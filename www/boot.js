@@ -155,5 +155,30 @@ window.readLesson = async (markdown) => {
 // Loads a script that the first picture does not need, and calls it (web/src/dom/site.rs).
 window.callScript = async (name, argument) => (await import(`./${name}.js`)).default(argument);
 
+// Loads a panel of the console, and lets it draw into an element (web/src/console/panel.rs).
+window.showPanel = (element, name, input, post) => {
+  const life = new AbortController();
+  const { signal } = life;
+  const call = async (route, request) => {
+    signal.throwIfAborted();
+    const response = await post(route, JSON.stringify(request));
+    signal.throwIfAborted();
+    return JSON.parse(response);
+  };
+  const show = async () => {
+    try {
+      const script = await import(`./panels/${name}.js`);
+      signal.throwIfAborted();
+      await script.default({ element, call, signal }, JSON.parse(input));
+    } catch ({ message }) {
+      if (signal.aborted) return;
+      element.textContent = `This cannot be shown: ${message}`;
+      setTimeout(show, 2_000);
+    }
+  };
+  show();
+  return () => life.abort();
+};
+
 if (typeof WebAssembly !== "object") problem("noWasm");
 else start().catch((error) => problem("notStarted", error));

@@ -421,6 +421,10 @@ pub fn console_rows(address: &str) -> Vec<Row> {
         })
     }
     let edit = |key, value| console::Edit { key: data(key), value, mod_revision: 0 };
+    let compare = |key| console::CompareKeys { pairs: vec![(data(key), data("v"))] };
+    let edits = |key| console::EditKeys { edits: vec![edit(key, Some(data("v")))] };
+    let undo = |key| console::Undo { revision: 1, keys: vec![(data(key), 0)] };
+    let lease = |id: i64| format!("{id:x}");
     vec![
         of(address, Nothing, console::GetSession {}),
         of(address, Nothing, console::LogIn { name: text("alice"), password: text("secret") }),
@@ -438,6 +442,31 @@ pub fn console_rows(address: &str) -> Vec<Row> {
         of(address, OtherKeys, edit("z/new", None)),
         // An edit compares the key's revision, which needs the right to read.
         of(address, OtherKeys, edit("w", Some(data("v")))),
+        of(address, User, console::Search::default()),
+        of(address, User, console::Export::default()),
+        of(address, User, console::GetPast::default()),
+        of(address, User, console::GetDeletions::default()),
+        of(address, User, console::PlanUndo::default()),
+        of(
+            address,
+            OtherKeys,
+            console::PlanUndo { prefix: data("z/held"), is_key: true, revision: 1, from: None },
+        ),
+        of(address, Keys, undo("a/own")),
+        of(address, OtherKeys, undo("z/held")),
+        of(address, User, console::ListAccounts::default()),
+        of(address, Keys, compare("a/own")),
+        of(address, OtherKeys, compare("z/held")),
+        of(address, Keys, edits("a/imported")),
+        of(address, OtherKeys, edits("w")),
+        of(address, Admin, console::Manage::AddRole { role: text("of-console") }),
+        of(address, Admin, console::Manage::DeleteRole { role: text("of-console") }),
+        of(address, Keys, console::Manage::RenewLease { lease: lease(OWN) }),
+        of(
+            address,
+            OtherKeys,
+            console::Manage::AttachKey { lease: lease(SHARED), key: data("z/held") },
+        ),
     ]
 }
 

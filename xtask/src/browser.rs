@@ -59,6 +59,7 @@ impl Visit {
         run(cargo().args(["test", "--workspace", "--test", "in_process", EXPERIMENT_TEST]))?;
         let firefox = is_long.then(setup::firefox).transpose()?;
         is_long.then(setup::webkit).transpose()?;
+        let applications = is_long.then(setup::applications).transpose()?;
         // The tests of the console start real members, and use them with etcdctl.
         let (tools, coracle) = (setup::test_tools()?, build::tested("coracle")?);
         for command in commands {
@@ -66,6 +67,7 @@ impl Visit {
             tools.set_environment(command);
             command.env("CORACLE_BIN", &coracle).env("CORACLE_PAGE_DIR", &self.dist);
             command.envs(firefox.iter().map(|path| ("CORACLE_FIREFOX", path)));
+            command.envs(applications.iter().map(|path| ("CORACLE_APPLICATIONS", path)));
         }
         Ok(())
     }

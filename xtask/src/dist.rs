@@ -191,7 +191,11 @@ fn notices(target: &str, dist: &Path) -> Result<()> {
     fs::create_dir_all(&folder)?;
     // Debian expects the licence under this name.
     fs::copy(paths::root().join("LICENSE"), folder.join("copyright"))?;
-    let products = [("coracle-server", &*format!("{ARCH}-{target}")), ("coracle-web", texts::WASM)];
+    let products = [
+        ("coracle-server", &*format!("{ARCH}-{target}")),
+        ("coracle-web", texts::WASM),
+        ("coracle-yaml", texts::WASM),
+    ];
     Ok(fs::write(folder.join(texts::NOTICES), texts::notices(&products)?)?)
 }
 

@@ -11,6 +11,8 @@ use sha2::{Digest, Sha256};
 /// The path of the list in the site.
 const LIST: &str = "files.json";
 const PREVIEW: &str = "preview.png";
+/// Folders that only the console loads. It needs its server, so they are not stored.
+const NOT_STORED: [&str; 2] = ["panels/", "values/"];
 /// The attributes of the element in each page that receives the name of the release.
 const UNNAMED: &str = r#"name="coracle-release" content="""#;
 /// How many bytes of a hash are listed.
@@ -42,6 +44,7 @@ pub(crate) fn release(
             hashes.insert(place.display().to_string(), release.clone());
         }
     }
+    hashes.retain(|place, _| !NOT_STORED.iter().any(|folder| place.starts_with(folder)));
     let list = work.join(LIST);
     fs::write(&list, serde_json::to_string_pretty(&hashes)? + "\n")?;
     files.push((list, PathBuf::from(LIST)));

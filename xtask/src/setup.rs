@@ -47,7 +47,8 @@ const ESBUILD: &str = "esbuild@0.28.2";
 /// The runtime for Durable Objects, for local use.
 const WORKERD: &str = "workerd@1.20261211.1";
 /// Applications that store their state in etcd, from conda-forge and from PyPI.
-const CONDA_APPLICATIONS: [&str; 2] = ["kubernetes-server=1.34", "postgresql=17"];
+const CONDA_APPLICATIONS: [&str; 3] =
+    ["kubernetes-server=1.34", "kubernetes-client=1.34", "postgresql=17"];
 const PATRONI: &str = "patroni[etcd3,psycopg2-binary]==4.1.5";
 /// An S3 server, from conda-forge.
 const SEAWEEDFS: &str = "seaweedfs=4.18";
@@ -119,7 +120,7 @@ pub(crate) fn protoc() -> Result<PathBuf> {
 pub(crate) fn applications() -> Result<PathBuf> {
     python_packages()?;
     pip_install(&[PATRONI])?;
-    conda("conda", &CONDA_APPLICATIONS, &["kube-apiserver", "postgres"])
+    conda("conda", &CONDA_APPLICATIONS, &["kube-apiserver", "kubectl", "postgres"])
 }
 
 /// Installs an S3 server; returns its path.

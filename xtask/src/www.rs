@@ -20,6 +20,8 @@ use crate::{lessons, offline, paths, setup, site, wasm};
 /// The package of the page and its workers, and the name of its files in the site.
 const PACKAGE: &str = "coracle-web";
 const NAME: &str = "coracle";
+/// The package that parses YAML for the console, and the name of its files.
+const YAML: &str = "coracle-yaml";
 
 /// The name of the program in the site.
 const MODULE: &str = "coracle.wasm";
@@ -83,16 +85,16 @@ pub(crate) fn www(options: &Options) -> Result<()> {
 /// Builds the parts of the site that are older than their sources. Returns the site's folder.
 pub(crate) fn build(build: Build) -> Result<PathBuf> {
     let dev = build == Build::Quick;
-    let targets = ["--bin", PACKAGE, "--bin", lessons::PACKAGE];
+    let targets = ["--bin", PACKAGE, "--bin", lessons::PACKAGE, "--bin", YAML];
     let compiled = match build {
         Build::Quick => wasm::compile_quickly(&targets)?,
-        Build::Published => wasm::compile("web", &[PACKAGE, lessons::PACKAGE], &targets)?,
+        Build::Published => wasm::compile("web", &[PACKAGE, lessons::PACKAGE, YAML], &targets)?,
     };
     let work = paths::target().join("www").join(if dev { "quick" } else { "published" });
     let dist = paths::root().join("www").join(DIST);
     fs::create_dir_all(&work)?;
     let input = compiled.join(format!("{PACKAGE}.wasm"));
-    let (glue, module) = bind(&input, &work)?;
+    let (glue, module) = bind(&input, &work, NAME)?;
     let module = if dev { module } else { optimize(&module, &work)? };
     let bytes = fs::metadata(&module)?.len();
     ensure!(
@@ -102,17 +104,20 @@ pub(crate) fn build(build: Build) -> Result<PathBuf> {
     let mut files = static_files()?;
     files.push((glue, PathBuf::from(format!("{NAME}.js"))));
     files.push((module, PathBuf::from(MODULE)));
+    let (glue, module) = bind(&compiled.join(format!("{YAML}.wasm")), &work, YAML)?;
+    files.push((glue, PathBuf::from(format!("values/{YAML}.js"))));
+    files.push((module, PathBuf::from(format!("values/{YAML}.wasm"))));
     files.extend(lessons::files(&compiled, &work)?);
     publish(&offline::release(files, &work)?, &dist)?;
     Ok(dist)
 }
 
 /// Generates the script that loads the program. Returns its path and that of the program.
-fn bind(input: &Path, work: &Path) -> Result<(PathBuf, PathBuf)> {
-    let glue = work.join(format!("{NAME}.js"));
-    let module = work.join(format!("{NAME}_bg.wasm"));
+fn bind(input: &Path, work: &Path, name: &str) -> Result<(PathBuf, PathBuf)> {
+    let glue = work.join(format!("{name}.js"));
+    let module = work.join(format!("{name}_bg.wasm"));
     if !is_newer(&module, input)? {
-        run(bindgen()?.arg(input).arg(work).arg(NAME))?;
+        run(bindgen()?.arg(input).arg(work).arg(name))?;
     }
     Ok((glue, module))
 }

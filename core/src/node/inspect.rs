@@ -13,7 +13,7 @@ use crate::api::coraclepb::peer_response::Response;
 use crate::auth::{Caller, Identity, Rights};
 use crate::error::Error;
 use crate::key_range::{Interval, KeyRange};
-use crate::mvcc::{LatestEvents, Revision, Usage, UsageScan};
+use crate::mvcc::{LatestEvents, PastScan, Revision, Sought, Summary, Usage, UsageScan};
 use crate::platform::{TransportError, yield_now};
 use crate::raft::types::AsyncRuntime;
 use crate::trace::Change;
@@ -35,6 +35,21 @@ impl<R: AsyncRuntime> Node<R> {
             Some(rights) if !rights.is_admin() => rights.readable(&within),
             _ => vec![within],
         })
+    }
+
+    /// Sums up past changes of the keys in `within` that the caller may read, the newest first.
+    pub async fn past(
+        &self,
+        by: &Caller,
+        within: Interval,
+        sought: Sought,
+    ) -> Result<Vec<Summary>, Error> {
+        let who = self.identify(by).await?;
+        let mut scan = PastScan::new(&self.state.store, self.readable_by(&who, within)?, sought);
+        while !scan.step(&self.state.store) {
+            yield_now().await;
+        }
+        self.state.auth.check_unchanged(&who).map(|()| scan.finish())
     }
 
     /// At most `limit` changes of `key` before the revision `before`, the newest first.

@@ -22,6 +22,7 @@ use coracle_core::platform::yield_now;
 use futures_util::future::try_join_all;
 
 use super::Console;
+use super::preview::preview;
 use super::site::Refusal;
 
 /// The lengths of lists.
@@ -32,11 +33,9 @@ const LEASES: usize = 25;
 const LEASE_KEYS: usize = 5;
 /// A page of keys ends early after it has read this much.
 const PAGE_BYTES: usize = 4 << 20;
-/// How much of a value a list shows.
-const PREVIEW_BYTES: usize = 120;
 /// The page repeats a scan after this many times its duration, and not before the minimum.
-const SCAN_PAUSE: u32 = 400;
-const SCAN_PAUSE_MIN: Duration = Duration::from_secs(3);
+pub(super) const SCAN_PAUSE: u32 = 400;
+pub(super) const SCAN_PAUSE_MIN: Duration = Duration::from_secs(3);
 
 impl Console {
     pub(super) async fn list_keys(&self, by: &Caller, list: ListKeys) -> Result<KeyList, Refusal> {
@@ -61,7 +60,7 @@ impl Console {
                 from = whole.1;
             } else {
                 from = Some([&kv.key[..], &[0]].concat().into());
-                items.push(Item::Key(shown(&kv, PREVIEW_BYTES)));
+                items.push(Item::Key(listed(&kv)));
             }
             yield_now().await;
         }
@@ -85,7 +84,7 @@ impl Console {
         Ok(None)
     }
 
-    async fn count(&self, by: &Caller, ranges: &[Interval]) -> Result<u64, Error> {
+    pub(super) async fn count(&self, by: &Caller, ranges: &[Interval]) -> Result<u64, Error> {
         let mut count = 0;
         for range in ranges {
             let request = RangeRequest { count_only: true, ..range_request(range.clone()) };
@@ -106,7 +105,11 @@ impl Console {
         let compact_revision = self.member.info().compact_revision.max(0);
         // The index has the compacted changes until the compaction reaches their key.
         changes.truncate(changes.partition_point(|it| it.main > compact_revision) + 1);
-        let version = |it: &Revision| Version { revision: it.main, is_deletion: it.is_tombstone() };
+        let version = |it: &Revision| Version {
+            revision: it.main,
+            is_deletion: it.is_tombstone(),
+            time: self.time_of(it.main),
+        };
         Ok(History {
             versions: changes.iter().take(VERSIONS).map(version).collect(),
             has_more: changes.len() > VERSIONS,
@@ -119,7 +122,7 @@ impl Console {
         let latest = self.member.latest_events(by, below(&get.prefix), after, EVENTS).await?;
         let event = |event: &mvccpb::Event| {
             let is_deletion = event.r#type() == EventType::Delete;
-            Some(Event { is_deletion, kv: shown(event.kv.as_ref()?, PREVIEW_BYTES) })
+            Some(Event { is_deletion, kv: listed(event.kv.as_ref()?) })
         };
         let events = latest.events.iter().filter_map(event).collect();
         // The demo may have asked another member before, which was ahead of this one.
@@ -167,41 +170,44 @@ impl Console {
         Ok(LeaseList { count: all.len() as u64, leases, has_more: ids.len() > LEASES })
     }
 
-    /// One transaction compares the revision and writes, so no change can come in between.
     pub(super) async fn edit(&self, by: &Caller, edit: Edit) -> Result<Edited, Refusal> {
-        let (key, mod_revision) = (Bytes::from(edit.key.0), edit.mod_revision);
-        let unchanged = Compare {
-            key: key.clone(),
-            target: CompareTarget::Mod as i32,
-            target_union: Some(TargetUnion::ModRevision(mod_revision)),
-            ..Default::default()
-        };
-        let write = match edit.value {
-            Some(Data(value)) => Operation::RequestPut(PutRequest {
-                key: key.clone(),
-                value: value.into(),
-                ignore_lease: mod_revision != 0,
-                ..Default::default()
-            }),
-            None => Operation::RequestDeleteRange(DeleteRangeRequest {
-                key: key.clone(),
-                ..Default::default()
-            }),
-        };
-        let success = vec![RequestOp { request: Some(write) }];
-        let request = TxnRequest { compare: vec![unchanged], success, failure: Vec::new() };
-        let response = self.member.txn(by, request).await?;
+        let response = self.member.txn(by, transaction(std::slice::from_ref(&edit))).await?;
         if response.succeeded {
             return Ok(Edited::Done { revision: response.header.unwrap_or_default().revision });
         }
         // This member has applied the transaction, and so the change that it has met.
-        let current = GetKey { key: key[..].into(), revision: 0 };
+        let current = GetKey { key: edit.key, revision: 0 };
         Ok(Edited::Conflict(self.key(by, current).await?))
     }
 }
 
+/// One transaction compares the revisions and writes, so no change can come in between.
+pub(super) fn transaction(edits: &[Edit]) -> TxnRequest {
+    let mut request = TxnRequest::default();
+    for Edit { key, value, mod_revision } in edits {
+        let key = Bytes::copy_from_slice(key);
+        request.compare.push(Compare {
+            key: key.clone(),
+            target: CompareTarget::Mod as i32,
+            target_union: Some(TargetUnion::ModRevision(*mod_revision)),
+            ..Default::default()
+        });
+        let write = match value {
+            Some(Data(value)) => Operation::RequestPut(PutRequest {
+                key,
+                value: value.clone().into(),
+                ignore_lease: *mod_revision != 0,
+                ..Default::default()
+            }),
+            None => Operation::RequestDeleteRange(DeleteRangeRequest { key, ..Default::default() }),
+        };
+        request.success.push(RequestOp { request: Some(write) });
+    }
+    request
+}
+
 /// The keys that begin with `prefix`.
-fn below(prefix: &[u8]) -> Interval {
+pub(super) fn below(prefix: &[u8]) -> Interval {
     let end = prefix.iter().rposition(|byte| *byte < u8::MAX);
     let end = end.map(|last| [&prefix[..last], &[prefix[last] + 1]].concat().into());
     // The smallest key: a request with an empty one is invalid.
@@ -217,19 +223,22 @@ fn folder<'k>(prefix: &[u8], key: &'k [u8]) -> Option<&'k [u8]> {
     Some(&key[..=skipped + slash])
 }
 
-fn range_request((key, end): Interval) -> RangeRequest {
+pub(super) fn range_request((key, end): Interval) -> RangeRequest {
     let range_end = end.unwrap_or(Bytes::from_static(&[0]));
     RangeRequest { key, range_end, serializable: true, ..Default::default() }
 }
 
 fn only(response: &RangeResponse) -> Option<KeyValue> {
-    response.kvs.first().map(|kv| shown(kv, usize::MAX))
+    response.kvs.first().map(|kv| shown(kv, &kv.value))
 }
 
-/// `kv` with at most `length` bytes of its value.
-fn shown(kv: &mvccpb::KeyValue, length: usize) -> KeyValue {
+fn listed(kv: &mvccpb::KeyValue) -> KeyValue {
+    shown(kv, &preview(&kv.key, &kv.value))
+}
+
+/// `kv` with `value` in place of its own.
+pub(super) fn shown(kv: &mvccpb::KeyValue, value: &[u8]) -> KeyValue {
     let mvccpb::KeyValue { create_revision, mod_revision, version, lease, .. } = *kv;
     let (key, size) = (kv.key[..].into(), kv.value.len() as u64);
-    let value = kv.value[..kv.value.len().min(length)].into();
-    KeyValue { key, value, size, create_revision, mod_revision, version, lease }
+    KeyValue { key, value: value.into(), size, create_revision, mod_revision, version, lease }
 }

@@ -4,18 +4,24 @@
 //! Every route passes its [`Caller`] to the node, which checks it as it does for gRPC. The console
 //! works only while it answers a request, so it costs nothing while no page is open.
 
+mod accounts;
+mod bulk;
 mod cluster;
 pub(crate) mod expiry;
 mod keys;
 pub(crate) mod page;
+mod past;
+mod preview;
 pub(crate) mod site;
+mod undo;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_api::console::{
-    Edit, GetChanges, GetCluster, GetHistory, GetKey, GetSession, GetUsage, ListKeys, ListLeases,
-    LogIn, Route, Session, Token,
+    CompareKeys, Edit, EditKeys, Export, GetChanges, GetCluster, GetDeletions, GetHistory, GetKey,
+    GetPast, GetSession, GetUsage, ListAccounts, ListKeys, ListLeases, LogIn, Manage, PlanUndo,
+    Route, Search, Session, Token, Undo,
 };
 use coracle_core::api::etcdserverpb::AuthenticateRequest;
 use coracle_core::auth::{Caller, Credentials, Identity};
@@ -34,7 +40,10 @@ use crate::front::body::{Answer, RequestBody, whole};
 use crate::rpc::Member;
 
 /// The routes that need what a learner does not offer through the API (W-07).
-const VOTERS_ONLY: [&str; 4] = [LogIn::NAME, GetChanges::NAME, ListLeases::NAME, Edit::NAME];
+const VOTERS_ONLY: [&str; 5] =
+    [LogIn::NAME, PlanUndo::NAME, GetChanges::NAME, ListLeases::NAME, ListAccounts::NAME];
+/// The routes that need a voter and `--console-write`.
+const WRITES: [&str; 4] = [Edit::NAME, Undo::NAME, EditKeys::NAME, Manage::NAME];
 
 /// What the console takes from the configuration, before the node starts.
 pub(crate) struct Settings {
@@ -94,8 +103,13 @@ impl Console {
 
     async fn route(&self, call: Call) -> Result<Bytes, Refusal> {
         let by = &caller(&call);
-        if VOTERS_ONLY.contains(&call.name.as_str()) && self.member.is_learner() {
+        let writes = WRITES.contains(&call.name.as_str());
+        if (writes || VOTERS_ONLY.contains(&call.name.as_str())) && self.member.is_learner() {
             return Err(Error::NotSupportedForLearner.into());
+        }
+        if writes && !self.settings.can_write {
+            let text = "this console is read-only; start the member with --console-write";
+            return Err(Refusal::new(Code::PermissionDenied, text));
         }
         match call.name.as_str() {
             GetSession::NAME => call.run(|_: GetSession| self.session(by)).await,
@@ -107,11 +121,17 @@ impl Console {
             GetHistory::NAME => call.run(|request| self.history(by, request)).await,
             GetChanges::NAME => call.run(|request| self.changes(by, request)).await,
             ListLeases::NAME => call.run(|request| self.leases(by, request)).await,
-            Edit::NAME if self.settings.can_write => call.run(|edit| self.edit(by, edit)).await,
-            Edit::NAME => {
-                let text = "this console is read-only; start the member with --console-write";
-                Err(Refusal::new(Code::PermissionDenied, text))
-            }
+            Edit::NAME => call.run(|request| self.edit(by, request)).await,
+            Search::NAME => call.run(|request| self.search(by, request)).await,
+            Export::NAME => call.run(|request| self.export(by, request)).await,
+            CompareKeys::NAME => call.run(|request| self.compare(by, request)).await,
+            EditKeys::NAME => call.run(|request| self.edit_keys(by, request)).await,
+            ListAccounts::NAME => call.run(|request| self.accounts(by, request)).await,
+            Manage::NAME => call.run(|request| self.manage(by, request)).await,
+            GetPast::NAME => call.run(|request| self.past(by, request)).await,
+            GetDeletions::NAME => call.run(|request| self.deletions(by, request)).await,
+            PlanUndo::NAME => call.run(|request| self.plan_undo(by, request)).await,
+            Undo::NAME => call.run(|request| self.undo(by, request)).await,
             _ => Err(Refusal::new(Code::NotFound, "a member's console has no such route")),
         }
     }

@@ -21,7 +21,7 @@ use coracle_tests::wait::eventually;
 use http::Method;
 use tonic::transport::Channel;
 
-async fn start(flags: &[&str]) -> Result<(Cluster, Console, Channel)> {
+pub(crate) async fn start(flags: &[&str]) -> Result<(Cluster, Console, Channel)> {
     let address = format!("127.0.0.1:{}", free_port()?);
     let listen = format!("--listen-console-urls=http://{address}");
     let flags = [&[&listen, "--unsafe-no-fsync"], flags].concat();

@@ -12,6 +12,7 @@ mod cli;
 mod clients;
 mod conformance;
 mod console;
+mod console_keys;
 mod ctl;
 mod demo;
 mod discovery;

@@ -114,7 +114,12 @@ impl Api {
         serde_json::from_str(&response).map_err(|_| Error::Unexpected(200))
     }
 
-    async fn post(&self, route: &str, member: Option<u8>, body: &str) -> Result<String, Error> {
+    pub(super) async fn post(
+        &self,
+        route: &str,
+        member: Option<u8>,
+        body: &str,
+    ) -> Result<String, Error> {
         let token = self.0.user_token.borrow().clone();
         let headers = [
             ("Authorization", token.clone()),

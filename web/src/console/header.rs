@@ -5,6 +5,7 @@ use std::rc::Rc;
 use coracle_api::console::Session;
 use yew::prelude::*;
 
+use super::keys::unsaved;
 use super::place::{Place, View};
 use super::poll::use_api;
 use crate::components::header::{logo, theme_button};
@@ -35,7 +36,11 @@ pub(super) fn Header(props: &Props) -> Html {
     };
     // The user of a client certificate cannot log out.
     let can_log_out = api.has_user_token() && session.user.is_some();
-    let log_out = Callback::from(move |_| api.set_user_token(None));
+    let log_out = Callback::from(move |_| {
+        if unsaved::may_leave() {
+            api.set_user_token(None);
+        }
+    });
     html! {
         <header class="header">
             { logo() }

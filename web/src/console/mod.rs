@@ -8,17 +8,18 @@
 //! | [`overview`] | the first screen |
 //! | [`keys`] | keys, their changes, and leases |
 //! | [`header`], [`login`], [`parts`] | the components around them |
-//! | [`place`], [`escapes`], [`diff`] | addresses, bytes as text, differences |
+//! | [`place`], [`escapes`] | addresses, bytes as text |
+//! | [`panel`](mod@panel) | the parts that scripts draw |
 //! | this file | the structure of the console, and the poll of the cluster |
 
 mod api;
-mod diff;
 mod escapes;
 mod header;
 mod keys;
 mod login;
 pub(crate) mod observation;
 mod overview;
+mod panel;
 mod parts;
 pub(crate) mod picture;
 pub(crate) mod place;
@@ -30,16 +31,18 @@ use std::rc::Rc;
 
 use coracle_api::console::{GetCluster, GetSession, Session};
 use coracle_lab::protocol::Action;
+use serde_json::json;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
 pub(crate) use self::api::is_in_demo;
 use self::api::{Api, Error};
 use self::header::Header;
-use self::keys::{Browser, ChangeList, Leases};
+use self::keys::{Browser, ChangeList, Leases, unsaved};
 use self::login::Login;
 use self::observation::{Observation, Observer};
 use self::overview::Overview;
+use self::panel::panel;
 use self::place::{Place, View};
 use self::poll::{use_poll, use_poller};
 use crate::components::banners::Banners;
@@ -91,6 +94,9 @@ fn act(api: &Api, visitor: Visitor, action: &Action) {
 fn Page() -> Html {
     let api = poll::use_api();
     let place = use_state_eq(|| Place::parse(&address::fragment()));
+    let shown = use_mut_ref(Place::default);
+    shown.replace(Place::clone(&place));
+    use_memo((), |()| dom::panel::guard_unload(unsaved::exists));
     use_effect_with((), {
         let place = place.setter();
         move |()| {
@@ -99,7 +105,12 @@ fn Page() -> Html {
                 if api.take_demo_token() {
                     dom::reload();
                 }
-                place.set(Place::parse(&address::fragment()));
+                let (next, shown) = (Place::parse(&address::fragment()), shown.borrow().clone());
+                let keeps_editor = (next.view, &next.key) == (shown.view, &shown.key);
+                match keeps_editor || unsaved::may_leave() {
+                    true => place.set(next),
+                    false => address::push(&shown.fragment()),
+                }
             });
             move || drop(listener)
         }
@@ -113,6 +124,7 @@ fn Page() -> Html {
         })
     };
     let polled = use_poll(GetSession {}, 0, |_, _| Some(SESSION_MS));
+    polled.value.iter().filter_map(|it| it.user.as_deref()).for_each(unsaved::note_user);
     let is_locked = polled.value.as_ref().is_some_and(|it| it.auth_enabled && it.user.is_none());
     html! {
         <div class="console">
@@ -155,7 +167,9 @@ fn Views(props: &ViewsProps) -> Html {
             html! { <Browser place={place.clone()} can_write={session.can_write} {onprefix} /> }
         }
         (View::Changes, _) => html! { <ChangeList prefix={place.prefix.clone()} {onprefix} /> },
-        (View::Leases, _) => html! { <Leases /> },
+        (View::History, _) => panel("history", &json!({ "canWrite": session.can_write })),
+        (View::Leases, _) => html! { <Leases can_write={session.can_write} /> },
+        (View::Users, _) => panel("users", &json!(**session)),
     };
     html! {
         <>

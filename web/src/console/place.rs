@@ -12,18 +12,23 @@ pub(crate) enum View {
     Overview,
     Keys,
     Changes,
+    History,
     Leases,
+    Users,
 }
 
 impl View {
-    pub(crate) const ALL: [View; 4] = [View::Overview, View::Keys, View::Changes, View::Leases];
+    pub(crate) const ALL: [View; 6] =
+        [View::Overview, View::Keys, View::Changes, View::History, View::Leases, View::Users];
 
     pub(crate) fn id(self) -> &'static str {
         match self {
             View::Overview => "overview",
             View::Keys => "keys",
             View::Changes => "changes",
+            View::History => "history",
             View::Leases => "leases",
+            View::Users => "users",
         }
     }
 }

@@ -7,6 +7,7 @@
 //! | [`canvas`] | drawing shapes |
 //! | [`drawing`] | waiting until a change is drawn |
 //! | [`layout`] | measuring elements |
+//! | [`panel`] | the console's panels that scripts draw, and the browser's questions |
 //! | [`post`] | requests to the console's server |
 //! | [`site`] | files, what the browser remembers, the page around this one |
 //! | this file | time, sizes, focus, storage, files, listeners |
@@ -16,6 +17,7 @@ pub(crate) mod bubble;
 pub(crate) mod canvas;
 mod drawing;
 pub(crate) mod layout;
+pub(crate) mod panel;
 pub(crate) mod post;
 mod site;
 

@@ -28,7 +28,7 @@ const ALLOWED: [&str; 11] = [
 /// The crates that are distributed, and their targets.
 const PRODUCTS: [(&str, &str); 3] = [
     ("coracle-server", "x86_64-unknown-linux-musl"),
-    ("coracle-web", "wasm32-unknown-unknown"),
+    ("coracle-web coracle-yaml", "wasm32-unknown-unknown"),
     ("coracle-edge", "wasm32-unknown-unknown"),
 ];
 
@@ -41,10 +41,11 @@ fn is_allowed(license: &str) -> bool {
 #[test]
 fn all_dependencies_have_permissive_licenses() -> Result<()> {
     let mut refused = BTreeSet::new();
-    for (package, target) in PRODUCTS {
+    for (packages, target) in PRODUCTS {
         let mut tree = Command::new(env!("CARGO"));
         tree.current_dir(root()).args(["tree", "--locked", "--edges=normal", "--prefix=none"]);
-        let output = tree.args(["--format={l}|{p}", "-p", package, "--target", target]).output()?;
+        tree.args(packages.split(' ').flat_map(|package| ["-p", package]));
+        let output = tree.args(["--format={l}|{p}", "--target", target]).output()?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let listed = String::from_utf8(output.stdout)?;
         ensure!(listed.lines().count() > 50, "cargo lists too few crates:\n{listed}");

@@ -66,7 +66,7 @@ pub struct KeyList {
 pub enum Item {
     /// `prefix` ends with a slash.
     Folder { prefix: Data, count: u64 },
-    /// With only the beginning of its value.
+    /// With only the beginning of its value, or a description of it.
     Key(KeyValue),
 }
 
@@ -115,6 +115,8 @@ pub struct Version {
     /// [`GetKey`] reads such a value at [`History::compact_revision`].
     pub revision: i64,
     pub is_deletion: bool,
+    /// In seconds since 1970, if it is known.
+    pub time: Option<i64>,
 }
 
 /// Asks for the latest changes of the keys that begin with `prefix`. It does not wait for any.
@@ -138,7 +140,7 @@ pub struct Changes {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     pub is_deletion: bool,
-    /// With only the beginning of its value.
+    /// With only the beginning of its value, or a description of it.
     pub kv: KeyValue,
 }
 

@@ -10,8 +10,11 @@
 //! The page is served by the binary that answers it, so these messages are not a stable API.
 //! Only [`Report`] also travels between releases.
 
+mod accounts;
+mod bulk;
 mod cluster;
 mod keys;
+mod past;
 
 use std::ops::Deref;
 
@@ -20,8 +23,11 @@ use base64::prelude::BASE64_STANDARD;
 use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+pub use self::accounts::*;
+pub use self::bulk::*;
 pub use self::cluster::*;
 pub use self::keys::*;
+pub use self::past::*;
 
 /// The beginning of all paths.
 pub const PATH: &str = "/console/";
@@ -60,6 +66,16 @@ routes! {
     "changes" GetChanges => Changes,
     "leases" ListLeases => LeaseList,
     "edit" Edit => Edited,
+    "search" Search => KeyPage,
+    "export" Export => KeyPage,
+    "compare" CompareKeys => Vec<Compared>,
+    "edits" EditKeys => Vec<Data>,
+    "accounts" ListAccounts => Accounts,
+    "manage" Manage => Option<String>,
+    "past" GetPast => Past,
+    "deletions" GetDeletions => Deletions,
+    "undo-plan" PlanUndo => UndoPlan,
+    "undo" Undo => Vec<Data>,
     "fault" Fault => (),
 }
 

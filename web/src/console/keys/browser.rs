@@ -1,12 +1,15 @@
 //! The keys and folders of a prefix, beside the open key.
 
 use coracle_api::console::{Data, Item, ListKeys};
+use serde_json::json;
 use yew::prelude::*;
 
 use super::REFRESH_MS;
 use super::editor::Editor;
 use super::key::KeyView;
 use super::prefix::PrefixField;
+use super::unsaved;
+use crate::console::panel::panel;
 use crate::console::place::{Place, View};
 use crate::console::poll::use_poll;
 use crate::console::{escapes, parts};
@@ -23,14 +26,14 @@ pub(crate) struct Props {
 #[component]
 pub(crate) fn Browser(props: &Props) -> Html {
     let Props { place, can_write, onprefix } = props;
-    let is_creating = use_state_eq(|| false);
+    let is_creating = use_state_eq(has_new_key);
     use_effect_with(place.key.clone(), {
         let is_creating = is_creating.setter();
-        move |_| is_creating.set(false)
+        move |_| is_creating.set(has_new_key())
     });
     let create = {
-        let is_creating = is_creating.setter();
-        move || is_creating.set(true)
+        let is_creating = is_creating.clone();
+        move || is_creating.set(*is_creating || unsaved::may_leave())
     };
     let onend = {
         let is_creating = is_creating.setter();
@@ -47,6 +50,7 @@ pub(crate) fn Browser(props: &Props) -> Html {
                     <PrefixField prefix={place.prefix.clone()} {onprefix} />
                     if *can_write { { parts::button("new-key", text::NEW, create) } }
                 </div>
+                { panel("keys", &json!({ "prefix": place.prefix, "canWrite": can_write })) }
                 <><List key={escapes::line(&place.prefix)} place={place.clone()} /></>
             </section>
             <section class="box key-view" aria-label={text::KEY}>
@@ -69,6 +73,10 @@ pub(crate) fn Browser(props: &Props) -> Html {
     }
 }
 
+fn has_new_key() -> bool {
+    unsaved::get().is_some_and(|it| it.base.is_none())
+}
+
 #[derive(Properties, PartialEq)]
 struct ListProps {
     place: Place,
@@ -87,10 +95,14 @@ fn List(ListProps { place }: &ListProps) -> Html {
                     <span class="faint" data-testid="key-count">{ text::keys(list.count) }</span>
                 }
                 <a href={Place::new(View::Changes, &place.prefix).fragment()}>{ text::FOLLOW }</a>
+                <a href={Place::new(View::History, &place.prefix).fragment()}>{ text::PAST }</a>
             </div>
             if let Some(list) = &polled.value {
                 { parts::failure(polled.error.as_ref()) }
-                if list.count == 0 { <p class="faint">{ text::NO_KEYS }</p> }
+                if list.count == 0 {
+                    <p class="faint">{ text::NO_KEYS }</p>
+                    { panel("deletions", &json!({ "prefix": place.prefix })) }
+                }
                 <ul data-testid="keys">{ for list.items.iter().map(|it| item(it, place)) }</ul>
                 { parts::pager(&starts, list.next.clone()) }
             } else {

@@ -1,11 +1,14 @@
 //! The form that creates or changes a key. It never overwrites a value that the user has not seen.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 
 use coracle_api::console::{Data, Edit, Edited, KeyValue};
+use serde::de::IgnoredAny;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
+use super::unsaved::{self, Unsaved};
 use super::value::Value;
 use crate::console::poll::use_api;
 use crate::console::{escapes, parts};
@@ -23,9 +26,11 @@ pub(super) struct Props {
     pub(super) onend: Callback<Option<Data>>,
 }
 
-struct Draft {
+pub(super) struct Draft {
     key: String,
     value: String,
+    /// The key and the value before the user has typed.
+    original: [String; 2],
     /// Whether `value` has escapes. A text field would change binary data and line endings.
     is_escaped: bool,
     mod_revision: i64,
@@ -39,9 +44,12 @@ impl Draft {
     fn new(key: &[u8], base: Option<&KeyValue>) -> Draft {
         let bytes = base.map_or(&[][..], |kv| &kv.value);
         let plain = escapes::plain(bytes);
+        let key = escapes::line(key);
+        let value = plain.map_or_else(|| escapes::lines(bytes), str::to_owned);
         Draft {
-            key: escapes::line(key),
-            value: plain.map_or_else(|| escapes::lines(bytes), str::to_owned),
+            original: [key.clone(), value.clone()],
+            key,
+            value,
             is_escaped: plain.is_none(),
             mod_revision: base.map_or(0, |kv| kv.mod_revision),
             conflict: None,
@@ -54,6 +62,33 @@ impl Draft {
     fn newer(&self) -> Option<&Option<Rc<KeyValue>>> {
         let (key, newer) = self.conflict.as_ref()?;
         (escapes::parse(&self.key)? == key.0).then_some(newer)
+    }
+
+    fn save_label(&self) -> &'static str {
+        match self.newer() {
+            None => text::SAVE,
+            Some(None) => text::CREATE_AGAIN,
+            Some(Some(_)) => text::OVERWRITE,
+        }
+    }
+
+    fn is_changed(&self) -> bool {
+        self.original.each_ref() != [&self.key, &self.value]
+    }
+
+    /// Asks the user if the edit replaces an object or an array in JSON with what is not JSON.
+    fn may_save(&self, base: Option<&KeyValue>) -> bool {
+        let replaced = self.newer().map_or(base, Option::as_deref);
+        let (Some(old), Ok(Edit { value: Some(new), .. })) = (replaced, self.edit()) else {
+            return true;
+        };
+        let check = |bytes: &[u8]| serde_json::from_slice::<IgnoredAny>(bytes);
+        match (old.value.trim_ascii_start().first(), check(&old.value), check(&new)) {
+            (Some(b'{' | b'['), Ok(_), Err(error)) => {
+                dom::panel::confirm(&text::broken_json(&error.to_string()))
+            }
+            _ => true,
+        }
     }
 
     fn edit(&self) -> Result<Edit, &'static str> {
@@ -73,10 +108,27 @@ impl Draft {
     }
 }
 
+/// A new draft, or the one that the user had before logging in again.
+#[hook]
+fn use_draft(name: &Data, base: &Option<Rc<KeyValue>>) -> Rc<RefCell<Draft>> {
+    let draft = use_memo((), |()| match unsaved::get().filter(|it| it.base == *base) {
+        Some(unsaved) => unsaved.draft,
+        None => Rc::new(RefCell::new(Draft::new(name, base.as_deref()))),
+    });
+    let draft = Rc::clone(&*draft);
+    let is_changed = draft.borrow().is_changed();
+    unsaved::set(is_changed.then(|| Unsaved { base: base.clone(), draft: draft.clone() }));
+    draft
+}
+
 #[component]
 pub(super) fn Editor(Props { name, base, onend }: &Props) -> Html {
     let (api, update) = (use_api(), use_force_update());
-    let draft = use_mut_ref(|| Draft::new(name, base.as_deref()));
+    let draft = use_draft(name, base);
+    let onend = onend.reform(|saved| {
+        unsaved::set(None);
+        saved
+    });
     let input = |field: fn(&mut Draft) -> &mut String| {
         let (draft, update) = (draft.clone(), update.clone());
         Callback::from(move |event: InputEvent| {
@@ -86,8 +138,12 @@ pub(super) fn Editor(Props { name, base, onend }: &Props) -> Html {
     };
     let onsubmit = {
         let (draft, update, onend) = (draft.clone(), update.clone(), onend.clone());
+        let base = base.clone();
         Callback::from(move |event: SubmitEvent| {
             event.prevent_default();
+            if !draft.borrow().may_save(base.as_deref()) {
+                return;
+            }
             let edit = draft.borrow().edit();
             draft.borrow_mut().problem = edit.as_ref().err().map(ToString::to_string);
             draft.borrow_mut().is_saving = edit.is_ok();
@@ -111,12 +167,8 @@ pub(super) fn Editor(Props { name, base, onend }: &Props) -> Html {
             });
         })
     };
-    let (draft, onend) = (draft.borrow(), onend.clone());
-    let save = match draft.newer() {
-        None => text::SAVE,
-        Some(None) => text::CREATE_AGAIN,
-        Some(Some(_)) => text::OVERWRITE,
-    };
+    let draft = draft.borrow();
+    let cancel = move || _ = unsaved::may_leave().then(|| onend.emit(None));
     html! {
         <form class="editor" data-testid="editor" {onsubmit}>
             if base.is_none() {
@@ -135,9 +187,9 @@ pub(super) fn Editor(Props { name, base, onend }: &Props) -> Html {
             { parts::problem(draft.problem.as_deref()) }
             <div class="actions">
                 <button class="primary" data-testid="save" disabled={draft.is_saving}>
-                    { save }
+                    { draft.save_label() }
                 </button>
-                { parts::button("cancel", text::CANCEL, move || onend.emit(None)) }
+                { parts::button("cancel", text::CANCEL, cancel) }
             </div>
         </form>
     }

@@ -2,16 +2,15 @@
 
 use std::rc::Rc;
 
-use coracle_api::console::{Data, GetHistory, GetKey, History, KeyValue, Version};
+use coracle_api::console::{Data, GetHistory, History, Version};
+use serde_json::json;
 use yew::prelude::*;
 
-use crate::console::diff::{Line, counterpart, diff, split};
+use crate::console::panel::panel;
+use crate::console::parts;
 use crate::console::poll::{once, use_poll};
-use crate::console::{escapes, parts};
+use crate::dom::panel::local_time;
 use crate::words::console::keys::{self as text, HISTORY_COLUMNS as COLUMNS};
-
-/// The number of lines of a difference that are drawn.
-const LINES_MAX: usize = 1_000;
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
@@ -43,10 +42,13 @@ pub(super) fn HistoryView(Props { name, latest }: &Props) -> Html {
             </td>
         }
     };
-    let row = |&Version { revision, is_deletion }: &Version| {
+    let row = |&Version { revision, is_deletion, time }: &Version| {
         html! {
             <tr key={revision}>
-                <th scope="row">{ revision }if is_deletion { { " " }<i>{ text::DELETED }</i> }</th>
+                <th scope="row">
+                    { revision }if is_deletion { { " " }<i>{ text::DELETED }</i> }
+                    if let Some(time) = time { <small>{ local_time(time) }</small> }
+                </th>
                 { radio(0, revision) }{ radio(1, revision) }
             </tr>
         }
@@ -66,7 +68,7 @@ pub(super) fn HistoryView(Props { name, latest }: &Props) -> Html {
                 { parts::pager(&starts, next.map(|version| version.revision)) }
                 if compacted > 0 { <p class="faint">{ text::compacted(compacted) }</p> }
             </div>
-            if let Some(ends) = ends { <Difference name={name.clone()} {ends} /> }
+            if let Some(ends) = ends { { difference(name, ends) } }
         </div>
     }
 }
@@ -79,62 +81,7 @@ struct End {
     read_at: i64,
 }
 
-#[derive(Properties, PartialEq)]
-struct DifferenceProps {
-    name: Data,
-    ends: [End; 2],
-}
-
-#[component]
-fn Difference(props: &DifferenceProps) -> Html {
-    let [from, to] = props.ends;
-    let request = |end: End| GetKey { key: props.name.clone(), revision: end.read_at };
-    let old = use_poll(request(from), 0, once);
-    let new = use_poll(request(to), 0, once);
-    html! {
-        <div data-testid="difference">
-            <h3>{ text::between(from.revision, to.revision) }</h3>
-            if let Some((old, new)) = old.value.zip(new.value) {
-                { lines([&old, &new].map(|kv| Option::as_ref(kv))) }
-            } else {
-                { parts::loading(old.error.as_ref().or(new.error.as_ref())) }
-            }
-        </div>
-    }
-}
-
-fn lines(ends: [Option<&KeyValue>; 2]) -> Html {
-    let values = ends.map(|kv| kv.map_or(&[][..], |kv| &kv.value));
-    let [old, new] = match values.map(escapes::plain) {
-        [Some(old), Some(new)] => [old, new].map(str::to_owned),
-        _ => values.map(escapes::lines),
-    };
-    let lines = diff(&old, &new);
-    let shown = &lines[..lines.len().min(LINES_MAX)];
-    let line = |(place, line): (usize, &Line)| match *line {
-        Line::Same(line) => html! { <div>{ line }</div> },
-        Line::Omitted(count) => html! { <div class="faint">{ text::equal_lines(count) }</div> },
-        Line::Removed(line) => html! { <del>{ marked(line, counterpart(shown, place)) }</del> },
-        Line::Added(line) => html! { <ins>{ marked(line, counterpart(shown, place)) }</ins> },
-    };
-    html! {
-        <>
-            if old == new { <p class="faint">{ text::SAME }</p> }
-            <div class="key-value difference" tabindex="0" role="group"
-                aria-label={text::DIFFERENCE}>
-                { for shown.iter().enumerate().map(line) }
-            </div>
-            if lines.len() > LINES_MAX {
-                <p class="faint">{ text::more_lines(lines.len() - LINES_MAX) }</p>
-            }
-        </>
-    }
-}
-
-/// Marks the part in which a line differs from its counterpart.
-fn marked(line: &str, other: Option<&str>) -> Html {
-    let Some([head, changed, tail]) = other.map(|other| split(line, other)) else {
-        return html! { { line } };
-    };
-    html! { <>{ head }<mark>{ changed }</mark>{ tail }</> }
+fn difference(key: &Data, [from, to]: [End; 2]) -> Html {
+    let sides = [from, to].map(|end| [end.revision, end.read_at]);
+    panel("difference", &json!({ "key": key, "sides": sides }))
 }

@@ -9,6 +9,7 @@ use yew::prelude::*;
 use super::REFRESH_MS;
 use super::editor::Editor;
 use super::history::HistoryView;
+use super::unsaved;
 use super::value::Value;
 use crate::console::poll::{once, use_api, use_poll};
 use crate::console::{escapes, parts};
@@ -23,7 +24,7 @@ pub(super) struct Props {
 #[component]
 pub(super) fn KeyView(Props { name, can_write }: &Props) -> Html {
     // The key as it was when the user began to edit it.
-    let edited = use_state(|| None::<Rc<KeyValue>>);
+    let edited = use_state(|| unsaved::get()?.base.filter(|base| base.key == *name));
     let edits = use_state(|| 0);
     let request = GetHistory { key: name.clone(), before: None };
     let history = use_poll(request, *edits, |_, _| Some(REFRESH_MS));

@@ -1,16 +1,24 @@
 //! The leases, with their remaining time and their keys.
 
 use coracle_api::console::{Lease, ListLeases};
+use serde_json::json;
 use yew::prelude::*;
 
 use super::REFRESH_MS;
+use crate::console::panel::panel;
 use crate::console::parts;
 use crate::console::poll::use_poll;
 use crate::words::and_more;
 use crate::words::console::keys as text;
 
+#[derive(Properties, PartialEq)]
+pub(crate) struct Props {
+    pub(crate) can_write: bool,
+}
+
 #[component]
-pub(crate) fn Leases() -> Html {
+pub(crate) fn Leases(props: &Props) -> Html {
+    let row = |lease| row(lease, props.can_write);
     let starts = use_state(Vec::new);
     let polled = use_poll(ListLeases { after: starts.last().copied() }, 0, |_, _| Some(REFRESH_MS));
     let last = polled.value.as_ref().filter(|it| it.has_more).and_then(|it| it.leases.last());
@@ -26,11 +34,13 @@ pub(crate) fn Leases() -> Html {
             } else {
                 { parts::loading(polled.error.as_ref()) }
             }
+            if props.can_write { { panel("lease", &json!({})) } }
         </section>
     }
 }
 
-fn row(lease: &Lease) -> Html {
+fn row(lease: &Lease, can_write: bool) -> Html {
+    let input = json!({ "lease": format!("{:016x}", lease.id), "keys": lease.key_count });
     let more = (lease.key_count as usize).saturating_sub(lease.keys.len());
     let percent = lease.ttl.max(0).saturating_mul(100) / lease.granted_ttl.max(1);
     html! {
@@ -40,6 +50,7 @@ fn row(lease: &Lease) -> Html {
             <td>
                 { for lease.keys.iter().map(|key| html! { <div>{ parts::key_link(key) }</div> }) }
                 if more > 0 { <small>{ and_more(more) }</small> }
+                if can_write { { panel("lease", &input) } }
             </td>
         </tr>
     }

@@ -5,7 +5,7 @@
 //! | [`browser`] | the keys of a prefix |
 //! | [`prefix`] | the field for a prefix |
 //! | [`key`], [`value`], [`history`] | one key |
-//! | [`editor`] | creating and changing a key |
+//! | [`editor`], [`unsaved`] | creating and changing a key |
 //! | [`changes`] | the latest changes |
 //! | [`leases`] | the leases with their keys |
 
@@ -16,6 +16,7 @@ mod history;
 mod key;
 mod leases;
 mod prefix;
+pub(super) mod unsaved;
 mod value;
 
 pub(super) use self::browser::Browser;

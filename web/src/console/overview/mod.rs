@@ -19,6 +19,7 @@ use crate::components::icon::{Icon, icon};
 use crate::components::popover::{Placer, Popover};
 use crate::components::ring::RingArea;
 use crate::components::stage::Caption;
+use crate::console::panel::panel;
 use crate::dom;
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::state::Popover as Extent;
@@ -56,6 +57,7 @@ pub(super) fn Overview(props: &Props) -> Html {
                     <>{ for warnings.iter().map(|it| warning(&visitor, it)) }</>
                 </section>
                 { members::members(seen) }
+                { panel("deletions", &serde_json::json!({ "prefix": "" })) }
                 { slow_requests(seen) }
                 { self_healing(seen) }
             </div>

@@ -15,17 +15,16 @@ pub(crate) const NO_KEYS: &str = "No key that you may read begins like this.";
 pub(crate) const PREVIOUS: &str = "Previous page";
 pub(crate) const NEXT: &str = "Next page";
 pub(crate) const FOLLOW: &str = "Follow changes";
+pub(crate) const PAST: &str = "Past changes";
+pub(crate) const DISCARD: &str = "Your edit is not saved. Discard it?";
 pub(crate) const CHOOSE: &str = "Choose a key to see its value and its history.";
 pub(crate) const READ_ONLY: &str = "This console is read-only. --console-write permits edits.";
 pub(crate) const BACK: &str = "Back to the list";
 pub(crate) const NO_KEY: &str = "This key does not exist now.";
-pub(crate) const EMPTY: &str = "The value is empty.";
 pub(crate) const ESCAPED: &str = "Not plain text: \\xNN is a byte, \\r a carriage return, and \\\\ \
                                   a backslash.";
 pub(crate) const BAD_ESCAPE: &str = "A backslash must begin \\\\, \\r or \\xNN.";
 pub(crate) const NEEDS_KEY: &str = "The key must not be empty.";
-pub(crate) const SHOW_ALL: &str = "Show all";
-pub(crate) const DOWNLOAD: &str = "Download";
 pub(crate) const NEW: &str = "New key";
 pub(crate) const EDIT: &str = "Edit";
 pub(crate) const SAVE: &str = "Save";
@@ -39,8 +38,6 @@ pub(crate) const HISTORY: &str = "History";
 pub(crate) const HISTORY_COLUMNS: [&str; 3] = ["Revision", "From", "To"];
 pub(crate) const DELETED: &str = "deleted";
 pub(crate) const PUT: &str = "put";
-pub(crate) const DIFFERENCE: &str = "Difference";
-pub(crate) const SAME: &str = "Both revisions have the same value.";
 pub(crate) const CHANGES: &str = "Changes";
 pub(crate) const CHANGE_COLUMNS: [&str; 4] = ["Revision", "Change", "Key", "Value"];
 pub(crate) const NO_CHANGES: &str = "Waiting for changes. The newest one appears first.";
@@ -69,8 +66,8 @@ pub(crate) fn about_key(kv: &KeyValue) -> String {
     )
 }
 
-pub(crate) fn shortened(shown: usize, all: usize) -> String {
-    format!("The first {} of {}.", size(shown as u64), size(all as u64))
+pub(crate) fn broken_json(reason: &str) -> String {
+    format!("The stored value is valid JSON, but your text is not: {reason}. Save it anyway?")
 }
 
 pub(crate) fn conflict(revision: i64) -> String {
@@ -90,20 +87,8 @@ pub(crate) fn compacted(revision: i64) -> String {
     format!("The history before revision {revision} is compacted.")
 }
 
-pub(crate) fn between(from: i64, to: i64) -> String {
-    format!("From revision {from} to revision {to}")
-}
-
 pub(crate) fn choice(column: &str, revision: i64) -> String {
     format!("{column} revision {revision}")
-}
-
-pub(crate) fn equal_lines(number: usize) -> String {
-    format!("{} equal lines", count(number as u64))
-}
-
-pub(crate) fn more_lines(number: usize) -> String {
-    format!("{} more lines are not shown.", count(number as u64))
 }
 
 pub(crate) fn kept_changes(number: usize) -> String {

@@ -45,7 +45,9 @@ pub(crate) fn view(view: View) -> &'static str {
         View::Overview => "Cluster",
         View::Keys => "Keys",
         View::Changes => "Changes",
+        View::History => "History",
         View::Leases => "Leases",
+        View::Users => "Users",
     }
 }
 

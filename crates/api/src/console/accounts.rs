@@ -1,0 +1,86 @@
+//! Users and roles, and the changes of them and of leases.
+
+use serde::{Deserialize, Serialize};
+
+use super::Data;
+
+/// Lists the users and roles whose names contain `text`. A caller without the role `root` gets only
+/// its own.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ListAccounts {
+    pub text: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Accounts {
+    pub is_admin: bool,
+    /// At most 100 names, each with its roles.
+    pub users: Vec<(String, Vec<String>)>,
+    /// At most 100.
+    pub roles: Vec<(String, Vec<Grant>)>,
+    pub has_more: bool,
+}
+
+/// A permission of a role.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grant {
+    /// As in etcd: 0 is read, 1 write, and 2 both.
+    pub access: i32,
+    pub key: Data,
+    pub range_end: Data,
+}
+
+/// One RPC that changes a user, a role or a lease. The response has the ID of a new lease. IDs are
+/// hexadecimal text, because JavaScript would round them as numbers.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Manage {
+    /// With an empty password, the user needs a client certificate.
+    AddUser {
+        user: String,
+        password: String,
+    },
+    SetPassword {
+        user: String,
+        password: String,
+    },
+    DeleteUser {
+        user: String,
+    },
+    GrantRole {
+        user: String,
+        role: String,
+    },
+    RevokeRole {
+        user: String,
+        role: String,
+    },
+    AddRole {
+        role: String,
+    },
+    DeleteRole {
+        role: String,
+    },
+    GrantPermission {
+        role: String,
+        grant: Grant,
+    },
+    RevokePermission {
+        role: String,
+        grant: Grant,
+    },
+    GrantLease {
+        ttl: i64,
+    },
+    RenewLease {
+        lease: String,
+    },
+    RevokeLease {
+        lease: String,
+    },
+    AttachKey {
+        lease: String,
+        key: Data,
+    },
+}

@@ -1,0 +1,108 @@
+//! The console's routes that bring keys back, by the rules of `coracle ctl undo`.
+
+use std::collections::{BTreeSet, HashMap};
+
+use bytes::Bytes;
+use coracle_api::console::{Data, PlanUndo, Search, Undo, UndoPlan, UndoStep};
+use coracle_api::undo::{Decision, Outcome, Step, decide};
+use coracle_core::api::etcdserverpb::{LeaseTimeToLiveRequest, RangeRequest};
+use coracle_core::auth::Caller;
+use coracle_core::error::Error;
+use coracle_core::platform::yield_now;
+use futures_util::future::try_join_all;
+
+use super::Console;
+use super::bulk::check_batch;
+use super::site::Refusal;
+
+/// The bytes of values that are written at the same time.
+const WRITE_BYTES: usize = 1 << 20;
+
+/// For each lease that a request has looked up, whether it exists.
+type Leases = HashMap<i64, bool>;
+
+impl Console {
+    pub(super) async fn plan_undo(&self, by: &Caller, plan: PlanUndo) -> Result<UndoPlan, Refusal> {
+        let (keys, next) = self.keys_then_or_now(by, &plan).await?;
+        let (mut steps, mut leases) = (Vec::new(), Leases::new());
+        for key in keys {
+            let (action, reason, seen) =
+                match self.decide(by, &key, plan.revision, &mut leases).await? {
+                    Decision::Unchanged => continue,
+                    Decision::Change(step) => (step.verb(), None, step.seen),
+                    Decision::Skip(reason) => ("skip", Some(reason.to_owned()), 0),
+                };
+            steps.push(UndoStep { key, action: action.to_owned(), reason, seen });
+        }
+        Ok(UndoPlan { steps, next })
+    }
+
+    /// A page of the keys, and the beginning of the next one.
+    async fn keys_then_or_now(
+        &self,
+        by: &Caller,
+        plan: &PlanUndo,
+    ) -> Result<(BTreeSet<Data>, Option<Data>), Refusal> {
+        if plan.is_key {
+            return Ok(([plan.prefix.clone()].into(), None));
+        }
+        let now =
+            Search { prefix: plan.prefix.clone(), from: plan.from.clone(), ..Search::default() };
+        let then = self.search(by, Search { revision: plan.revision, ..now.clone() }).await?;
+        let now = self.search(by, now).await?;
+        let next = then.next.into_iter().chain(now.next).min();
+        let keys = then.kvs.into_iter().chain(now.kvs).map(|kv| kv.key);
+        Ok((keys.filter(|key| next.as_ref().is_none_or(|next| key < next)).collect(), next))
+    }
+
+    async fn decide(
+        &self,
+        by: &Caller,
+        key: &[u8],
+        revision: i64,
+        leases: &mut Leases,
+    ) -> Result<Decision, Error> {
+        yield_now().await;
+        let key = Bytes::copy_from_slice(key);
+        let now = RangeRequest { key, serializable: true, ..Default::default() };
+        let then = self.member.range(by, RangeRequest { revision, ..now.clone() }).await?.kvs.pop();
+        let now = self.member.range(by, now).await?.kvs.pop();
+        let id = then.as_ref().map_or(0, |kv| kv.lease);
+        if id != 0 && then != now && !leases.contains_key(&id) {
+            let request = LeaseTimeToLiveRequest { id, keys: false };
+            leases.insert(id, self.member.lease_time_to_live(by, request).await?.ttl >= 0);
+        }
+        Ok(decide(then.as_ref(), now.as_ref(), leases.get(&id) == Some(&true)))
+    }
+
+    pub(super) async fn undo(&self, by: &Caller, undo: Undo) -> Result<Vec<Data>, Refusal> {
+        check_batch(undo.keys.len())?;
+        let (mut writes, mut bytes, mut leases) = (Vec::new(), 0, Leases::new());
+        let mut skipped = Vec::new();
+        for (key, seen) in undo.keys {
+            match self.decide(by, &key, undo.revision, &mut leases).await? {
+                Decision::Unchanged => {}
+                Decision::Change(step) if step.seen == seen => {
+                    bytes += step.value.as_ref().map_or(0, Bytes::len);
+                    writes.push(self.carry_out(by, step));
+                }
+                _ => skipped.push(Some(key)),
+            }
+            if bytes >= WRITE_BYTES {
+                skipped.extend(try_join_all(std::mem::take(&mut writes)).await?);
+                bytes = 0;
+            }
+        }
+        skipped.extend(try_join_all(writes).await?);
+        Ok(skipped.into_iter().flatten().collect())
+    }
+
+    /// Returns the key if it was left alone.
+    async fn carry_out(&self, by: &Caller, step: Step) -> Result<Option<Data>, Error> {
+        match self.member.txn(by, step.txn()).await {
+            Ok(response) if step.outcome(&response) != Outcome::WrittenMeanwhile => Ok(None),
+            Ok(_) | Err(Error::LeaseNotFound) => Ok(Some(step.key[..].into())),
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,68 @@
+// The console's view of the past: changes around a time, keys as they were, and their undo.
+import { test } from "node:test";
+
+import { assert } from "./harness.mjs";
+import { operator } from "./operator.mjs";
+
+test("the console's first screen leads to a deleted prefix, and brings it back", async (t) => {
+  const phone = { viewport: { width: 360, height: 740 } };
+  const { page, put, ctl, go, shows, click, stored, isUsable } = await operator(
+    t,
+    undefined,
+    phone,
+  );
+  const follow = (name) => page.getByRole("link", { name, exact: true }).press("Enter");
+  const [, lease] = (await ctl(["lease", "grant", "600"])).split(" ");
+  await ctl(["put", "/shop/lock", "x", `--lease=${lease}`]);
+  for (const name of ["a", "b", "c"]) await put(`/shop/${name}`, `name: ${name}`);
+  await ctl(["del", "--prefix", "/shop/"]);
+  await ctl(["lease", "revoke", lease]);
+  await put("/shop/new", "kept");
+  await go("");
+  await shows("deletions", /4 keys with the prefix \/shop\/ were deleted.*:\d\d, revision 6/);
+  await follow("Show them");
+  await page.getByText("/shop/b").click();
+  await shows("value", "name: b");
+  await isUsable();
+  await follow("Bring back…");
+  await shows("plan", /create 3 keys, delete 1 key.*\/shop\/lock: its lease has ended/);
+  await isUsable();
+  await page.getByLabel("Delete 1 key").uncheck();
+  await put("/shop/c", "newer");
+  await click("apply");
+  await shows("past", /changed 2 keys.*Skipped 1 key.*\/shop\/c/);
+  assert.deepEqual(Object.values(await stored()), ["name: a", "name: b", "newer", "kept"]);
+});
+
+test("the console shows the changes around a moment, and brings one key back", async (t) => {
+  const zone = { timezoneId: "Asia/Kolkata", colorScheme: "dark" };
+  const { page, put, ctl, go, shows, click, stored, isUsable } = await operator(t, undefined, zone);
+  for (let size = 2; size <= 70; size++) await put("a", `size: ${size}`);
+  await put("ab", "other");
+  await go("history");
+  const [last] = /^\S+ \S+/.exec(await page.locator("summary").first().textContent());
+  const later = new Date(Date.parse(`${last}Z`) + 2_000).toISOString().slice(0, 19);
+  await page.getByTestId("past-time").fill(later.replace(/:00$/, ""));
+  await page.getByRole("button", { name: "Show", exact: true }).click();
+  await shows(
+    "past-changes",
+    new RegExp(`^Chosen: ${later.replace("T", " ")}${last} · revision 71`),
+  );
+
+  await page.getByTestId("past-revision").fill("30");
+  await page.keyboard.press("Enter");
+  await shows("past-changes", /^[^r]*revision 40 .*revision 31 put aChosen.*revision 11 put a$/);
+  await click("earlier");
+  await shows("past-changes", /^[^r]*revision 10 .*revision 2 put a$/);
+  await click("later");
+  await page.getByText("revision 12").click();
+  await shows("past-changes", /size: 11\s+size: 12/);
+  await isUsable();
+  await page.getByRole("link", { name: "Bring back its state before" }).click();
+  await click("apply");
+  await shows("status", "Done");
+  assert.deepEqual(await stored(), { a: "size: 11", ab: "other" });
+  await ctl(["compact", "50"]);
+  await page.reload();
+  await shows("past", "Revision 11 is compacted");
+});

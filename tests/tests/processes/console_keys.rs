@@ -1,0 +1,120 @@
+//! Tests the console's routes for many keys and for their past.
+
+use anyhow::Result;
+use coracle_api::console::*;
+use coracle_core::api::etcdserverpb::{CompactionRequest, DeleteRangeRequest};
+use coracle_tests::auth_matrix::{self, delete, put, token_of, with_token};
+use coracle_tests::console::{Console, data};
+use coracle_tests::grpc::KvClient;
+
+use super::console::start;
+
+/// Creates the keys, and returns the revision after that.
+async fn create(console: &Console, keys: impl Iterator<Item = String>, value: &str) -> Result<i64> {
+    let edit = |key: String| Edit { key: data(&key), value: Some(data(value)), mod_revision: 0 };
+    for edits in keys.map(edit).collect::<Vec<_>>().chunks(128) {
+        assert_eq!(console.ask(&EditKeys { edits: edits.to_vec() }).await?, []);
+    }
+    Ok(console.ask(&GetPast::default()).await?.revision)
+}
+
+fn delete_range(from: &'static str, to: &'static str) -> DeleteRangeRequest {
+    DeleteRangeRequest { range_end: to.into(), ..delete(from) }
+}
+
+fn summed_up(changes: &[PastChange]) -> Vec<String> {
+    let line =
+        |it: &PastChange| format!("{} +{} -{}", it.prefix.escape_ascii(), it.puts, it.deletions);
+    changes.iter().map(line).collect()
+}
+
+#[tokio::test]
+async fn pages_of_an_export_and_an_undo_have_each_key_once() -> Result<()> {
+    let (_cluster, console, channel) = start(&["--console-write", "--max-txn-ops=50"]).await?;
+    let names = (0..1_200).map(|number| format!("k/{number:04}"));
+    let revision = create(&console, names.clone(), &"v".repeat(1_000)).await?;
+    let first = console.ask(&Export::default()).await?;
+    KvClient::new(channel).delete_range(delete_range("k/0900", "k/1100")).await?;
+    let second = console.ask(&Export { revision, from: first.next, prefix: data("") }).await?;
+    let keys = first.kvs.into_iter().chain(second.kvs).map(|kv| kv.key);
+    assert!(keys.eq(names.map(|name| data(&name))) && second.next.is_none());
+    let found = console.ask(&Search { text: data("K/109"), revision, ..<_>::default() }).await?;
+    assert_eq!(found.kvs.iter().map(|kv| kv.value.len()).collect::<Vec<_>>(), [0; 10]);
+
+    create(&console, (0..150).map(|number| format!("k/0001/{number}")), "").await?;
+    let (mut from, mut actions) = (Some(data("")), Vec::new());
+    while from.is_some() {
+        let page = console.ask(&PlanUndo { revision, from, ..<_>::default() }).await?;
+        actions.extend(page.steps.into_iter().map(|step| step.action));
+        from = page.next;
+    }
+    assert_eq!(actions, [vec!["delete"; 150], vec!["create"; 200]].concat());
+    Ok(())
+}
+
+#[tokio::test]
+async fn deleted_prefixes_are_found_among_many_other_deletions() -> Result<()> {
+    let (_cluster, console, channel) = start(&["--console-write"]).await?;
+    let mut kv = KvClient::new(channel);
+    create(&console, (0..5).map(|number| format!("/shop/item{number}")), "").await?;
+    create(&console, (0..3).map(|number| format!("/team/{number}/name")), "").await?;
+    let locks = (0..2_200).map(|number| format!("/work/{number}"));
+    let before = create(&console, locks.clone(), "").await?;
+    kv.delete_range(delete_range("/shop/", "/shop0")).await?;
+    for key in ["/team/2/name", "/team/0/name", "/team/1/name"] {
+        kv.delete_range(delete(key)).await?;
+    }
+    for key in locks.skip(1) {
+        kv.delete_range(DeleteRangeRequest { key: key.into(), ..delete("") }).await?;
+    }
+    let found = console.ask(&GetDeletions::default()).await?.changes;
+    assert_eq!(summed_up(&found), ["/team/ +0 -3", "/shop/ +0 -5"]);
+    assert_eq!([found[0].revision, found[1].revision], [before + 2, before + 1]);
+
+    let around = GetPast { revision: Some(before + 2), earlier: 2, later: 1, ..<_>::default() };
+    let expected = ["/team/0/name +0 -1", "/team/2/name +0 -1", "/shop/item +0 -5"];
+    assert_eq!(summed_up(&console.ask(&around).await?.changes), expected);
+    kv.compact(CompactionRequest { revision: before + 1, physical: false }).await?;
+    assert_eq!(summed_up(&console.ask(&around).await?.changes), expected[..2]);
+    assert_eq!(console.ask(&GetDeletions::default()).await?.changes, found[..1]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_restricted_user_gets_no_name_and_no_count_of_other_keys() -> Result<()> {
+    let (_cluster, console, channel) = start(&["--bcrypt-cost=4"]).await?;
+    auth_matrix::prepare(&channel).await?;
+    let (mut kv, root) = (KvClient::new(channel.clone()), token_of("root", &channel).await?);
+    let revision =
+        kv.put(with_token(put("z/more"), &root)).await?.into_inner().header.unwrap().revision;
+    kv.delete_range(with_token(delete_range("a", "zz"), &root)).await?;
+    let login = LogIn { name: "alice".into(), password: "secret".into() };
+    let alice = console.with("authorization", &console.ask(&login).await?.token);
+
+    let own = ["a/held", "a/own"].map(data);
+    for page in [
+        alice.ask(&Search { revision, ..<_>::default() }).await?,
+        alice.ask(&Export { revision, ..<_>::default() }).await?,
+    ] {
+        assert!(page.kvs.iter().map(|kv| &kv.key).eq(&own) && page.next.is_none(), "{page:?}");
+    }
+    let plan = alice.ask(&PlanUndo { revision, ..<_>::default() }).await?;
+    assert!(plan.steps.iter().map(|step| &step.key).eq(&own), "{plan:?}");
+    let past = alice.ask(&GetPast { earlier: 100, ..<_>::default() }).await?.changes;
+    assert_eq!(summed_up(&past), ["a/ +0 -2", "a/own +1 -0", "a/held +1 -0"]);
+    assert_eq!(past[0].keys, own);
+    assert_eq!(summed_up(&alice.ask(&GetDeletions::default()).await?.changes), ["a/ +0 -2"]);
+    assert_eq!(
+        alice.ask(&ListAccounts::default()).await?.users,
+        [("alice".into(), vec!["a".into()])]
+    );
+
+    for refusal in [
+        alice.refusal(&EditKeys::default()).await?,
+        alice.refusal(&Undo::default()).await?,
+        alice.refusal(&Manage::GrantLease { ttl: 60 }).await?,
+    ] {
+        assert!(refusal.contains("--console-write"), "{refusal}");
+    }
+    Ok(())
+}
