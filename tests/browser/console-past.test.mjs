@@ -64,5 +64,7 @@ test("the console shows the changes around a moment, and brings one key back", a
   assert.deepEqual(await stored(), { a: "size: 11", ab: "other" });
   await ctl(["compact", "50"]);
   await page.reload();
-  await shows("past", "Revision 11 is compacted");
+  await shows("past", "That moment is compacted");
+  await go("history&time=1000");
+  await shows("past", /oldest changes.*revision 51 /);
 });

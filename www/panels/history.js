@@ -27,6 +27,9 @@ import { showChanges } from "./past.js";
 import { showUndo } from "./undo.js";
 import showValue from "./value.js";
 
+const COMPACTED =
+  "That moment is compacted. If the cluster has a backup, run: coracle ctl undo --prefix PREFIX " +
+  "--time=TIME --from-backup=FOLDER";
 const SHOWS = { "": "Changes", keys: "Keys as they were", undo: "Bring back…" };
 
 /** @type {() => Record<string, Bytes>} */
@@ -82,7 +85,17 @@ export default function show(host, { canWrite }) {
 async function showMoment(host, place, canWrite) {
   const prefix = btoa(place.key ?? place.prefix ?? "");
   const asked = { revision: Number(place.revision), time: Number(place.time) };
-  const { revision, time, compact_revision } = await host.call("past", { prefix, ...asked });
+  const found = await host.call("past", { prefix, ...asked }).catch(async (error) => {
+    const isPast = asked.time * 1000 < Date.now();
+    if (!isPast || host.signal.aborted) throw error;
+    const reason = /compacted/.test(error.message) ? COMPACTED : error.message;
+    const element = stack();
+    const note = faint("These are the oldest changes that the cluster keeps.");
+    fill(host.element, make("p", { className: "warning" }, reason), note, element);
+    await showChanges({ ...host, element }, prefix, 1);
+  });
+  if (!found) return;
+  const { revision, time, compact_revision } = found;
   const tabs = Object.entries(SHOWS).map(([show, label]) => {
     const ariaCurrent = show === (place.show ?? "") ? "true" : null;
     return make("a", { href: address("history", { ...place, show }), ariaCurrent }, label);
@@ -93,15 +106,7 @@ async function showMoment(host, place, canWrite) {
   const isChosen = Boolean(asked.revision || asked.time);
   fill(host.element, make("div", { className: "actions shows" }, ...tabs), element);
   if (revision < compact_revision) {
-    const text = `Revision ${revision} is compacted; the history begins at ${compact_revision}. `;
-    element.before(
-      make(
-        "p",
-        { className: "warning" },
-        text,
-        "A backup may have older states: see coracle ctl undo --help.",
-      ),
-    );
+    element.before(make("p", { className: "warning" }, COMPACTED));
     if (place.show) return;
   }
   if (place.show === "keys") return showKeys(inner, prefix, revision, moment);

@@ -60,10 +60,18 @@ export function showPlan({ element }, plan) {
   if (steps.length === 0) return fill(element, status("There is nothing to change."), ...notes);
   const item = (step) =>
     opens([keyName(atob(step.key))], async (inner) => fill(inner, await difference(step)));
-  const wanted = {};
+  const [wanted, title] = [{}, status()];
+  const describe = () => {
+    const counts = Object.keys(ACTIONS).map((action) => {
+      const own = steps.filter((it) => it.action === action).length;
+      return own > 0 && wanted[action].checked && `${action} ${count(own)}`;
+    });
+    const effect = counts.filter(Boolean).join(", ") || "change no key";
+    title.textContent = `This would ${effect}. Nothing is written yet.`;
+  };
   const groups = Object.entries(ACTIONS).map(([action, label]) => {
     const own = steps.filter((it) => it.action === action);
-    wanted[action] = input({ type: "checkbox", checked: true, disabled: !write });
+    wanted[action] = input({ type: "checkbox", checked: true, onchange: describe });
     const title = tick(`${label} ${count(own.length)}`, wanted[action]);
     return own.length > 0 && stack(title, list(own, item));
   });
@@ -80,11 +88,7 @@ export function showPlan({ element }, plan) {
         button("Cancel", "cancel-plan", () => fill(element)),
       )
     : faint("This console is read-only. --console-write permits this change.");
-  const counts = Object.keys(ACTIONS).map((action) => {
-    const own = steps.filter((it) => it.action === action).length;
-    return own > 0 && `${action} ${count(own)}`;
-  });
-  const title = status(`This would ${counts.filter(Boolean).join(", ")}. Nothing is written yet.`);
+  describe();
   fill(
     element,
     make("div", { className: "stack plan", test: "plan" }, title, end, ...groups, ...notes),

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use coracle_api::console::{GetChanges, GetCluster, GetUsage, ListKeys, PATH, Route};
+use coracle_api::console::{GetChanges, GetCluster, GetDeletions, GetUsage, ListKeys, PATH, Route};
 
 use crate::cluster::{self, Cluster, Cores, Programs, Setup, System};
 use crate::load::{self, Load, Operation};
@@ -142,7 +142,8 @@ impl Page {
             self.changes.after = Some(ask(self.address, &self.changes)?.revision);
             if self.scan_in.is_zero() {
                 let pause = ask(self.address, &GetUsage::default())?.refresh_after_ms;
-                self.scan_in = Duration::from_millis(pause);
+                let other = ask(self.address, &GetDeletions::default())?.refresh_after_ms;
+                self.scan_in = Duration::from_millis(pause.midpoint(other));
             }
             self.scan_in = self.scan_in.saturating_sub(POLL);
         }

@@ -2,10 +2,11 @@
 
 use anyhow::Result;
 use coracle_api::console::*;
-use coracle_core::api::etcdserverpb::{CompactionRequest, DeleteRangeRequest};
+use coracle_core::api::etcdserverpb::CompactionRequest;
 use coracle_tests::auth_matrix::{self, delete, put, token_of, with_token};
 use coracle_tests::console::{Console, data};
 use coracle_tests::grpc::KvClient;
+use futures_util::future::try_join_all;
 
 use super::console::start;
 
@@ -16,10 +17,6 @@ async fn create(console: &Console, keys: impl Iterator<Item = String>, value: &s
         assert_eq!(console.ask(&EditKeys { edits: edits.to_vec() }).await?, []);
     }
     Ok(console.ask(&GetPast::default()).await?.revision)
-}
-
-fn delete_range(from: &'static str, to: &'static str) -> DeleteRangeRequest {
-    DeleteRangeRequest { range_end: to.into(), ..delete(from) }
 }
 
 fn summed_up(changes: &[PastChange]) -> Vec<String> {
@@ -34,7 +31,7 @@ async fn pages_of_an_export_and_an_undo_have_each_key_once() -> Result<()> {
     let names = (0..1_200).map(|number| format!("k/{number:04}"));
     let revision = create(&console, names.clone(), &"v".repeat(1_000)).await?;
     let first = console.ask(&Export::default()).await?;
-    KvClient::new(channel).delete_range(delete_range("k/0900", "k/1100")).await?;
+    KvClient::new(channel).delete_range(delete("k/0900", "k/1100")).await?;
     let second = console.ask(&Export { revision, from: first.next, prefix: data("") }).await?;
     let keys = first.kvs.into_iter().chain(second.kvs).map(|kv| kv.key);
     assert!(keys.eq(names.map(|name| data(&name))) && second.next.is_none());
@@ -60,12 +57,13 @@ async fn deleted_prefixes_are_found_among_many_other_deletions() -> Result<()> {
     create(&console, (0..3).map(|number| format!("/team/{number}/name")), "").await?;
     let locks = (0..2_200).map(|number| format!("/work/{number}"));
     let before = create(&console, locks.clone(), "").await?;
-    kv.delete_range(delete_range("/shop/", "/shop0")).await?;
+    kv.delete_range(delete("/shop/", "/shop0")).await?;
     for key in ["/team/2/name", "/team/0/name", "/team/1/name"] {
-        kv.delete_range(delete(key)).await?;
+        kv.delete_range(delete(key, "")).await?;
     }
-    for key in locks.skip(1) {
-        kv.delete_range(DeleteRangeRequest { key: key.into(), ..delete("") }).await?;
+    for keys in locks.skip(1).collect::<Vec<_>>().chunks(100) {
+        let calls = keys.iter().map(|key| async { kv.clone().delete_range(delete(key, "")).await });
+        try_join_all(calls).await?;
     }
     let found = console.ask(&GetDeletions::default()).await?.changes;
     assert_eq!(summed_up(&found), ["/team/ +0 -3", "/shop/ +0 -5"]);
@@ -85,9 +83,9 @@ async fn a_restricted_user_gets_no_name_and_no_count_of_other_keys() -> Result<(
     let (_cluster, console, channel) = start(&["--bcrypt-cost=4"]).await?;
     auth_matrix::prepare(&channel).await?;
     let (mut kv, root) = (KvClient::new(channel.clone()), token_of("root", &channel).await?);
-    let revision =
-        kv.put(with_token(put("z/more"), &root)).await?.into_inner().header.unwrap().revision;
-    kv.delete_range(with_token(delete_range("a", "zz"), &root)).await?;
+    let written = kv.put(with_token(put("z/more"), root.clone())).await?;
+    let revision = written.into_inner().header.unwrap_or_default().revision;
+    kv.delete_range(with_token(delete("a", "zz"), root)).await?;
     let login = LogIn { name: "alice".into(), password: "secret".into() };
     let alice = console.with("authorization", &console.ask(&login).await?.token);
 

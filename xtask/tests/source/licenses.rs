@@ -47,7 +47,8 @@ fn all_dependencies_have_permissive_licenses() -> Result<()> {
         tree.args(packages.split(' ').flat_map(|package| ["-p", package]));
         let output = tree.args(["--format={l}|{p}", "--target", target]).output()?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let listed = String::from_utf8(output.stdout)?;
+        // An empty line separates the trees of two packages.
+        let listed = String::from_utf8(output.stdout)?.replace("\n\n", "\n");
         ensure!(listed.lines().count() > 50, "cargo lists too few crates:\n{listed}");
         let is_refused = |line: &&str| !is_allowed(line.split('|').next().unwrap_or_default());
         refused.extend(listed.lines().filter(is_refused).map(str::to_owned));
