@@ -15,6 +15,7 @@
 //! | [`client`], [`environment`] | the traits that the host implements |
 //! | `args`, `help` | flags, their abbreviations, help texts |
 //! | `commands` | the commands, one file for each group |
+//! | [`findings`] | what is wrong with a cluster, also for the console |
 //! | `format` | the output formats |
 
 #![forbid(unsafe_code)]
@@ -23,6 +24,7 @@
 
 pub mod client;
 pub mod environment;
+pub mod findings;
 
 pub mod args;
 mod commands;

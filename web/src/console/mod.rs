@@ -3,7 +3,6 @@
 //! | module | holds |
 //! |---|---|
 //! | [`api`], [`poll`] | requests to the server |
-//! | [`observation`] | what follows from several reports |
 //! | [`picture`] | the conversion to the laboratory's state |
 //! | [`overview`] | the first screen |
 //! | [`keys`] | keys, their changes, and leases |
@@ -17,7 +16,6 @@ mod escapes;
 mod header;
 mod keys;
 mod login;
-pub(crate) mod observation;
 mod overview;
 mod panel;
 mod parts;
@@ -30,6 +28,7 @@ mod tests;
 use std::rc::Rc;
 
 use coracle_api::console::{GetCluster, GetSession, Session};
+pub(crate) use coracle_ctl::findings::observation;
 use coracle_lab::protocol::Action;
 use serde_json::json;
 use yew::platform::spawn_local;

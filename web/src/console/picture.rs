@@ -2,6 +2,7 @@
 
 use coracle_api::console::{Cluster, Member, Process, Report};
 use coracle_core::trace::Role;
+use coracle_ctl::findings::standing::misses;
 use coracle_lab::conductor::entry_label;
 use coracle_lab::protocol::{
     Condition, Lab, LinkView, LogView, MILLISECOND, Network, NodeNumber, NodeView, Refusal,
@@ -87,12 +88,6 @@ fn node(seen: &Observation, id: NodeNumber, (member, trend): (&Member, Trend)) -
 
 fn number(cluster: &Cluster, id: u64) -> Option<NodeNumber> {
     cluster.members.iter().zip(1..=NodeNumber::MAX).find(|it| it.0.id == id).map(|it| it.1)
-}
-
-/// Whether `from` says that it cannot reach `to`.
-pub(crate) fn misses(cluster: &Cluster, from: &Member, to: &Member) -> bool {
-    let is_listed = from.report.as_ref().is_some_and(|it| it.unreachable.contains(&to.id));
-    is_listed || (from.id == cluster.viewpoint && to.error.is_some())
 }
 
 /// The faults of the demo's relays, or else the connections that members miss.

@@ -52,6 +52,7 @@ pub(crate) mod tour;
 pub(crate) mod trace;
 
 use coracle_core::trace::Role;
+use coracle_ctl::findings::words::{list, plural};
 use coracle_lab::protocol::{
     CLIENT, Condition, FIRST_CLIENT, Lab, MessageKind, NodeNumber, NodeView,
 };
@@ -127,19 +128,6 @@ pub(crate) fn node_first(number: NodeNumber) -> String {
 pub(crate) fn nodes(numbers: &[NodeNumber]) -> String {
     let names: Vec<_> = numbers.iter().map(ToString::to_string).collect();
     format!("{} {}", if numbers.len() == 1 { "node" } else { "nodes" }, list(&names))
-}
-
-/// `a`, `a and b`, `a, b and c`.
-fn list(names: &[String]) -> String {
-    match names {
-        [] => "none".into(),
-        [only] => only.clone(),
-        [rest @ .., last] => format!("{} and {last}", rest.join(", ")),
-    }
-}
-
-fn plural(count: u64, noun: &str) -> String {
-    if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
 }
 
 fn role(role: Role) -> &'static str {

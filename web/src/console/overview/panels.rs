@@ -1,6 +1,7 @@
 //! The content of the popover for a real member or link.
 
 use coracle_api::console::{Data, Edit, Edited, Member};
+use coracle_ctl::findings::standing::misses;
 use coracle_lab::protocol::NodeNumber;
 use yew::platform::spawn_local;
 use yew::prelude::*;
@@ -8,7 +9,6 @@ use yew::prelude::*;
 use crate::components::link_panel::LinkPanel;
 use crate::components::node_panel::NodeActions;
 use crate::console::observation::Observation;
-use crate::console::picture::misses;
 use crate::console::poll::use_api;
 use crate::dom;
 use crate::state::Selection;

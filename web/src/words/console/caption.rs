@@ -2,7 +2,7 @@
 //! answer may still work, and a member in a minority knows nothing about the others.
 
 use coracle_api::console::{Member, Process};
-use coracle_core::trace::Role;
+use coracle_ctl::findings::standing::{Standing, asker, no_answer, standing, voters};
 use coracle_lab::outlook::{Outlook, outlook};
 use coracle_lab::protocol::{Condition, Lab, NodeView};
 
@@ -29,11 +29,6 @@ pub(crate) fn caption(seen: &Observation, lab: &Lab) -> String {
     caption + &lagging(seen)
 }
 
-pub(super) fn no_answer(seen: &Observation, silent: &[&Member]) -> String {
-    let verb = if silent.len() == 1 { "does" } else { "do" };
-    format!("{} {verb} not answer {}", names(silent), asker(seen))
-}
-
 fn lagging(seen: &Observation) -> String {
     let late: Vec<_> = seen.members().filter_map(|(it, trend)| trend.lag.map(|_| it)).collect();
     match late.len() {
@@ -41,11 +36,6 @@ fn lagging(seen: &Observation) -> String {
         1 => format!(" {} lags: requests to it can time out.", names(&late)),
         _ => format!(" {} lag: requests to them can time out.", names(&late)),
     }
-}
-
-/// The member that asks the others, or the demo.
-pub(super) fn asker(seen: &Observation) -> String {
-    seen.member(seen.cluster.viewpoint).map_or_else(|| "the demo".into(), name)
 }
 
 /// Names the running nodes without any link, while the others have a majority.
@@ -62,46 +52,6 @@ fn cut_off(lab: &Lab) -> String {
         format!(" {node} is cut off and reaches no majority: writes through it fail.")
     };
     lab.nodes.iter().filter(is_alone).map(sentence).collect()
-}
-
-/// What the reports say about the leadership.
-pub(super) enum Standing<'a> {
-    /// A majority follows this leader. Contains the number of these voters.
-    Led(&'a Member, usize),
-    /// Only this number of voters answers, which is no majority.
-    Minority(usize),
-    /// Members name this leader, but no majority confirms it.
-    Unconfirmed(&'a Member),
-    Leaderless,
-}
-
-fn voters(seen: &Observation) -> impl Iterator<Item = &Member> {
-    seen.cluster.members.iter().filter(|member| member.is_voter())
-}
-
-pub(super) fn standing(seen: &Observation) -> Standing<'_> {
-    let majority = voters(seen).count() / 2 + 1;
-    let answering = || voters(seen).filter(|member| member.error.is_none());
-    if answering().count() < majority {
-        return Standing::Minority(answering().count());
-    }
-    let named = seen.reports().filter_map(|(_, it)| Some((it.term, seen.member(it.leader?)?)));
-    let Some((_, leader)) = named.max_by_key(|(term, _)| *term) else {
-        return Standing::Leaderless;
-    };
-    let own = leader.report.as_ref();
-    let follows = |member: &&Member| {
-        // A member of an older release has no report, so only its connection counts.
-        member.report.as_ref().is_none_or(|report| report.leader == Some(leader.id))
-            && own.is_none_or(|own| !own.unreachable.contains(&member.id))
-    };
-    let count = answering().filter(follows).count();
-    let leads = leader.error.is_none() && own.is_none_or(|own| own.role == Role::Leader);
-    if leads && count >= majority {
-        Standing::Led(leader, count)
-    } else {
-        Standing::Unconfirmed(leader)
-    }
 }
 
 fn verdict(seen: &Observation) -> String {

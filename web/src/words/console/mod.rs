@@ -3,21 +3,21 @@
 //! | module | holds |
 //! |---|---|
 //! | [`caption`] | the sentence above the cluster |
-//! | [`warnings`] | what is wrong, and what to do |
 //! | [`overview`] | the labels of the first screen |
 //! | [`keys`] | the labels of keys, changes and leases |
-//! | this file | names, numbers, and the texts around all views |
+//! | this file | the texts around all views |
 
 pub(crate) mod caption;
 pub(crate) mod keys;
 pub(crate) mod overview;
-pub(crate) mod warnings;
 
 use coracle_api::console::{Member, Process};
 use coracle_core::trace::Role;
+pub(crate) use coracle_ctl::findings::warnings;
+pub(crate) use coracle_ctl::findings::words::{count, duration, millis, name, names, size};
 use coracle_lab::protocol::{Condition, LinkView, NodeView};
 
-use super::{list, panels, plural, role};
+use super::{panels, role};
 use crate::console::observation::Trend;
 use crate::console::place::View;
 use crate::state::live::Label;
@@ -66,14 +66,6 @@ pub(crate) fn old_caption(caption: &str) -> String {
     format!("The present state is unknown. The last report was: {caption}")
 }
 
-pub(crate) fn name(member: &Member) -> String {
-    if member.name.is_empty() { format!("{:x}", member.id) } else { member.name.clone() }
-}
-
-fn names(members: &[&Member]) -> String {
-    list(&members.iter().map(|member| name(member)).collect::<Vec<_>>())
-}
-
 /// A member's role or problem in a few words, and whether it is a problem.
 pub(crate) fn status(member: &Member, trend: Trend) -> (String, bool) {
     let problem = match (&member.process, &member.report) {
@@ -107,42 +99,5 @@ pub(crate) fn about_relay(way: LinkView) -> String {
         _ if way.cut => "No message gets through.".into(),
         Some(own) => format!("Each message is delayed by {} ms.", own.delay_us / 1_000),
         None => "Messages pass without a delay.".into(),
-    }
-}
-
-/// A number with commas between the thousands.
-pub(crate) fn count(number: u64) -> String {
-    match number {
-        ..1_000 => number.to_string(),
-        _ => format!("{},{:03}", count(number / 1_000), number % 1_000),
-    }
-}
-
-/// Bytes in decimal units, as etcdctl prints them.
-pub(crate) fn size(bytes: u64) -> String {
-    let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
-    match units.into_iter().find(|(unit, _)| bytes as f64 >= *unit) {
-        Some((unit, name)) => format!("{} {name}", rounded(bytes as f64 / unit)),
-        None => format!("{bytes} B"),
-    }
-}
-
-pub(crate) fn millis(millis: f64) -> String {
-    match millis < 1e3 {
-        true => format!("{} ms", rounded(millis)),
-        false => format!("{} s", rounded(millis / 1e3)),
-    }
-}
-
-fn rounded(number: f64) -> String {
-    if number < 10.0 { format!("{number:.1}") } else { format!("{number:.0}") }
-}
-
-pub(crate) fn duration(seconds: u64) -> String {
-    match seconds {
-        ..120 => format!("{seconds} s"),
-        120..7_200 => format!("{} min", seconds / 60),
-        7_200..172_800 => plural(seconds / 3_600, "hour"),
-        _ => format!("{} days", count(seconds / 86_400)),
     }
 }

@@ -2,16 +2,14 @@
 
 use coracle_api::console::{Member, Process, Report};
 
-use super::caption::{Standing, asker, no_answer, standing};
-use super::{count, duration, millis, name, names, size};
-use crate::console::observation::{Observation, Trend};
-use crate::console::picture::misses;
-use crate::words::{list, plural};
+use super::observation::{Observation, Trend};
+use super::standing::{Standing, asker, misses, no_answer, standing};
+use super::words::{count, duration, list, millis, name, names, plural, size};
 
 /// From this mean duration of several syncs on, a disk is slow. etcd recommends 10 ms at most.
 const SLOW_SYNC_MS: f64 = 25.0;
 const SYNCS_MIN: u64 = 5;
-pub(crate) const STALLED_MS: u64 = 1_000;
+pub const STALLED_MS: u64 = 1_000;
 /// The percentage of the quota from which a warning appears.
 const NEARLY_FULL: u64 = 80;
 /// The free space that the log needs besides the copy of a defragmentation.
@@ -21,20 +19,20 @@ const RECENT_MS: u64 = 60_000;
 const EXPIRY_SECONDS: i64 = 30 * 86_400;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Severity {
+pub enum Severity {
     /// Requests fail, or one more failure can make them fail.
     Critical,
     Warning,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Warning {
-    pub(crate) severity: Severity,
+pub struct Warning {
+    pub severity: Severity,
     /// The name for tests.
-    pub(crate) kind: &'static str,
-    pub(crate) title: String,
-    pub(crate) advice: String,
-    pub(crate) commands: Vec<String>,
+    pub kind: &'static str,
+    pub title: String,
+    pub advice: String,
+    pub commands: Vec<String>,
 }
 
 fn warning(kind: &'static str, title: String, advice: impl Into<String>) -> Warning {
@@ -64,7 +62,7 @@ impl Warning {
 }
 
 /// All warnings, the critical ones first.
-pub(crate) fn warnings(seen: &Observation) -> Vec<Warning> {
+pub fn warnings(seen: &Observation) -> Vec<Warning> {
     let mut all: Vec<_> = [leadership(seen), corruption(seen), quota(seen), silence(seen)]
         .into_iter()
         .flatten()
@@ -101,11 +99,13 @@ fn leadership(seen: &Observation) -> Option<Warning> {
     };
     if seen.is_demo() {
         let advice = "An election takes a few seconds. It needs a majority of the voting members, \
-                      and fails over cut or very slow links. “Repair everything” ends all faults.";
+                      and fails over cut or very slow links. “Repair everything” ends all \
+                      faults.";
         return Some(warning("leader", title, advice).critical());
     }
     let advice = "Ask each member directly. Start those that are down, and check the network \
-                  between their peer URLs. Restore a snapshot only if a majority is lost for good.";
+                  between their peer URLs. Restore a snapshot only if a majority is lost for \
+                  good.";
     let all: Vec<_> = seen.cluster.members.iter().collect();
     Some(warning("leader", title, advice).critical().command(&all, "endpoint status -w table"))
 }
@@ -222,11 +222,11 @@ fn free_space(member: &Member, report: &Report) -> Option<Warning> {
 }
 
 /// The percentage of its quota that a member uses.
-pub(crate) fn percent_of_quota(report: &Report) -> Option<u64> {
+pub fn percent_of_quota(report: &Report) -> Option<u64> {
     report.disk.size.saturating_mul(100).checked_div(report.disk.quota?)
 }
 
-pub(crate) fn is_nearly_full(report: &Report) -> bool {
+pub fn is_nearly_full(report: &Report) -> bool {
     percent_of_quota(report).is_some_and(|percent| percent >= NEARLY_FULL)
 }
 

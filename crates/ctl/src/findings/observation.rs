@@ -12,62 +12,62 @@ const LAG_MS: f64 = 1_000.0;
 
 /// The latest state of a cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Observation {
-    pub(crate) cluster: Cluster,
+pub struct Observation {
+    pub cluster: Cluster,
     /// In the order of the members.
-    pub(crate) trends: Vec<Trend>,
+    pub trends: Vec<Trend>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Trend {
+pub struct Trend {
     /// The number of committed entries that the member has not applied, if it lags.
-    pub(crate) lag: Option<u64>,
+    pub lag: Option<u64>,
     /// The number of recent syncs of its log, and their mean duration.
-    pub(crate) syncs: u64,
-    pub(crate) sync_ms: f64,
+    pub syncs: u64,
+    pub sync_ms: f64,
 }
 
 impl Observation {
-    pub(crate) fn members(&self) -> impl Iterator<Item = (&Member, Trend)> {
+    pub fn members(&self) -> impl Iterator<Item = (&Member, Trend)> {
         self.cluster.members.iter().zip(self.trends.iter().copied())
     }
 
-    pub(crate) fn reports(&self) -> impl Iterator<Item = (&Member, &Report)> {
+    pub fn reports(&self) -> impl Iterator<Item = (&Member, &Report)> {
         self.cluster.members.iter().filter_map(|it| Some((it, it.report.as_ref()?)))
     }
 
-    pub(crate) fn member(&self, id: u64) -> Option<&Member> {
+    pub fn member(&self, id: u64) -> Option<&Member> {
         self.cluster.members.iter().find(|member| member.id == id)
     }
 
     /// The report of the member that has applied the most.
-    pub(crate) fn newest(&self) -> Option<&Report> {
+    pub fn newest(&self) -> Option<&Report> {
         self.reports().map(|(_, report)| report).max_by_key(|report| report.applied)
     }
 
     /// The alarms that are raised.
-    pub(crate) fn alarms(&self) -> &[(u64, String)] {
+    pub fn alarms(&self) -> &[(u64, String)] {
         self.newest().map_or(&[], |report| &report.alarms)
     }
 
-    pub(crate) fn has_alarm(&self, name: &str) -> bool {
+    pub fn has_alarm(&self, name: &str) -> bool {
         self.alarms().iter().any(|(_, alarm)| alarm == name)
     }
 
     /// Whether the member that answers for keys has no leader. The demo prefers one that has.
-    pub(crate) fn may_be_stale(&self) -> bool {
+    pub fn may_be_stale(&self) -> bool {
         let answers = |member: &Member| self.is_demo() || member.id == self.cluster.viewpoint;
         !self.reports().any(|(member, report)| answers(member) && report.leader.is_some())
     }
 
-    pub(crate) fn is_demo(&self) -> bool {
+    pub fn is_demo(&self) -> bool {
         self.cluster.viewpoint == 0
     }
 }
 
 /// The recent reports, the oldest first.
 #[derive(Default)]
-pub(crate) struct Observer {
+pub struct Observer {
     cluster_id: u64,
     samples: VecDeque<Sample>,
 }
@@ -81,7 +81,7 @@ struct Sample {
 
 impl Observer {
     /// `at_ms` is the arrival of the response, on a clock that does not jump.
-    pub(crate) fn observe(&mut self, cluster: Cluster, at_ms: f64) -> Observation {
+    pub fn observe(&mut self, cluster: Cluster, at_ms: f64) -> Observation {
         let is_same = cluster.cluster_id == self.cluster_id;
         self.samples.retain(|sample| is_same && at_ms - sample.at_ms <= WINDOW_MS);
         self.cluster_id = cluster.cluster_id;

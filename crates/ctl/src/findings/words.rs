@@ -1,0 +1,61 @@
+//! Names and numbers as findings and the console write them.
+
+use coracle_api::console::Member;
+
+pub fn name(member: &Member) -> String {
+    if member.name.is_empty() { format!("{:x}", member.id) } else { member.name.clone() }
+}
+
+pub fn names(members: &[&Member]) -> String {
+    list(&members.iter().map(|member| name(member)).collect::<Vec<_>>())
+}
+
+/// A number with commas between the thousands.
+pub fn count(number: u64) -> String {
+    match number {
+        ..1_000 => number.to_string(),
+        _ => format!("{},{:03}", count(number / 1_000), number % 1_000),
+    }
+}
+
+/// Bytes in decimal units, as etcdctl prints them.
+pub fn size(bytes: u64) -> String {
+    let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
+    match units.into_iter().find(|(unit, _)| bytes as f64 >= *unit) {
+        Some((unit, name)) => format!("{} {name}", rounded(bytes as f64 / unit)),
+        None => format!("{bytes} B"),
+    }
+}
+
+pub fn millis(millis: f64) -> String {
+    match millis < 1e3 {
+        true => format!("{} ms", rounded(millis)),
+        false => format!("{} s", rounded(millis / 1e3)),
+    }
+}
+
+fn rounded(number: f64) -> String {
+    if number < 10.0 { format!("{number:.1}") } else { format!("{number:.0}") }
+}
+
+pub fn duration(seconds: u64) -> String {
+    match seconds {
+        ..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} min", seconds / 60),
+        7_200..172_800 => plural(seconds / 3_600, "hour"),
+        _ => format!("{} days", count(seconds / 86_400)),
+    }
+}
+
+/// `a`, `a and b`, `a, b and c`.
+pub fn list(names: &[String]) -> String {
+    match names {
+        [] => "none".into(),
+        [only] => only.clone(),
+        [rest @ .., last] => format!("{} and {last}", rest.join(", ")),
+    }
+}
+
+pub fn plural(count: u64, noun: &str) -> String {
+    if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
+}
