@@ -14,8 +14,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::coraclepb::Command;
 use crate::api::coraclepb::command::Request;
+use crate::api::etcdserverpb::TxnRequest;
 use crate::api::etcdserverpb::WatchResponse;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
+use crate::api::etcdserverpb::request_op::Request as Operation;
 
 /// Something that happened inside a node. Members are identified by their IDs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -185,6 +187,20 @@ pub enum VoteRefusal {
 pub fn change_of_command(encoded: Bytes) -> (Change, u64) {
     let command = Command::decode(encoded).unwrap_or_default();
     (change_of_request(command.request), command.id)
+}
+
+/// The first put or deletion in an encoded command, if it is a transaction.
+pub(crate) fn first_write_of_txn(encoded: Bytes) -> Option<Change> {
+    fn first(txn: TxnRequest) -> Option<Request> {
+        txn.success.into_iter().chain(txn.failure).find_map(|op| match op.request? {
+            Operation::RequestPut(put) => Some(Request::Put(put)),
+            Operation::RequestDeleteRange(delete) => Some(Request::DeleteRange(delete)),
+            Operation::RequestTxn(inner) => first(inner),
+            Operation::RequestRange(_) => None,
+        })
+    }
+    let Request::Txn(txn) = Command::decode(encoded).ok()?.request? else { return None };
+    Some(change_of_request(Some(first(txn)?)))
 }
 
 fn change_of_request(request: Option<Request>) -> Change {

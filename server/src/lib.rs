@@ -6,6 +6,7 @@
 //! everything, `front` reads calls from sockets, `rpc` and `http` translate them for
 //! [`coracle_core::node::Node`], and `platform` provides the node's files and transport.
 //! `console` serves the page for a live cluster, and [`demo`] runs three members behind it.
+//! `activity` records the history and the clients that the console shows.
 //! [`proxy`] puts the same front before other members.
 //!
 //! What a request does is decided in core.
@@ -14,6 +15,7 @@ pub mod config;
 pub mod embed;
 pub mod server;
 
+mod activity;
 mod announcements;
 mod backup;
 mod console;

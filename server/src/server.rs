@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use coracle_api::console::CLUSTER_RPC;
 use coracle_core::journal::Journal;
 use coracle_core::limits::GRPC_OVERHEAD_BYTES;
 use coracle_core::node::{Node, StartError, StopReason};
@@ -39,6 +40,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use crate::activity::Sampling;
 use crate::announcements::{self, Served};
 use crate::backup;
 use crate::config::Config;
@@ -47,7 +49,6 @@ pub use crate::discovery::DiscoveryError;
 use crate::discovery::discover;
 use crate::front::body::{Answer, RequestBody};
 use crate::front::call::{Call, Status};
-use crate::front::slow::SlowLog;
 use crate::front::{Front, Handler, Plain, Settings};
 use crate::http::Pages;
 use crate::platform::{Handshakes, Identity, Native, PeerListener, TcpTransport};
@@ -122,6 +123,7 @@ pub struct Server {
     /// The first serves metrics and the console, the second clients.
     fronts: [Front; 2],
     node: NodeThread,
+    sampling: Option<Sampling>,
     serving: watch::Sender<bool>,
     traces: Option<Arc<Traces>>,
     backup: Option<coracle_backup::writer::Threads>,
@@ -177,8 +179,7 @@ impl Server {
         let max_concurrent_streams = config.max_concurrent_streams;
         let (clients, monitoring) = listen_for_clients(&config, &security, max_message_bytes)?;
         let listeners = listen_for_peers(&config, &security)?;
-        let slow = Arc::new(SlowLog::new(config.warning_unary_request_duration));
-        let reporter = Arc::new(Reporter { slow: slow.clone(), expiries: security.expiries });
+        let reporter = Arc::new(Reporter::new(&config, &restart.disk, security.expiries));
         let dial = security.to_peers;
         let peers = Peers { listeners, dial, turn_away: is_new, reporter: reporter.clone() };
 
@@ -190,6 +191,7 @@ impl Server {
         let traces = config.tracing.as_ref().map(Traces::start).transpose();
         let traces = traces.map_err(ServeError::Tracing)?.map(Arc::new);
         let (node, member, outlook) = NodeThread::start(restart.clone(), secrets, peers).await?;
+        let sampling = Sampling::start(&reporter, &member, &config, &node.handle).await?;
         served.announce_peers();
         let backup = destination.map(|to| backup::start(&config, to, &member, &node.handle));
         let backup = backup.transpose().map_err(ServeError::Backup)?;
@@ -198,7 +200,7 @@ impl Server {
             member.clone(),
             outlook,
             is_serving,
-            slow,
+            reporter.slow.clone(),
             reflection,
             traces.clone(),
         ));
@@ -210,8 +212,9 @@ impl Server {
             max_message_bytes,
             max_concurrent_streams,
         );
-        pages.console = console.map(|settings| Console::new(settings, member.clone(), reporter));
-        let services = Arc::new(Services { router, pages });
+        pages.console =
+            console.map(|settings| Console::new(settings, member.clone(), reporter.clone()));
+        let services = Arc::new(Services { router, pages, member: member.clone(), reporter });
         let monitoring = Front::start(monitoring, 1, &services)?;
         let ready = async {
             tokio::select! {
@@ -228,7 +231,8 @@ impl Server {
         let clients = Front::start(clients, threads, &services)?;
         tracing::info!("ready to serve client requests");
         served.announce_clients();
-        Ok(Server { member, fronts: [monitoring, clients], node, serving, traces, backup, restart })
+        let fronts = [monitoring, clients];
+        Ok(Server { member, fronts, node, sampling, serving, traces, backup, restart })
     }
 
     /// Waits until the node stops by itself; returns the reason.
@@ -252,6 +256,9 @@ impl Server {
         let has_stopped = matches!(timeout(SHUTDOWN_LIMIT, shutdown).await, Ok(Ok(())));
         if !has_stopped {
             tracing::warn!("the node did not stop in time");
+        }
+        if let Some(sampling) = self.sampling {
+            sampling.stop().await;
         }
         for front in self.fronts {
             front.stop();
@@ -597,6 +604,8 @@ fn serve_peers(
 struct Services {
     router: Arc<Router>,
     pages: Pages,
+    member: Arc<Member>,
+    reporter: Arc<Reporter>,
 }
 
 impl Handler for Services {
@@ -605,6 +614,10 @@ impl Handler for Services {
         path: &str,
         call: Call,
     ) -> Result<BoxFuture<'static, ()>, (Call, Status)> {
+        // It is not in the router, whose methods are etcd's in the metrics and in reflection.
+        if path == CLUSTER_RPC {
+            return Ok(self.reporter.clone().answer_call(self.member.clone(), call).boxed());
+        }
         self.router.route(path, call)
     }
 

@@ -429,6 +429,8 @@ pub fn console_rows(address: &str) -> Vec<Row> {
         of(address, Nothing, console::GetSession {}),
         of(address, Nothing, console::LogIn { name: text("alice"), password: text("secret") }),
         of(address, User, console::GetCluster::default()),
+        of(address, User, console::GetTimeline::default()),
+        of(address, User, console::GetClients::default()),
         of(address, User, console::GetUsage::default()),
         of(address, User, console::ListKeys::default()),
         of(address, User, console::GetChanges::default()),

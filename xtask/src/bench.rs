@@ -30,6 +30,9 @@ pub(crate) struct Options {
     /// Measure what a closed and an open console cost instead.
     #[arg(long, group = "part")]
     console: bool,
+    /// Measure what the history and the counts by client cost instead.
+    #[arg(long, group = "part")]
+    history: bool,
     /// Measure what reading all files in the background costs instead.
     #[arg(long, group = "part")]
     scrub: bool,
@@ -77,6 +80,7 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         _ if options.distance => "distance",
         _ if options.growth => "growth",
         _ if options.console => "console",
+        _ if options.history => "history",
         _ if options.scrub => "scrub",
         _ if options.backup => "backup",
         _ if options.h2load => "h2load",
@@ -85,8 +89,10 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         false => "compare",
     };
     let h2load = match kind {
-        "backup" | "compare" | "console" | "distance" | "growth" | "scale" | "scrub" => None,
-        _ => Some(steps.step("h2load", "the HTTP/2 load generator", setup::h2load)?),
+        "h2load" | "summary" => {
+            Some(steps.step("h2load", "the HTTP/2 load generator", setup::h2load)?)
+        }
+        _ => None,
     };
     let coracle = match &options.coracle {
         Some(path) => given(path)?,

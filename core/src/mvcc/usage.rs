@@ -277,21 +277,29 @@ impl Ranking {
     }
 
     /// Lists a prefix of the second depth if it has a fiftieth of its parent, and the parent unless
-    /// these make up nine tenths of it.
+    /// these make up nine tenths of it. Then adds what that has left out, if it is larger than a
+    /// listed prefix.
     fn finish(mut self, plain: &PrefixUsage) -> Vec<PrefixUsage> {
         self.offer(0, plain);
         let (measure, [parents, children]) = (self.measure, self.best);
         let mut listed = Vec::new();
-        for parent in parents {
+        for parent in &parents {
             let is_own = |child: &&PrefixUsage| {
                 prefix_of(&child.prefix, 1) == parent.prefix
-                    && measure(child) * 50 >= measure(&parent)
+                    && measure(child) * 50 >= measure(parent)
             };
             let own: Vec<_> = children.iter().filter(is_own).cloned().collect();
-            if own.iter().map(measure).sum::<u64>() * 10 < measure(&parent) * 9 {
-                listed.push(parent);
+            if own.iter().map(measure).sum::<u64>() * 10 < measure(parent) * 9 {
+                listed.push(parent.clone());
             }
             listed.extend(own);
+        }
+        let least = listed.iter().map(measure).min().unwrap_or(0);
+        for other in children.iter().chain(&parents) {
+            let is_part = |it: &&PrefixUsage| it.prefix.starts_with(&other.prefix);
+            if measure(other) > least + listed.iter().filter(is_part).map(measure).sum::<u64>() {
+                listed.push(other.clone());
+            }
         }
         listed.sort_by_key(|usage| std::cmp::Reverse(measure(usage)));
         listed.truncate(LISTED);

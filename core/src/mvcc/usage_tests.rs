@@ -35,7 +35,7 @@ fn a_small_store_is_measured_exactly_with_its_history() {
     let keys = [("/r/pods/a", 5_000), ("/r/pods/b", 5_000), ("/r/x", 900), ("/r/y/a", 2_000)];
     let puts = keys.into_iter().chain([("lock", 0); 5]).chain([("a", 0), ("u/1/n", 100)]);
     let usage = scan(&store(puts.map(|(key, length)| (key.to_owned(), length))), false);
-    assert_eq!(names(&usage.by_bytes), ["/r/pods/", "/r/y/", "u/1/", ""]);
+    assert_eq!(names(&usage.by_bytes), ["/r/", "/r/pods/", "/r/y/", "u/1/", ""]);
     assert_eq!(names(&usage.by_writes)[..2], ["", "/r/"]);
     assert_eq!((usage.by_writes[0].keys, usage.by_writes[0].writes), (2, 6));
     assert_eq!((usage.total.keys, usage.total.writes, usage.is_estimate), (7, 11, false));
@@ -59,4 +59,11 @@ fn an_estimate_finds_few_large_values_and_is_not_misled_by_a_pattern() {
         assert_eq!((estimate.keys, estimate.writes), (exact.keys, exact.writes));
     }
     assert_eq!((estimate.by_writes[0].writes, estimate.total.writes), (9_000, 10_000));
+}
+
+#[test]
+fn a_prefix_beside_a_very_busy_one_is_listed_before_a_quieter_one() {
+    let writes = [("/r/leases/a", 6_000), ("/r/pods/a", 100), ("/other/a", 1)];
+    let puts = writes.into_iter().flat_map(|(key, count)| vec![(key.to_owned(), 0); count]);
+    assert_eq!(names(&scan(&store(puts), false).by_writes), ["/r/leases/", "/r/pods/", "/other/"]);
 }

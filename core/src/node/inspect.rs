@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::Node;
-use crate::api::coraclepb::Empty;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
+use crate::api::coraclepb::{PeerRequest, ReportRequest};
 use crate::auth::{Caller, Identity, Rights};
 use crate::error::Error;
 use crate::key_range::{Interval, KeyRange};
@@ -90,14 +90,43 @@ impl<R: AsyncRuntime> Node<R> {
         self.state.auth.check_unchanged(&who).map(|()| scan.finish())
     }
 
-    /// The index, term and content of the last `count` entries of the log, the oldest first.
-    pub fn log_tail(&self, count: u64) -> Vec<(u64, u64, Change)> {
+    /// The index, term and content of the last `count` entries of the log, the oldest first. A
+    /// transaction also has its first write.
+    pub fn log_tail(&self, count: u64) -> Vec<(u64, u64, Change, Option<Change>)> {
         self.log.tail(count)
     }
 
     /// For how long the log's current write has been waiting for the disk.
     pub fn log_stalled_for(&self) -> Duration {
         self.log.stalled_for()
+    }
+
+    /// The caller's user, if this member can tell it without waiting.
+    pub fn user_of(&self, by: &Caller) -> Option<String> {
+        let Caller::Client(credentials) = by else { return None };
+        match self.state.auth.is_enabled().then(|| self.identify_here(credentials)) {
+            Some(Ok(Some(Identity::User { name, .. }))) => Some(name),
+            _ => None,
+        }
+    }
+
+    /// Sends `question` to the host of `member`. Neither an answer nor its absence affects this
+    /// node.
+    pub async fn ask_host(
+        &self,
+        member: u64,
+        question: Bytes,
+        timeout: Duration,
+    ) -> Result<Option<Bytes>, TransportError> {
+        let unknown = || TransportError::Unreachable(format!("member {member:x} is not known"));
+        let target = self.state.members.target(self.state.members.get(member).ok_or_else(unknown)?);
+        let request = Some(Request::Report(ReportRequest { question }));
+        let call =
+            self.platform.transport().call(target, PeerRequest { request, asker: None }, timeout);
+        Ok(match call.await?.response {
+            Some(Response::Report(answer)) => Some(answer),
+            _ => None,
+        })
     }
 
     /// Asks the host of `member` to describe it. `None` if that member answers, but has no report:
@@ -107,9 +136,12 @@ impl<R: AsyncRuntime> Node<R> {
         member: u64,
         timeout: Duration,
     ) -> Result<Option<Bytes>, TransportError> {
-        Ok(match self.call_peer(member, Request::Report(Empty {}), timeout).await? {
-            Response::Report(report) => Some(report),
-            _ => None,
-        })
+        Ok(
+            match self.call_peer(member, Request::Report(ReportRequest::default()), timeout).await?
+            {
+                Response::Report(report) => Some(report),
+                _ => None,
+            },
+        )
     }
 }

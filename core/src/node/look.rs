@@ -18,6 +18,20 @@ impl<R: AsyncRuntime> Node<R> {
         Ok((found, view.compact_revision().max(0)))
     }
 
+    pub fn has_lease(&self, id: i64) -> bool {
+        self.state.lessor.exists(id)
+    }
+
+    /// Returns one of the keys of a lease.
+    pub fn look_at_key_of_lease(&self, id: i64) -> Option<Vec<u8>> {
+        let mut found = None;
+        self.state.lessor.every_key(id, &mut |key| {
+            found = Some(key.to_vec());
+            false
+        });
+        found
+    }
+
     /// Returns all leases. Only the leader knows how much time they have left.
     pub fn look_at_leases(&self) -> Vec<LeaseView> {
         self.state.lessor.look(self.platform.monotonic())

@@ -138,6 +138,11 @@ pub trait Client {
     /// Opens a keep-alive stream; returns at once, and asks for a leader, like [`Client::watch`].
     fn lease_keep_alive(&self) -> Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
 
+    /// The JSON of [`coracle_api::console::Cluster`].
+    fn cluster_reports(&self) -> Reply<'_, Vec<u8>> {
+        Box::pin(std::future::ready(Err(unimplemented("Cluster"))))
+    }
+
     /// A range in pieces (RS-01).
     fn range_stream(&self, _: RangeRequest) -> Replies<RangeStreamResponse> {
         Box::pin(futures_util::stream::once(std::future::ready(Err(unimplemented("RangeStream")))))

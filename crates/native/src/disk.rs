@@ -12,10 +12,13 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 
 use coracle_core::platform::{DAMAGED_PREFIX, Disk, File};
 use coracle_core::raft::storage::log::LOG_END_FILE;
 use rustix::io::Errno;
+
+use crate::syncs::LongSyncs;
 
 /// Files of the log have this prefix, and a folder of their own.
 const WAL_PREFIX: &str = "wal-";
@@ -36,6 +39,7 @@ pub struct NativeDisk {
     snap: Folder,
     wal: Folder,
     fsync: bool,
+    long_syncs: Arc<LongSyncs>,
 }
 
 struct Folder {
@@ -142,7 +146,11 @@ impl NativeDisk {
         snap.lock(&[&member], &format!("the folder {}", snap.path.display()))?;
         let mut wal = Folder::open(wal_dir.to_path_buf())?;
         wal.lock(&[&member, &snap], &format!("the log folder {}", wal.path.display()))?;
-        Ok(NativeDisk { _member: member, snap, wal, fsync })
+        Ok(NativeDisk { _member: member, snap, wal, fsync, long_syncs: Arc::default() })
+    }
+
+    pub fn long_syncs(&self) -> Arc<LongSyncs> {
+        self.long_syncs.clone()
     }
 
     /// Whether the folders contain a member's files.
@@ -189,7 +197,8 @@ impl Disk for NativeDisk {
             }
             opened => opened?,
         };
-        Ok(Arc::new(NativeFile { file, fsync: self.fsync }))
+        let long_syncs = name.starts_with(WAL_PREFIX).then(|| self.long_syncs());
+        Ok(Arc::new(NativeFile { file, fsync: self.fsync, long_syncs }))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -226,6 +235,8 @@ impl Disk for NativeDisk {
 struct NativeFile {
     file: fs::File,
     fsync: bool,
+    /// Only for files of the log.
+    long_syncs: Option<Arc<LongSyncs>>,
 }
 
 impl File for NativeFile {
@@ -278,7 +289,14 @@ impl File for NativeFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        if self.fsync { self.file.sync_data() } else { Ok(()) }
+        let began = Instant::now();
+        if self.fsync {
+            self.file.sync_data()?;
+        }
+        if let Some(syncs) = &self.long_syncs {
+            syncs.note(began, Instant::now());
+        }
+        Ok(())
     }
 }
 

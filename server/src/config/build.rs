@@ -76,6 +76,7 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
         console_write: values.boolean("console-write"),
         backup_to: super::backup::address(&values)?,
         backup: super::backup::options(&values)?,
+        activity_history: values.boolean("activity-history"),
         initial_cluster_fault,
         data_dir: data_dir.into(),
         wal_dir: Some(values.text("wal-dir")).filter(|path| !path.is_empty()).map(Into::into),

@@ -176,6 +176,8 @@ pub(super) const FLAGS: &[Flag] = &[
         "Additional URLs to listen on for '/metrics', '/health', '/livez' and '/readyz'."),
     acts(Monitoring, "listen-console-urls", Urls, "",
         "URLs to listen on for the console, a web page with the members and keys (not in etcd)."),
+    acts(Monitoring, "activity-history", Bool, "true",
+        "Record the last day and count requests by client, for the console (not in etcd)."),
     acts(Monitoring, "console-write", Bool, "false",
         "Let the console change keys, as far as its user may (not in etcd)."),
     acts(Monitoring, "metrics", Text, "basic",

@@ -9,17 +9,22 @@ use coracle_core::api::coraclepb::peer_response::Response;
 use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
 use coracle_core::api::etcdserverpb::{self as pb, MemberListRequest};
 use coracle_core::auth::{Caller, Rights};
+use coracle_core::error::Error;
 use coracle_core::journal;
 use coracle_core::key_range::KeyRange;
 use coracle_core::trace::Change;
+use coracle_native::disk::NativeDisk;
 use futures_util::future::join_all;
 
-use super::Console;
+use super::activity::{own_name, redact_recent};
 use super::expiry::Expiries;
-use super::site::{Refusal, json};
+use super::site::json;
+use crate::activity::Recorder;
+use crate::config::Config;
+use crate::front::call::Call;
 use crate::front::slow::{SHOWN_KEY_BYTES, SlowLog};
 use crate::platform::Native;
-use crate::rpc::Member;
+use crate::rpc::{Member, credentials};
 
 /// The number of entries at the end of the log in a report.
 const TAIL: u64 = 5;
@@ -29,10 +34,22 @@ const REPORT_LIMIT: Duration = Duration::from_millis(900);
 /// Makes this member's report. Every member has one, because another member may have the console.
 pub(crate) struct Reporter {
     pub(crate) slow: Arc<SlowLog>,
-    pub(crate) expiries: Expiries,
+    expiries: Expiries,
+    heartbeat_ms: u32,
+    election_ms: u32,
 }
 
 impl Reporter {
+    pub(crate) fn new(config: &Config, disk: &NativeDisk, expiries: Expiries) -> Reporter {
+        let recorder = config.activity_history.then(|| Arc::new(Recorder::new(disk.long_syncs())));
+        Reporter {
+            slow: Arc::new(SlowLog::new(config.warning_unary_request_duration, recorder)),
+            expiries,
+            heartbeat_ms: config.node.heartbeat_interval.as_millis() as u32,
+            election_ms: config.node.election_timeout.as_millis() as u32,
+        }
+    }
+
     /// Answers the peer `from` if it asks for a report. The node answers all other requests.
     pub(crate) fn answer(
         &self,
@@ -40,16 +57,27 @@ impl Reporter {
         from: u64,
         request: &PeerRequest,
     ) -> Option<PeerResponse> {
-        let is_asked = matches!(request.request, Some(Request::Report(_)));
-        (is_asked && member.others().contains(&from))
-            .then(|| PeerResponse { response: Some(Response::Report(json(&self.report(member)))) })
+        let Some(Request::Report(asked)) = &request.request else { return None };
+        let answer = || match asked.question.is_empty() {
+            true => json(&self.report(member)),
+            false => self.answer_question(member, &asked.question),
+        };
+        member
+            .others()
+            .contains(&from)
+            .then(|| PeerResponse { response: Some(Response::Report(answer())) })
     }
 
     /// The report for an administrator.
     fn report(&self, member: &Member) -> Report {
         let (info, progress) = (member.info(), member.progress());
         let alarm = |it: &pb::AlarmMember| (it.member_id, it.alarm().as_str_name().to_owned());
-        let entry = |(index, term, change)| Entry { index, term, change: shortened(change) };
+        let entry = |(index, term, change, write): (_, _, _, Option<Change>)| Entry {
+            index,
+            term,
+            change: shortened(change),
+            first_write: write.map(shortened),
+        };
         let mut unreachable = member.others();
         unreachable.retain(|id| !Native::of(member).traffic().counts(*id).active);
         Report {
@@ -70,6 +98,7 @@ impl Reporter {
             watchers: info.watchers,
             slow_watchers: info.slow_watchers,
             leader_changes: info.leader_changes_seen,
+            recent: self.slow.recorder.as_ref().map(|recorder| recorder.recent()),
             disk: Disk {
                 size: info.db_size,
                 size_in_use: info.db_size_in_use,
@@ -85,36 +114,48 @@ impl Reporter {
             backup: Native::of(member).backup().map(|writer| writer.status().0),
         }
     }
-}
 
-impl Console {
-    pub(super) async fn cluster(&self, by: &Caller, asked: GetCluster) -> Result<Cluster, Refusal> {
-        let listed = self.member.member_list(by, MemberListRequest { linearizable: false }).await?;
-        let described = listed.members.into_iter().map(|it| self.describe(it, asked.is_local));
+    /// Answers [`console::CLUSTER_RPC`].
+    pub(crate) async fn answer_call(self: Arc<Self>, node: Arc<Member>, call: Call) {
+        let by = credentials(&call);
+        let cluster = self.cluster(&node, &by, GetCluster::default());
+        call.unary(|(): ()| async { Ok(json(&cluster.await?)) }).await;
+    }
+
+    pub(super) async fn cluster(
+        &self,
+        node: &Member,
+        by: &Caller,
+        asked: GetCluster,
+    ) -> Result<Cluster, Error> {
+        let listed = node.member_list(by, MemberListRequest { linearizable: false }).await?;
+        let described =
+            listed.members.into_iter().map(|it| self.describe(node, it, asked.is_local));
         let mut members = join_all(described).await;
         members.sort_by(|one, other| order(one).cmp(&order(other)));
-        if let Some(rights) = self.member.rights(by).await? {
+        let rights = node.rights(by).await?;
+        if let Some(rights) = &rights {
+            let user = own_name(node, by)?;
             let reports = members.iter_mut().filter_map(|member| member.report.as_mut());
-            reports.for_each(|report| redact(report, &rights));
+            reports.for_each(|report| redact(report, rights, &user));
         }
         Ok(Cluster {
-            cluster_id: self.member.cluster_id(),
-            viewpoint: self.member.member_id(),
-            now_ms: self.member.platform().unix_millis(),
-            heartbeat_ms: self.settings.heartbeat_ms,
-            election_ms: self.settings.election_ms,
+            cluster_id: node.cluster_id(),
+            viewpoint: node.member_id(),
+            now_ms: node.platform().unix_millis(),
+            heartbeat_ms: self.heartbeat_ms,
+            election_ms: self.election_ms,
             members,
             links: Vec::new(),
+            is_restricted: rights.is_some(),
         })
     }
 
-    async fn describe(&self, member: pb::Member, is_local: bool) -> console::Member {
+    async fn describe(&self, node: &Member, member: pb::Member, is_local: bool) -> console::Member {
         let (report, error) = match member.id {
-            own if own == self.member.member_id() => {
-                (Some(self.reporter.report(&self.member)), None)
-            }
+            own if own == node.member_id() => (Some(self.report(node)), None),
             _ if is_local => (None, None),
-            other => match self.member.report_of(other, REPORT_LIMIT).await {
+            other => match node.report_of(other, REPORT_LIMIT).await {
                 Ok(json) => (json.and_then(|json| serde_json::from_slice(&json).ok()), None),
                 Err(error) => (None, Some(error.to_string())),
             },
@@ -151,7 +192,8 @@ fn shortened(mut change: Change) -> Change {
 }
 
 /// Removes what a user without the role root cannot find out through the API.
-fn redact(report: &mut Report, rights: &Rights) {
+fn redact(report: &mut Report, rights: &Rights, user: &str) {
+    report.recent.iter_mut().for_each(|recent| redact_recent(recent, user));
     // The causes name the server's files.
     for entry in &mut report.self_healing {
         entry.text.truncate(entry.text.find(" because ").unwrap_or(usize::MAX));
@@ -160,12 +202,12 @@ fn redact(report: &mut Report, rights: &Rights) {
         *error = "its log has the cause".to_owned();
     }
     for slow in &mut report.slow_requests {
-        (slow.key, slow.client) = (None, None);
+        (slow.key, slow.client, slow.who) = (None, None, None);
     }
     // The rights on a shortened key are unknown.
     let may_read = |key: &[u8]| key.len() < SHOWN_KEY_BYTES && rights.may_read(&KeyRange::Key(key));
     for entry in &mut report.tail {
-        match &mut entry.change {
+        match entry.first_write.as_mut().unwrap_or(&mut entry.change) {
             Change::Put { key, lease } => {
                 *lease = 0;
                 if !may_read(key) {

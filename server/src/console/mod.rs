@@ -5,6 +5,7 @@
 //! works only while it answers a request, so it costs nothing while no page is open.
 
 mod accounts;
+mod activity;
 mod bulk;
 mod cluster;
 pub(crate) mod expiry;
@@ -19,15 +20,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_api::console::{
-    CompareKeys, Edit, EditKeys, Export, GetChanges, GetCluster, GetDeletions, GetHistory, GetKey,
-    GetPast, GetSession, GetUsage, ListAccounts, ListKeys, ListLeases, LogIn, Manage, PlanUndo,
-    Route, Search, Session, Token, Undo,
+    CompareKeys, Edit, EditKeys, Export, GetChanges, GetClients, GetCluster, GetDeletions,
+    GetHistory, GetKey, GetPast, GetSession, GetTimeline, GetUsage, ListAccounts, ListKeys,
+    ListLeases, LogIn, Manage, PlanUndo, Route, Search, Session, Token, Undo,
 };
 use coracle_core::api::etcdserverpb::AuthenticateRequest;
 use coracle_core::auth::{Caller, Credentials, Identity};
 use coracle_core::error::{Code, Error};
 use coracle_net::socket::Remote;
 use coracle_net::urls::Url;
+use futures_util::TryFutureExt;
 use http::header::LOCATION;
 use http::{HeaderValue, Request, Response, StatusCode};
 use tokio::sync::Mutex;
@@ -49,8 +51,6 @@ const WRITES: [&str; 4] = [Edit::NAME, Undo::NAME, EditKeys::NAME, Manage::NAME]
 pub(crate) struct Settings {
     site: Site,
     can_write: bool,
-    heartbeat_ms: u32,
-    election_ms: u32,
 }
 
 impl Settings {
@@ -72,8 +72,6 @@ impl Settings {
         Ok(Some(Settings {
             site: Site::new(page, advertised.chain(listed).collect(), max_body_bytes),
             can_write: config.console_write,
-            heartbeat_ms: config.node.heartbeat_interval.as_millis() as u32,
-            election_ms: config.node.election_timeout.as_millis() as u32,
         }))
     }
 }
@@ -114,7 +112,12 @@ impl Console {
         match call.name.as_str() {
             GetSession::NAME => call.run(|_: GetSession| self.session(by)).await,
             LogIn::NAME => call.run(|request| self.log_in(by, request)).await,
-            GetCluster::NAME => call.run(|request| self.cluster(by, request)).await,
+            GetCluster::NAME => {
+                call.run(|request| self.reporter.cluster(&self.member, by, request).err_into())
+                    .await
+            }
+            GetTimeline::NAME => call.run(|request| self.timeline(by, request)).await,
+            GetClients::NAME => call.run(|request| self.clients(by, request)).await,
             GetUsage::NAME => call.run(|request| self.usage(by, request)).await,
             ListKeys::NAME => call.run(|request| self.list_keys(by, request)).await,
             GetKey::NAME => call.run(|request| self.key(by, request)).await,

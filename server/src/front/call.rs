@@ -15,7 +15,6 @@
 
 use std::future::{Future, poll_fn};
 use std::marker::PhantomData;
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -40,7 +39,9 @@ use super::slow::{SlowLog, Watched};
 use super::stream::ResponseStream;
 pub(crate) use super::wire::framed;
 use super::wire::{Inbound, Outbound, Responder};
+use crate::activity::Holder;
 use crate::platform::TurnRuntime;
+use crate::rpc::credentials;
 use crate::traces::{CallTrace, Traced};
 
 /// The longest message that etcd sends, and that gRPC's clients accept, in bytes.
@@ -70,7 +71,7 @@ pub(crate) struct Call {
     metadata: Metadata,
     messages: Messages,
     respond: Responder,
-    remote: Remote,
+    pub(super) remote: Remote,
     deadline: Option<Instant>,
     counters: Started,
     watched: Option<Watched>,
@@ -114,13 +115,13 @@ impl Call {
         }
     }
 
-    /// Sets the client's address for a call from within the process.
-    pub(crate) fn of(mut self, address: Option<SocketAddr>) -> Call {
-        self.remote.address = address;
+    /// Sets the client of a call from within the process. Its certificate gives no rights.
+    pub(crate) fn of(mut self, remote: Remote) -> Call {
+        self.remote = remote;
         self
     }
 
-    /// Logs this unary call of the method `path` if it is slow.
+    /// Records this call of the method `path`, and logs it if it is unary and slow.
     pub(crate) fn watched(mut self, log: Arc<SlowLog>, path: &'static str) -> Call {
         self.watched = Some(Watched::new(log, path));
         self
@@ -143,7 +144,7 @@ impl Call {
 
     /// The common name in the client's verified certificate, if there is one.
     pub(crate) fn client_common_name(&self) -> Option<&str> {
-        self.remote.common_name.as_deref()
+        self.remote.common_name.as_deref().filter(|_| matches!(self.metadata, Metadata::Http2(_)))
     }
 
     /// The metadata entry `name` as bytes.
@@ -189,7 +190,12 @@ impl Call {
                     return Poll::Ready(None);
                 }
                 has_waited = true;
-                match work.as_mut().poll(cx) {
+                let began = self.watched.as_ref().and_then(Watched::begin_work);
+                let polled = work.as_mut().poll(cx);
+                if let Some((watched, began)) = self.watched.as_mut().zip(began) {
+                    watched.end_work(began);
+                }
+                match polled {
                     Poll::Ready(result) => Poll::Ready(Some(result)),
                     Poll::Pending => self.respond.poll_gone(cx).map(|()| None),
                 }
@@ -198,7 +204,7 @@ impl Call {
         };
         waiting.disarm();
         if let Some(watched) = self.watched.take() {
-            watched.ended(&self.remote, result.as_ref().and_then(|result| result.as_ref().ok()));
+            watched.ended(&self, result.as_ref().and_then(|result| result.as_ref().ok()));
         }
         let Some(result) = result else {
             return self.counters.canceled();
@@ -228,9 +234,12 @@ impl Call {
     /// Answers a streaming call: any number of messages in both directions. The response begins at
     /// once.
     pub(crate) fn stream<Q: Message + Default>(self) -> (Requests<Q>, Responses) {
+        let recorder = self.watched.as_ref().and_then(Watched::recorder);
+        let holder = recorder
+            .map(|it| Box::new(Holder::new(it.clone(), credentials(&self), self.remote.clone())));
         let Call { messages, respond, counters, .. } = self;
         let requests = Requests { messages, counters: counters.clone(), message: PhantomData };
-        (requests, Responses { send: Some(respond.begin()), counters })
+        (requests, Responses { send: Some(respond.begin()), counters, holder, sent_bytes: 0 })
     }
 
     fn answer(self, answer: &impl Message) {
@@ -251,7 +260,7 @@ impl Call {
         let Call { respond, counters, .. } = self;
         let send = respond.begin();
         send.begin_message(size);
-        let mut responses = Responses { send: Some(send), counters };
+        let mut responses = Responses { send: Some(send), counters, holder: None, sent_bytes: 0 };
         while poll_fn(|cx| responses.poll_ready(cx)).await {
             match answer.next_piece() {
                 Ok(Some(piece)) => responses.send_piece(piece),
@@ -267,10 +276,16 @@ impl Call {
 
     /// The message of a unary call. As in etcd, the call does not wait for the rest of the request.
     async fn first_message(&mut self) -> Result<Bytes, Status> {
-        let body = poll_fn(|cx| self.messages.poll_next(cx)).await?.ok_or_else(no_message)?;
+        let mut has_waited = false;
+        let body = poll_fn(|cx| {
+            let next = self.messages.poll_next(cx);
+            has_waited |= next.is_pending();
+            next
+        });
+        let body = body.await?.ok_or_else(no_message)?;
         self.counters.received(body.len());
         if let Some(watched) = &mut self.watched {
-            watched.asks(&body);
+            watched.asks(&body, has_waited);
         }
         Ok(body)
     }
@@ -358,6 +373,9 @@ pub(crate) struct Responses {
     /// `None` once the stream is finished.
     send: Option<Outbound>,
     counters: Started,
+    /// The client, if its activity is recorded.
+    pub(crate) holder: Option<Box<Holder>>,
+    pub(crate) sent_bytes: u64,
 }
 
 impl Responses {
@@ -374,6 +392,7 @@ impl Responses {
     pub(crate) fn send(&mut self, message: &impl Message) {
         if let Some(send) = &mut self.send {
             let size = send.send(message);
+            self.sent_bytes += size as u64;
             self.counters.sent(size);
         }
     }
@@ -382,6 +401,7 @@ impl Responses {
     pub(crate) fn begin_message(&mut self, size: usize) {
         if let Some(send) = &self.send {
             send.begin_message(size);
+            self.sent_bytes += size as u64;
             self.counters.sent(size);
         }
     }

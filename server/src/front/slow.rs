@@ -1,5 +1,5 @@
 //! Logs slow unary calls with etcd's text, including the client and the keys, and keeps the latest
-//! ones for the console.
+//! ones for the console. It also passes each call on to be counted.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -15,10 +15,12 @@ use coracle_core::api::etcdserverpb::{
 };
 use coracle_core::api::loggable;
 use coracle_core::node::Response;
-use coracle_net::socket::Remote;
 use prost::Message;
 
+use super::call::Call;
+use crate::activity::{Ended, Recorder};
 use crate::platform::TurnRuntime;
+use crate::rpc::{credentials, token};
 
 /// The number of slow calls that are kept.
 const KEPT: usize = 10;
@@ -30,11 +32,13 @@ pub(crate) struct SlowLog {
     /// `--warning-unary-request-duration`
     limit: Duration,
     latest: Mutex<VecDeque<SlowRequest>>,
+    /// `None` with `--activity-history=false`.
+    pub(crate) recorder: Option<Arc<Recorder>>,
 }
 
 impl SlowLog {
-    pub(crate) fn new(limit: Duration) -> SlowLog {
-        SlowLog { limit, latest: Mutex::default() }
+    pub(crate) fn new(limit: Duration, recorder: Option<Arc<Recorder>>) -> SlowLog {
+        SlowLog { limit, latest: Mutex::default(), recorder }
     }
 
     pub(crate) fn latest(&self) -> Vec<SlowRequest> {
@@ -55,6 +59,9 @@ pub(super) struct Watched {
     began: Instant,
     /// The encoded request, which is decoded only if the call was slow.
     request: Bytes,
+    /// How long the request's body took to arrive, and how long its thread has worked on it.
+    receiving: Duration,
+    working: Duration,
 }
 
 /// What the log shows of a request and its reply, for calls about keys.
@@ -67,21 +74,44 @@ struct Stats {
 
 impl Watched {
     pub(super) fn new(log: Arc<SlowLog>, path: &'static str) -> Watched {
-        Watched { log, path, began: Instant::now(), request: Bytes::new() }
+        Watched {
+            log,
+            path,
+            began: Instant::now(),
+            request: Bytes::new(),
+            receiving: Duration::ZERO,
+            working: Duration::ZERO,
+        }
     }
 
-    pub(super) fn asks(&mut self, request: &Bytes) {
+    pub(super) fn asks(&mut self, request: &Bytes, has_waited: bool) {
         self.request = request.clone();
+        if has_waited {
+            self.receiving = self.began.elapsed();
+        }
     }
 
-    /// Called when the call from `remote` has ended; without `answer` it has failed.
+    pub(super) fn recorder(&self) -> Option<&Arc<Recorder>> {
+        self.log.recorder.as_ref()
+    }
+
+    /// The beginning of a step of the work, if it is timed. A put's work is on other threads.
+    pub(super) fn begin_work(&self) -> Option<Instant> {
+        (self.log.recorder.is_some() && !self.path.ends_with("/Put")).then(Instant::now)
+    }
+
+    pub(super) fn end_work(&mut self, began: Instant) {
+        self.working += began.elapsed();
+    }
+
+    /// Called when `call` has ended; without `answer` it has failed.
     pub(super) fn ended<A: Message + 'static>(
         self,
-        remote: &Remote,
+        call: &Call,
         answer: Option<&Response<A, TurnRuntime>>,
     ) {
         let spent = self.began.elapsed();
-        if spent <= self.log.limit {
+        if spent <= self.log.limit && self.log.recorder.is_none() {
             return;
         }
         let (range, deletion);
@@ -97,11 +127,31 @@ impl Watched {
                 (answer.encoded_len(), Some(&range))
             }
         };
-        self.report(remote, spent, size, answer);
+        self.report(call, spent, size, answer);
     }
 
     /// Not generic, so that it is compiled once and not for each RPC.
-    fn report(self, remote: &Remote, spent: Duration, size: usize, answer: Option<&dyn Any>) {
+    fn report(self, call: &Call, spent: Duration, size: usize, answer: Option<&dyn Any>) {
+        let (remote, is_slow, recorder) = (&call.remote, spent > self.log.limit, self.recorder());
+        let ended = Ended {
+            path: self.path,
+            request: &self.request,
+            answer,
+            size,
+            took: spent,
+            is_slow,
+            remote,
+            token: token(call),
+            by: &|| credentials(call),
+        };
+        if let Some(recorder) = recorder {
+            recorder.count(&ended);
+        }
+        if !is_slow {
+            return;
+        }
+        let who = recorder.map(|it| it.who(&credentials(call), remote));
+        let phases = recorder.map(|it| it.phases(&ended, self.began, self.receiving, self.working));
         let remote = remote.address.map(|address| address.to_string());
         // These calls wait for other clients by design.
         if !(self.path.ends_with("/Lock") || self.path.ends_with("/Campaign")) {
@@ -114,6 +164,8 @@ impl Watched {
                 response_bytes: size as u64,
                 key: first_key(self.path, self.request.clone()),
                 client: remote.clone(),
+                who,
+                phases: phases.unwrap_or_default(),
             });
         }
         let sizes = (self.request.len(), size);

@@ -102,10 +102,10 @@ impl Gateway {
             }
             Err(status) => return self.error(&status),
         };
-        let address = head.extensions.get::<Remote>().and_then(|remote| remote.address);
+        let remote = head.extensions.get::<Remote>().cloned().unwrap_or_default();
         let call =
             LocalCall::begin(metadata(&head.headers), requests, self.max_message_bytes, |call| {
-                self.router.route(method.rpc(), call.of(address))
+                self.router.route(method.rpc(), call.of(remote))
             });
         let call = answers(call.with_turn(turn), deadline);
         if method.server_streams() {

@@ -197,12 +197,7 @@ impl Router {
             watch_sends: self.watch_sends.clone(),
             requires_leader,
         };
-        // Streams may last as long as their clients want.
-        let call = match method.kind {
-            "unary" => call.watched(self.slow.clone(), method.path),
-            _ => call,
-        };
-        Ok((method.run)(context, call))
+        Ok((method.run)(context, call.watched(self.slow.clone(), method.path)))
     }
 
     /// How long sending on watch streams takes.
@@ -226,16 +221,16 @@ impl Router {
 }
 
 /// The client's credentials. A gateway's connection does not identify the client behind it.
-fn credentials(call: &Call) -> Caller {
+pub(crate) fn credentials(call: &Call) -> Caller {
     let gateway = call.metadata("grpcgateway-accept").is_some();
     let common_name = call.client_common_name().filter(|_| !gateway).map(str::to_owned);
-    Caller::Client(Credentials { token: token(call), common_name })
+    Caller::Client(Credentials { token: token(call).map(str::to_owned), common_name })
 }
 
 /// The token of a call: `token`, or `authorization` with or without `Bearer` (W-06).
-fn token(call: &Call) -> Option<String> {
+pub(crate) fn token(call: &Call) -> Option<&str> {
     let given = call.metadata("token").or_else(|| call.metadata("authorization"))?;
-    Some(given.strip_prefix("Bearer ").unwrap_or(given).to_owned())
+    Some(given.strip_prefix("Bearer ").unwrap_or(given))
 }
 
 impl Context {

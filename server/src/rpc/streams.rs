@@ -1,9 +1,12 @@
 //! The streams of etcd's services, except watches. Each sends as fast as its client reads.
 
+use std::time::Instant;
+
 use coracle_core::api::etcdserverpb::{LeaseKeepAliveRequest, RangeRequest, SnapshotRequest};
 use coracle_core::api::v3electionpb::LeaderRequest;
 use coracle_core::auth::Caller;
 use coracle_core::platform::yield_now;
+use prost::Message;
 
 use super::Context;
 use crate::front::call::{Abort, Requests, Responses};
@@ -14,10 +17,15 @@ pub(super) async fn range_stream(
     request: RangeRequest,
     responses: &mut Responses,
 ) -> Result<(), Abort> {
+    let (encoded, began) = (request.encode_to_vec(), Instant::now());
     let mut stream = responses.unless_gone(context.member.range_stream(&by, request)).await??;
+    let took = began.elapsed();
     while let Some(piece) = stream.next() {
         responses.send_when_ready(&piece?).await?;
         yield_now().await;
+    }
+    if let Some(holder) = &responses.holder {
+        holder.ranged(&encoded, responses.sent_bytes as usize, took);
     }
     Ok(())
 }
@@ -63,6 +71,9 @@ pub(super) async fn lease_keep_alive(
         while let Some(request) = requests.next().await {
             let renewal = context.member.lease_keep_alive(&by, request?);
             let response = responses.unless_gone(renewal).await??;
+            if let Some(holder) = responses.holder.as_mut().filter(|_| response.ttl > 0) {
+                holder.renewed(response.id);
+            }
             responses.send_when_ready(&response).await?;
         }
         Ok(())

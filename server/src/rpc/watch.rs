@@ -16,6 +16,7 @@ use coracle_core::node::NodeWatch;
 use prost::Message;
 
 use super::Context;
+use crate::activity::WatchHolder;
 use crate::front::call::{Abort, Requests, Responses};
 use crate::platform::TurnRuntime;
 
@@ -30,8 +31,9 @@ pub(super) async fn watch(
 ) -> Result<(), Abort> {
     let mut watch = context.member.watch(by).await;
     watch.respond_in_pieces();
+    let holder = responses.holder.take().map(|holder| WatchHolder::new(*holder));
     let mut stream =
-        Stream { requests, half_closed: false, watch, sends: context.watch_sends.clone() };
+        Stream { requests, half_closed: false, watch, sends: context.watch_sends.clone(), holder };
     context.unless_leader_lost(poll_fn(|cx| stream.poll(responses, cx).map(Err))).await
 }
 
@@ -41,6 +43,7 @@ struct Stream {
     half_closed: bool,
     watch: NodeWatch<TurnRuntime>,
     sends: Arc<WatchSends>,
+    holder: Option<WatchHolder>,
 }
 
 impl Stream {
@@ -48,7 +51,10 @@ impl Stream {
     fn poll(&mut self, responses: &mut Responses, cx: &mut task::Context<'_>) -> Poll<Abort> {
         while !self.half_closed && !self.watch.is_backlogged() {
             match self.requests.poll_next(cx) {
-                Poll::Ready(Some(Ok(request))) => self.watch.request(request),
+                Poll::Ready(Some(Ok(request))) => {
+                    self.holder.iter_mut().for_each(|holder| holder.received(&request));
+                    self.watch.request(request);
+                }
                 Poll::Ready(Some(Err(status))) => return Poll::Ready(status.into()),
                 Poll::Ready(None) => self.half_closed = true,
                 Poll::Pending => break,
@@ -60,7 +66,7 @@ impl Stream {
             match responses.poll_ready(cx) {
                 Poll::Ready(true) => {}
                 Poll::Ready(false) => return Poll::Ready(Abort::Gone),
-                Poll::Pending => return Poll::Pending,
+                Poll::Pending => return self.wait(true),
             }
             if self.watch.unsent_bytes() > 0 {
                 match self.watch.next_piece() {
@@ -73,14 +79,19 @@ impl Stream {
                 Poll::Ready(Some(response)) => self.send(responses, &response),
                 Poll::Ready(None) => return Poll::Ready(Error::Stopped.into()),
                 Poll::Pending if unread => break,
-                Poll::Pending => return Poll::Pending,
+                Poll::Pending => return self.wait(false),
             }
         }
         cx.waker().wake_by_ref();
         Poll::Pending
     }
 
-    fn send(&self, responses: &mut Responses, response: &WatchResponse) {
+    fn wait(&self, is_for_client: bool) -> Poll<Abort> {
+        self.holder.iter().for_each(|holder| holder.set_waiting(is_for_client));
+        Poll::Pending
+    }
+
+    fn send(&mut self, responses: &mut Responses, response: &WatchResponse) {
         let start = Instant::now();
         match self.watch.unsent_bytes() {
             0 => responses.send(response),
@@ -90,6 +101,7 @@ impl Stream {
             }
         }
         self.sends.sent(response, start.elapsed());
+        self.holder.iter_mut().for_each(|holder| holder.sent(response, responses.sent_bytes));
     }
 }
 

@@ -7,6 +7,7 @@
 //! | `coracle-bench distance` | measures waits and failovers of both with members far apart |
 //! | `coracle-bench growth` | measures Coracle with stores of several gigabytes |
 //! | `coracle-bench console` | measures what a closed and an open console cost |
+//! | `coracle-bench history` | measures what the history and the counts by client cost |
 //! | `coracle-bench load` | runs one load against the endpoints of any server |
 //! | `coracle-bench compare` | starts both servers, runs the same loads on both, writes a report |
 //! | `coracle-bench h2load` | measures both servers' CPU per operation under nghttp2's h2load |
@@ -35,6 +36,7 @@ mod compare;
 mod console;
 mod distance;
 mod h2load;
+mod history;
 mod kubernetes;
 mod large;
 mod load;
@@ -72,6 +74,8 @@ enum Command {
     Growth(kubernetes::growth::Options),
     /// Measure what the console costs at 10,000 puts a second.
     Console(console::Options),
+    /// Measure what the history and the counts by client cost.
+    History(console::Options),
     /// Measure what reading all files in the background costs.
     Scrub(console::Options),
     /// Measure what a continuous backup costs, and how long restores take.
@@ -95,6 +99,7 @@ fn main() -> ExitCode {
         Command::Distance(options) => distance::main(&options),
         Command::Growth(options) => kubernetes::growth::main(&options),
         Command::Console(options) => console::main(&options),
+        Command::History(options) => history::main(&options),
         Command::Scrub(options) => scrub::main(&options),
         Command::Backup(options) => kubernetes::backup::main(&options),
         Command::Load(options) => load::main(&options),

@@ -29,6 +29,7 @@ pub(crate) const DISTANCE: &str = "distance";
 pub(crate) const GROWTH: &str = "growth";
 /// The part about the console.
 pub(crate) const CONSOLE: &str = "console";
+pub(crate) const HISTORY: &str = "history";
 pub(crate) const SCRUB: &str = "scrub";
 pub(crate) const BACKUP: &str = "backup";
 

@@ -4,6 +4,7 @@
 //! `cargo test` reports those that need etcd or another program as ignored; `cargo xtask test
 //! processes upgrade` installs the programs and runs them, except those in modules named `long`.
 
+mod activity;
 mod auth;
 mod backup;
 mod chains;

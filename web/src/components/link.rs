@@ -29,10 +29,12 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
         (state.way(*a, *b), state.way(*b, *a), is_selected)
     });
     let network = use_slice((), |state, ()| state.lab.network);
+    let (measured, is_slow) = use_slice((a, b), |state, link| state.round_trip(*link)).unzip();
     let condition = condition(there, back);
     let own = there.own.or(back.own);
     let mut class = classes!("link", format!("is-{condition}"));
     class.extend(own.map(|_| "is-own"));
+    class.extend(is_slow.map(|is_slow| if is_slow { "is-distant" } else { "is-near" }));
     class.extend(is_between.then_some("is-between"));
     class.extend(is_selected.then_some("is-selected"));
     let onkeydown = Callback::from(move |event: KeyboardEvent| {
@@ -46,7 +48,8 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
         html! { <line {class} {x1} {y1} {x2} {y2} /> }
     };
     let network = own.unwrap_or(network);
-    let quality = raft::link(network.delay_us, network.loss_ppm).filter(|_| condition == "whole");
+    let quality = measured.or_else(|| raft::link(network.delay_us, network.loss_ppm));
+    let quality = quality.filter(|_| condition == "whole");
     let label = panels::link_label(a, b, there, back, quality.as_deref());
     html! {
         <g {class} role="button" tabindex="0" aria-label={label} data-link={format!("{a}-{b}")}

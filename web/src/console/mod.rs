@@ -162,6 +162,7 @@ fn Views(props: &ViewsProps) -> Html {
     let content = match (place.view, seen) {
         (View::Overview, Some(seen)) => html! { <Overview {seen} {is_old} {session} /> },
         (View::Overview, None) => parts::loading(None),
+        (View::Charts | View::Clients, _) => panel(place.view.id(), &json!({})),
         (View::Keys, _) => {
             html! { <Browser place={place.clone()} can_write={session.can_write} {onprefix} /> }
         }

@@ -1,6 +1,6 @@
 //! Converts the state of a real cluster to the laboratory's, so that the same components draw it.
 
-use coracle_api::console::{Cluster, Member, Process, Report};
+use coracle_api::console::{Cluster, Entry, Member, Process, Report};
 use coracle_core::trace::Role;
 use coracle_ctl::findings::standing::misses;
 use coracle_lab::conductor::entry_label;
@@ -26,7 +26,12 @@ pub(crate) fn picture(seen: &Observation) -> (Lab, Live) {
         ..Lab::default()
     };
     let labels = seen.members().map(|(member, trend)| label(member, trend)).collect();
-    let live = Live { is_demo: seen.is_demo(), caption: caption(seen, &lab), labels };
+    let live = Live {
+        is_demo: seen.is_demo(),
+        caption: caption(seen, &lab),
+        labels,
+        round_trips: round_trips(seen),
+    };
     (lab, live)
 }
 
@@ -81,9 +86,28 @@ fn node(seen: &Observation, id: NodeNumber, (member, trend): (&Member, Trend)) -
             terms: report.tail.iter().map(|entry| (entry.term, entry.index + 1)).collect(),
             durable: 0,
         },
-        tail: report.tail.iter().map(|entry| entry_label(&entry.change)).collect(),
+        tail: report.tail.iter().map(entry).collect(),
         ..NodeView::default()
     }
+}
+
+fn entry(entry: &Entry) -> String {
+    match &entry.first_write {
+        Some(write) => format!("txn {}", entry_label(write)),
+        None => entry_label(&entry.change),
+    }
+}
+
+fn round_trips(seen: &Observation) -> Vec<((NodeNumber, NodeNumber), (String, bool))> {
+    let members = || seen.cluster.members.iter().zip(1..=NodeNumber::MAX);
+    let mut all = Vec::new();
+    for (one, a) in members() {
+        for (other, b) in members().filter(|(_, b)| a < *b) {
+            let trip = seen.round_trip(one, other);
+            all.extend(trip.map(|it| ((a, b), (words::millis(it.median_ms), seen.is_slow(it)))));
+        }
+    }
+    all
 }
 
 fn number(cluster: &Cluster, id: u64) -> Option<NodeNumber> {

@@ -10,6 +10,8 @@ use super::escapes::hex_byte;
 pub(crate) enum View {
     #[default]
     Overview,
+    Charts,
+    Clients,
     Keys,
     Changes,
     History,
@@ -18,12 +20,22 @@ pub(crate) enum View {
 }
 
 impl View {
-    pub(crate) const ALL: [View; 6] =
-        [View::Overview, View::Keys, View::Changes, View::History, View::Leases, View::Users];
+    pub(crate) const ALL: [View; 8] = [
+        View::Overview,
+        View::Charts,
+        View::Clients,
+        View::Keys,
+        View::Changes,
+        View::History,
+        View::Leases,
+        View::Users,
+    ];
 
     pub(crate) fn id(self) -> &'static str {
         match self {
             View::Overview => "overview",
+            View::Charts => "charts",
+            View::Clients => "clients",
             View::Keys => "keys",
             View::Changes => "changes",
             View::History => "history",

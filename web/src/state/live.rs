@@ -16,6 +16,8 @@ pub(crate) struct Live {
     pub(crate) caption: String,
     /// In the order of the nodes.
     pub(crate) labels: Vec<Label>,
+    /// For two nodes, the smaller number first: their round trip, and whether it is slow.
+    pub(crate) round_trips: Vec<((NodeNumber, NodeNumber), (String, bool))>,
 }
 
 /// The texts below the node of a member.
@@ -66,6 +68,10 @@ impl State {
 
     pub(crate) fn label(&self, node: NodeNumber) -> Option<&Label> {
         self.live.as_ref()?.labels.get(usize::from(node).checked_sub(1)?)
+    }
+
+    pub(crate) fn round_trip(&self, link: (NodeNumber, NodeNumber)) -> Option<(String, bool)> {
+        self.live.as_ref()?.round_trips.iter().find(|it| it.0 == link).map(|it| it.1.clone())
     }
 
     /// The nodes between which the state of the links is unknown.

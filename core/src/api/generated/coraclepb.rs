@@ -317,7 +317,7 @@ pub mod peer_request {
         HashKv(super::super::etcdserverpb::HashKvRequest),
         /// Asks for the member's state, for a console. The host answers it.
         #[prost(message, tag = "13")]
-        Report(super::Empty),
+        Report(super::ReportRequest),
         /// Older releases answer these with an error. For a ping, any answer will do.
         #[prost(bytes, tag = "14")]
         Ping(::prost::bytes::Bytes),
@@ -613,6 +613,12 @@ pub struct MembersResponse {
 pub struct MeasureLinks {
     #[prost(uint64, tag = "1")]
     pub bytes: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportRequest {
+    /// JSON that asks for something other than the report. Older releases send their report anyway.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub question: ::prost::bytes::Bytes,
 }
 /// The time until a majority has answered a ping.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -3,7 +3,7 @@
 use crate::raft::{Change, Role};
 use serde::{Deserialize, Serialize};
 
-use super::Data;
+use super::{Data, Recent, Who};
 
 /// Asks for the state of all members. It needs a user, like etcd's `Status`, and no leader. The
 /// response takes up to a second if a member does not answer.
@@ -27,6 +27,9 @@ pub struct Cluster {
     pub members: Vec<Member>,
     /// The demo's links that have a fault.
     pub links: Vec<Link>,
+    /// Whether other callers are left out, because the user lacks the role root.
+    #[serde(default)]
+    pub is_restricted: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -80,6 +83,8 @@ pub struct Report {
     pub watchers: u64,
     pub slow_watchers: u64,
     pub leader_changes: u64,
+    /// `None` if the member keeps no history.
+    pub recent: Option<Recent>,
     pub disk: Disk,
     /// The latest requests that took longer than `--warning-unary-request-duration`, the newest
     /// first.
@@ -122,6 +127,9 @@ pub struct Entry {
     /// Keys are shortened, and empty if the caller may not read them. The IDs of leases are 0
     /// unless the caller is an administrator.
     pub change: Change,
+    /// The first put or deletion of a transaction.
+    #[serde(default)]
+    pub first_write: Option<Change>,
 }
 
 /// Sizes are in bytes.
@@ -154,6 +162,9 @@ pub struct SlowRequest {
     /// The beginning of its first key, and the client's address. Only administrators get them.
     pub key: Option<Data>,
     pub client: Option<String>,
+    pub who: Option<Who>,
+    /// Where its time went: texts such as `the log's disk` with milliseconds, the longest first.
+    pub phases: Vec<(String, u64)>,
 }
 
 /// The certificate in a file that expires first.

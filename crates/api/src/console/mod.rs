@@ -8,9 +8,10 @@
 //! header [`DEMO_MEMBER`], or else to one that works.
 //!
 //! The page is served by the binary that answers it, so these messages are not a stable API.
-//! Only [`Report`] also travels between releases.
+//! Only [`Cluster`], [`Timeline`] and [`Clients`] also travel between releases.
 
 mod accounts;
+mod activity;
 mod bulk;
 mod cluster;
 mod keys;
@@ -24,6 +25,7 @@ use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use self::accounts::*;
+pub use self::activity::*;
 pub use self::bulk::*;
 pub use self::cluster::*;
 pub use self::keys::*;
@@ -59,6 +61,8 @@ routes! {
     "session" GetSession => Session,
     "login" LogIn => Token,
     "cluster" GetCluster => Cluster,
+    "timeline" GetTimeline => Gathered<Timeline>,
+    "clients" GetClients => Gathered<Clients>,
     "usage" GetUsage => Usage,
     "keys" ListKeys => KeyList,
     "key" GetKey => Option<KeyValue>,

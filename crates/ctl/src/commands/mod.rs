@@ -29,6 +29,8 @@ mod completion;
 mod defrag;
 mod del;
 #[cfg(feature = "native")]
+mod diagnose;
+#[cfg(feature = "native")]
 mod downgrade;
 mod elect;
 mod endpoint;
@@ -88,6 +90,8 @@ pub(crate) static ROOT: Command = Command {
         defrag::COMMAND,
         del::COMMAND,
         #[cfg(feature = "native")]
+        diagnose::COMMAND,
+        #[cfg(feature = "native")]
         downgrade::COMMAND,
         elect::COMMAND,
         endpoint::COMMAND,
@@ -140,7 +144,7 @@ pub(crate) enum Exit {
     /// The server or a connection error ended a command that had started.
     Interrupted,
     BadArguments,
-    /// The exit code of the program that the command ran.
+    /// The exit code of the program that the command ran, or the result of `diagnose`.
     Program(i32),
 }
 

@@ -2,13 +2,14 @@
 
 use std::collections::VecDeque;
 
-use coracle_api::console::{Cluster, Member, Report};
+use coracle_api::console::{Cluster, Member, Recent, Report, RoundTrip};
 
 /// Reports are compared for this long.
 const WINDOW_MS: f64 = 10_000.0;
 /// A member lags if it has not applied what was committed this long ago. Reports of the same round
 /// cannot show a lag, because members answer at different moments.
 const LAG_MS: f64 = 1_000.0;
+const SLOW_LINK_MIN_MS: f64 = 25.0;
 
 /// The latest state of a cluster.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -34,6 +35,27 @@ impl Observation {
 
     pub fn reports(&self) -> impl Iterator<Item = (&Member, &Report)> {
         self.cluster.members.iter().filter_map(|it| Some((it, it.report.as_ref()?)))
+    }
+
+    pub fn recents(&self) -> impl Iterator<Item = (&Member, &Recent)> {
+        self.reports().filter_map(|(member, report)| Some((member, report.recent.as_ref()?)))
+    }
+
+    /// The round trips between two members, as the one with the shorter ones has measured them.
+    pub fn round_trip<'a>(&self, one: &'a Member, other: &'a Member) -> Option<&'a RoundTrip> {
+        let measured = |(from, to): (&'a Member, &Member)| {
+            let trips = &from.report.as_ref()?.recent.as_ref()?.round_trips;
+            trips.iter().find(|trip| trip.peer == to.id && to.error.is_none())
+        };
+        let both = [(one, other), (other, one)].into_iter().filter_map(measured);
+        both.min_by(|a, b| a.median_ms.total_cmp(&b.median_ms))
+    }
+
+    /// Whether all of the last round trips took half of the heartbeat interval. A busy processor
+    /// delays only some.
+    pub fn is_slow(&self, trip: &RoundTrip) -> bool {
+        let limit = (f64::from(self.cluster.heartbeat_ms) / 2.0).max(SLOW_LINK_MIN_MS);
+        trip.count >= 3 && trip.least_ms >= limit
     }
 
     pub fn member(&self, id: u64) -> Option<&Member> {
@@ -100,6 +122,9 @@ impl Observer {
         let committed = self.samples.iter().map(|sample| sample.committed).max().unwrap_or(0);
         let lag = self.samples.iter().any(is_missed).then(|| committed - report.applied);
 
+        if let Some(Recent { sample, .. }) = &report.recent {
+            return Trend { lag, syncs: sample.syncs.0, sync_ms: sample.syncs.mean_ms() };
+        }
         let now = (report.disk.syncs, report.disk.sync_seconds);
         let mut first = now;
         let disks = self.samples.iter().rev().flat_map(|sample| &sample.disks);

@@ -1,10 +1,12 @@
 //! What is wrong with a real cluster, and what its operator can do about it.
 
 use coracle_api::console::{Member, Process, Report};
+use serde::Serialize;
 
+use super::causes;
 use super::observation::{Observation, Trend};
 use super::standing::{Standing, asker, misses, no_answer, standing};
-use super::words::{count, duration, list, millis, name, names, plural, size};
+use super::words::{count, duration, list, millis, name, names, phases, plural, size};
 
 /// From this mean duration of several syncs on, a disk is slow. etcd recommends 10 ms at most.
 const SLOW_SYNC_MS: f64 = 25.0;
@@ -18,25 +20,44 @@ const SPARE_BYTES: u64 = 256_000_000;
 const RECENT_MS: u64 = 60_000;
 const EXPIRY_SECONDS: i64 = 30 * 86_400;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// Requests fail, or one more failure can make them fail.
     Critical,
     Warning,
+    /// It is over or does no harm, but may explain what users have noticed.
+    Note,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Warning {
     pub severity: Severity,
-    /// The name for tests.
+    /// The name for scripts and tests.
     pub kind: &'static str,
     pub title: String,
     pub advice: String,
     pub commands: Vec<String>,
+    /// The console's view with the details.
+    #[serde(skip)]
+    pub details: Option<Details>,
 }
 
-fn warning(kind: &'static str, title: String, advice: impl Into<String>) -> Warning {
-    Warning { severity: Severity::Warning, kind, title, advice: advice.into(), commands: vec![] }
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Details {
+    Charts,
+    Clients,
+}
+
+pub(super) fn warning(kind: &'static str, title: String, advice: impl Into<String>) -> Warning {
+    Warning {
+        severity: Severity::Warning,
+        kind,
+        title,
+        advice: advice.into(),
+        commands: vec![],
+        details: None,
+    }
 }
 
 impl Warning {
@@ -44,8 +65,16 @@ impl Warning {
         Warning { severity: Severity::Critical, ..self }
     }
 
+    pub(super) fn note_if(self, is_harmless: bool) -> Warning {
+        if is_harmless { Warning { severity: Severity::Note, ..self } } else { self }
+    }
+
+    pub(super) fn see(self, details: Details) -> Warning {
+        Warning { details: Some(details), ..self }
+    }
+
     /// Adds a command of etcdctl for these members.
-    fn command(mut self, members: &[&Member], arguments: &str) -> Warning {
+    pub(super) fn command(mut self, members: &[&Member], arguments: &str) -> Warning {
         // Members choose their URLs, and the operator pastes the command into a shell.
         let is_safe = |url: &&String| {
             url.chars().all(|letter| letter.is_ascii_alphanumeric() || ":/._-[]".contains(letter))
@@ -78,6 +107,7 @@ pub fn warnings(seen: &Observation) -> Vec<Warning> {
             }
         }
     }
+    all.extend(causes::all(seen));
     all.extend(certificates(seen));
     all.extend(slow_requests(seen));
     all.sort_by_key(|warning| warning.severity);
@@ -85,7 +115,7 @@ pub fn warnings(seen: &Observation) -> Vec<Warning> {
 }
 
 /// A member to which commands for the whole cluster can be sent, if there is one.
-fn contact(seen: &Observation) -> Vec<&Member> {
+pub(super) fn contact(seen: &Observation) -> Vec<&Member> {
     let led = seen.reports().filter(|(member, it)| !member.is_learner && it.leader.is_some());
     led.map(|(member, _)| member).take(1).collect()
 }
@@ -203,10 +233,13 @@ fn slow_disk(member: &Member, report: &Report, trend: Trend) -> Option<Warning> 
         return Some(warning("stalled", title, advice).critical());
     }
     let title = format!("The disk of {name} takes {} for a sync", millis(trend.sync_ms));
-    let advice = "A sync should take less than 10 ms. Move other programs off this disk, or give \
-                  the log a faster one with --wal-dir.";
+    let advice = format!(
+        "That is the mean of its last {} syncs; one should take less than 10 ms. Move other \
+         programs off this disk, or give the log a faster one with --wal-dir.",
+        count(trend.syncs)
+    );
     (trend.sync_ms >= SLOW_SYNC_MS && trend.syncs >= SYNCS_MIN)
-        .then(|| warning("slow-disk", title, advice))
+        .then(|| warning("slow-disk", title, advice).see(Details::Charts))
 }
 
 fn free_space(member: &Member, report: &Report) -> Option<Warning> {
@@ -291,12 +324,22 @@ fn certificates(seen: &Observation) -> Option<Warning> {
 fn slow_requests(seen: &Observation) -> Option<Warning> {
     let all = seen.reports().flat_map(|(_, report)| &report.slow_requests);
     let recent = all.filter(|it| seen.cluster.now_ms.saturating_sub(it.at_ms) < RECENT_MS);
-    let recent: Vec<_> = recent.map(|request| request.took_ms).collect();
-    let longest = millis(*recent.iter().max()? as f64);
+    let recent: Vec<_> = recent.collect();
+    let slowest = recent.iter().max_by_key(|request| request.took_ms)?;
+    let longest = millis(slowest.took_ms as f64);
     // A report has only the latest ones.
     let requests = plural(recent.len() as u64, "slow request");
     let title = format!("At least {requests} in the last minute, up to {longest}");
-    let advice = "See the list below. Read large ranges in pages (--limit); for slow writes, check \
-                  the disks and the links.";
-    Some(warning("slow-requests", title, advice))
+    let spent = match &slowest.phases[..] {
+        [] => String::new(),
+        spent => format!("The slowest, {}, took about {}. ", slowest.method, phases(spent)),
+    };
+    let advice = spent
+        + "Read large ranges in pages (--limit); for slow writes, check the disks and the links.";
+    // Up to one in a hundred is usual on a busy machine.
+    let are_rare = seen.reports().filter(|(_, it)| !it.slow_requests.is_empty()).all(|(_, it)| {
+        let sample = it.recent.as_ref().map(|recent| &recent.sample);
+        sample.is_some_and(|it| it.slow <= it.reads.plus(it.writes()).0 / 100)
+    });
+    Some(warning("slow-requests", title, advice).note_if(are_rare))
 }

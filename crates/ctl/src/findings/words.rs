@@ -1,6 +1,6 @@
 //! Names and numbers as findings and the console write them.
 
-use coracle_api::console::Member;
+use coracle_api::console::{Member, Who};
 
 pub fn name(member: &Member) -> String {
     if member.name.is_empty() { format!("{:x}", member.id) } else { member.name.clone() }
@@ -58,4 +58,21 @@ pub fn list(names: &[String]) -> String {
 
 pub fn plural(count: u64, noun: &str) -> String {
     if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
+}
+
+/// A caller, such as `user ada at 10.0.0.7`.
+pub fn caller(who: &Who) -> String {
+    let Who { user, certificate, address } = who;
+    match (user.is_empty(), certificate.is_empty() || certificate == user) {
+        (true, true) => format!("the client at {address}"),
+        (true, false) => format!("certificate {certificate} at {address}"),
+        (false, true) => format!("user {user} at {address}"),
+        (false, false) => format!("user {user} (certificate {certificate}) at {address}"),
+    }
+}
+
+/// Where the time of a slow request went.
+pub fn phases(phases: &[(String, u64)]) -> String {
+    let phase = |(name, took): &(String, u64)| format!("{} for {name}", millis(*took as f64));
+    phases.iter().map(phase).collect::<Vec<_>>().join(", ")
 }

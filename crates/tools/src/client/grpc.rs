@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use coracle_api::console::CLUSTER_RPC;
 use coracle_api::error::{Code, Error};
 use coracle_api::etcdserverpb::*;
 use coracle_api::moment::{self, Moment, MomentRequest};
@@ -234,6 +235,7 @@ fn path_of(rpc: &str) -> Result<PathAndQuery, Status> {
         .find(|(name, _)| name.eq_ignore_ascii_case(rpc))
     {
         Some((_, path)) => Ok(PathAndQuery::from_static(path)),
+        None if rpc == CLUSTER_RPC => Ok(PathAndQuery::from_static(CLUSTER_RPC)),
         None => Err(Status::unimplemented(format!("unknown method {rpc}"))),
     }
 }
@@ -287,6 +289,10 @@ impl Client for GrpcClient {
 
     fn watch_without_leader(&self) -> Duplex<WatchRequest, WatchResponse> {
         duplex(|requests| self.replies("Watch", requests.boxed(), Leader::Optional))
+    }
+
+    fn cluster_reports(&self) -> Reply<'_, Vec<u8>> {
+        decode_reply(Box::pin(self.call(Effect::Reads, CLUSTER_RPC, Bytes::new())))
     }
 
     fn range_stream(&self, request: RangeRequest) -> Replies<RangeStreamResponse> {

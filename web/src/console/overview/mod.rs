@@ -8,12 +8,14 @@ use std::cmp::Reverse;
 use std::rc::Rc;
 
 use coracle_api::console::{Member, SelfHealing, Session, SlowRequest};
+use coracle_ctl::findings::words::{caller, phases};
 use coracle_lab::protocol::Action;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use self::usage::Prefixes;
 use super::observation::Observation;
+use super::place::{Place, View};
 use super::{escapes, parts};
 use crate::components::icon::{Icon, icon};
 use crate::components::popover::{Placer, Popover};
@@ -23,7 +25,7 @@ use crate::console::panel::panel;
 use crate::dom;
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::state::Popover as Extent;
-use crate::words::console::warnings::{Severity, Warning, warnings};
+use crate::words::console::warnings::{Details, Severity, Warning, warnings};
 use crate::words::console::{self as words, overview as text};
 use crate::words::labels;
 
@@ -51,7 +53,7 @@ pub(super) fn Overview(props: &Props) -> Html {
         <div class="overview">
             <div class="column">
                 <section class="warnings" aria-label={text::WARNINGS} data-testid="warnings">
-                    if warnings.is_empty() && !is_old {
+                    if warnings.iter().all(|it| it.severity == Severity::Note) && !is_old {
                         <p class="all-well" data-testid="no-warnings">{ text::NO_WARNINGS }</p>
                     }
                     <>{ for warnings.iter().map(|it| warning(&visitor, it)) }</>
@@ -71,12 +73,26 @@ pub(super) fn Overview(props: &Props) -> Html {
 }
 
 fn warning(visitor: &Visitor, warning: &Warning) -> Html {
-    let is_critical = warning.severity == Severity::Critical;
+    let (class, sort) = match warning.severity {
+        Severity::Critical => ("warning is-critical", "warning"),
+        Severity::Warning => ("warning", "warning"),
+        Severity::Note => ("finding-note", "note"),
+    };
+    let details = warning.details.map(|details| match details {
+        Details::Charts => (Place::new(View::Charts, b""), text::SEE_CHARTS),
+        Details::Clients => (Place::new(View::Clients, b""), text::SEE_CLIENTS),
+    });
+    // Notes are about the last hour.
+    let period = if warning.severity == Severity::Note { "&seconds=3600" } else { "" };
     html! {
-        <div class={classes!("warning", is_critical.then_some("is-critical"))}
-            data-testid={format!("warning-{}", warning.kind)}>
+        <div {class} data-testid={format!("{sort}-{}", warning.kind)}>
             <h2>{ &warning.title }</h2>
-            <p>{ &warning.advice }</p>
+            <p>
+                { &warning.advice }
+                if let Some((place, label)) = details {
+                    { " " }<a href={place.fragment() + period}>{ label }</a>
+                }
+            </p>
             <>{ for warning.commands.iter().map(|line| command(visitor, line)) }</>
         </div>
     }
@@ -147,6 +163,11 @@ fn slow_requests(seen: &Observation) -> Html {
     }
     all.sort_by_key(|(_, request)| Reverse(request.at_ms));
     let row = |(member, request): &(&Member, &SlowRequest)| {
+        let client = request.who.clone().map(|mut who| {
+            who.address = request.client.clone().unwrap_or(who.address);
+            caller(&who)
+        });
+        let client = client.or_else(|| request.client.clone());
         let outcome = match request.has_failed {
             true => text::FAILED.to_owned(),
             false => words::size(request.response_bytes),
@@ -159,7 +180,8 @@ fn slow_requests(seen: &Observation) -> Html {
                     if let Some(key) = &request.key {
                         <span class="bytes">{ escapes::line(key) }</span>
                     }
-                    if let Some(client) = &request.client { <small>{ client }</small> }
+                    if let Some(client) = client { <small>{ client }</small> }
+                    <small data-testid="phases">{ phases(&request.phases) }</small>
                 </td>
                 <td>{ words::millis(request.took_ms as f64) }<small>{ outcome }</small></td>
                 <td>{ words::name(member) }</td>

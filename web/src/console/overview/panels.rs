@@ -39,6 +39,9 @@ pub(super) fn panel(seen: &Observation, selection: &Selection, can_write: bool) 
                 <div class="inspect" data-testid="link-panel">
                     <h2>{ panels::link(a, b) }</h2>
                     <p>if missing.is_empty() { { text::CONNECTED } }{ missing.join(" ") }</p>
+                    if let Some(trip) = seen.round_trip(one, other) {
+                        <p>{ text::round_trip(trip.median_ms) }</p>
+                    }
                 </div>
             }
         }

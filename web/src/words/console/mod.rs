@@ -43,6 +43,8 @@ pub(crate) const PASSWORD: &str = "Password";
 pub(crate) fn view(view: View) -> &'static str {
     match view {
         View::Overview => "Cluster",
+        View::Charts => "Charts",
+        View::Clients => "Clients",
         View::Keys => "Keys",
         View::Changes => "Changes",
         View::History => "History",

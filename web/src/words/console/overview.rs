@@ -7,6 +7,8 @@ use crate::console::observation::Trend;
 
 pub(crate) const WARNINGS: &str = "Warnings";
 pub(crate) const NO_WARNINGS: &str = "No warnings";
+pub(crate) const SEE_CHARTS: &str = "Show the charts";
+pub(crate) const SEE_CLIENTS: &str = "Show the clients";
 pub(crate) const COPY: &str = "Copy";
 pub(crate) const COPIED: &str = "Copied.";
 pub(crate) const NOT_COPIED: &str = "The browser does not permit copying. Select the text instead.";
@@ -103,6 +105,10 @@ pub(crate) fn process_id(process: &Process) -> Option<String> {
 
 pub(crate) fn log(last: u64, committed: u64) -> String {
     format!("{} entries, {} committed", count(last), count(committed))
+}
+
+pub(crate) fn round_trip(took_ms: f64) -> String {
+    format!("A round trip takes {}.", millis(took_ms))
 }
 
 pub(crate) fn no_connection(from: &str, to: &str) -> String {

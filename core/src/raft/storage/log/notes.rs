@@ -1,9 +1,11 @@
 //! Traces which entries the log contains, for hosts that display logs.
 
+use openraft::EntryPayload;
+
 use super::super::state_machine::describe;
 use super::{LogStore, lock};
 use crate::raft::types::{AsyncRuntime, Entry, LogId};
-use crate::trace::{Change, Event, Note, Trace};
+use crate::trace::{Change, Event, Note, Trace, first_write_of_txn};
 
 /// When a log is opened, the contents of this many entries at its end are traced.
 const DESCRIBED_AT_OPENING: u64 = 200;
@@ -31,11 +33,15 @@ impl<R: AsyncRuntime> LogStore<R> {
         }
     }
 
-    /// The index, term and content of the last `count` entries.
-    pub(crate) fn tail(&self, count: u64) -> Vec<(u64, u64, Change)> {
+    /// The index, term, content and first write in a transaction of the last `count` entries.
+    pub(crate) fn tail(&self, count: u64) -> Vec<(u64, u64, Change, Option<Change>)> {
         let next = lock(&self.shared.state).index.next();
         let described = |entry: Entry| {
-            (entry.log_id.index, entry.log_id.leader_id.term, describe(&entry.payload).0)
+            let write = match &entry.payload {
+                EntryPayload::Normal(command) => first_write_of_txn(command.0.clone()),
+                _ => None,
+            };
+            (entry.log_id.index, entry.log_id.leader_id.term, describe(&entry.payload).0, write)
         };
         self.peek(next.saturating_sub(count)..next).into_iter().map(described).collect()
     }

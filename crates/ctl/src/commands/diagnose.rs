@@ -1,0 +1,113 @@
+//! `diagnose`: the console's findings in the terminal.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::{Context, Exit, Failure, UNIMPLEMENTED};
+use crate::args::Command;
+use crate::findings::observation::{Observation, Observer};
+use crate::findings::warnings::{Severity, Warning, warnings};
+use crate::findings::words::{names, plural};
+use crate::format::Format;
+
+pub(super) const COMMAND: Command = Command {
+    name: "diagnose",
+    usage: "",
+    short: "Prints what is wrong with the cluster, and what to do (not in etcd)",
+    long: "One endpoint is enough, because its member asks the others. -w json prints JSON.\n\
+           The exit code is 0 without warnings, 1 with warnings, 2 if one is critical,\n\
+           and 3 if the cluster cannot be asked.",
+    flags: &[],
+    subcommands: &[],
+    run: Some(|context| Box::pin(diagnose(context))),
+};
+
+/// The pause between the two reports from which a lag is found.
+const PAUSE: Duration = Duration::from_millis(1_100);
+
+async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
+    context.no_arguments("diagnose command accepts no arguments")?;
+    let is_json = match context.format()? {
+        Format::Simple => false,
+        Format::Json => true,
+        _ => return Err(Failure::new(Exit::BadFeature, "diagnose prints only simple and json")),
+    };
+    let seen = match observe(context).await {
+        Ok(seen) => seen,
+        Err(failure) if failure.exit == Exit::BadArguments => return Err(failure),
+        Err(Failure { message, .. }) => {
+            if is_json {
+                let unknown =
+                    json!({"status": "unknown", "error": message, "findings": [], "unchecked": []});
+                context.print(&unknown.to_string());
+            }
+            return Err(Failure { exit: Exit::Program(3), message });
+        }
+    };
+    let (findings, unchecked) = (warnings(&seen), unchecked(&seen));
+    let (status, code) = match findings.first().map(|worst| worst.severity) {
+        Some(Severity::Critical) => ("critical", 2),
+        Some(Severity::Warning) => ("warning", 1),
+        Some(Severity::Note) | None => ("ok", 0),
+    };
+    if is_json {
+        let all = json!({"status": status, "findings": findings, "unchecked": unchecked});
+        context.print(&all.to_string());
+    } else {
+        let members = plural(seen.cluster.members.len() as u64, "member");
+        let summary = match findings.iter().filter(|it| it.severity != Severity::Note).count() {
+            0 => format!("No warnings for {members}."),
+            count => format!("{} for {members}.", plural(count as u64, "warning")),
+        };
+        for line in findings.iter().flat_map(lines).chain([summary]).chain(unchecked) {
+            // Clients choose their names, which must not control the terminal.
+            context.print(&line.replace(char::is_control, "\u{fffd}"));
+        }
+    }
+    if code == 0 { Ok(()) } else { Err(Failure { exit: Exit::Program(code), message: None }) }
+}
+
+async fn observe(context: &Context<'_>) -> Result<Observation, Failure> {
+    let (client, mut observer) = (context.client().await?, Observer::default());
+    let mut look = async || -> Result<Observation, Failure> {
+        let json = context.within_timeout(client.cluster_reports()).await.map_err(|error| {
+            let text = "this endpoint makes no reports: it is etcd, a proxy, the edge, or an older \
+                        release of Coracle";
+            if error.code == UNIMPLEMENTED { Failure::new(Exit::Error, text) } else { error.into() }
+        })?;
+        let cluster = serde_json::from_slice(&json).map_err(|error| {
+            Failure::new(Exit::Error, format!("cannot read the reports: {error}"))
+        })?;
+        Ok(observer.observe(cluster, context.environment.now().as_secs_f64() * 1e3))
+    };
+    look().await?;
+    context.environment.sleep(PAUSE).await;
+    look().await
+}
+
+/// What the findings cannot cover.
+fn unchecked(seen: &Observation) -> Vec<String> {
+    let mut all = Vec::new();
+    if seen.cluster.is_restricted {
+        all.push("Other users' requests were not checked: that needs the role root.".to_owned());
+    }
+    let without: Vec<_> =
+        seen.reports().filter(|it| it.1.recent.is_none()).map(|it| it.0).collect();
+    if !without.is_empty() {
+        all.push(format!(
+            "The clients and the processor of {} were not checked: an older release, or \
+             --activity-history=false.",
+            names(&without)
+        ));
+    }
+    all
+}
+
+fn lines(finding: &Warning) -> Vec<String> {
+    let severity = format!("{:?}", finding.severity).to_uppercase();
+    let mut lines = vec![format!("{severity}: {}", finding.title), format!("  {}", finding.advice)];
+    lines.extend(finding.commands.iter().map(|command| format!("    {command}")));
+    lines.push(String::new());
+    lines
+}

@@ -1,0 +1,269 @@
+//! The findings from what members have recorded: links, processors, clients, and recent events.
+
+use std::cmp::Reverse;
+
+use coracle_api::console::{Load, Member, Recent, Timing, Who};
+
+use super::observation::Observation;
+use super::warnings::{Details, Warning, contact, warning};
+use super::words::{caller, count, duration, list, millis, name, plural, size};
+
+/// From this mean duration of requests on, a busy processor or client counts as a cause.
+const SLOW_MS: f64 = 50.0;
+/// A client's large lists cause a warning from this number and size together.
+const LISTS_MIN: u64 = 3;
+const LIST_BYTES_MIN: u64 = 10_000_000;
+/// A client is named from these writes a second, if they are this share of all.
+const BUSY_WRITES: f64 = 50.0;
+const BUSY_SHARE: f64 = 0.75;
+/// A client writes too much if it would fill the whole quota in this time.
+const FILL_SECONDS: f64 = 900.0;
+/// This many elections in this time cause a warning. Restarting each of three members needs fewer.
+const ELECTIONS_MIN: usize = 4;
+const ELECTIONS_MS: u64 = 300_000;
+/// Smaller deletions are only in the history.
+const DELETED_MIN: u64 = 10;
+/// The most findings of one kind about clients.
+const CLIENTS_MAX: usize = 3;
+
+pub(super) fn all(seen: &Observation) -> Vec<Warning> {
+    let mut all = Vec::from_iter(slow_links(seen));
+    all.extend(seen.recents().filter_map(|(member, recent)| busy_processor(member, recent)));
+    let (listers, writers) = (loads(seen, |it| &it.listers), loads(seen, |it| &it.writers));
+    all.extend(listers.iter().filter_map(|it| large_lists(seen, it)).take(CLIENTS_MAX));
+    all.extend(writers.iter().filter_map(|it| heavy_writer(seen, it)).take(CLIENTS_MAX));
+    all.extend([slow_watcher(seen), elections(seen)].into_iter().flatten());
+    all.extend(deletions(seen));
+    all
+}
+
+fn slow_links(seen: &Observation) -> Option<Warning> {
+    let (members, mut slow) = (&seen.cluster.members, Vec::new());
+    for (place, one) in members.iter().enumerate() {
+        for other in &members[place + 1..] {
+            let trip = seen.round_trip(one, other).filter(|trip| seen.is_slow(trip));
+            let pair = format!("between {} and {}", name(one), name(other));
+            slow.extend(trip.map(|trip| format!("{} {pair}", millis(trip.median_ms))));
+        }
+    }
+    let title = match slow.len() {
+        0 => return None,
+        1 => format!("Slow link: a round trip takes {}", slow[0]),
+        _ => format!("Slow links: a round trip takes {}", list(&slow)),
+    };
+    let remedy = match seen.is_demo() {
+        true => "Click the link and choose “Repair”.",
+        false => {
+            "Check the network between these members. If they are meant to be this far apart, set \
+             --heartbeat-interval to more than two round trips, and --election-timeout to ten \
+             times that."
+        }
+    };
+    let advice = format!(
+        "A write waits for the round trips to the leader and from there to a majority. {}{remedy}",
+        write_time(seen)
+    );
+    Some(warning("slow-link", title, advice).see(Details::Charts))
+}
+
+/// The member whose writes take longest, and their mean duration.
+fn slowest_writes(seen: &Observation) -> Option<(&Member, f64)> {
+    let all = seen.recents().map(|(member, recent)| (member, recent.sample.writes().mean_ms()));
+    all.filter(|(_, took)| *took > 0.0).max_by(|a, b| a.1.total_cmp(&b.1))
+}
+
+fn write_time(seen: &Observation) -> String {
+    let sentence =
+        |(member, took)| format!("Writes through {} take {}. ", name(member), millis(took));
+    slowest_writes(seen).map(sentence).unwrap_or_default()
+}
+
+fn busy_processor(member: &Member, Recent { sample, cores, .. }: &Recent) -> Option<Warning> {
+    let requests: Timing = sample.reads.plus(sample.writes());
+    if sample.millis < 5_000 || requests.mean_ms() < SLOW_MS {
+        return None;
+    }
+    let percent = |micros: u64| (micros / 10 / sample.millis).min(100);
+    let [waiting, node, all] =
+        [sample.node_wait_us, sample.node_cpu_us, sample.cpu_us / cores.max(&1)].map(percent);
+    let evidence = match () {
+        () if all >= 90 => format!("It uses {all} % of its {}", plural(*cores, "core")),
+        () if node >= 90 => format!("Its thread for Raft works {node} % of the time"),
+        () if waiting >= 50 => format!("It waits for a free core {waiting} % of the time"),
+        () => return None,
+    };
+    let advice = format!(
+        "{evidence}, and its requests take {}. Move other programs off its machine, raise its CPU \
+         limit, or reduce the busiest clients' requests.",
+        millis(requests.mean_ms())
+    );
+    let title = format!("The processor of {} is busy", name(member));
+    Some(warning("busy-processor", title, advice).see(Details::Charts))
+}
+
+/// The loads of all members, the largest first. A client may use several members.
+fn loads(seen: &Observation, of: fn(&Recent) -> &Vec<Load>) -> Vec<Load> {
+    let mut all: Vec<Load> = Vec::new();
+    for load in seen.recents().flat_map(|(_, recent)| of(recent)) {
+        match all.iter_mut().find(|it| it.who == load.who && it.prefix == load.prefix) {
+            None => all.push(load.clone()),
+            Some(Load { counts, .. }) => {
+                counts.writes += load.counts.writes;
+                counts.written_bytes += load.counts.written_bytes;
+                counts.lists += load.counts.lists;
+                counts.list_bytes += load.counts.list_bytes;
+            }
+        }
+    }
+    all.sort_by_key(|load| Reverse(load.counts.list_bytes + load.counts.written_bytes));
+    all
+}
+
+/// The period of the loads. A short burst after a start does not count as a high rate.
+fn load_seconds(seen: &Observation) -> f64 {
+    seen.recents().map(|(_, recent)| recent.load_ms).fold(10_000, u64::max) as f64 / 1e3
+}
+
+fn large_lists(seen: &Observation, Load { who, prefix, counts }: &Load) -> Option<Warning> {
+    if counts.lists < LISTS_MIN || counts.list_bytes < LIST_BYTES_MIN {
+        return None;
+    }
+    let title = format!("{} keeps listing all keys{}", subject(who), below(prefix));
+    let advice = format!(
+        "It has read {} lists of {} each in the last {:.0} s{}. They take processor time and \
+         memory from other requests. Let it read in pages (--limit), or list once and then \
+         watch.",
+        count(counts.lists),
+        size(counts.list_bytes / counts.lists),
+        load_seconds(seen),
+        from_port(counts.port)
+    );
+    Some(warning("large-lists", title, advice).see(Details::Clients))
+}
+
+/// Many writes alone are only a note. They are too many if they fill the quota, or if other writes
+/// are slow beside them.
+fn heavy_writer(seen: &Observation, Load { who, prefix, counts }: &Load) -> Option<Warning> {
+    let [rate, bytes] =
+        [counts.writes, counts.written_bytes].map(|it| it as f64 / load_seconds(seen));
+    let all = seen.recents().map(|(_, recent)| recent.writes).sum::<u64>().max(counts.writes);
+    let share = counts.writes as f64 / all as f64;
+    let disk = &seen.newest()?.disk;
+    let grows = seen.recents().any(|(_, recent)| recent.growth > 0);
+    let filled = disk.quota.filter(|quota| grows && bytes * FILL_SECONDS >= *quota as f64);
+    if filled.is_none() && (rate < BUSY_WRITES || share < BUSY_SHARE) {
+        return None;
+    }
+    let delays = all > counts.writes && slowest_writes(seen).is_some_and(|it| it.1 >= SLOW_MS);
+    let mut advice =
+        format!("That is {:.0} % of all writes{}. ", share * 100.0, from_port(counts.port));
+    if let Some(quota) = filled {
+        let left = duration((quota.saturating_sub(disk.size_in_use) as f64 / bytes) as u64);
+        advice += &format!("Without a compaction, it fills the quota in {left}. ");
+    }
+    let is_harmless = filled.is_none() && !delays;
+    advice += &write_time(seen);
+    if !is_harmless {
+        advice += "Check whether it writes in a loop, and limit its rate.";
+    }
+    let title = format!(
+        "{} writes {} a second{}, in {}",
+        subject(who),
+        size(bytes as u64),
+        below(prefix),
+        plural(rate.ceil() as u64, "write")
+    );
+    Some(
+        warning("heavy-writer", title, advice.trim_end())
+            .note_if(is_harmless)
+            .see(Details::Clients),
+    )
+}
+
+fn slow_watcher(seen: &Observation) -> Option<Warning> {
+    let all =
+        seen.recents().flat_map(|(member, it)| it.slow_watches.iter().map(move |it| (member, it)));
+    let (member, watch) = all.max_by_key(|(_, watch)| watch.behind_seconds)?;
+    let keys = if watch.key.is_empty() { "all keys".into() } else { text(&watch.key) };
+    let title = format!("{} reads its watch of {keys} too slowly", subject(&watch.who));
+    let advice = format!(
+        "Its stream at {}{} has been behind for {}. It sees changes late, and a compaction can \
+         cancel the watch. Check that client and its network, or let it watch fewer keys.",
+        name(member),
+        from_port(watch.port),
+        duration(watch.behind_seconds)
+    );
+    Some(warning("slow-watcher", title, advice).see(Details::Clients))
+}
+
+fn elections(seen: &Observation) -> Option<Warning> {
+    let events = seen.recents().flat_map(|(_, recent)| &recent.events);
+    let mut all: Vec<_> = events.filter(|event| event.kind == "election").collect();
+    all.sort_by_key(|event| (&event.text, event.at_ms));
+    all.dedup_by_key(|event| &event.text);
+    let ages = || all.iter().map(|event| seen.cluster.now_ms.saturating_sub(event.at_ms));
+    let title = format!(
+        "{} in the last hour, the latest {} ago",
+        plural(all.len() as u64, "election"),
+        duration(ages().min()? / 1_000)
+    );
+    let advice = "Writes wait during an election. Look for a restart, a slow disk, a slow link or \
+                  a busy processor at that time.";
+    let are_few = ages().filter(|age| *age < ELECTIONS_MS).count() < ELECTIONS_MIN;
+    Some(warning("elections", title, advice).note_if(are_few).see(Details::Charts))
+}
+
+fn deletions(seen: &Observation) -> Vec<Warning> {
+    let events = seen.recents().flat_map(|(_, recent)| &recent.events);
+    let mut all: Vec<_> = events.filter_map(|it| Some((it.at_ms, it.deletion.as_ref()?))).collect();
+    all.retain(|(_, deletion)| deletion.keys >= DELETED_MIN);
+    all.sort_by_key(|(_, deletion)| Reverse(deletion.keys));
+    let mut found = Vec::new();
+    for (at_ms, it) in all.into_iter().take(CLIENTS_MAX) {
+        let age = duration(seen.cluster.now_ms.saturating_sub(at_ms) / 1_000);
+        let title = format!(
+            "{} deleted {} keys{} {age} ago",
+            subject(&it.who),
+            count(it.keys),
+            below(&it.prefix)
+        );
+        let before = it.revision - 1;
+        let is_kept = seen.newest().is_some_and(|report| report.compact_revision <= before);
+        let advice = match is_kept {
+            true => format!("Revision {before} still has them, until it is compacted."),
+            false if before < 0 => "Earlier revisions have them, until they are compacted.".into(),
+            false => "Their revisions are compacted, so only a backup has them.".into(),
+        };
+        let mut note = warning("deletion", title, advice).note_if(true).see(Details::Charts);
+        // The operator pastes the command into a shell.
+        if is_kept && it.prefix.iter().all(|it| it.is_ascii_alphanumeric() || b"/._-".contains(it))
+        {
+            let get = format!("get --prefix --rev={before} -- '{}'", text(&it.prefix));
+            note = note.command(&contact(seen), &get);
+        }
+        found.push(note);
+    }
+    found
+}
+
+/// A caller at the beginning of a sentence.
+fn subject(who: &Who) -> String {
+    let mut text = caller(who);
+    text[..1].make_ascii_uppercase();
+    text
+}
+
+fn text(key: &[u8]) -> String {
+    match str::from_utf8(key) {
+        Ok(text) => text.escape_debug().to_string(),
+        Err(_) => key.escape_ascii().to_string(),
+    }
+}
+
+fn below(prefix: &[u8]) -> String {
+    if prefix.is_empty() { String::new() } else { format!(" below {}", text(prefix)) }
+}
+
+fn from_port(port: u16) -> String {
+    if port == 0 { String::new() } else { format!(" (from port {port})") }
+}

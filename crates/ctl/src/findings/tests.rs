@@ -1,0 +1,117 @@
+//! Tests of the findings that come from what members have recorded.
+
+use coracle_api::console::*;
+use coracle_api::raft::Role;
+
+use super::observation::Observer;
+use super::warnings::{Severity, Warning, warnings};
+
+const NOW_MS: u64 = 1_800_000_000_000;
+
+/// The findings for two members. `a` has taken 1,000 quick puts a second, before `change`.
+fn found(change: impl FnOnce(&mut Recent)) -> Vec<Warning> {
+    let sample = Sample { millis: 10_000, puts: Timing(10_000, 20_000_000), ..Sample::default() };
+    let mut recent = Recent {
+        sample,
+        cores: 2,
+        load_ms: 30_000,
+        writes: 30_000,
+        growth: 1,
+        ..Recent::default()
+    };
+    change(&mut recent);
+    let other = Recent {
+        events: recent.events.iter().filter(|it| it.kind == "election").cloned().collect(),
+        ..Recent::default()
+    };
+    let member = |id, name: &str, role, recent| {
+        let disk = Disk { quota: Some(2_000_000_000), ..Disk::default() };
+        let report =
+            Report { role, leader: Some(1), disk, recent: Some(recent), ..Report::default() };
+        Member { id, name: name.into(), report: Some(report), ..Member::default() }
+    };
+    let members = vec![member(1, "a", Role::Leader, recent), member(2, "b", Role::Follower, other)];
+    let cluster =
+        Cluster { viewpoint: 1, now_ms: NOW_MS, heartbeat_ms: 100, members, ..Cluster::default() };
+    warnings(&Observer::default().observe(cluster, 0.0))
+}
+
+fn only(change: impl FnOnce(&mut Recent)) -> Warning {
+    let [warning] = found(change).try_into().unwrap();
+    warning
+}
+
+fn load(counts: Counts) -> Vec<Load> {
+    let who = Who { user: "ada".into(), address: "::1".into(), ..Who::default() };
+    vec![Load { who, prefix: Data(b"/jobs/".into()), counts }]
+}
+
+#[test]
+fn a_link_is_slow_only_if_all_its_round_trips_are() {
+    let trips = |least_ms| vec![RoundTrip { peer: 2, count: 5, least_ms, median_ms: 200.0 }];
+    assert_eq!(found(|it| it.round_trips = trips(1.0)), []);
+    let title = only(|it| it.round_trips = trips(190.0)).title;
+    assert_eq!(title, "Slow link: a round trip takes 200 ms between a and b");
+}
+
+#[test]
+fn one_report_shows_a_slow_disk() {
+    let title = only(|it| it.sample.syncs = Timing(10, 800_000)).title;
+    assert_eq!(title, "The disk of a takes 80 ms for a sync");
+}
+
+#[test]
+fn a_busy_processor_matters_only_while_requests_are_slow() {
+    assert_eq!(found(|it| it.sample.node_wait_us = 7_000_000), []);
+    let slow = only(|it| (it.sample.node_wait_us, it.sample.puts.0) = (7_000_000, 100));
+    assert!(slow.advice.starts_with("It waits for a free core 70 % of the time"), "{slow:?}");
+}
+
+#[test]
+fn only_repeated_large_lists_cause_a_warning() {
+    let lists = |lists| load(Counts { lists, list_bytes: 90_000_000, ..Counts::default() });
+    assert_eq!(found(|it| it.listers = lists(1)), []);
+    assert_eq!(
+        only(|it| it.listers = lists(9)).title,
+        "User ada at ::1 keeps listing all keys below /jobs/"
+    );
+}
+
+#[test]
+fn many_writes_cause_a_warning_only_if_they_do_harm() {
+    let writes =
+        |writes, each| load(Counts { writes, written_bytes: writes * each, ..Counts::default() });
+    assert_eq!(found(|it| it.writers = writes(10_000, 300)), []);
+    assert_eq!(only(|it| it.writers = writes(29_000, 300)).severity, Severity::Note);
+    let delaying = only(|it| (it.writers, it.sample.puts.0) = (writes(29_000, 300), 100));
+    assert_eq!(delaying.severity, Severity::Warning);
+    let filling = only(|it| it.writers = writes(300, 1_000_000));
+    assert_eq!(filling.severity, Severity::Warning);
+    assert!(filling.advice.contains("fills the quota in 3 min"), "{filling:?}");
+}
+
+#[test]
+fn elections_count_once_and_become_a_note() {
+    let ago = |age_ms: u64| {
+        let event = |term: u8| Occurrence {
+            at_ms: NOW_MS - age_ms,
+            kind: "election".into(),
+            text: term.to_string(),
+            deletion: None,
+        };
+        only(|it| it.events = (2..6).map(event).collect())
+    };
+    assert_eq!([ago(0).severity, ago(600_000).severity], [Severity::Warning, Severity::Note]);
+    assert_eq!(ago(600_000).title, "4 elections in the last hour, the latest 10 min ago");
+}
+
+#[test]
+fn a_deleted_prefix_is_in_a_command_only_if_a_shell_takes_it_literally() {
+    let commands = |prefix: &[u8]| {
+        let deletion =
+            Some(Deletion { prefix: prefix.into(), keys: 50, revision: 8, ..Deletion::default() });
+        only(|it| it.events = vec![Occurrence { deletion, ..Occurrence::default() }]).commands
+    };
+    assert_eq!(commands(b"/a/"), ["etcdctl get --prefix --rev=7 -- '/a/'"]);
+    assert!(commands(b"/a'$(id)").is_empty());
+}

@@ -1,0 +1,123 @@
+//! Finds the events for the time axis by comparing a member's state with its earlier one.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use coracle_api::console::Occurrence;
+use coracle_core::api::etcdserverpb::{AlarmMember, MemberListRequest};
+use coracle_core::auth::Caller;
+use coracle_core::node::NodeInfo;
+use futures_util::FutureExt;
+
+use super::history::DAY_MS;
+use super::{Recorder, lock, now_ms};
+use crate::platform::Native;
+use crate::rpc::Member;
+
+pub(super) struct Events<'a> {
+    pub(super) recorder: &'a Recorder,
+    pub(super) member: &'a Member,
+    /// A new member is in the member table without its name.
+    pub(super) name: &'a str,
+}
+
+impl Events<'_> {
+    fn note(&self, kind: &str, text: String) {
+        let event = Occurrence { at_ms: now_ms(), kind: kind.to_owned(), text, deletion: None };
+        lock(&self.recorder.history).note(event);
+    }
+
+    fn name_of(&self, id: u64) -> String {
+        let list =
+            self.member.member_list(&Caller::Internal, MemberListRequest { linearizable: false });
+        let members = list.now_or_never().and_then(Result::ok).unwrap_or_default().members;
+        let found = members.into_iter().find(|it| it.id == id && !it.name.is_empty());
+        found.map_or_else(|| format!("{id:x}"), |member| member.name)
+    }
+
+    pub(super) fn started(&self) {
+        let history = lock(&self.recorder.history);
+        let last = |kind| history.of_kind(kind).last().map(|event| event.at_ms);
+        let how = match last("start").max(history.last_ms()) {
+            None => "started",
+            running if last("stop") >= running => "restarted",
+            _ => "restarted after a crash or a kill",
+        };
+        drop(history);
+        self.note(
+            "start",
+            format!("{} {how}, with release {}", self.name, env!("CARGO_PKG_VERSION")),
+        );
+    }
+
+    pub(super) fn stopped(&self) {
+        self.note("stop", format!("{} stopped", self.name));
+    }
+
+    pub(super) fn look_at_leader(&self) {
+        let progress = self.member.progress();
+        let Some(leader) = progress.leader else { return };
+        let mut latest = lock(&self.recorder.latest);
+        if latest.elected.is_some_and(|(term, _)| term == progress.term) {
+            return;
+        }
+        let earlier = latest.elected.replace((progress.term, Instant::now()));
+        drop(latest);
+        // The first leader that a process sees may have been elected long before.
+        if earlier.is_some() {
+            let text =
+                format!("{} became the leader of term {}", self.name_of(leader), progress.term);
+            self.note("election", text);
+        }
+    }
+
+    pub(super) fn compare(&self, before: &NodeInfo, now: &NodeInfo) {
+        if now.compact_revision > before.compact_revision {
+            self.note(
+                "compaction",
+                format!("Revisions before {} were compacted", now.compact_revision),
+            );
+        }
+        for (from, to, verb) in [(before, now, "was raised"), (now, before, "ended")] {
+            for alarm @ AlarmMember { member_id, .. } in
+                to.alarms.iter().filter(|it| !from.alarms.contains(it))
+            {
+                let (alarm, name) = (alarm.alarm().as_str_name(), self.name_of(*member_id));
+                self.note("alarm", format!("The alarm {alarm} of {name} {verb}"));
+            }
+        }
+        for entry in self.member.platform().journal().latest().into_iter().rev() {
+            let (at_ms, kind) = (entry.unix_millis, entry.action.name().to_owned());
+            let event = Occurrence {
+                at_ms,
+                kind,
+                text: format!("{} {}", self.name, entry.text),
+                deletion: None,
+            };
+            let mut history = lock(&self.recorder.history);
+            if now_ms().saturating_sub(at_ms) < DAY_MS
+                && !history.of_kind(&event.kind).contains(&event)
+            {
+                history.note(event);
+            }
+        }
+    }
+
+    /// `known` has the peers that were connected at some time, and whether they still were.
+    pub(super) fn look_at_peers(&self, known: &mut BTreeMap<u64, bool>) {
+        let others = self.member.others();
+        known.retain(|id, _| others.contains(id));
+        for id in others {
+            let is_active = Native::of(self.member).traffic().counts(id).active;
+            if (is_active || known.contains_key(&id))
+                && known.insert(id, is_active) == Some(!is_active)
+            {
+                let verb = if is_active { "regained" } else { "lost" };
+                self.note(
+                    "connection",
+                    format!("{} {verb} its connection to {}", self.name, self.name_of(id)),
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! The samples and events of a member's last day.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+
+use coracle_api::console::{GetTimeline, Occurrence, Sample, Timeline};
+use serde::{Deserialize, Serialize};
+
+const HOUR_MS: u64 = 3_600_000;
+pub(super) const DAY_MS: u64 = 24 * HOUR_MS;
+/// The interval of the samples of the last hour, and of the earlier ones.
+const FINE_MS: u64 = 5_000;
+const COARSE_MS: u64 = 120_000;
+const FINE: usize = (HOUR_MS / FINE_MS) as usize + 1;
+const COARSE: usize = (DAY_MS / COARSE_MS) as usize;
+/// The most samples in an answer, apart from one at each end.
+const POINTS: u64 = 360;
+/// The events of each kind. Kubernetes compacts 288 times a day.
+pub(super) const EVENTS: usize = 300;
+/// The elections and deletions in a report.
+const NOTABLE_ELECTIONS: usize = 50;
+const NOTABLE_DELETIONS: usize = 3;
+/// With more records that wait for the disk, the whole file is written instead.
+const UNSAVED: usize = 200;
+
+/// A line of the file.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Record {
+    Sample(Sample),
+    Event(Occurrence),
+}
+
+/// All lists have the oldest first.
+#[derive(Default)]
+pub(super) struct History {
+    coarse: VecDeque<Sample>,
+    fine: VecDeque<Sample>,
+    /// The sample whose interval has not ended.
+    open: Option<Sample>,
+    events: BTreeMap<String, Vec<Occurrence>>,
+    /// `None` if the file has to be replaced.
+    pub(super) unsaved: Option<Vec<Record>>,
+}
+
+impl History {
+    pub(super) fn measure(&mut self, sample: &Sample) {
+        let at_ms = sample.at_ms / FINE_MS * FINE_MS;
+        if self.open.as_ref().is_some_and(|open| open.at_ms != at_ms) {
+            self.close();
+        }
+        add(self.open.get_or_insert_with(|| Sample { at_ms, ..Sample::default() }), sample);
+    }
+
+    pub(super) fn close(&mut self) {
+        if let Some(sample) = self.open.take() {
+            self.insert(Record::Sample(sample));
+        }
+    }
+
+    pub(super) fn note(&mut self, event: Occurrence) {
+        self.insert(Record::Event(event));
+    }
+
+    pub(super) fn of_kind(&self, kind: &str) -> &[Occurrence] {
+        self.events.get(kind).map_or(&[], Vec::as_slice)
+    }
+
+    /// The time of the latest sample.
+    pub(super) fn last_ms(&self) -> Option<u64> {
+        self.fine.back().map(|last| last.at_ms)
+    }
+
+    pub(super) fn insert(&mut self, record: Record) {
+        self.unsaved.take_if(|unsaved| unsaved.len() >= UNSAVED);
+        self.unsaved.iter_mut().for_each(|unsaved| unsaved.push(record.clone()));
+        match record {
+            Record::Sample(sample) => self.push(sample),
+            Record::Event(event) => {
+                let events = self.events.entry(event.kind.clone()).or_default();
+                if events.len() >= EVENTS {
+                    // The oldest one, but many small deletions must not displace a large one.
+                    events.remove(
+                        (0..events.len()).min_by_key(|at| deleted(&events[*at])).unwrap_or(0),
+                    );
+                }
+                events.push(event);
+            }
+        }
+    }
+
+    fn push(&mut self, sample: Sample) {
+        let oldest_ms = sample.at_ms.saturating_sub(DAY_MS);
+        self.fine.push_back(sample);
+        if self.fine.len() > FINE
+            && let Some(old) = self.fine.pop_front()
+        {
+            let at_ms = old.at_ms / COARSE_MS * COARSE_MS;
+            match self.coarse.back_mut().filter(|last| last.at_ms == at_ms) {
+                Some(last) => add(last, &old),
+                None => self.coarse.push_back(Sample { at_ms, ..old }),
+            }
+            self.coarse.drain(..self.coarse.len().saturating_sub(COARSE));
+        }
+        self.events.values_mut().for_each(|events| events.retain(|it| it.at_ms >= oldest_ms));
+    }
+
+    /// The records from which this history can be built again.
+    pub(super) fn records(&self) -> Vec<Record> {
+        let samples = self.coarse.iter().chain(&self.fine).cloned().map(Record::Sample);
+        samples.chain(self.events.values().flatten().cloned().map(Record::Event)).collect()
+    }
+
+    pub(super) fn timeline(&self, asked: &GetTimeline, now_ms: u64) -> Timeline {
+        let length = asked.seconds.saturating_mul(1_000).clamp(60_000, DAY_MS);
+        let until_ms = asked.until_ms.unwrap_or(now_ms).min(now_ms);
+        let from_ms = until_ms.saturating_sub(length);
+        let unit = if now_ms - from_ms > HOUR_MS { COARSE_MS } else { FINE_MS };
+        let step_ms = (length / POINTS).next_multiple_of(unit);
+        let mut steps = BTreeMap::new();
+        for sample in self.coarse.iter().chain(&self.fine).chain(&self.open) {
+            let at_ms = sample.at_ms / step_ms * step_ms;
+            if at_ms <= until_ms && at_ms + step_ms > from_ms {
+                add(
+                    steps.entry(at_ms).or_insert_with(|| Sample { at_ms, ..Sample::default() }),
+                    sample,
+                );
+            }
+        }
+        let events = self.events.values().flatten();
+        let events = events.filter(|it| (from_ms..=until_ms).contains(&it.at_ms));
+        Timeline {
+            step_ms,
+            samples: steps.into_values().collect(),
+            events: events.cloned().collect(),
+        }
+    }
+
+    /// The events for a report.
+    pub(super) fn notable(&self, now_ms: u64) -> Vec<Occurrence> {
+        let recent = |kind| {
+            self.of_kind(kind).iter().rev().filter(|it| now_ms.saturating_sub(it.at_ms) < HOUR_MS)
+        };
+        let mut deletions: Vec<_> = recent("deletion").collect();
+        deletions.sort_by_key(|event| Reverse(deleted(event)));
+        deletions.truncate(NOTABLE_DELETIONS);
+        recent("election").take(NOTABLE_ELECTIONS).chain(deletions).cloned().collect()
+    }
+}
+
+fn deleted(event: &Occurrence) -> u64 {
+    event.deletion.as_ref().map_or(0, |deletion| deletion.keys)
+}
+
+/// Extends `sum` by the interval of `more`.
+pub(super) fn add(sum: &mut Sample, more: &Sample) {
+    macro_rules! combine {
+        ($with:ident: $($field:ident)*) => { $(sum.$field = sum.$field.$with(more.$field);)* };
+    }
+    combine!(plus: reads puts deletes txns syncs);
+    combine!(saturating_add: millis others failed slow read_bytes written_bytes);
+    combine!(saturating_add: cpu_us node_cpu_us node_wait_us);
+    combine!(max: longest_us lag size keys watchers);
+    for (peer, trips) in &more.round_trips {
+        match sum.round_trips.iter_mut().find(|(known, _)| known == peer) {
+            Some((_, known)) => *known = known.plus(*trips),
+            None => sum.round_trips.push((peer.clone(), *trips)),
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Records what a member and its clients do, for the console and `coracle ctl diagnose`.
+//!
+//! ```text
+//! front threads ─► requests (a table per thread) ─┐            ┌─► periods of tallies: who
+//!               └► holders of watches and leases  ├─ sampler ──┤
+//! the node's figures, its journal, its peers ─────┘ each second└─► history ─► file
+//! ```
+
+mod events;
+mod file;
+mod history;
+mod holders;
+mod operations;
+mod periods;
+mod phases;
+mod requests;
+mod sampler;
+mod tally;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use coracle_api::console::{
+    Clients, GetClients, GetTimeline, Recent, RoundTrip, Sample, Timeline, Who,
+};
+use coracle_core::auth::Caller;
+use coracle_native::syncs::LongSyncs;
+use coracle_net::socket::Remote;
+use serde::{Deserialize, Serialize};
+
+use self::history::History;
+use self::holders::Holders;
+pub(crate) use self::holders::{Holder, WatchHolder};
+use self::periods::Periods;
+pub(crate) use self::requests::Ended;
+use self::requests::Requests;
+pub(crate) use self::sampler::Sampling;
+use crate::rpc::Member;
+
+/// How much of a user's or a certificate's name is kept, in bytes.
+const NAME_BYTES: usize = 64;
+
+/// What a member asks another one's host besides its report.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Question {
+    /// The answer is a [`Progress`].
+    Progress,
+    /// The answers are [`Recorded`].
+    Timeline(GetTimeline),
+    Clients(GetClients),
+}
+
+/// The report that an older release sends instead has this field too.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Progress {
+    pub(crate) committed: u64,
+}
+
+/// The report that an older release sends instead lacks this field.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Recorded<T> {
+    pub(crate) recorded: Option<T>,
+}
+
+#[derive(Default)]
+pub(crate) struct Recorder {
+    member: OnceLock<Weak<Member>>,
+    syncs: Arc<LongSyncs>,
+    requests: Requests,
+    holders: Mutex<Holders>,
+    periods: Mutex<Periods>,
+    history: Mutex<History>,
+    latest: Mutex<Latest>,
+}
+
+/// What the sampler has seen in the last seconds.
+#[derive(Default)]
+struct Latest {
+    /// The oldest first.
+    samples: VecDeque<Sample>,
+    /// The milliseconds of the last round trips to each peer.
+    trips: BTreeMap<u64, VecDeque<f64>>,
+    /// The last term with a leader, and when it was first seen.
+    elected: Option<(u64, Instant)>,
+    cores: u64,
+}
+
+impl Latest {
+    fn round_trips(&self) -> Vec<RoundTrip> {
+        let summary = |(&peer, trips): (&u64, &VecDeque<f64>)| {
+            let mut trips = Vec::from(trips.clone());
+            trips.sort_by(f64::total_cmp);
+            let (count, least_ms) = (trips.len() as u64, *trips.first()?);
+            Some(RoundTrip { peer, count, least_ms, median_ms: trips[trips.len() / 2] })
+        };
+        self.trips.iter().filter_map(summary).collect()
+    }
+}
+
+impl Recorder {
+    pub(crate) fn new(syncs: Arc<LongSyncs>) -> Recorder {
+        Recorder { syncs, ..Recorder::default() }
+    }
+
+    fn member(&self) -> Option<Arc<Member>> {
+        self.member.get()?.upgrade()
+    }
+
+    pub(crate) fn who(&self, by: &Caller, remote: &Remote) -> Who {
+        let user = self.member().and_then(|member| member.user_of(by));
+        let address = remote.address.map(|it| it.ip().to_canonical().to_string());
+        Who {
+            user: short_name(&user.unwrap_or_default()),
+            certificate: short_name(remote.common_name.as_deref().unwrap_or_default()),
+            address: address.unwrap_or_else(|| "unix socket".to_owned()),
+        }
+    }
+
+    pub(crate) fn recent(&self) -> Recent {
+        let mut recent = lock(&self.periods).loads();
+        recent.slow_watches = lock(&self.holders).slow_watches();
+        recent.events = lock(&self.history).notable(now_ms());
+        let latest = lock(&self.latest);
+        latest.samples.iter().for_each(|sample| history::add(&mut recent.sample, sample));
+        let growth = recent.sample.size - latest.samples.front().map_or(0, |first| first.size);
+        Recent { growth, cores: latest.cores, round_trips: latest.round_trips(), ..recent }
+    }
+
+    pub(crate) fn timeline(&self, asked: &GetTimeline) -> Timeline {
+        lock(&self.history).timeline(asked, now_ms())
+    }
+
+    pub(crate) fn clients(&self, member: &Member, asked: &GetClients) -> Clients {
+        let mut clients = lock(&self.periods).clients(asked, now_ms());
+        lock(&self.holders).list(member, asked, &mut clients);
+        clients
+    }
+}
+
+/// A long name ends with its hash, so that a user cannot see the counts of one with a similar name.
+pub(crate) fn short_name(name: &str) -> String {
+    if name.len() <= NAME_BYTES {
+        return name.to_owned();
+    }
+    let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, name.as_bytes());
+    let hash: String = hash.as_ref()[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+    format!("{}…{hash}", &name[..name.floor_char_boundary(NAME_BYTES)])
+}
+
+/// Whether `who` has those names of `wanted` that are not empty.
+fn matches(wanted: &Who, who: &Who) -> bool {
+    let fits = |wanted: &str, name: &str| wanted.is_empty() || wanted == name;
+    fits(&wanted.user, &who.user)
+        && fits(&wanted.certificate, &who.certificate)
+        && fits(&wanted.address, &who.address)
+}
+
+fn port(remote: &Remote) -> u16 {
+    remote.address.map_or(0, |address| address.port())
+}
+
+fn now_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

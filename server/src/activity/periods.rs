@@ -1,0 +1,181 @@
+//! The tallies of the last minute, hour and day, and the answers that are computed from them.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+
+use coracle_api::console::{Clients, Counts, GetClients, Load, Recent, Who};
+
+use super::matches;
+use super::tally::{Tally, add, add_to, take_smallest};
+
+/// The milliseconds and the number of the intervals of each period.
+const PERIODS: [(u64, usize); 3] = [(10_000, 7), (300_000, 13), (3_600_000, 25)];
+/// The length of the tables of a past interval, and of the lists in an answer.
+const PAST_ROWS: usize = 96;
+const LISTED: usize = 100;
+/// The number of the shortest intervals from which loads are computed, and of the callers that each
+/// measure selects.
+const LOAD_INTERVALS: usize = 4;
+const LOADS: usize = 3;
+
+struct Interval {
+    from_ms: u64,
+    until_ms: u64,
+    tally: Tally,
+}
+
+#[derive(Default)]
+pub(super) struct Periods {
+    /// The oldest first.
+    periods: [VecDeque<Interval>; 3],
+    /// Kept until the next addition, because every report needs them.
+    loads: Option<Recent>,
+}
+
+impl Periods {
+    pub(super) fn add(&mut self, from_ms: u64, until_ms: u64, tally: &Tally) {
+        self.loads = None;
+        for (intervals, (length, count)) in self.periods.iter_mut().zip(PERIODS) {
+            if intervals.back().is_none_or(|last| last.from_ms / length != from_ms / length) {
+                intervals.back_mut().into_iter().for_each(|last| last.tally.limit(PAST_ROWS));
+                intervals.drain(..intervals.len().saturating_sub(count - 1));
+                intervals.push_back(Interval { from_ms, until_ms, tally: Tally::default() });
+            }
+            if let Some(last) = intervals.back_mut() {
+                last.until_ms = until_ms;
+                last.tally.merge(tally);
+            }
+        }
+    }
+
+    pub(super) fn clients(&self, asked: &GetClients, now_ms: u64) -> Clients {
+        let until_ms = asked.until_ms.unwrap_or(now_ms).min(now_ms);
+        let from_ms = until_ms.saturating_sub(asked.seconds.max(1).saturating_mul(1_000));
+        let reaches = |(length, count): &(u64, usize)| now_ms - from_ms < length * *count as u64;
+        let period = &self.periods[PERIODS.iter().position(reaches).unwrap_or(2)];
+        let chosen: Vec<_> =
+            period.iter().filter(|it| it.until_ms > from_ms && it.from_ms < until_ms).collect();
+        let (mut callers, mut prefixes, mut is_estimate) =
+            (BTreeMap::new(), BTreeMap::new(), false);
+        for Interval { tally, .. } in &chosen {
+            let pairs = tally.pairs.iter().map(|((prefix, who), it)| (Some(prefix), Some(who), it));
+            let rows = pairs
+                .chain(tally.callers.iter().map(|(who, it)| (None, Some(who), it)))
+                .chain(tally.prefixes.iter().map(|(prefix, it)| (Some(prefix), None, it)));
+            for (prefix, who, counts) in rows {
+                if !prefix.map_or(asked.prefix.is_empty(), |it| it.starts_with(&asked.prefix))
+                    || !matches(&asked.who, who.map_or(&Who::default(), |who| who))
+                {
+                    continue;
+                }
+                if let Some(who) = who {
+                    add_to(&mut callers, grouped(who, &asked.group), counts);
+                }
+                if let Some(prefix) =
+                    prefix.filter(|_| counts.reads + counts.writes + counts.failed > 0)
+                {
+                    add_to(&mut prefixes, child(&asked.prefix, prefix), counts);
+                }
+            }
+            is_estimate |= !tally.callers.is_empty();
+        }
+        is_estimate |= callers.len().max(prefixes.len()) > LISTED;
+        for (_, counts) in take_smallest(&mut callers, LISTED) {
+            add_to(&mut callers, [""; 3], &counts);
+        }
+        for (_, counts) in take_smallest(&mut prefixes, LISTED) {
+            add_to(&mut prefixes, &asked.prefix, &counts);
+        }
+        let caller = |(names, counts): ([&str; 3], Counts)| {
+            let [user, certificate, address] = names.map(str::to_owned);
+            (Who { user, certificate, address }, counts)
+        };
+        Clients {
+            from_ms: chosen.first().map_or(until_ms, |first| first.from_ms),
+            until_ms: chosen.last().map_or(until_ms, |last| last.until_ms),
+            callers: callers.into_iter().map(caller).collect(),
+            prefixes: prefixes.into_iter().map(|(prefix, it)| (prefix.into(), it)).collect(),
+            is_estimate,
+            ..Clients::default()
+        }
+    }
+
+    /// The fields of [`Recent`] about the busiest callers.
+    pub(super) fn loads(&mut self) -> Recent {
+        self.loads.get_or_insert_with(|| loads(&self.periods[0])).clone()
+    }
+}
+
+type Rows<'a> = Vec<(&'a [u8], &'a Counts)>;
+type Measure = fn(&Counts) -> u64;
+
+fn loads(intervals: &VecDeque<Interval>) -> Recent {
+    let (mut recent, mut callers) = (Recent::default(), BTreeMap::<&Who, Rows<'_>>::new());
+    for Interval { from_ms, until_ms, tally } in
+        intervals.range(intervals.len().saturating_sub(LOAD_INTERVALS)..)
+    {
+        recent.load_ms += until_ms.saturating_sub(*from_ms);
+        for ((prefix, who), counts) in &tally.pairs {
+            callers.entry(who).or_default().push((prefix, counts));
+        }
+        for (who, counts) in &tally.callers {
+            let rows = callers.entry(who).or_default();
+            // If only one caller's pairs were separated, all separate prefixes are its own.
+            match tally.callers.len() {
+                1 => rows.extend(tally.prefixes.iter().map(|(prefix, it)| (&prefix[..], it))),
+                _ => rows.push((&[], counts)),
+            }
+        }
+    }
+    recent.writes = callers.values().map(|rows| sum(rows, |it| it.writes)).sum();
+    callers.retain(|who, _| !who.address.is_empty());
+    let busiest = |measure: Measure| {
+        let mut all: Vec<_> = callers.iter().filter(|(_, rows)| sum(rows, measure) > 0).collect();
+        all.sort_by_cached_key(|(_, rows)| Reverse(sum(rows, measure)));
+        all.into_iter().take(LOADS).map(move |(who, rows)| load(who, rows.clone(), measure))
+    };
+    recent.listers.extend(busiest(|it| it.list_bytes));
+    for load in busiest(|it| it.written_bytes).chain(busiest(|it| it.writes)) {
+        if !recent.writers.iter().any(|it| it.who == load.who && it.prefix == load.prefix) {
+            recent.writers.push(load);
+        }
+    }
+    recent
+}
+
+fn sum(rows: &Rows<'_>, measure: Measure) -> u64 {
+    rows.iter().map(|(_, counts)| measure(counts)).sum()
+}
+
+/// Finds the longest prefix that has four fifths of a caller's `measure`.
+fn load(who: &Who, mut rows: Rows<'_>, measure: Measure) -> Load {
+    rows.retain(|(_, counts)| measure(counts) > 0);
+    let (whole, mut prefix) = (sum(&rows, measure), &[][..]);
+    loop {
+        let mut children = BTreeMap::new();
+        rows.iter().for_each(|(own, counts)| add_to(&mut children, child(prefix, own), counts));
+        match children.into_iter().find(|(_, counts)| measure(counts) * 5 >= whole * 4) {
+            Some((longer, _)) if longer != prefix => prefix = longer,
+            _ => break,
+        }
+        rows.retain(|(own, _)| own.starts_with(prefix));
+    }
+    let mut counts = Counts::default();
+    rows.iter().for_each(|(_, more)| add(&mut counts, more));
+    Load { who: who.clone(), prefix: prefix.into(), counts }
+}
+
+/// `prefix` up to its first slash after `parent`.
+fn child<'a>(parent: &[u8], prefix: &'a [u8]) -> &'a [u8] {
+    let slash = (parent.len().max(1)..prefix.len()).find(|at| prefix[*at] == b'/');
+    slash.map_or(prefix, |at| &prefix[..=at])
+}
+
+fn grouped<'a>(who: &'a Who, group: &str) -> [&'a str; 3] {
+    match group {
+        "user" => [&who.user, "", ""],
+        "certificate" => ["", &who.certificate, ""],
+        "address" => ["", "", &who.address],
+        _ => [&who.user, &who.certificate, &who.address],
+    }
+}

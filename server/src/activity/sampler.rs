@@ -1,0 +1,218 @@
+//! The thread that takes a sample each second, measures the round trips, and saves the history.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use coracle_api::console::{Sample, Timing};
+use coracle_core::node::NodeInfo;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::{MissedTickBehavior, interval, timeout};
+
+use super::events::Events;
+use super::file::HistoryFile;
+use super::{Progress, Question, Recorder, history, lock, now_ms};
+use crate::config::Config;
+use crate::console::Reporter;
+use crate::console::site::json;
+use crate::rpc::Member;
+
+/// How often the leader is looked at, and after how many looks a sample is taken.
+const LOOK: Duration = Duration::from_millis(200);
+const LOOKS_PER_SAMPLE: u32 = 5;
+/// The samples and the round trips that a report summarises.
+const RECENT_SAMPLES: usize = 10;
+const RECENT_TRIPS: usize = 5;
+const TRIP_LIMIT: Duration = Duration::from_secs(5);
+/// How long a stop waits for the last write of the history.
+const STOP_LIMIT: Duration = Duration::from_secs(3);
+
+/// The running thread. It ends when this is dropped.
+pub(crate) struct Sampling {
+    running: oneshot::Sender<()>,
+    ended: oneshot::Receiver<()>,
+}
+
+impl Sampling {
+    /// `node` is the runtime of the node's thread. Returns `None` if the history is off.
+    pub(crate) async fn start(
+        reporter: &Reporter,
+        member: &Arc<Member>,
+        config: &Config,
+        node: &Handle,
+    ) -> io::Result<Option<Sampling>> {
+        let Some(recorder) = reporter.slow.recorder.clone() else { return Ok(None) };
+        let member = member.clone();
+        recorder.member.get_or_init(|| Arc::downgrade(&member));
+        let schedule = node.spawn(async { File::open("/proc/thread-self/schedstat").ok() });
+        let schedule = schedule.await.ok().flatten();
+        let (path, name) = (config.data_dir.join("member/history"), config.node.name.clone());
+        let file = HistoryFile::new(path, member.cluster_id(), member.member_id());
+        let runtime =
+            Builder::new_current_thread().enable_all().thread_name("history-file").build()?;
+        let ((running, stopping), (ending, ended)) = (oneshot::channel(), oneshot::channel());
+        let before = Reading::take(&member, schedule.as_ref());
+        thread::Builder::new().name("history".to_owned()).spawn(move || {
+            let _ending: oneshot::Sender<()> = ending;
+            lock(&recorder.latest).cores =
+                thread::available_parallelism().map_or(1, |it| it.get() as u64);
+            file.load(&recorder.history);
+            let file = Arc::new(Mutex::new(file));
+            let events = Events { recorder: &recorder, member: &member, name: &name };
+            let sampler = Sampler { events, schedule, before, pending: Sample::default() };
+            runtime.block_on(sampler.run(&recorder, &file, stopping).boxed_local());
+            // The member holds the lock of its folder, and the last write may hang.
+            drop(member);
+            lock(&file).save(&recorder.history, true);
+        })?;
+        Ok(Some(Sampling { running, ended }))
+    }
+
+    pub(crate) async fn stop(self) {
+        drop(self.running);
+        // If the disk hangs, the last seconds are lost.
+        _ = timeout(STOP_LIMIT, self.ended).await;
+    }
+}
+
+/// The counters at one moment.
+struct Reading {
+    at: Instant,
+    info: NodeInfo,
+    /// The microseconds for [`Sample::cpu_us`] and the two fields after it.
+    cpu: [u64; 3],
+}
+
+impl Reading {
+    fn take(member: &Member, schedule: Option<&File>) -> Reading {
+        let mut line = [0; 96];
+        let length = schedule.and_then(|file| file.read_at(&mut line, 0).ok()).unwrap_or(0);
+        let mut nanos = str::from_utf8(&line[..length]).unwrap_or_default().split(' ');
+        let mut next = || nanos.next().and_then(|it| it.parse::<u64>().ok()).unwrap_or(0) / 1_000;
+        let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+        // SAFETY: the call writes only to `time`, which stays zero if it fails.
+        unsafe { libc::clock_gettime(libc::CLOCK_PROCESS_CPUTIME_ID, &mut time) };
+        let process = time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1_000;
+        Reading { at: Instant::now(), info: member.info(), cpu: [process, next(), next()] }
+    }
+}
+
+struct Sampler<'a> {
+    events: Events<'a>,
+    /// Linux's figures for the node's thread.
+    schedule: Option<File>,
+    before: Reading,
+    /// The round trips and the lag for the next sample.
+    pending: Sample,
+}
+
+impl Sampler<'_> {
+    async fn run(
+        mut self,
+        recorder: &Arc<Recorder>,
+        file: &Arc<Mutex<HistoryFile>>,
+        mut stopping: oneshot::Receiver<()>,
+    ) {
+        let (mut ticks, mut looks) = (interval(LOOK), 0);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut trips, mut asked, mut peers) =
+            (FuturesUnordered::new(), BTreeSet::new(), BTreeMap::new());
+        let mut saving: Option<JoinHandle<()>> = None;
+        self.events.started();
+        loop {
+            tokio::select! {
+                _ = &mut stopping => break,
+                Some((peer, answer)) = trips.next() => {
+                    asked.remove(&peer);
+                    self.note_trip(peer, answer);
+                    continue;
+                }
+                _ = ticks.tick() => looks = (looks + 1) % LOOKS_PER_SAMPLE,
+            }
+            self.events.look_at_leader();
+            if looks == 0 {
+                self.sample();
+                self.events.look_at_peers(&mut peers);
+                lock(&recorder.latest).trips.retain(|id, _| peers.get(id) == Some(&true));
+                // A peer without a connection is not dialled, and each has one question at a time.
+                for (peer, _) in peers.iter().filter(|(id, active)| **active && asked.insert(**id))
+                {
+                    trips.push(ask(self.events.member, *peer));
+                }
+            }
+            let is_saved = lock(&recorder.history).unsaved.as_ref().is_some_and(Vec::is_empty);
+            if !is_saved && saving.as_ref().is_none_or(JoinHandle::is_finished) {
+                let (recorder, file) = (recorder.clone(), file.clone());
+                saving = Some(spawn_blocking(move || lock(&file).save(&recorder.history, false)));
+            }
+        }
+        self.sample();
+        lock(&recorder.history).close();
+        self.events.stopped();
+    }
+
+    fn note_trip(&mut self, peer: u64, answer: Option<(Duration, u64)>) {
+        let applied = self.events.member.progress().applied;
+        let mut latest = lock(&self.events.recorder.latest);
+        let trips = latest.trips.entry(peer).or_default();
+        let Some((took, committed)) = answer else { return trips.clear() };
+        trips.truncate(RECENT_TRIPS - 1);
+        trips.push_front(took.as_secs_f64() * 1e3);
+        self.pending.round_trips.push((format!("{peer:x}"), Timing(1, took.as_micros() as u64)));
+        self.pending.lag = self.pending.lag.max(committed.saturating_sub(applied));
+    }
+
+    fn sample(&mut self) {
+        let Events { recorder, member, .. } = self.events;
+        let before =
+            std::mem::replace(&mut self.before, Reading::take(member, self.schedule.as_ref()));
+        let (Reading { at, info, cpu }, until_ms) = (&self.before, now_ms());
+        let (counted, tally) = recorder.requests.take();
+        let millis = (*at - before.at).as_millis() as u64;
+        let [cpu_us, node_cpu_us, node_wait_us] =
+            [0, 1, 2].map(|at| cpu[at].saturating_sub(before.cpu[at]));
+        let (syncs, earlier) = (&info.wal_fsync, &before.info.wal_fsync);
+        let mut sample = Sample {
+            at_ms: until_ms,
+            millis,
+            syncs: Timing(
+                syncs.count.saturating_sub(earlier.count),
+                ((syncs.sum - earlier.sum) * 1e6) as u64,
+            ),
+            cpu_us,
+            node_cpu_us,
+            node_wait_us,
+            lag: info.committed.saturating_sub(info.applied),
+            size: info.db_size,
+            keys: info.keys,
+            watchers: info.watchers,
+            ..counted
+        };
+        history::add(&mut sample, &std::mem::take(&mut self.pending));
+        lock(&recorder.periods).add(until_ms.saturating_sub(millis), until_ms, &tally);
+        lock(&recorder.history).measure(&sample);
+        lock(&recorder.holders).tick(member, before.info.revision);
+        self.events.compare(&before.info, info);
+        let samples = &mut lock(&recorder.latest).samples;
+        samples.drain(..samples.len().saturating_sub(RECENT_SAMPLES - 1));
+        samples.push_back(sample);
+    }
+}
+
+/// The round trip to `peer` and its committed index, if it answers.
+async fn ask(member: &Member, peer: u64) -> (u64, Option<(Duration, u64)>) {
+    let began = Instant::now();
+    let answer = member.ask_host(peer, json(&Question::Progress), TRIP_LIMIT).await;
+    let measured = answer.ok().map(|answer| {
+        let progress = answer.and_then(|json| serde_json::from_slice::<Progress>(&json).ok());
+        (began.elapsed(), progress.map_or(0, |progress| progress.committed))
+    });
+    (peer, measured)
+}

@@ -1,0 +1,94 @@
+//! Counts by caller and prefix, in bounded memory.
+//!
+//! When a table is full, its smallest rows lose detail. A pair of a prefix and a caller becomes two
+//! separate rows, a prefix joins its parent, and a caller joins the one without any name. So the
+//! sums stay exact, and no named row has more than its true count.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use coracle_api::console::{Counts, Who};
+
+use super::operations::folder;
+
+/// The length of each table while it is added to.
+pub(super) const ROWS: usize = 512;
+
+pub(super) type Prefix = Arc<[u8]>;
+pub(super) type Pair = (Prefix, Arc<Who>);
+
+/// A request is either in `pairs`, or in both of the other tables.
+#[derive(Default)]
+pub(super) struct Tally {
+    pub(super) pairs: BTreeMap<Pair, Counts>,
+    pub(super) callers: BTreeMap<Arc<Who>, Counts>,
+    pub(super) prefixes: BTreeMap<Prefix, Counts>,
+}
+
+impl Tally {
+    pub(super) fn extend(&mut self, rows: impl IntoIterator<Item = (Pair, Counts)>) {
+        rows.into_iter().for_each(|(pair, counts)| add_to(&mut self.pairs, pair, &counts));
+        self.limit(ROWS);
+    }
+
+    pub(super) fn merge(&mut self, other: &Tally) {
+        other.callers.iter().for_each(|(who, it)| add_to(&mut self.callers, who.clone(), it));
+        other.prefixes.iter().for_each(|(key, it)| add_to(&mut self.prefixes, key.clone(), it));
+        self.extend(other.pairs.iter().map(|(pair, counts)| (pair.clone(), *counts)));
+    }
+
+    /// Shortens each table that has more than `rows`.
+    pub(super) fn limit(&mut self, rows: usize) {
+        for ((prefix, who), counts) in take_smallest(&mut self.pairs, rows) {
+            add_to(&mut self.callers, who, &counts);
+            add_to(&mut self.prefixes, prefix, &counts);
+        }
+        for (_, counts) in take_smallest(&mut self.callers, rows) {
+            add_to(&mut self.callers, Arc::default(), &Counts { port: 0, ..counts });
+        }
+        while self.prefixes.len() > rows {
+            for (prefix, counts) in take_smallest(&mut self.prefixes, rows) {
+                let parent = folder(&prefix[..prefix.len().saturating_sub(1)]);
+                add_to(&mut self.prefixes, parent.into(), &counts);
+            }
+        }
+    }
+}
+
+/// If `table` has more than `rows`, leaves half of that, so that this is rarely needed.
+pub(super) fn take_smallest<K: Ord>(
+    table: &mut BTreeMap<K, Counts>,
+    rows: usize,
+) -> Vec<(K, Counts)> {
+    if table.len() <= rows {
+        return Vec::new();
+    }
+    let mut all = Vec::from_iter(std::mem::take(table));
+    all.select_nth_unstable_by_key(rows / 2, |(_, counts)| Reverse(weight(counts)));
+    table.extend(all.drain(..rows / 2));
+    all
+}
+
+/// A kilobyte weighs as much as a request.
+fn weight(it: &Counts) -> u64 {
+    let requests = it.reads + it.writes + it.others + it.failed + it.deleted_keys;
+    requests + (it.read_bytes + it.written_bytes) / 1_000
+}
+
+pub(super) fn add_to<K: Ord>(table: &mut BTreeMap<K, Counts>, key: K, counts: &Counts) {
+    add(table.entry(key).or_default(), counts);
+}
+
+pub(super) fn add(sum: &mut Counts, more: &Counts) {
+    sum.reads += more.reads;
+    sum.read_bytes += more.read_bytes;
+    sum.writes += more.writes;
+    sum.written_bytes += more.written_bytes;
+    sum.deleted_keys += more.deleted_keys;
+    sum.lists += more.lists;
+    sum.list_bytes += more.list_bytes;
+    sum.others += more.others;
+    sum.failed += more.failed;
+    sum.port = more.port;
+}

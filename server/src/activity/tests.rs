@@ -1,0 +1,136 @@
+//! Tests of the bounds of the counts and the history, and of its file.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use coracle_api::console::{
+    Counts, Deletion, GetClients, GetTimeline, Occurrence, Sample, Timing, Who,
+};
+
+use super::file::HistoryFile;
+use super::history::{DAY_MS, EVENTS, History};
+use super::operations::shared_prefix;
+use super::periods::Periods;
+use super::phases::divide;
+use super::tally::{Pair, ROWS, Tally};
+use super::{lock, short_name};
+
+fn write(address: &str, prefix: &str) -> (Pair, Counts) {
+    let who = Arc::new(Who { address: address.into(), ..Who::default() });
+    ((prefix.as_bytes().into(), who), Counts { writes: 1, ..Counts::default() })
+}
+
+fn deletion(at_ms: u64, keys: u64) -> Occurrence {
+    let deletion = Some(Deletion { keys, ..Deletion::default() });
+    Occurrence { at_ms, kind: "deletion".into(), text: String::new(), deletion }
+}
+
+const DAY: GetTimeline = GetTimeline { seconds: u64::MAX, until_ms: None };
+
+#[test]
+fn thousands_of_callers_leave_the_sums_and_the_busiest_one_exact() {
+    let (mut tally, mut periods) = (Tally::default(), Periods::default());
+    for number in 0..10_000 {
+        tally.extend([write(&format!("fd00::{number}"), &format!("/nodes/{number}/a/"))]);
+        tally.extend((number % 10 == 0).then(|| write("busy", "/a/b/c/")));
+        assert!(tally.pairs.len().max(tally.callers.len()).max(tally.prefixes.len()) <= ROWS);
+    }
+    periods.add(0, 1_000, &tally);
+    periods.add(10_000, 11_000, &Tally::default());
+    let found = periods.clients(&GetClients { seconds: 60, ..GetClients::default() }, 11_000);
+    assert!(found.is_estimate && found.callers.len() <= 100);
+    assert_eq!(found.callers.iter().map(|it| it.1.writes).sum::<u64>(), 11_000);
+    let prefixes: Vec<_> = found.prefixes.iter().map(|it| (&it.0[..], it.1.writes)).collect();
+    assert_eq!(prefixes, [(&b"/a/"[..], 1_000), (b"/nodes/", 10_000)]);
+    let first = periods.loads().writers.remove(0);
+    assert_eq!(
+        (&*first.who.address, &*first.prefix, first.counts.writes),
+        ("busy", &b"/a/b/c/"[..], 1_000)
+    );
+}
+
+#[test]
+fn a_past_period_has_only_its_own_callers() {
+    let mut periods = Periods::default();
+    for minute in 0..3_000 {
+        let mut tally = Tally::default();
+        tally.extend([write(&format!("hour {}", minute / 60), "")]);
+        periods.add(minute * 60_000, (minute + 1) * 60_000, &tally);
+    }
+    let before = |hour: u64| {
+        let asked =
+            GetClients { seconds: 60, until_ms: Some(hour * 3_600_000), ..GetClients::default() };
+        let callers = periods.clients(&asked, 50 * 3_600_000).callers;
+        callers.into_iter().map(|(who, it)| (who.address, it.writes)).collect::<Vec<_>>()
+    };
+    assert_eq!(before(50), [("hour 49".into(), 1)]);
+    assert_eq!(before(30), [("hour 29".into(), 60)]);
+    assert_eq!(before(20), []);
+}
+
+#[test]
+fn the_history_and_its_file_keep_a_day() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("history");
+    let (history, mut file) =
+        (Mutex::new(History::default()), HistoryFile::new(path.clone(), 1, 2));
+    lock(&history).note(deletion(0, 5));
+    for at_ms in (0..2 * DAY_MS).step_by(5_000) {
+        lock(&history).measure(&Sample { at_ms, puts: Timing(1, 7), ..Sample::default() });
+    }
+    file.save(&history, false);
+    lock(&history).close();
+    lock(&history).note(deletion(DAY_MS + 1, 6));
+    file.save(&history, false);
+    let day = lock(&history).timeline(&DAY, 2 * DAY_MS);
+    assert_eq!((day.samples.len(), &day.events[..]), (360, &[deletion(DAY_MS + 1, 6)][..]));
+    assert!(day.samples.iter().all(|sample| sample.puts == Timing(48, 48 * 7)));
+
+    let written = std::fs::read(&path).unwrap();
+    assert!(written.len() < 1_000_000);
+    std::fs::write(&path, [&written[..], b"\xff\0\n{\"sample\":{\"at"].concat()).unwrap();
+    let loaded = |member| {
+        let history = Mutex::default();
+        HistoryFile::new(path.clone(), 1, member).load(&history);
+        lock(&history).timeline(&DAY, 2 * DAY_MS)
+    };
+    assert_eq!(loaded(2), day);
+    assert_eq!(loaded(3).samples, []);
+}
+
+#[test]
+fn small_deletions_do_not_displace_a_large_one() {
+    let mut history = History::default();
+    history.note(deletion(0, 900));
+    (1..1_000).for_each(|at_ms| history.note(deletion(at_ms, 2)));
+    assert_eq!(history.of_kind("deletion").len(), EVENTS);
+    assert_eq!(history.notable(1_000)[..2], [deletion(0, 900), deletion(999, 2)]);
+}
+
+#[test]
+fn a_range_belongs_to_the_prefix_of_all_its_keys() {
+    for (key, end, prefix) in [
+        ("/a/b", "", "/a/b"),
+        ("/a/", "/a0", "/a/"),
+        ("/a/page/2", "/a0", "/a/"),
+        ("/a/b", "/a/x", "/a/"),
+        ("\0", "\0", ""),
+        ("/a", "\0", ""),
+        ("", "a", ""),
+    ] {
+        assert_eq!(shared_prefix(key.as_bytes(), end.as_bytes()), prefix.as_bytes(), "{key}");
+    }
+}
+
+#[test]
+fn phases_never_exceed_the_request() {
+    let parts = [("a", 1), ("b", 99), ("c", 900), ("d", 50)]
+        .map(|(name, it)| (name, Duration::from_millis(it)));
+    assert_eq!(divide(Duration::from_millis(400), &parts), [("c".into(), 300), ("b".into(), 99)]);
+}
+
+#[test]
+fn long_names_stay_different() {
+    let [one, other] = ["a", "b"].map(|end| short_name(&("€".repeat(500) + end)));
+    assert!(one != other && one.len() < 150);
+}

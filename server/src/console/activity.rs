@@ -1,0 +1,140 @@
+//! The console's routes for the history and the clients, which gather the answers of all members.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use coracle_api::console::{
+    Clients, Gathered, GetClients, GetTimeline, Occurrence, Part, Recent, Timeline,
+};
+use coracle_core::api::etcdserverpb::{self as pb, MemberListRequest};
+use coracle_core::auth::Caller;
+use coracle_core::error::Error;
+use coracle_core::key_range::KeyRange;
+use futures_util::future::join_all;
+use serde::de::DeserializeOwned;
+
+use super::site::{Refusal, json};
+use super::{Console, Reporter};
+use crate::activity::{Progress, Question, Recorded, short_name};
+use crate::front::slow::SHOWN_KEY_BYTES;
+use crate::rpc::Member;
+
+/// How long another member may take for its answer.
+const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+/// The longest question that is passed on to the other members.
+const QUESTION_BYTES: usize = 8_192;
+
+impl Reporter {
+    /// The answer for an administrator.
+    pub(super) fn answer_question(&self, member: &Member, question: &[u8]) -> Bytes {
+        match (serde_json::from_slice(question), &self.slow.recorder) {
+            (Ok(Question::Progress), _) => {
+                json(&Progress { committed: member.progress().committed })
+            }
+            (Ok(Question::Timeline(asked)), Some(it)) => {
+                json(&Recorded { recorded: Some(it.timeline(&asked)) })
+            }
+            (Ok(Question::Clients(asked)), Some(it)) => {
+                json(&Recorded { recorded: Some(it.clients(member, &asked)) })
+            }
+            _ => json(&Recorded::<()> { recorded: None }),
+        }
+    }
+}
+
+impl Console {
+    pub(super) async fn timeline(
+        &self,
+        by: &Caller,
+        asked: GetTimeline,
+    ) -> Result<Gathered<Timeline>, Refusal> {
+        let mut all: Gathered<Timeline> = self.gather(by, &Question::Timeline(asked)).await?;
+        if self.member.rights(by).await?.is_some() {
+            all.is_restricted = true;
+            all.members
+                .iter_mut()
+                .flat_map(|it| &mut it.answer)
+                .for_each(|it| redact_events(&mut it.events));
+        }
+        Ok(all)
+    }
+
+    pub(super) async fn clients(
+        &self,
+        by: &Caller,
+        mut asked: GetClients,
+    ) -> Result<Gathered<Clients>, Refusal> {
+        self.member.require_user(by).await?;
+        let Some(rights) = self.member.rights(by).await? else {
+            return self.gather(by, &Question::Clients(asked)).await;
+        };
+        asked.who.user = own_name(&self.member, by)?;
+        let has_prefix = !asked.prefix.is_empty();
+        let mut all: Gathered<Clients> = self.gather(by, &Question::Clients(asked)).await?;
+        for Clients { leases, has_more_leases, .. } in
+            all.members.iter_mut().flat_map(|it| &mut it.answer)
+        {
+            // Other users can attach their keys to this user's lease. A filter must not reveal them
+            // either.
+            leases.retain_mut(|lease| {
+                lease.key.take_if(|key| {
+                    key.len() >= SHOWN_KEY_BYTES || !rights.may_read(&KeyRange::Key(key))
+                });
+                lease.key.is_some() || !has_prefix
+            });
+            *has_more_leases &= !has_prefix;
+        }
+        Ok(Gathered { is_restricted: true, ..all })
+    }
+
+    async fn gather<T: DeserializeOwned>(
+        &self,
+        by: &Caller,
+        question: &Question,
+    ) -> Result<Gathered<T>, Refusal> {
+        let listed = self.member.member_list(by, MemberListRequest { linearizable: false }).await?;
+        let question = &json(question);
+        if question.len() > QUESTION_BYTES {
+            return Err(Error::RequestTooLarge.into());
+        }
+        let ask = |pb::Member { id, name, .. }| async move {
+            let answer = match id == self.member.member_id() {
+                true => Ok(Some(self.reporter.answer_question(&self.member, question))),
+                false => self.member.ask_host(id, question.clone(), ANSWER_LIMIT).await,
+            };
+            let error = answer.as_ref().err().map(ToString::to_string);
+            let read = |json: Bytes| serde_json::from_slice::<Recorded<T>>(&json).ok()?.recorded;
+            Part {
+                id: format!("{id:x}"),
+                name,
+                answer: answer.ok().flatten().and_then(read),
+                error,
+            }
+        };
+        let mut members = join_all(listed.members.into_iter().map(ask)).await;
+        members.sort_by_cached_key(|it| (it.name.is_empty(), it.name.clone()));
+        Ok(Gathered { now_ms: self.member.platform().unix_millis(), is_restricted: false, members })
+    }
+}
+
+/// The name under which the caller's requests are counted. An empty one would match all callers.
+pub(super) fn own_name(member: &Member, by: &Caller) -> Result<String, Error> {
+    let name = member.user_of(by).filter(|name| !name.is_empty());
+    Ok(short_name(&name.ok_or(Error::UserEmpty)?))
+}
+
+/// Leaves what `/metrics` also shows, and the requests of `user`.
+pub(super) fn redact_recent(recent: &mut Recent, user: &str) {
+    recent.writers.retain(|load| load.who.user == user);
+    recent.listers.retain(|load| load.who.user == user);
+    recent.slow_watches.retain(|watch| watch.who.user == user);
+    redact_events(&mut recent.events);
+}
+
+fn redact_events(events: &mut Vec<Occurrence>) {
+    events.retain(|event| event.deletion.is_none());
+    // The causes of repairs name the server's files.
+    for Occurrence { text, .. } in events {
+        text.truncate(text.find(" because ").unwrap_or(usize::MAX));
+    }
+}

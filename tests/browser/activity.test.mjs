@@ -1,0 +1,107 @@
+// The console's charts, clients and findings, on real processes.
+import { execFile } from "node:child_process";
+import { test } from "node:test";
+
+import { DEADLINE_MS, LONG, assert, browser, newTab, until, violations } from "./harness.mjs";
+import { cluster, freeUrl } from "./members.mjs";
+import { Troubles } from "./troubles.mjs";
+
+const { CORACLE_BIN } = process.env;
+
+const shows = (page, id, hasText) => page.getByTestId(id).filter({ hasText }).first().waitFor();
+const follow = (page, id, name) => page.getByTestId(id).getByRole("link", { name }).click();
+
+async function open(t, url, options = {}) {
+  const page = await newTab(await browser(t, options, /Failed to load resource/));
+  await page.goto(url);
+  return page;
+}
+
+async function isUsable(page) {
+  assert.deepEqual(await violations(page), []);
+  assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
+}
+
+/// The exit code of `diagnose`, and a line for each finding.
+function diagnose(endpoint) {
+  const flags = [`--endpoints=${endpoint}`, `--command-timeout=${DEADLINE_MS}ms`, "-w=json"];
+  return new Promise((resolve) => {
+    execFile(CORACLE_BIN, ["ctl", "diagnose", ...flags], (error, output) => {
+      const lines = JSON.parse(output).findings.map((it) => `${it.severity}: ${it.title}`);
+      resolve({ code: error?.code ?? 0, lines });
+    });
+  });
+}
+
+test("on a dark phone, the keyboard leads from a deletion to its caller's prefixes", async (t) => {
+  const [{ url, ctl }] = await cluster(t, ["ada"]);
+  const prefix = "/app/<img>&%41/";
+  const puts = Array.from({ length: 12 }, (_, number) => `put ${prefix}deep/${number} x\n`);
+  await ctl(["txn"], `\n${puts.join("")}\n\n`);
+  await ctl(["del", "--prefix", prefix]);
+  const page = await open(t, url, { viewport: { width: 360, height: 740 }, colorScheme: "dark" });
+  await shows(page, "note-deletion", `The client at 127.0.0.1 deleted 12 keys below ${prefix}`);
+  await page.getByTestId("note-deletion").getByRole("link").press("Enter");
+  await shows(page, "events", `12 keys below ${prefix} were deleted in revision 3 by 127.0.0.1`);
+  await isUsable(page);
+
+  const slider = page.getByRole("slider");
+  const before = Number(await slider.inputValue());
+  await slider.press("PageDown");
+  const earlier = Number(await slider.inputValue());
+  await page.keyboard.press("ArrowRight");
+  assert.ok(earlier < before);
+  assert.equal(Number(await slider.inputValue()), earlier + 1, "drawing keeps the focus");
+  await shows(page, "chart", /^Database size.*ada –$/);
+
+  await page.getByTestId("to-clients").press("Enter");
+  await follow(page, "counted", "1 day");
+  await shows(page, "callers", /127\.0\.0\.1.*13.*12 keys deleted/);
+  for (const name of ["/app/", prefix]) await follow(page, "prefixes", name);
+  await shows(page, "prefixes", `${prefix}deep/12`);
+  assert.equal(await page.locator("img").count(), 0);
+  await isUsable(page);
+});
+
+test("the console and the command name six troubles, and none before", LONG, async (t) => {
+  const troubles = new Troubles(CORACLE_BIN);
+  t.after(() => troubles.end());
+  await troubles.start(() => freeUrl(t));
+  const [{ url, client }, , cedar] = troubles.members;
+  await until("each member has recorded ten busy seconds", async () => {
+    const request = { method: "POST", headers: { "Content-Type": "application/json" }, body: "{}" };
+    const { members } = await (await fetch(`${url}/console/cluster`, request)).json();
+    return members.every(({ report: { recent } }) => recent.writes > 300 && !recent.sample.txns[0]);
+  });
+  const healthy = await diagnose(client);
+  assert.equal(healthy.code, 0, healthy.lines.join("\n"));
+
+  await troubles.causeElections();
+  await troubles.causeTheRest();
+  const page = await open(t, url);
+  const lasting = {
+    "slow-disk": /The disk of birch takes/,
+    "slow-link": /Slow link: a round trip takes \d+ ms between alder and cedar/,
+    "large-lists": /127\.0\.0\.21 keeps listing all keys/,
+    "heavy-writer": /127\.0\.0\.22 writes .* below \/app\/jobs\/retry\//,
+  };
+  for (const [kind, title] of Object.entries(lasting)) await shows(page, `warning-${kind}`, title);
+  await shows(page, "link-1-3", /\d{3} ms/);
+  await shows(page, "note-deletion", "127.0.0.23 deleted 200 keys below /app/config/");
+  await shows(page, "warnings", /\d elections in the last hour/);
+  const { code, lines } = await diagnose(cedar.client);
+  for (const title of Object.values(lasting)) assert.match(lines.join("\n"), title);
+  assert.equal(code, 1);
+
+  await follow(page, "warning-large-lists", "Show the clients");
+  await follow(page, "callers", "127.0.0.21");
+  await shows(page, "counted", "Only 127.0.0.21");
+  await shows(page, "prefixes", /all keys.*large lists/);
+  await page.getByTestId("to-charts").click();
+  await shows(page, "events", /(became the leader.*){3}/);
+  await shows(page, "events", /(restarted after a crash.*){3}/);
+  await shows(page, "chart", /alder–cedar \d{3} ms/);
+  await isUsable(page);
+  cedar.child.kill("SIGKILL");
+  await shows(page, "missing", "cedar does not answer");
+});

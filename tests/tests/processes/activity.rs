@@ -1,0 +1,238 @@
+//! Tests what members record about themselves and their clients, and `coracle ctl diagnose`.
+
+use std::process::Command;
+
+use anyhow::{Result, anyhow};
+use coracle_api::console::*;
+use coracle_core::api::etcdserverpb::request_op::Request as Op;
+use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
+use coracle_core::api::etcdserverpb::{
+    CompactionRequest, Compare, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    WatchCreateRequest, WatchRequest,
+};
+use coracle_tests::auth_matrix::{self, delete, put, token_of, with_token};
+use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::console::{Console, data};
+use coracle_tests::grpc::{KvClient, LeaseClient, WatchClient};
+use coracle_tests::running::free_port;
+use coracle_tests::tls::channel;
+use coracle_tests::tls::pki::Pki;
+use coracle_tests::tls::server::Server;
+use coracle_tests::wait::eventually_async;
+use futures_util::stream;
+use serde_json::Value;
+use tonic::transport::Channel;
+
+use crate::console::start;
+
+const HOUR: GetTimeline = GetTimeline { seconds: 3_600, until_ms: None };
+
+/// Waits until the response fulfils `condition`.
+async fn when<R: Route>(
+    console: &Console,
+    request: &R,
+    condition: impl Fn(&R::Response) -> bool,
+) -> Result<R::Response> {
+    eventually_async(R::NAME, async || {
+        let response = console.ask(request).await?;
+        let shown = serde_json::to_string(&response)?;
+        Ok(if condition(&response) { Ok(response) } else { Err(anyhow!("it is {shown}")) })
+    })
+    .await
+}
+
+fn first<T>(all: &Gathered<T>) -> &T {
+    all.members[0].answer.as_ref().expect("the first member records")
+}
+
+fn below(prefix: &str) -> GetClients {
+    GetClients { seconds: 3_600, prefix: data(prefix), ..GetClients::default() }
+}
+
+fn operations<const N: usize>(all: [Op; N]) -> Vec<RequestOp> {
+    all.map(|request| RequestOp { request: Some(request) }).into()
+}
+
+fn watch(key: &'static str) -> WatchRequest {
+    let create = WatchCreateRequest { key: key.into(), ..Default::default() };
+    WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+}
+
+/// The exit code and the JSON.
+fn diagnose(endpoint: &str, flags: &str) -> Result<(Option<i32>, Value)> {
+    let mut command = Command::new(coracle_tests::programs::coracle()?);
+    command.args(["ctl", "diagnose", "-w=json", "--dial-timeout=2m", "--command-timeout=2m"]);
+    let output = command.args(["--endpoints", endpoint]).args(flags.split_whitespace()).output()?;
+    Ok((output.status.code(), serde_json::from_slice(&output.stdout)?))
+}
+
+#[tokio::test]
+async fn a_transaction_counts_the_operations_of_its_branch() -> Result<()> {
+    let (_cluster, console, channel) = start(&["--warning-unary-request-duration=1ns"]).await?;
+    let mut kv = KvClient::new(channel);
+    kv.put(PutRequest { value: vec![0; 600_000].into(), ..put("/a/b/large/1") }).await?;
+    let list = RangeRequest {
+        key: "/a/b/large/".into(),
+        range_end: "/a/b/large0".into(),
+        ..Default::default()
+    };
+    kv.range(list).await?;
+    let inner = TxnRequest {
+        success: operations([Op::RequestPut(put("/a/b/taken/x/2"))]),
+        ..Default::default()
+    };
+    kv.txn(TxnRequest {
+        compare: vec![Compare { key: "/a/b/large/1".into(), ..Default::default() }],
+        success: operations([Op::RequestPut(put("/a/b/skipped/1"))]),
+        failure: operations([Op::RequestPut(put("/a/b/taken/1")), Op::RequestTxn(inner)]),
+    })
+    .await?;
+    assert!(kv.put(PutRequest { lease: 9, ..put("/a/b/wrong/1") }).await.is_err());
+
+    let all = when(&console, &below("/a/b/"), |it| first(it).prefixes.len() >= 3).await?;
+    let rows = first(&all)
+        .prefixes
+        .iter()
+        .map(|(key, it)| (key.clone(), [it.writes, it.lists, it.failed]));
+    let wanted = [("large", [1, 1, 0]), ("taken", [2, 0, 0]), ("wrong", [0, 0, 1])];
+    assert_eq!(Vec::from_iter(rows), wanted.map(|(name, it)| (data(&format!("/a/b/{name}/")), it)));
+    assert!(!first(&all).is_estimate);
+    let report = console.cluster_when(|_| true).await?.members.remove(0).report.unwrap();
+    assert!(report.tail.iter().any(|entry| entry.first_write.is_some()));
+    assert!(report.slow_requests.len() >= 4);
+    assert!(report.slow_requests.iter().all(|slow| !slow.phases.is_empty()));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_user_learns_nothing_about_other_callers_and_their_keys() -> Result<()> {
+    let (cluster, console, channel) =
+        start(&["--warning-unary-request-duration=1ns", "--bcrypt-cost=4"]).await?;
+    auth_matrix::prepare(&channel).await?;
+    let (root, alice) = (token_of("root", &channel).await?, token_of("alice", &channel).await?);
+    let (mut kv, mut leases) = (KvClient::new(channel.clone()), LeaseClient::new(channel.clone()));
+    for (id, token) in [(0xa11ce, &alice), (0x2007, &root)] {
+        leases.lease_grant(with_token(LeaseGrantRequest { ttl: 600, id }, token.clone())).await?;
+    }
+    let watched = with_token(stream::iter([watch("hidden/w")]), root.clone());
+    let mut events = WatchClient::new(channel).watch(watched).await?.into_inner();
+    events.message().await?;
+    let puts = ["hidden/1", "hidden/2", "hidden/3"]
+        .map(|key| Op::RequestPut(PutRequest { lease: 0xa11ce, ..put(key) }));
+    kv.txn(with_token(
+        TxnRequest { success: operations(puts), ..Default::default() },
+        root.clone(),
+    ))
+    .await?;
+    kv.delete_range(with_token(delete("hidden/1", "hidden/3"), root.clone())).await?;
+    kv.put(with_token(put("a/mine/1"), alice.clone())).await?;
+
+    for (token, is_root) in [(root, true), (alice, false)] {
+        let user = console.with("authorization", token.unwrap().to_str()?);
+        let own = when(&user, &below("a/mine/"), |it| !first(it).callers.is_empty()).await?;
+        assert_eq!((&*first(&own).callers[0].0.user, own.is_restricted), ("alice", !is_root));
+        let of_root =
+            GetClients { who: Who { user: "root".into(), ..Who::default() }, ..below("") };
+        for answer in [
+            serde_json::to_string(&user.ask(&below("")).await?)?,
+            serde_json::to_string(&user.ask(&of_root).await?)?,
+            serde_json::to_string(&user.ask(&HOUR).await?)?,
+            serde_json::to_string(&user.ask(&GetCluster::default()).await?)?,
+        ] {
+            // `hidden` in base64, and as a list of bytes.
+            let has_key = answer.contains("aGlkZGVu") || answer.contains("104,105,100,100");
+            assert_eq!([has_key, answer.contains("root")], [is_root; 2], "{answer}");
+        }
+        let guessed = user.ask(&below("hidden/")).await?;
+        let Clients { callers, watches, leases, .. } = first(&guessed);
+        assert_eq!([callers.len(), watches.len(), leases.len()], [usize::from(is_root); 3]);
+    }
+    assert_eq!(diagnose(&cluster.endpoint(0), "")?.0, Some(3));
+    let (_, found) = diagnose(&cluster.endpoint(0), "--user=alice:secret")?;
+    assert!(found["unchecked"].to_string().contains("needs the role root"), "{found}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_command_names_a_certificates_user_without_a_console() -> Result<()> {
+    let pki = Pki::new()?;
+    let flags = "--cert-file=$D/server.pem --key-file=$D/server.key --trusted-ca-file=$D/ca.pem \
+                 --client-cert-auth --bcrypt-cost=4";
+    let server = Server::start(Kind::Coracle, "https", &pki.fill(flags))?;
+    let root = pki.fill("--cacert=$D/ca.pem --cert=$D/root.pem --key=$D/root.key");
+    let channel = channel::connect(&server.address, &root).await?;
+    auth_matrix::prepare(&channel).await?;
+    let mut kv = KvClient::new(channel);
+    for number in 0..10 {
+        kv.put(PutRequest { key: format!("gone/{number}").into(), ..put("") }).await?;
+    }
+    kv.delete_range(delete("gone/", "gone0")).await?;
+    let found = diagnose(&format!("https://{}", server.address), &root)?.1.to_string();
+    assert!(found.contains("User root at 127.0.0.1 deleted 10 keys below gone/"), "{found}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_history_outlasts_a_restart_and_the_command_reports_a_dead_member() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &["--unsafe-no-fsync"])?;
+    let mut kv = KvClient::new(Channel::from_shared(cluster.endpoint(0))?.connect().await?);
+    kv.put(put("a")).await?;
+    kv.compact(CompactionRequest { revision: 2, physical: true }).await?;
+    let console = Console::add_to(&mut cluster, 0, &[])?;
+    let has_trips = |it: &Timeline| it.samples.iter().any(|sample| sample.round_trips.len() == 2);
+    let all = when(&console, &HOUR, |all| {
+        all.members.iter().all(|it| it.answer.as_ref().is_some_and(has_trips))
+    })
+    .await?;
+    let Timeline { samples, events, .. } = first(&all);
+    assert_eq!(samples.iter().map(|sample| sample.puts.0).sum::<u64>(), 1);
+    let count = |kind| events.iter().filter(|event| event.kind == kind).count();
+    assert_eq!(["start", "stop", "compaction"].map(count), [2, 1, 1]);
+    assert!(events.iter().all(|event| !event.text.contains("crash")));
+
+    cluster.kill(2)?;
+    assert!(console.ask(&HOUR).await?.members[2].error.is_some());
+    let (code, found) = diagnose(&cluster.endpoint(1), "")?;
+    assert_eq!((code, found["status"].as_str()), (Some(2), Some("critical")));
+    Ok(())
+}
+
+#[tokio::test]
+async fn without_the_history_nothing_is_recorded() -> Result<()> {
+    let (cluster, console, _) = start(&["--activity-history=false"]).await?;
+    let part = console.ask(&HOUR).await?.members.remove(0);
+    assert_eq!((part.answer, part.error), (None, None));
+    let (code, found) = diagnose(&cluster.endpoint(0), "")?;
+    assert_eq!(code, Some(0), "{found}");
+    assert!(found["unchecked"].to_string().contains("--activity-history"));
+    assert!(!cluster.data_dir(0).join("member/history").exists());
+    let unused = format!("127.0.0.1:{}", free_port()?);
+    assert_eq!(diagnose(&unused, "--command-timeout=1ms")?.0, Some(3));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_watcher_that_does_not_read_is_named_until_it_leaves() -> Result<()> {
+    let (cluster, console, channel) = start(&[]).await?;
+    let narrow = Channel::from_shared(cluster.endpoint(0))?.initial_stream_window_size(65_535);
+    let mut watches = WatchClient::new(narrow.connect().await?);
+    let mut unread = watches.watch(stream::iter([watch("hot")])).await?.into_inner();
+    let mut idle = watches.watch(stream::iter([watch("cold")])).await?.into_inner();
+    unread.message().await?;
+    idle.message().await?;
+    for _ in 0..8 {
+        let value = vec![0; 500_000].into();
+        KvClient::new(channel.clone()).put(PutRequest { value, ..put("hot") }).await?;
+    }
+    let all = when(&console, &below(""), |it| first(it).watches[0].behind_seconds > 0).await?;
+    assert_eq!(first(&all).watches[1].behind_seconds, 0);
+    let (code, found) = diagnose(&cluster.endpoint(0), "")?;
+    assert!(
+        code == Some(1) && found.to_string().contains("its watch of hot too slowly"),
+        "{found}"
+    );
+    drop(unread);
+    let all = when(&console, &below(""), |it| first(it).watches.len() == 1).await?;
+    assert_eq!(first(&all).watches[0].key, data("cold"));
+    Ok(())
+}
