@@ -19,21 +19,20 @@ import { parseArgs } from "node:util";
 /** @typedef {{ name: string, client: string, peer: string, relay: string, url: string, id?: Buffer,
  *   child?: import("node:child_process").ChildProcess, ended?: Promise<unknown> }} Member */
 
+/** It never syncs, so that a busy disk of this machine adds no trouble. The data is temporary. */
 const SLOW_DISK = `
 #include <stdlib.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 int fdatasync(int file) {
-  if (access(getenv("SLOW_IF_EXISTS"), F_OK) == 0) usleep(80000);
-  return syscall(SYS_fdatasync, file);
+  return usleep(access(getenv("SLOW_IF_EXISTS"), F_OK) == 0 ? 80000 : 1000);
 }`;
 const LINK_DELAY_MS = 70;
-const CAUSES = `- The disk of birch takes 80 ms longer for each sync.
+const CAUSES = `- The disk of birch takes 80 ms for each sync.
 - The link between alder and cedar takes ${LINK_DELAY_MS} ms in each direction.
 - 127.0.0.21 lists all keys again and again.
 - 127.0.0.22 writes too much below /app/jobs/retry/.
 - 127.0.0.23 has deleted /app/config/.
-- Before that, the leader was killed three times.`;
+- Before that, the leader was killed three times, and then alder was made the leader.`;
 
 /** @type {(url: string) => number} */
 const port = (url) => Number(new URL(url).port);
@@ -186,6 +185,10 @@ export class Troubles {
       // This separates the elections on the time axis.
       await rest(5_000);
     }
+    // Under birch, a majority would need neither the slow disk nor the slow link.
+    const { client } = await this.leader(this.members);
+    const body = JSON.stringify({ targetID: (await status(this.members[0])).header.member_id });
+    await fetch(`${client}/v3/maintenance/transfer-leadership`, { method: "POST", body });
   }
 
   async causeTheRest() {

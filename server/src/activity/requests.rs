@@ -84,10 +84,11 @@ impl Recorder {
         // The keys that a transaction deletes are one event.
         let mut deleted: Option<&[u8]> = None;
         let mut add = |key, counts: Counts| {
-            let counts = if ended.answer.is_some() {
-                counts
-            } else {
-                Counts { failed: u64::from(all.failed == 0), ..Counts::default() }
+            let counts = match ended.answer {
+                Some(_) => counts,
+                // A refused transaction can have any number of operations, and counts once.
+                None if all.failed > 0 => return,
+                None => Counts { failed: 1, ..Counts::default() },
             };
             tally::add(&mut all, &counts);
             self.add(shard, ended, folder(key), Counts { port: port(ended.remote), ..counts });

@@ -13,8 +13,9 @@ const SLOW_MS: f64 = 50.0;
 /// A client's large lists cause a warning from this number and size together.
 const LISTS_MIN: u64 = 3;
 const LIST_BYTES_MIN: u64 = 10_000_000;
-/// A client is named from these writes a second, if they are this share of all.
+/// A client is named from these writes or bytes a second, if they are this share of all.
 const BUSY_WRITES: f64 = 50.0;
+const BUSY_BYTES: f64 = 100_000.0;
 const BUSY_SHARE: f64 = 0.75;
 /// A client writes too much if it would fill the whole quota in this time.
 const FILL_SECONDS: f64 = 900.0;
@@ -151,12 +152,20 @@ fn heavy_writer(seen: &Observation, Load { who, prefix, counts }: &Load) -> Opti
     let disk = &seen.newest()?.disk;
     let grows = seen.recents().any(|(_, recent)| recent.growth > 0);
     let filled = disk.quota.filter(|quota| grows && bytes * FILL_SECONDS >= *quota as f64);
-    if filled.is_none() && (rate < BUSY_WRITES || share < BUSY_SHARE) {
+    let byte_rate = |it: &Recent| it.sample.written_bytes * 1_000 / it.sample.millis.max(1);
+    let all_bytes = seen.recents().map(|(_, recent)| byte_rate(recent)).sum::<u64>() as f64;
+    let is_busiest = rate >= BUSY_WRITES && share >= BUSY_SHARE
+        || bytes >= BUSY_BYTES.max(all_bytes * BUSY_SHARE);
+    if filled.is_none() && !is_busiest {
         return None;
     }
     let delays = all > counts.writes && slowest_writes(seen).is_some_and(|it| it.1 >= SLOW_MS);
-    let mut advice =
-        format!("That is {:.0} % of all writes{}. ", share * 100.0, from_port(counts.port));
+    let mut advice = format!(
+        "It makes {} a second{}, {:.0} % of all. ",
+        plural(rate.ceil() as u64, "write"),
+        from_port(counts.port),
+        share * 100.0
+    );
     if let Some(quota) = filled {
         let left = duration((quota.saturating_sub(disk.size_in_use) as f64 / bytes) as u64);
         advice += &format!("Without a compaction, it fills the quota in {left}. ");
@@ -166,13 +175,7 @@ fn heavy_writer(seen: &Observation, Load { who, prefix, counts }: &Load) -> Opti
     if !is_harmless {
         advice += "Check whether it writes in a loop, and limit its rate.";
     }
-    let title = format!(
-        "{} writes {} a second{}, in {}",
-        subject(who),
-        size(bytes as u64),
-        below(prefix),
-        plural(rate.ceil() as u64, "write")
-    );
+    let title = format!("{} writes {} a second{}", subject(who), size(bytes as u64), below(prefix));
     Some(
         warning("heavy-writer", title, advice.trim_end())
             .note_if(is_harmless)

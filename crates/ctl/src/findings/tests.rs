@@ -10,7 +10,12 @@ const NOW_MS: u64 = 1_800_000_000_000;
 
 /// The findings for two members. `a` has taken 1,000 quick puts a second, before `change`.
 fn found(change: impl FnOnce(&mut Recent)) -> Vec<Warning> {
-    let sample = Sample { millis: 10_000, puts: Timing(10_000, 20_000_000), ..Sample::default() };
+    let sample = Sample {
+        millis: 10_000,
+        puts: Timing(10_000, 20_000_000),
+        written_bytes: 3_000_000,
+        ..Sample::default()
+    };
     let mut recent = Recent {
         sample,
         cores: 2,
@@ -83,6 +88,7 @@ fn many_writes_cause_a_warning_only_if_they_do_harm() {
         |writes, each| load(Counts { writes, written_bytes: writes * each, ..Counts::default() });
     assert_eq!(found(|it| it.writers = writes(10_000, 300)), []);
     assert_eq!(only(|it| it.writers = writes(29_000, 300)).severity, Severity::Note);
+    assert_eq!(only(|it| it.writers = writes(80, 100_000)).severity, Severity::Note);
     let delaying = only(|it| (it.writers, it.sample.puts.0) = (writes(29_000, 300), 100));
     assert_eq!(delaying.severity, Severity::Warning);
     let filling = only(|it| it.writers = writes(300, 1_000_000));

@@ -322,17 +322,22 @@ fn certificates(seen: &Observation) -> Option<Warning> {
 }
 
 fn slow_requests(seen: &Observation) -> Option<Warning> {
-    let all = seen.reports().flat_map(|(_, report)| &report.slow_requests);
-    let recent = all.filter(|it| seen.cluster.now_ms.saturating_sub(it.at_ms) < RECENT_MS);
+    let all = seen.reports().flat_map(|(at, it)| it.slow_requests.iter().map(move |it| (at, it)));
+    let recent = all.filter(|(_, it)| seen.cluster.now_ms.saturating_sub(it.at_ms) < RECENT_MS);
     let recent: Vec<_> = recent.collect();
-    let slowest = recent.iter().max_by_key(|request| request.took_ms)?;
+    let (member, slowest) = recent.iter().max_by_key(|(_, request)| request.took_ms)?;
     let longest = millis(slowest.took_ms as f64);
     // A report has only the latest ones.
     let requests = plural(recent.len() as u64, "slow request");
     let title = format!("At least {requests} in the last minute, up to {longest}");
     let spent = match &slowest.phases[..] {
         [] => String::new(),
-        spent => format!("The slowest, {}, took about {}. ", slowest.method, phases(spent)),
+        spent => format!(
+            "The slowest, {} at {}, took about {}. ",
+            slowest.method,
+            name(member),
+            phases(spent)
+        ),
     };
     let advice = spent
         + "Read large ranges in pages (--limit); for slow writes, check the disks and the links.";
