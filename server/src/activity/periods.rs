@@ -77,7 +77,7 @@ impl Periods {
                     add_to(&mut prefixes, child(&asked.prefix, prefix), counts);
                 }
             }
-            is_estimate |= !tally.callers.is_empty();
+            is_estimate |= tally.has_lost_detail;
         }
         is_estimate |= callers.len().max(prefixes.len()) > LISTED;
         for (_, counts) in take_smallest(&mut callers, LISTED) {
@@ -119,12 +119,7 @@ fn loads(intervals: &VecDeque<Interval>) -> Recent {
             callers.entry(who).or_default().push((prefix, counts));
         }
         for (who, counts) in &tally.callers {
-            let rows = callers.entry(who).or_default();
-            // If only one caller's pairs were separated, all separate prefixes are its own.
-            match tally.callers.len() {
-                1 => rows.extend(tally.prefixes.iter().map(|(prefix, it)| (&prefix[..], it))),
-                _ => rows.push((&[], counts)),
-            }
+            callers.entry(who).or_default().push((&[], counts));
         }
     }
     recent.writes = callers.values().map(|rows| sum(rows, |it| it.writes)).sum();

@@ -6,6 +6,8 @@
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
 
+use coracle_ctl::findings::STARVED_PERCENT;
+
 use super::operations::{self, Kind};
 use super::{Ended, Recorder, lock};
 use crate::rpc::Member;
@@ -34,7 +36,11 @@ impl Recorder {
         let arrived = began + receiving;
         if needs_leader {
             let (election, network) = self.way_to_leader(&member, arrived);
-            parts.extend([("an election", election), ("the network", network)]);
+            parts.extend([
+                ("an election", election),
+                ("a free core", self.starved(ended.took)),
+                ("the network", network),
+            ]);
         }
         if writes {
             let stalled =
@@ -48,6 +54,19 @@ impl Recorder {
         };
         parts.push((rest, Duration::MAX));
         divide(ended.took, &parts)
+    }
+
+    /// The part of `took` in which the node's thread has waited for a core, if it mostly does. The
+    /// round trips then say little about the network.
+    fn starved(&self, took: Duration) -> Duration {
+        let samples = &lock(&self.latest).samples;
+        let millis: u64 = samples.iter().map(|it| it.millis).sum();
+        let percent = samples.iter().map(|it| it.node_wait_us).sum::<u64>() / 10 / millis.max(1);
+        if percent >= STARVED_PERCENT {
+            took * percent.min(100) as u32 / 100
+        } else {
+            Duration::ZERO
+        }
     }
 
     /// How long after `since` the leader was elected, and the round trip to it or to its majority.

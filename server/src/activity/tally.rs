@@ -1,8 +1,9 @@
 //! Counts by caller and prefix, in bounded memory.
 //!
-//! When a table is full, its smallest rows lose detail. A pair of a prefix and a caller becomes two
-//! separate rows, a prefix joins its parent, and a caller joins the one without any name. So the
-//! sums stay exact, and no named row has more than its true count.
+//! When a table is full, its smallest rows lose detail. The prefixes of a caller that has many join
+//! their parents. Other pairs of a prefix and a caller become two separate rows; then a prefix
+//! joins its parent, and a caller joins the one without any name. So the sums stay exact, and no
+//! named row has more than its true count.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -14,6 +15,8 @@ use super::operations::folder;
 
 /// The length of each table while it is added to.
 pub(super) const ROWS: usize = 512;
+/// From this many small rows on, a caller has many prefixes.
+const MANY: usize = 4;
 
 pub(super) type Prefix = Arc<[u8]>;
 pub(super) type Pair = (Prefix, Arc<Who>);
@@ -24,6 +27,7 @@ pub(super) struct Tally {
     pub(super) pairs: BTreeMap<Pair, Counts>,
     pub(super) callers: BTreeMap<Arc<Who>, Counts>,
     pub(super) prefixes: BTreeMap<Prefix, Counts>,
+    pub(super) has_lost_detail: bool,
 }
 
 impl Tally {
@@ -33,6 +37,7 @@ impl Tally {
     }
 
     pub(super) fn merge(&mut self, other: &Tally) {
+        self.has_lost_detail |= other.has_lost_detail;
         other.callers.iter().for_each(|(who, it)| add_to(&mut self.callers, who.clone(), it));
         other.prefixes.iter().for_each(|(key, it)| add_to(&mut self.prefixes, key.clone(), it));
         self.extend(other.pairs.iter().map(|(pair, counts)| (pair.clone(), *counts)));
@@ -40,20 +45,34 @@ impl Tally {
 
     /// Shortens each table that has more than `rows`.
     pub(super) fn limit(&mut self, rows: usize) {
-        for ((prefix, who), counts) in take_smallest(&mut self.pairs, rows) {
-            add_to(&mut self.callers, who, &counts);
-            add_to(&mut self.prefixes, prefix, &counts);
+        while self.pairs.len() > rows {
+            self.has_lost_detail = true;
+            let mut small = take_smallest(&mut self.pairs, rows);
+            small.sort_unstable_by(|((_, one), _), ((_, other), _)| one.cmp(other));
+            for own in small.chunk_by(|((_, one), _), ((_, other), _)| one == other) {
+                for ((prefix, who), counts) in own {
+                    if own.len() >= MANY && !parent(prefix).is_empty() {
+                        add_to(&mut self.pairs, (parent(prefix).into(), who.clone()), counts);
+                    } else {
+                        add_to(&mut self.callers, who.clone(), counts);
+                        add_to(&mut self.prefixes, prefix.clone(), counts);
+                    }
+                }
+            }
         }
         for (_, counts) in take_smallest(&mut self.callers, rows) {
             add_to(&mut self.callers, Arc::default(), &Counts { port: 0, ..counts });
         }
         while self.prefixes.len() > rows {
             for (prefix, counts) in take_smallest(&mut self.prefixes, rows) {
-                let parent = folder(&prefix[..prefix.len().saturating_sub(1)]);
-                add_to(&mut self.prefixes, parent.into(), &counts);
+                add_to(&mut self.prefixes, parent(&prefix).into(), &counts);
             }
         }
     }
+}
+
+fn parent(prefix: &[u8]) -> &[u8] {
+    folder(&prefix[..prefix.len().saturating_sub(1)])
 }
 
 /// If `table` has more than `rows`, leaves half of that, so that this is rarely needed.

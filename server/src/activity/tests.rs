@@ -50,6 +50,18 @@ fn thousands_of_callers_leave_the_sums_and_the_busiest_one_exact() {
 }
 
 #[test]
+fn callers_with_thousands_of_prefixes_stay_known_at_their_parent() {
+    let (mut tally, mut periods) = (Tally::default(), Periods::default());
+    tally.extend((0..6_000).map(|it| write(["a", "b"][it % 2], &format!("/app/users/{it}/mail/"))));
+    periods.add(0, 1_000, &tally);
+    let asked =
+        GetClients { seconds: 60, prefix: b"/app/users/"[..].into(), ..GetClients::default() };
+    let found = periods.clients(&asked, 1_000);
+    let callers: Vec<_> = found.callers.iter().map(|it| (&*it.0.address, it.1.writes)).collect();
+    assert_eq!((callers, found.is_estimate), (vec![("a", 3_000), ("b", 3_000)], true));
+}
+
+#[test]
 fn a_past_period_has_only_its_own_callers() {
     let mut periods = Periods::default();
     for minute in 0..3_000 {

@@ -4,12 +4,15 @@ use std::cmp::Reverse;
 
 use coracle_api::console::{Load, Member, Recent, Timing, Who};
 
+use super::STARVED_PERCENT;
 use super::observation::Observation;
 use super::warnings::{Details, Warning, contact, warning};
 use super::words::{caller, count, duration, list, millis, name, plural, size};
 
 /// From this mean duration of requests on, a busy processor or client counts as a cause.
 const SLOW_MS: f64 = 50.0;
+/// A processor is judged only after it was measured for this long.
+const PROCESSOR_MS: u64 = 5_000;
 /// A client's large lists cause a warning from this number and size together.
 const LISTS_MIN: u64 = 3;
 const LIST_BYTES_MIN: u64 = 10_000_000;
@@ -40,9 +43,11 @@ pub(super) fn all(seen: &Observation) -> Vec<Warning> {
 
 fn slow_links(seen: &Observation) -> Option<Warning> {
     let (members, mut slow) = (&seen.cluster.members, Vec::new());
+    let mut are_explained = true;
     for (place, one) in members.iter().enumerate() {
         for other in &members[place + 1..] {
             let trip = seen.round_trip(one, other).filter(|trip| seen.is_slow(trip));
+            are_explained &= trip.is_none() || is_starved(one) || is_starved(other);
             let pair = format!("between {} and {}", name(one), name(other));
             slow.extend(trip.map(|trip| format!("{} {pair}", millis(trip.median_ms))));
         }
@@ -53,6 +58,7 @@ fn slow_links(seen: &Observation) -> Option<Warning> {
         _ => format!("Slow links: a round trip takes {}", list(&slow)),
     };
     let remedy = match seen.is_demo() {
+        _ if are_explained => "The likely cause is the busy processor, not the network.",
         true => "Click the link and choose “Repair”.",
         false => {
             "Check the network between these members. If they are meant to be this far apart, set \
@@ -64,7 +70,14 @@ fn slow_links(seen: &Observation) -> Option<Warning> {
         "A write waits for the round trips to the leader and from there to a majority. {}{remedy}",
         write_time(seen)
     );
-    Some(warning("slow-link", title, advice).see(Details::Charts))
+    Some(warning("slow-link", title, advice).note_if(are_explained).see(Details::Charts))
+}
+
+fn is_starved(member: &Member) -> bool {
+    let recent = member.report.as_ref().and_then(|report| report.recent.as_ref());
+    recent.is_some_and(|Recent { sample, .. }| {
+        sample.millis >= PROCESSOR_MS && sample.node_wait_us / 10 / sample.millis >= STARVED_PERCENT
+    })
 }
 
 /// The member whose writes take longest, and their mean duration.
@@ -81,7 +94,7 @@ fn write_time(seen: &Observation) -> String {
 
 fn busy_processor(member: &Member, Recent { sample, cores, .. }: &Recent) -> Option<Warning> {
     let requests: Timing = sample.reads.plus(sample.writes());
-    if sample.millis < 5_000 || requests.mean_ms() < SLOW_MS {
+    if sample.millis < PROCESSOR_MS || requests.mean_ms() < SLOW_MS && !is_starved(member) {
         return None;
     }
     let percent = |micros: u64| (micros / 10 / sample.millis).min(100);
@@ -93,10 +106,13 @@ fn busy_processor(member: &Member, Recent { sample, cores, .. }: &Recent) -> Opt
         () if waiting >= 50 => format!("It waits for a free core {waiting} % of the time"),
         () => return None,
     };
+    let effect = match requests.0 {
+        0 => String::new(),
+        _ => format!(", and its requests take {}", millis(requests.mean_ms())),
+    };
     let advice = format!(
-        "{evidence}, and its requests take {}. Move other programs off its machine, raise its CPU \
-         limit, or reduce the busiest clients' requests.",
-        millis(requests.mean_ms())
+        "{evidence}{effect}. Move other programs off its machine, raise its CPU limit, or reduce \
+         the busiest clients' requests."
     );
     let title = format!("The processor of {} is busy", name(member));
     Some(warning("busy-processor", title, advice).see(Details::Charts))

@@ -7,3 +7,7 @@ pub mod standing;
 mod tests;
 pub mod warnings;
 pub mod words;
+
+/// A member whose node's thread waits for a core for this share of the time also answers its peers
+/// late.
+pub const STARVED_PERCENT: u64 = 80;

@@ -57,6 +57,9 @@ fn a_link_is_slow_only_if_all_its_round_trips_are() {
     assert_eq!(found(|it| it.round_trips = trips(1.0)), []);
     let title = only(|it| it.round_trips = trips(190.0)).title;
     assert_eq!(title, "Slow link: a round trip takes 200 ms between a and b");
+    let starved = found(|it| (it.round_trips, it.sample.node_wait_us) = (trips(190.0), 9_800_000));
+    let kinds: Vec<_> = starved.iter().map(|it| (it.kind, it.severity)).collect();
+    assert_eq!(kinds, [("busy-processor", Severity::Warning), ("slow-link", Severity::Note)]);
 }
 
 #[test]
