@@ -89,7 +89,7 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         false => "compare",
     };
     let h2load = match kind {
-        "h2load" | "summary" => {
+        "h2load" | "kubernetes" | "summary" => {
             Some(steps.step("h2load", "the HTTP/2 load generator", setup::h2load)?)
         }
         _ => None,
