@@ -244,6 +244,7 @@ mod tests {
             id: 1,
             request: Some(command::Request::Txn(deepest)),
             asker: Some(Asker::default()),
+            ..Command::default()
         };
         assert_eq!(Command::decode(&command.encode_to_vec()[..]), Ok(command));
         for depth in [MAX_TXN_DEPTH + 1, 50, 100] {

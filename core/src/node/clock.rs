@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_api::moment::{Moment, MomentRequest};
+use coracle_api::moment::{CLIENT_TOLERANCE, Moment, MomentRequest, check_next_write};
 use futures_util::future::select_ok;
 use prost::Message;
 
@@ -20,8 +20,6 @@ use crate::sync::Mutex;
 
 /// The difference to the median up to which a member uses its own clock, in milliseconds.
 const TOLERANCE: u64 = 1_000;
-/// How far a client's clock may be ahead when it asks for the present, in milliseconds.
-const CLIENT_TOLERANCE: u64 = 60_000;
 /// For how long a reading of a peer's clock counts. Probes renew it.
 const READING_LIFE: Duration = Duration::from_secs(30);
 
@@ -88,6 +86,9 @@ impl<R: AsyncRuntime> Node<R> {
             return Err(Error::Other(Code::OutOfRange, text.to_owned()));
         }
         let revision = self.or_stop(self.state.timeline.revision_at(at))??;
+        if let Ok(next) = self.time_of(revision + 1) {
+            check_next_write(at, next, self.cluster_time())?;
+        }
         Ok(Moment { revision, unix_millis: self.time_of(revision).ok() })
     }
 

@@ -1,6 +1,10 @@
 //! The messages of Coracle's own RPC that converts between revisions and times.
 
+use crate::error::{Code, Error};
+
 pub const PATH: &str = "/coraclepb.History/Moment";
+/// How far a client's clock may differ from the cluster's, in milliseconds.
+pub const CLIENT_TOLERANCE: u64 = 60_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct MomentRequest {
@@ -22,4 +26,15 @@ pub struct Moment {
     /// When the revision was made, if that is known.
     #[prost(uint64, optional, tag = "2")]
     pub unix_millis: Option<u64>,
+}
+
+/// Fails if `next`, the time of the first write after the past time `asked`, is in the future. That
+/// write may really have been made before `asked`.
+pub fn check_next_write(asked: u64, next: u64, now: u64) -> Result<(), Error> {
+    if (asked..next).contains(&now.saturating_add(CLIENT_TOLERANCE)) {
+        let text = "the writes around that time have times in the future, because a clock was \
+                    ahead; use a revision";
+        return Err(Error::Other(Code::OutOfRange, text.to_owned()));
+    }
+    Ok(())
 }

@@ -81,7 +81,7 @@ impl Catalog {
         Ok(all)
     }
 
-    pub(crate) fn read(destination: &dyn Destination, history: History) -> Result<Catalog> {
+    pub fn read(destination: &dyn Destination, history: History) -> Result<Catalog> {
         // The marker is read first, because it is written last.
         let mut ends = Ends::read(destination, history)?;
         let snapshots = destination.list(&format!("{history}/snapshot"))?;
@@ -101,6 +101,15 @@ impl Catalog {
         catalog.snapshots.sort_unstable();
         catalog.logs.sort_unstable();
         Ok(catalog)
+    }
+
+    /// Whether the snapshot or log at `path` is older than all that the retention keeps.
+    pub fn has_expired(&self, path: &str) -> bool {
+        let name = path.rsplit('/').next().unwrap_or(path);
+        self.end.iter().filter_map(|end| end.snapshots.first()).any(|oldest| {
+            Position::of_snapshot(name).is_some_and(|it| it.index < oldest.position.index)
+                || Span::of_log(name).is_some_and(|it| it.to.index <= oldest.position.index)
+        })
     }
 
     /// The latest position that any file names.

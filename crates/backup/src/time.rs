@@ -3,11 +3,15 @@
 use chrono::{DateTime, FixedOffset, Local, NaiveDateTime, NaiveTime, SecondsFormat};
 use coracle_api::go::parse_duration;
 
+pub fn now() -> u64 {
+    Local::now().timestamp_millis() as u64
+}
+
 /// Reads a time with its zone, a local time with or without its date, or an age.
 pub fn parse(text: &str) -> Result<u64, String> {
     let (text, now) = (text.trim(), Local::now());
-    if let Ok(age) = parse_duration(text.trim_end_matches(" ago").trim_start_matches('-')) {
-        return Ok((now.timestamp_millis() as u64).saturating_sub(age.as_millis() as u64));
+    if let Some(age) = age_millis(text.trim_end_matches(" ago").trim_start_matches('-')) {
+        return Ok((now.timestamp_millis() as u64).saturating_sub(age));
     }
     let local = ["%H:%M", "%H:%M:%S%.f"].iter().find_map(|clock| {
         let today = NaiveTime::parse_from_str(text, clock).map(|it| now.date_naive().and_time(it));
@@ -29,6 +33,19 @@ pub fn parse(text: &str) -> Result<u64, String> {
         }
     };
     Ok(millis.try_into().unwrap_or(0))
+}
+
+/// Go's durations have no days.
+fn age_millis(text: &str) -> Option<u64> {
+    let (days, rest) = match text.split_once('d') {
+        Some((days, "")) => (days, "0s"),
+        _ if text == "now" => ("0", "0s"),
+        parts => parts.unwrap_or(("0", text)),
+    };
+    Some(
+        u64::from(days.parse::<u16>().ok()?) * 86_400_000
+            + parse_duration(rest).ok()?.as_millis() as u64,
+    )
 }
 
 /// The time in UTC, as [`parse`] reads it.
@@ -58,6 +75,7 @@ mod tests {
             parse("2027-01-31T14:05:01").unwrap()
         );
         assert!(parse("72h ago").unwrap() < parse("14:05").unwrap());
+        assert_eq!(["2d", "1d1h", "now"].map(age_millis), ["48h", "25h", "0s"].map(age_millis));
         assert!(parse("yesterday").unwrap_err().contains("an age such as 10m"));
     }
 }

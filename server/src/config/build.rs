@@ -149,14 +149,7 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         Err(fault) => (Vec::new(), Some(fault)),
     };
     let (heartbeat, election) = timers(values)?;
-    if values.is_given("listen-client-urls") && !values.is_given("advertise-client-urls") {
-        // With a configuration file, the default applies.
-        if !values.from_file {
-            let text =
-                "--advertise-client-urls is required when --listen-client-urls is set explicitly";
-            return Err(text.to_owned());
-        }
-    }
+    require_advertised_client_urls(values)?;
     advertise_client_urls.sort();
     let size = |flag| usize::try_from(values.number(flag)).map_err(|error| error.to_string());
     let node = NodeConfig {
@@ -219,6 +212,18 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         ..NodeConfig::single(&name, "")
     };
     Ok((node, fault))
+}
+
+fn require_advertised_client_urls(values: &Values) -> Result<(), String> {
+    if values.is_given("listen-client-urls") && !values.is_given("advertise-client-urls") {
+        // With a configuration file, the default applies.
+        if !values.from_file {
+            let text =
+                "--advertise-client-urls is required when --listen-client-urls is set explicitly";
+            return Err(text.to_owned());
+        }
+    }
+    Ok(())
 }
 
 /// A plain number counts hours or revisions, depending on the mode. Any other value is a duration;

@@ -68,6 +68,8 @@ struct Board {
     releases: Mutex<BTreeMap<Tag, Option<&'static str>>>,
     /// How often each node has sent its list of members.
     introductions: Mutex<BTreeMap<Tag, usize>>,
+    /// How many milliseconds the wall clocks of nodes are ahead.
+    clocks: Mutex<BTreeMap<Tag, u64>>,
 }
 
 struct TestPlatform {
@@ -123,6 +125,7 @@ impl Platform for TestPlatform {
 
     fn unix_millis(&self) -> u64 {
         self.executor.now().as_millis() as u64
+            + lock(&self.board.clocks).get(&self.tag).unwrap_or(&0)
     }
 
     fn random(&self) -> u64 {
@@ -419,6 +422,11 @@ impl Cluster {
     /// Makes node `tag` report `release`; `None` restores its real one.
     pub(crate) fn pretend(&self, tag: Tag, release: Option<&'static str>) {
         lock(&self.board.releases).insert(tag, release);
+    }
+
+    /// Sets the wall clock of node `tag` this far ahead of the virtual time.
+    pub(crate) fn set_clock(&self, tag: Tag, ahead_millis: u64) {
+        lock(&self.board.clocks).insert(tag, ahead_millis);
     }
 
     /// How often node `tag` has sent its list of members.

@@ -1,6 +1,7 @@
 //! Nodes in virtual time: behaviour that depends on when things happen.
 
 mod abandoned;
+mod clocks;
 pub(crate) mod cluster;
 mod elections;
 mod harmful_requests;

@@ -102,6 +102,7 @@ fn with_profile(mut builder: AmazonS3Builder) -> Result<AmazonS3Builder> {
         "aws_session_token",
     ];
     let wanted = if has_identity { &wanted[..2] } else { &wanted[..] };
+    let mut is_found = has_identity || ["", "default"].contains(&&*profile);
     for (variable, usual) in
         [("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"), ("AWS_CONFIG_FILE", ".aws/config")]
     {
@@ -114,17 +115,19 @@ fn with_profile(mut builder: AmazonS3Builder) -> Result<AmazonS3Builder> {
                 line.trim().strip_prefix('[').and_then(|it| it.split_once(']'))
             {
                 is_chosen = section.trim_start_matches("profile ").trim() == profile;
+                is_found |= is_chosen;
             } else if let Some((name, value)) = line.split_once('=')
                 && is_chosen
-                && wanted.contains(&name.trim())
+                && let Some(name) = wanted.iter().find(|it| it.eq_ignore_ascii_case(name.trim()))
             {
-                let key = name.trim().parse()?;
+                let key = name.parse()?;
                 if builder.get_config_value(&key).is_none() {
                     builder = builder.with_config(key, value.trim());
                 }
             }
         }
     }
+    ensure!(is_found, "the files in ~/.aws have no profile {profile:?}; check AWS_PROFILE");
     Ok(builder)
 }
 

@@ -42,6 +42,8 @@ const TICK: Duration = Duration::from_millis(100);
 const STALL: Duration = Duration::from_secs(60);
 /// The pause between two equal warnings.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
+/// The ticks before a warning. A member that starts or resumes must first receive the newest mark.
+const WARNING_TICKS: u32 = 20;
 
 /// The member that is backed up. The methods are those of its node, and block.
 pub trait Source: Send + Sync {
@@ -180,6 +182,10 @@ impl Writer {
         self.is_stopping.load(Ordering::Relaxed)
     }
 
+    fn has_log_after(&self, index: u64) -> bool {
+        !self.source.commands(index + 1..index + 2).is_empty()
+    }
+
     fn is_writer(&self) -> bool {
         self.source.mark().is_some_and(|mark| mark.member == self.source.member_id())
     }
@@ -214,15 +220,19 @@ impl Writer {
     /// never waits for the destination.
     fn watch(&self) {
         let mut warned: Option<Instant> = None;
+        let mut late_ticks = 0;
         while !self.is_stopping() {
             let state = self.observe();
             let (lag, silence) = (state.lag.age(), state.lag.silence());
             let works = state.upload_error.is_none() && state.progressed.elapsed() < STALL;
             drop(state);
             if lag <= self.options.max_lag {
+                late_ticks = 0;
                 if warned.take().is_some() {
                     tracing::info!("the backup has caught up");
                 }
+            } else if late_ticks < WARNING_TICKS {
+                late_ticks += 1;
             } else if warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
                 warned = Some(Instant::now());
                 let (lag_seconds, destination) = (lag.as_secs(), self.destination.to_string());

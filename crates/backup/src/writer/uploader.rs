@@ -105,7 +105,14 @@ impl Uploader {
                 if state.lag.age() < options.period() {
                     state.upload_error = None;
                 }
-                state.lag.silence() >= options.max_lag / 2 + GRACE.max(options.max_lag * 3 / 20)
+                let silence = state.lag.silence();
+                drop(state);
+                let patience = options.max_lag / 2 + GRACE.max(options.max_lag * 3 / 20);
+                // A member whose log would leave a gap lets the others claim first.
+                let saved = source.mark().and_then(|mark| mark.saved);
+                silence >= patience + GRACE
+                    || (silence >= patience
+                        && saved.is_none_or(|it| self.writer.has_log_after(it.index)))
             }
         }
     }
@@ -128,10 +135,7 @@ impl Uploader {
         };
         let (history, from) = (turn.history, turn.end.position);
         let is_first = turn.end.snapshots.is_empty();
-        if is_first
-            || (to.index > from.index
-                && writer.source.commands(from.index + 1..from.index + 2).is_empty())
-        {
+        if is_first || (to.index > from.index && !writer.has_log_after(from.index)) {
             let (position, export) = writer.source.snapshot()?;
             // Without this mark the upload still succeeds, but may be followed by another gap.
             writer.renew(|mark| BackupMark { keep_from: position.index, ..mark });

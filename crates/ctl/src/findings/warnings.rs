@@ -92,10 +92,11 @@ impl Warning {
 
 /// All warnings, the critical ones first.
 pub fn warnings(seen: &Observation) -> Vec<Warning> {
-    let mut all: Vec<_> = [leadership(seen), corruption(seen), quota(seen), silence(seen)]
-        .into_iter()
-        .flatten()
-        .collect();
+    let mut all: Vec<_> =
+        [leadership(seen), corruption(seen), quota(seen), silence(seen), backup(seen)]
+            .into_iter()
+            .flatten()
+            .collect();
     for (member, trend) in seen.members() {
         match &member.report {
             None => all.extend(absence(seen, member)),
@@ -213,6 +214,28 @@ fn connections(seen: &Observation, member: &Member) -> Option<Warning> {
     };
     let title = format!("{} has no connection to {}", name(member), names(&others));
     (!others.is_empty()).then(|| warning("connection", title, advice))
+}
+
+/// A member that lags or is cut off overstates the backup's lag, so the one that knows the newest
+/// backed-up revision counts.
+fn backup(seen: &Observation) -> Option<Warning> {
+    let all = || seen.reports().filter_map(|(member, it)| Some((member, it.backup.as_ref()?)));
+    let (_, newest) = all().max_by_key(|(_, it)| (it.revision, it.is_writer))?;
+    let failed = all().filter(|(_, it)| it.error.is_some()).max_by_key(|(_, it)| it.is_writer);
+    let title = if newest.lag_ms > newest.max_lag_ms {
+        format!("The backup is {} behind", duration(newest.lag_ms / 1_000))
+    } else {
+        format!("The backup fails on {}", name(failed.filter(|(_, it)| it.is_writer)?.0))
+    };
+    let mut advice = format!(
+        "Revisions after {} are not backed up. Check that the destination of --backup-to answers \
+         and has room.",
+        newest.revision
+    );
+    if let Some((member, backup)) = failed {
+        advice += &format!(" The error on {}: {}", name(member), backup.error.as_deref()?);
+    }
+    Some(warning("backup", title, advice))
 }
 
 fn lag(member: &Member, trend: Trend) -> Option<Warning> {

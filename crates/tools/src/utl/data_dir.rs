@@ -6,7 +6,9 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, chown};
+use std::os::unix::fs::{
+    DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt, chown,
+};
 use std::path::{Path, PathBuf};
 
 use coracle_core::node::MEMBER_FILE;
@@ -17,6 +19,17 @@ const PLACEHOLDER: &str = "This file is a placeholder of Coracle and contains no
 const EXPLANATION: &str = "It keeps etcd from starting on this directory. Do not remove it.\n\
     To make a backup: etcdctl snapshot save FILE\n\
     To go back to etcd: coracle utl to-etcd --data-dir DIRECTORY\n";
+
+const RESTORE_PREFIX: &str = "restoring-";
+
+/// Makes the private temporary folder of a restore. If the restore is killed, the folder remains,
+/// and keeps a member from starting empty in `parent`.
+pub(super) fn restore_folder(parent: &Path) -> io::Result<tempfile::TempDir> {
+    let private = fs::Permissions::from_mode(0o700);
+    let folder =
+        tempfile::Builder::new().prefix(RESTORE_PREFIX).permissions(private).tempdir_in(parent)?;
+    sync_parent(folder.path()).map(|()| folder)
+}
 
 /// Whether the file at `path` is a placeholder or a copy of one.
 pub(super) fn is_placeholder(path: &Path) -> bool {
@@ -77,6 +90,21 @@ impl DataDir {
     /// A complete database of Coracle has an empty file `*.complete` beside it.
     pub(super) fn has_own_database(&self) -> io::Result<bool> {
         Ok(!files(&self.snap, |name| name.ends_with(".complete"))?.is_empty())
+    }
+
+    /// Fails if a restore into this directory has begun, and has made no database.
+    pub(super) fn check_restore(&self) -> io::Result<()> {
+        let mut entries = fs::read_dir(&self.root).into_iter().flatten().flatten();
+        let has_begun =
+            entries.any(|it| it.file_name().to_string_lossy().starts_with(RESTORE_PREFIX));
+        if has_begun && !self.has_own_database()? && !self.has_etcds_database() {
+            return Err(io::Error::other(format!(
+                "a restore into {} is unfinished; if it no longer runs, remove the directory and \
+                 restore again",
+                self.root.display()
+            )));
+        }
+        Ok(())
     }
 
     /// Coracle's database, with its marks, and its log.

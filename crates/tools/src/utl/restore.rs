@@ -12,6 +12,7 @@ use coracle_net::dial::are_same_urls;
 use coracle_net::urls::Url;
 use coracle_net::urls::parse_initial_cluster;
 
+use super::data_dir::restore_folder;
 use super::snapshot_file::{self, Positioned};
 use super::{DataDir, Failure, only_argument, salvage};
 
@@ -60,7 +61,8 @@ fn restore_into(data_dir: &str, wal_dir: &Path, fill: Fill<'_>) -> Result<(), Fa
         .map_err(|error| Failure::error(format!("cannot use the data-dir {data_dir}: {error}")))?;
     let disk = Arc::new(disk);
     let claim = |()| Ok(DataDir::new(folder, Some(wal_dir)).claim()?);
-    let imported = fill(disk.clone()).and_then(claim);
+    let marker = restore_folder(folder).map_err(Failure::from);
+    let imported = marker.and_then(|_marker| fill(disk.clone())).and_then(claim);
     if imported.is_err() {
         // If a folder cannot be removed, the next attempt reports it.
         _ = std::fs::remove_dir_all(wal_dir);
@@ -124,17 +126,23 @@ pub(super) fn new_folders(parsed: &Parsed) -> Result<(String, PathBuf), Failure>
         "" => format!("{}.etcd", parsed.text("name")),
         given => given.to_owned(),
     };
-    let (folder, wal_dir) = (Path::new(&data_dir), parsed.text("wal-dir"));
+    let wal_dir = check_folders(&data_dir, parsed.text("wal-dir"))?;
+    Ok((data_dir, wal_dir))
+}
+
+/// Returns the folder of the log.
+fn check_folders(data_dir: &str, wal_dir: &str) -> Result<PathBuf, Failure> {
+    let folder = Path::new(data_dir);
     let is_empty = || folder.read_dir().is_ok_and(|mut entries| entries.next().is_none());
     if folder.exists() && !is_empty() {
+        DataDir::new(folder, None).check_restore()?;
         let message = format!("data-dir {data_dir:?} not empty or could not be read");
         return Err(Failure::error(message));
     }
     if !wal_dir.is_empty() && Path::new(wal_dir).exists() {
         return Err(Failure::error(format!("wal-dir {wal_dir:?} exists")));
     }
-    let wal_dir = if wal_dir.is_empty() { folder.join("member/wal") } else { wal_dir.into() };
-    Ok((data_dir, wal_dir))
+    Ok(if wal_dir.is_empty() { folder.join("member/wal") } else { wal_dir.into() })
 }
 
 #[cfg(test)]
@@ -175,7 +183,7 @@ mod tests {
             if exists {
                 std::fs::create_dir(&data_dir).unwrap();
             }
-            let fill = Box::new(|disk| import(&database, disk, &cluster));
+            let fill = Box::new(|disk| import(&database, disk, &cluster, &mut |_| Ok(())));
             assert!(restore_into(text, &wal_dir, fill).is_err());
             assert_eq!(data_dir.exists(), exists);
             let wal_dir = wal_dir.to_str().unwrap();

@@ -98,6 +98,14 @@ fn beyond_the_limit_of_the_backlog_a_gap_is_listed() -> Result<()> {
     backup.set_reachable(false)?;
     write_many(&cluster, 0)?;
     eventually("a warning", || Ok(cluster.log(0).contains("Not a directory")))?;
+    eventually("a finding", || {
+        let mut diagnose = coracle_tests::commands::coracle_ctl()?;
+        let found = diagnose.args(["diagnose", "--endpoints", &cluster.endpoints()]).output()?;
+        let text = String::from_utf8(found.stdout)?;
+        Ok(!found.status.success()
+            && text.contains("The backup")
+            && text.contains("Not a directory"))
+    })?;
     backup.set_reachable(true)?;
     backed_up(&cluster, 0)?;
     ctl(&cluster, "put k after")?;

@@ -76,3 +76,26 @@ fn each_missing_or_damaged_file_is_named_and_gives_no_wrong_data() -> Result<()>
     }
     Ok(())
 }
+
+#[test]
+fn a_member_does_not_start_empty_after_a_killed_restore() -> Result<()> {
+    let backup = stored()?;
+    // The restore hangs when it opens a snapshot.
+    for file in files_in(&backup.files())?.iter().filter(|it| it.extension() == Some("db".as_ref()))
+    {
+        fs::remove_file(file)?;
+        run(Command::new("mkfifo").arg(file))?;
+    }
+    let folder = backup.folder.path().join("data");
+    let flag = format!("--data-dir={}", folder.display());
+    let mut restore = Command::new(programs::coracle()?)
+        .args(["utl", "backup", "restore", &backup.address, &flag])
+        .spawn()?;
+    let begun =
+        eventually("the restore", || Ok(fs::read_dir(&folder).is_ok_and(|it| it.count() > 0)));
+    restore.kill()?;
+    restore.wait()?;
+    begun?;
+    refused(run(Command::new(programs::coracle()?).args(["serve", &flag])), "is unfinished")?;
+    refused(backup.utl(&format!("restore {flag}")), "is unfinished").map(drop)
+}

@@ -84,3 +84,20 @@ async fn files_are_private_and_have_no_tokens_and_a_restore_has_no_alarms() -> R
     assert!(ctl(&restored, &lines.join(";"))?.starts_with("OK\nRole last"));
     Ok(())
 }
+
+#[test]
+fn the_history_of_another_cluster_is_never_chosen_by_its_moment() -> Result<()> {
+    let backup = Backup::new()?;
+    let (idle, busy) = (backup.start(1, &[])?, backup.start(1, &[])?);
+    ctl(&busy, "put k 2; put k 3")?;
+    backed_up(&busy, 0)?;
+    for moment in ["--rev=2".to_owned(), format!("--time={}", undo::time_of(&busy, 2)?)] {
+        refused(backup.utl(&format!("restore --snapshot=s {moment}")), "with --history")?;
+        let undo = format!("undo k {moment} --from-backup={}", backup.address);
+        refused(ctl(&idle, &undo), "cannot restore")?;
+        assert!(ctl(&busy, &undo)?.contains("1 to change"));
+    }
+    let members = "--initial-cluster=default=http://localhost:2380,b=http://localhost:2";
+    refused(backup.utl(&format!("restore --data-dir=d {members}")), "--initial-cluster-token")
+        .map(drop)
+}

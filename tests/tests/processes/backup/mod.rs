@@ -169,7 +169,7 @@ impl Backup {
             );
             let member = format!(
                 "--data-dir={folder} --name={name} --initial-advertise-peer-urls=http://{peer} \
-                 --initial-cluster={}",
+                 --initial-cluster={} --initial-cluster-token=restored",
                 cluster.initial_cluster()
             );
             if kind == Kind::Coracle {

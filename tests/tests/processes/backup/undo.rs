@@ -67,12 +67,12 @@ fn an_undo_keeps_later_writes_and_revives_no_lock() -> Result<()> {
 
     let applied = ctl(&cluster, &format!("put a/raced 3; lease revoke {ending}; undo --apply"))?;
     assert!(applied.contains("brought back: 4, already back: 0, skipped: 2"), "{applied}");
-    let again = ctl(&cluster, "put a/gone 3; undo --apply")?;
-    assert!(again.contains("brought back: 0, already back: 3, skipped: 3"), "{again}");
+    assert!(ctl(&cluster, "del a/gone; undo --apply")?.contains("nothing left to do"));
     let keys = ctl(&cluster, "get --from-key a")?.replace('\n', " ");
-    assert_eq!(keys, "a/alive 1 a/changed 1 a/gone 3 a/lock 2 a/raced 3 b 2 ");
+    assert_eq!(keys, "a/alive 1 a/changed 1 a/lock 2 a/raced 3 b 2 ");
     assert!(ctl(&cluster, &format!("lease timetolive {alive} --keys"))?.contains("a/alive"));
 
+    ctl(&cluster, &format!("undo --prefix a/ --time={time}"))?;
     let (other, plan) = (Cluster::start(Kind::Coracle, 1)?, cluster.folder().join("undo.plan"));
     refused(ctl(&other, &format!("undo --apply --plan={}", plan.display())), "another cluster")
         .map(drop)
@@ -87,17 +87,18 @@ fn an_interrupted_undo_from_the_backup_is_finished_with_its_plan() -> Result<()>
     refused(ctl(&cluster, "undo --prefix a --rev=3"), "--from-backup")?;
     let preview = format!("undo --prefix a --rev=3 --from-backup={}", backup.address);
     ctl(&cluster, &preview)?;
-    // A user who may write only the first key gets that far.
+    // This user may write only the second key.
     ctl(
         &cluster,
         "user add root:r; user grant-role root root; user add ann:a; role add half; user \
          grant-role ann half; role grant-permission half read a --prefix; role grant-permission \
-         half readwrite a1; auth enable",
+         half readwrite a2; auth enable",
     )?;
-    refused(ctl(&cluster, "--user=ann:a undo --apply"), "unfinished")?;
-    ctl(&cluster, "--user=root:r auth disable; put a1 later")?;
+    refused(ctl(&cluster, "--user=ann:a undo --apply"), "unfinished (keys denied: 1)")?;
+    assert_eq!(ctl(&cluster, "--user=ann:a get --prefix a")?, "a2\nv\n");
+    ctl(&cluster, "--user=root:r auth disable; put a2 later")?;
     refused(ctl(&cluster, &preview), "only partly applied")?;
     ctl(&cluster, "undo --apply")?;
-    assert_eq!(ctl(&cluster, "get --prefix a")?, "a1\nlater\na2\nv\n");
+    assert_eq!(ctl(&cluster, "get --prefix a")?, "a1\nv\na2\nlater\n");
     Ok(())
 }

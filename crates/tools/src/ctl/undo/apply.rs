@@ -12,7 +12,7 @@ use coracle_api::undo::{LEASE_ENDED, Outcome, Step};
 use prost::Message;
 
 use super::Session;
-use super::plan::{PlanReader, begun};
+use super::plan::{PlanReader, PlanWriter, begun};
 use crate::utl::backup::Progress;
 
 /// These are well within a member's default limits for a transaction.
@@ -24,6 +24,7 @@ struct Tally {
     done: u64,
     already: u64,
     skipped: u64,
+    denied: u64,
 }
 
 impl Session<'_> {
@@ -33,22 +34,31 @@ impl Session<'_> {
         while let Some(step) = plan.step()? {
             (total, key) = (total + 1, Some(step.key));
         }
-        if let Some(key) = key {
-            let asked =
-                self.undo.client.range(RangeRequest { key, count_only: true, ..<_>::default() });
-            let header = self.ask(asked).await?.header.unwrap_or_default();
-            let is_same = header.cluster_id == made.cluster_id && header.revision >= made.revision;
-            ensure!(is_same, "the plan was made for another cluster; check --endpoints");
-        }
+        let Some(key) = key else {
+            self.print("The plan has nothing left to do.");
+            return Ok(());
+        };
+        let asked =
+            self.undo.client.range(RangeRequest { key, count_only: true, ..<_>::default() });
+        let header = self.ask(asked).await?.header.unwrap_or_default();
+        let is_same = header.cluster_id == made.cluster_id && header.revision >= made.revision;
+        ensure!(is_same, "the plan was made for another cluster; check --endpoints");
         fs::write(begun(self.plan), "").context("cannot write beside the plan")?;
         let applied = self.apply_all(PlanReader::open(self.plan)?.1, total).await;
-        let Tally { done, already, skipped } =
+        let Tally { done, already, skipped, denied } =
             applied.context("the undo is unfinished; repeat this command")?;
-        fs::remove_file(begun(self.plan))?;
         self.print(&format!(
             "Keys brought back: {done}, already back: {already}, skipped: {skipped}."
         ));
-        Ok(())
+        ensure!(
+            denied == 0,
+            "the undo is unfinished (keys denied: {denied}); repeat it as a user with more rights"
+        );
+        // A finished plan would bring back a key that is deleted again later.
+        fs::remove_file(begun(self.plan))?;
+        let mut empty = PlanWriter::create(self.plan)?;
+        empty.push(&made)?;
+        empty.save(self.plan)
     }
 
     async fn apply_all(&self, mut plan: PlanReader, total: u64) -> Result<Tally> {
@@ -88,6 +98,9 @@ impl Session<'_> {
                 }
                 Err(error) if error.message == Error::RequestTooLarge.message() => {
                     (&mut tally.skipped, Some("it needs a higher --max-request-bytes"))
+                }
+                Err(error) if error.message == Error::PermissionDenied.message() => {
+                    (&mut tally.denied, Some("you may not write it, or another key of its lease"))
                 }
                 Err(error) => return Err(error).with_context(|| quote(&step.key)),
             };

@@ -50,8 +50,6 @@ impl Keys {
 impl Session<'_> {
     pub(super) async fn preview(&self) -> Result<()> {
         let mut plan = PlanWriter::create(self.plan)?;
-        let backup = self.restore().await?;
-        let earlier = backup.as_ref().map_or(self.undo.revision, |it| it.position.revision);
         let (key, range_end) = self.undo.range.clone();
         let range = RangeRequest {
             key: key.into(),
@@ -59,8 +57,15 @@ impl Session<'_> {
             limit: 1,
             ..<_>::default()
         };
-        let header =
-            self.ask(self.undo.client.range(range.clone())).await?.header.unwrap_or_default();
+        let header = async || {
+            self.ask(self.undo.client.range(range.clone()))
+                .await
+                .map(|it| it.header.unwrap_or_default())
+        };
+        let backup = self.restore(header().await?.cluster_id).await?;
+        let earlier = backup.as_ref().map_or(self.undo.revision, |it| it.position.revision);
+        // A restore may take so long that the first revision is compacted.
+        let header = header().await?;
         plan.push(&header)?;
         let keys = |backup, revision| Keys {
             backup,
@@ -81,8 +86,9 @@ impl Session<'_> {
         plan.save(self.plan)?;
         let counts: Vec<_> =
             counts.iter().map(|(verb, count)| format!("{count} to {verb}")).collect();
+        let empty = if earlier == 1 { ", before the cluster's first write" } else { "" };
         self.print(&format!(
-            "Going back to revision {earlier}: {}. Nothing is changed yet.",
+            "Going back to revision {earlier}{empty}: {}. Nothing is changed yet.",
             counts.join(", ")
         ));
         let path = self.plan.display();
@@ -92,7 +98,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    async fn restore(&self) -> Result<Option<Restoration>> {
+    async fn restore(&self, cluster_id: u64) -> Result<Option<Restoration>> {
         let parsed = self.undo.parsed;
         if !parsed.is_set("from-backup") {
             return Ok(None);
@@ -100,7 +106,11 @@ impl Session<'_> {
         let (target, [address, history]) =
             (Target::of(parsed)?, ["from-backup", "history"].map(|it| parsed.text(it).to_owned()));
         tokio::task::spawn_blocking(move || {
-            Backup::open(&address, &history)?.read(target).map(Some)
+            let mut backup = Backup::open(&address, &history)?;
+            if history.is_empty() {
+                backup.keep_cluster(cluster_id)?;
+            }
+            backup.read(target).map(Some)
         })
         .await?
     }

@@ -48,15 +48,32 @@ impl Backup {
         Ok(Backup { destination, catalogs, highest_revision })
     }
 
-    /// The only history that has `target`. A damaged one counts too: the data of another cluster
-    /// must not be restored in its place.
+    /// Leaves out the histories of other clusters.
+    pub(crate) fn keep_cluster(&mut self, id: u64) -> Result<()> {
+        let all = list::describe_all(&self.catalogs);
+        self.catalogs.retain(|it| it.end.as_ref().is_some_and(|end| end.cluster_id == id));
+        ensure!(
+            !self.catalogs.is_empty(),
+            "no history is from this cluster ({id:x}); choose one with --history:\n{all}"
+        );
+        Ok(())
+    }
+
+    /// The only history, if it has `target`. The target never selects among several: the intended
+    /// one may lack it, and the data of another cluster must not be restored in its place.
     fn choose(&self, target: Target) -> Result<&Catalog> {
-        let may_have = |it: &&Catalog| target.period(it).is_some() || !it.problems().is_empty();
         let listed = list::describe_all(&self.catalogs);
-        match self.catalogs.iter().filter(may_have).collect::<Vec<_>>()[..] {
-            [only] if target.period(only).is_some() => Ok(only),
-            [] | [_] => bail!("cannot restore {target}. The backup has:\n{listed}"),
-            _ => bail!("several clusters have backups here; choose one with --history:\n{listed}"),
+        let [only] = &self.catalogs[..] else {
+            bail!("several clusters have backups here; choose one with --history:\n{listed}");
+        };
+        match (target, only.newest()) {
+            _ if target.period(only).is_some() => Ok(only),
+            (Target::Time(at), Some(last)) if at > last.unix_millis => bail!(
+                "cannot restore {target}: the cluster was idle before it, or its backup had \
+                 stopped. The newest keys are those of --rev={}. The backup has:\n{listed}",
+                last.revision
+            ),
+            _ => bail!("cannot restore {target}. The backup has:\n{listed}"),
         }
     }
 

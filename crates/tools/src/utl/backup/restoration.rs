@@ -1,22 +1,23 @@
 //! Imports a snapshot of a backup into a temporary folder, and applies the logs after it.
 
-use std::fs::Permissions;
 use std::io::{Read, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use coracle_api::moment::check_next_write;
 use coracle_backup::catalog::{Catalog, last_moment};
 use coracle_backup::destination::Destination;
 use coracle_backup::format::{Position, Span, hex};
 use coracle_backup::log_file::Decoder;
+use coracle_backup::time;
 use coracle_core::snapshot::{NewCluster, Replay, Sha256};
 use coracle_native::disk::NativeDisk;
 use tempfile::TempDir;
 
 use super::progress::{Progress, catch_signals, is_interrupted};
 use super::{Backup, Target};
+use crate::utl::data_dir::restore_folder;
 use crate::utl::{print_error, restore, snapshot_file};
 
 const HASH_BYTES: usize = 32;
@@ -107,11 +108,7 @@ impl<'a> Restorer<'a> {
     }
 
     pub(super) fn import(&mut self, position: Position) -> Result<Restoration> {
-        let private = Permissions::from_mode(0o700);
-        let folder = tempfile::Builder::new()
-            .prefix("restoring-")
-            .permissions(private)
-            .tempdir_in(self.scratch)?;
+        let folder = restore_folder(self.scratch)?;
         let path = self.fetch(position, folder.path())?;
         let database = snapshot_file::open(&path.to_string_lossy())?;
         let (disk, mut progress) =
@@ -213,6 +210,9 @@ impl<'a> Restorer<'a> {
                 bail!(BadFile(format!("{name} is from a copy of the cluster")));
             }
             if target.precedes(index, command.unix_millis) {
+                if let Target::Time(asked) = target {
+                    check_next_write(asked, command.unix_millis, time::now())?;
+                }
                 return Ok(true);
             }
             let (id, unix_millis) = (command.id, at.unix_millis.max(command.unix_millis));

@@ -37,6 +37,13 @@ pub(in crate::utl) fn restore(parsed: &Parsed) -> Result<String, Failure> {
 
 fn to_data_dir(parsed: &Parsed, backup: &Backup, target: Target) -> Result<String> {
     let (cluster, (data_dir, wal_dir)) = (cluster(parsed, None)?, new_folders(parsed)?);
+    // Nothing else distinguishes two restores of one moment.
+    ensure!(
+        cluster.members().len() == 1 || parsed.is_set("initial-cluster-token"),
+        "give all members the same new token, such as --initial-cluster-token=restored-{}, so that \
+         they refuse members of an earlier restore",
+        coracle_backup::time::now() / 1_000
+    );
     let root = Path::new(&data_dir);
     let existed = root.exists();
     DirBuilder::new()
@@ -54,7 +61,7 @@ fn to_data_dir(parsed: &Parsed, backup: &Backup, target: Target) -> Result<Strin
     let _lock = NativeDisk::open_with_wal(root, &wal_dir, true)?;
     DataDir::new(root, Some(&wal_dir)).claim()?;
     if cluster.members().len() > 1 {
-        text += &format!("The other members need the same moment: {flags}\n");
+        text += &format!("The other members need the same token and moment: {flags}\n");
     }
     Ok(text)
 }

@@ -33,7 +33,13 @@ pub(in crate::utl) fn verify(parsed: &Parsed) -> Result<String, Failure> {
                 verification.note(checked)?;
             }
         }
-        problems.append(&mut verification.problems);
+        let current = Catalog::read(&*backup.destination, catalog.history)?;
+        for problem in verification.problems {
+            match problem.split_once(" is missing").filter(|(name, _)| current.has_expired(name)) {
+                Some((name, _)) => _ = print(&format!("  {name} has expired during the check\n")),
+                None => problems.push(problem),
+            }
+        }
     }
     match problems.is_empty() {
         true => Ok("The backup is intact.\n".to_owned()),

@@ -17,6 +17,7 @@ use crate::utl::{DataDir, Failure, snapshot_file};
 
 /// Fails if the directory belongs to a member whose data is missing: it would start empty.
 pub(super) fn reject_incomplete(dir: &DataDir) -> Result<(), Failure> {
+    dir.check_restore()?;
     if !dir.own_files()?.is_empty() {
         Ok(())
     } else if !dir.etcds_raft_files()?.is_empty() {
