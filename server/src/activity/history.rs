@@ -54,6 +54,9 @@ impl History {
 
     pub(super) fn close(&mut self) {
         if let Some(sample) = self.open.take() {
+            // Samples from the file end no events, because their times may be damaged.
+            let oldest_ms = sample.at_ms.saturating_sub(DAY_MS);
+            self.events.values_mut().for_each(|events| events.retain(|it| it.at_ms >= oldest_ms));
             self.insert(Record::Sample(sample));
         }
     }
@@ -90,7 +93,6 @@ impl History {
     }
 
     fn push(&mut self, sample: Sample) {
-        let oldest_ms = sample.at_ms.saturating_sub(DAY_MS);
         self.fine.push_back(sample);
         if self.fine.len() > FINE
             && let Some(old) = self.fine.pop_front()
@@ -102,7 +104,6 @@ impl History {
             }
             self.coarse.drain(..self.coarse.len().saturating_sub(COARSE));
         }
-        self.events.values_mut().for_each(|events| events.retain(|it| it.at_ms >= oldest_ms));
     }
 
     /// The records from which this history can be built again.
@@ -138,9 +139,8 @@ impl History {
 
     /// The events for a report.
     pub(super) fn notable(&self, now_ms: u64) -> Vec<Occurrence> {
-        let recent = |kind| {
-            self.of_kind(kind).iter().rev().filter(|it| now_ms.saturating_sub(it.at_ms) < HOUR_MS)
-        };
+        let recent =
+            |kind| self.of_kind(kind).iter().rev().filter(|it| now_ms.abs_diff(it.at_ms) < HOUR_MS);
         let mut deletions: Vec<_> = recent("deletion").collect();
         deletions.sort_by_key(|event| Reverse(deleted(event)));
         deletions.truncate(NOTABLE_DELETIONS);

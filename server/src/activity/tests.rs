@@ -100,7 +100,8 @@ fn the_history_and_its_file_keep_a_day() {
 
     let written = std::fs::read(&path).unwrap();
     assert!(written.len() < 1_000_000);
-    std::fs::write(&path, [&written[..], b"\xff\0\n{\"sample\":{\"at"].concat()).unwrap();
+    let damaged = b"\xff\0\n{\"sample\":{\"at_ms\":9000000000}}\n{\"sample\":{\"at";
+    std::fs::write(&path, [&written[..], &damaged[..]].concat()).unwrap();
     let loaded = |member| {
         let history = Mutex::default();
         HistoryFile::new(path.clone(), 1, member).load(&history);
