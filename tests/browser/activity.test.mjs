@@ -42,6 +42,8 @@ test("on a dark phone, the keyboard leads from a deletion to its caller's prefix
   const page = await open(t, url, { viewport: { width: 360, height: 740 }, colorScheme: "dark" });
   await shows(page, "note-deletion", `The client at 127.0.0.1 deleted 12 keys below ${prefix}`);
   await page.getByTestId("note-deletion").getByRole("link").press("Enter");
+  await shows(page, "plan", "create 12 keys");
+  await page.evaluate(() => location.assign("#charts&seconds=3600"));
   await shows(page, "events", `12 keys below ${prefix} were deleted in revision 3 by 127.0.0.1`);
   await isUsable(page);
 

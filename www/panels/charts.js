@@ -24,7 +24,10 @@ function sentence({ text, deletion }) {
   const prefix = atob(deletion.prefix);
   const where = [" below ", make("a", { href: address("keys", { prefix }) }, keyName(prefix))];
   const when = revision ? ` in revision ${revision}` : "";
-  return [`${count(keys)}`, ...(prefix ? where : []), ` were deleted${when} by ${caller(who)}`];
+  const what = [count(keys), ...(prefix ? where : []), ` were deleted${when} by ${caller(who)}. `];
+  const moment = revision ? { revision: revision - 1, show: "keys" } : {};
+  const href = address("history", { prefix, ...moment });
+  return [...what, make("a", { href }, "Show them or bring them back")];
 }
 
 /** @type {(all: Occurrence[], shown: Occurrence[], choose: (time: number) => void) => Node} */
@@ -52,9 +55,11 @@ function tools({ from, until, step }, now, chosen) {
     make("a", { href: changed({ until: end < now ? Math.round(end) : "", seconds }) }, label);
   const closer = Object.values(PERIODS).findLast((seconds) => seconds * 1000 < length);
   const clients = address("clients", { seconds: Math.max(step / 1000, 60), until: chosen + step });
+  const changes = address("history", { time: Math.floor(Math.min(chosen + step, now) / 1000) });
   return row(
     choices("Period", "seconds", length / 1000, PERIODS),
     make("a", { href: clients, test: "clients-then" }, "Clients at this time"),
+    make("a", { href: changes }, "Changes at this time"),
     closer && to("Zoom in", chosen + closer * 500, closer),
     from > now - 86_400_000 && to("Earlier", until - length / 2),
     until < now && to("Later", until + length / 2),

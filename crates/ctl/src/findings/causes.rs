@@ -253,12 +253,20 @@ fn deletions(seen: &Observation) -> Vec<Warning> {
             false if before < 0 => "Earlier revisions have them, until they are compacted.".into(),
             false => "Their revisions are compacted, so only a backup has them.".into(),
         };
-        let mut note = warning("deletion", title, advice).note_if(true).see(Details::Charts);
+        // Without a shared prefix, an undo would take back every later change in the store.
+        let can_undo = is_kept && !matches!(&it.prefix.0[..], [] | [b'/']);
+        let view =
+            if can_undo { Details::Undo(it.prefix.clone(), before) } else { Details::Charts };
+        let mut note = warning("deletion", title, advice).note_if(true).see(view);
         // The operator pastes the command into a shell.
         if is_kept && it.prefix.iter().all(|it| it.is_ascii_alphanumeric() || b"/._-".contains(it))
         {
-            let get = format!("get --prefix --rev={before} -- '{}'", text(&it.prefix));
-            note = note.command(&contact(seen), &get);
+            let keys = format!("--prefix --rev={before} -- '{}'", text(&it.prefix));
+            note = note.command(&contact(seen), &format!("get {keys}"));
+            if can_undo {
+                note.advice += " The second command previews how to bring them back.";
+                note = note.command_of("coracle ctl", &contact(seen), &format!("undo {keys}"));
+            }
         }
         found.push(note);
     }

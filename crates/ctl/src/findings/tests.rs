@@ -121,6 +121,10 @@ fn a_deleted_prefix_is_in_a_command_only_if_a_shell_takes_it_literally() {
             Some(Deletion { prefix: prefix.into(), keys: 50, revision: 8, ..Deletion::default() });
         only(|it| it.events = vec![Occurrence { deletion, ..Occurrence::default() }]).commands
     };
-    assert_eq!(commands(b"/a/"), ["etcdctl get --prefix --rev=7 -- '/a/'"]);
+    assert_eq!(
+        commands(b"/a/"),
+        ["etcdctl get --prefix --rev=7 -- '/a/'", "coracle ctl undo --prefix --rev=7 -- '/a/'"]
+    );
+    assert_eq!(commands(b"/"), ["etcdctl get --prefix --rev=7 -- '/'"]);
     assert!(commands(b"/a'$(id)").is_empty());
 }

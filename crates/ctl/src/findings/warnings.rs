@@ -1,6 +1,6 @@
 //! What is wrong with a real cluster, and what its operator can do about it.
 
-use coracle_api::console::{Member, Process, Report};
+use coracle_api::console::{Data, Member, Process, Report};
 use serde::Serialize;
 
 use super::causes;
@@ -43,10 +43,12 @@ pub struct Warning {
     pub details: Option<Details>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Details {
     Charts,
     Clients,
+    /// The preview that brings this prefix back to this revision.
+    Undo(Data, i64),
 }
 
 pub(super) fn warning(kind: &'static str, title: String, advice: impl Into<String>) -> Warning {
@@ -74,7 +76,11 @@ impl Warning {
     }
 
     /// Adds a command of etcdctl for these members.
-    pub(super) fn command(mut self, members: &[&Member], arguments: &str) -> Warning {
+    pub(super) fn command(self, members: &[&Member], arguments: &str) -> Warning {
+        self.command_of("etcdctl", members, arguments)
+    }
+
+    pub(super) fn command_of(mut self, tool: &str, members: &[&Member], arguments: &str) -> Self {
         // Members choose their URLs, and the operator pastes the command into a shell.
         let is_safe = |url: &&String| {
             url.chars().all(|letter| letter.is_ascii_alphanumeric() || ":/._-[]".contains(letter))
@@ -82,9 +88,9 @@ impl Warning {
         let urls = members.iter().filter_map(|member| member.client_urls.iter().find(is_safe));
         let urls = urls.map(String::as_str).collect::<Vec<_>>().join(",");
         self.commands.push(match urls.as_str() {
-            "" => format!("etcdctl {arguments}"),
-            _ if urls.contains('[') => format!("etcdctl --endpoints='{urls}' {arguments}"),
-            _ => format!("etcdctl --endpoints={urls} {arguments}"),
+            "" => format!("{tool} {arguments}"),
+            _ if urls.contains('[') => format!("{tool} --endpoints='{urls}' {arguments}"),
+            _ => format!("{tool} --endpoints={urls} {arguments}"),
         });
         self
     }
@@ -365,8 +371,8 @@ fn slow_requests(seen: &Observation) -> Option<Warning> {
     let advice = spent
         + "Read large ranges in pages (--limit); for slow writes, check the disks and the links.";
     // Up to one in a hundred is usual on a busy machine.
-    let are_rare = seen.reports().filter(|(_, it)| !it.slow_requests.is_empty()).all(|(_, it)| {
-        let sample = it.recent.as_ref().map(|recent| &recent.sample);
+    let are_rare = recent.iter().all(|(member, _)| {
+        let sample = member.report.as_ref().and_then(|it| it.recent.as_ref()).map(|it| &it.sample);
         sample.is_some_and(|it| it.slow <= it.reads.plus(it.writes()).0 / 100)
     });
     Some(warning("slow-requests", title, advice).note_if(are_rare))

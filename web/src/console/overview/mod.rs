@@ -78,19 +78,23 @@ fn warning(visitor: &Visitor, warning: &Warning) -> Html {
         Severity::Warning => ("warning", "warning"),
         Severity::Note => ("finding-note", "note"),
     };
-    let details = warning.details.map(|details| match details {
-        Details::Charts => (Place::new(View::Charts, b""), text::SEE_CHARTS),
-        Details::Clients => (Place::new(View::Clients, b""), text::SEE_CLIENTS),
-    });
     // Notes are about the last hour.
     let period = if warning.severity == Severity::Note { "&seconds=3600" } else { "" };
+    let details = warning.details.as_ref().map(|details| match details {
+        Details::Charts => (Place::new(View::Charts, b"").fragment() + period, text::SEE_CHARTS),
+        Details::Clients => (Place::new(View::Clients, b"").fragment() + period, text::SEE_CLIENTS),
+        Details::Undo(prefix, revision) => {
+            let place = Place::new(View::History, prefix).fragment();
+            (format!("{place}&revision={revision}&show=undo"), text::SEE_UNDO)
+        }
+    });
     html! {
         <div {class} data-testid={format!("{sort}-{}", warning.kind)}>
             <h2>{ &warning.title }</h2>
             <p>
                 { &warning.advice }
-                if let Some((place, label)) = details {
-                    { " " }<a href={place.fragment() + period}>{ label }</a>
+                if let Some((href, label)) = details {
+                    { " " }<a {href}>{ label }</a>
                 }
             </p>
             <>{ for warning.commands.iter().map(|line| command(visitor, line)) }</>

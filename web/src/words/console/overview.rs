@@ -9,6 +9,7 @@ pub(crate) const WARNINGS: &str = "Warnings";
 pub(crate) const NO_WARNINGS: &str = "No warnings";
 pub(crate) const SEE_CHARTS: &str = "Show the charts";
 pub(crate) const SEE_CLIENTS: &str = "Show the clients";
+pub(crate) const SEE_UNDO: &str = "Bring them back…";
 pub(crate) const COPY: &str = "Copy";
 pub(crate) const COPIED: &str = "Copied.";
 pub(crate) const NOT_COPIED: &str = "The browser does not permit copying. Select the text instead.";
