@@ -12,7 +12,7 @@ import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { finished } from "node:stream/promises";
-import { setTimeout as rest } from "node:timers/promises";
+import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 
@@ -41,7 +41,7 @@ const pair = (key, bytes) => ({ key: btoa(key), value: btoa("x".repeat(bytes)) }
 
 /** @type {<T>(what: string, look: () => Promise<T>) => Promise<T>} */
 async function until(what, look) {
-  for (const end = Date.now() + 120_000; Date.now() < end; await rest(100)) {
+  for (const end = Date.now() + 120_000; Date.now() < end; await sleep(100)) {
     const found = await look().catch(() => undefined);
     if (found) return found;
   }
@@ -161,7 +161,7 @@ export class Troubles {
    */
   async repeat(pause, work) {
     for (let turn = 0; !this.isOver; turn++) {
-      await Promise.all([work(turn).catch(() => {}), rest(pause)]);
+      await Promise.all([work(turn).catch(() => {}), sleep(pause)]);
     }
   }
 
@@ -183,7 +183,7 @@ export class Troubles {
       await this.leader(this.members.filter((member) => member !== leader));
       await this.run(leader);
       // This separates the elections on the time axis.
-      await rest(5_000);
+      await sleep(5_000);
     }
     // Under birch, a majority would need neither the slow disk nor the slow link.
     const { client } = await this.leader(this.members);
@@ -253,9 +253,9 @@ async function main() {
     if (!values.healthy) {
       console.log(`Preparing takes about ${Number(values.wait) + 60} seconds.`);
       await troubles.causeElections();
-      await rest(Number(values.wait) * 1000);
+      await sleep(Number(values.wait) * 1000);
       await troubles.causeTheRest();
-      await rest(30_000);
+      await sleep(30_000);
     }
     console.log("Ready. Ctrl-C ends the cluster, and prints the causes.");
     await interrupted;

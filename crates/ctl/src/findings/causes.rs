@@ -175,7 +175,11 @@ fn heavy_writer(seen: &Observation, Load { who, prefix, counts }: &Load) -> Opti
     if filled.is_none() && !is_busiest {
         return None;
     }
-    let delays = all > counts.writes && slowest_writes(seen).is_some_and(|it| it.1 >= SLOW_MS);
+    // Without any load, a write through a follower takes at least two of its shortest round trips.
+    let nearest = |it: &Recent| it.round_trips.iter().map(|trip| trip.least_ms).reduce(f64::min);
+    let distance = seen.recents().filter_map(|(_, it)| nearest(it)).fold(0.0, f64::max);
+    let slow_ms = SLOW_MS + 2.0 * distance;
+    let delays = all > counts.writes && slowest_writes(seen).is_some_and(|it| it.1 >= slow_ms);
     let mut advice = format!(
         "It makes {} a second{}, {:.0} % of all. ",
         plural(rate.ceil() as u64, "write"),

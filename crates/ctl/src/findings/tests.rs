@@ -94,6 +94,11 @@ fn many_writes_cause_a_warning_only_if_they_do_harm() {
     assert_eq!(only(|it| it.writers = writes(80, 100_000)).severity, Severity::Note);
     let delaying = only(|it| (it.writers, it.sample.puts.0) = (writes(29_000, 300), 100));
     assert_eq!(delaying.severity, Severity::Warning);
+    let distant = only(|it| {
+        (it.writers, it.sample.puts.0) = (writes(29_000, 300), 300);
+        it.round_trips = vec![RoundTrip { peer: 2, count: 5, least_ms: 30.0, median_ms: 30.0 }];
+    });
+    assert_eq!(distant.severity, Severity::Note);
     let filling = only(|it| it.writers = writes(300, 1_000_000));
     assert_eq!(filling.severity, Severity::Warning);
     assert!(filling.advice.contains("fills the quota in 3 min"), "{filling:?}");
