@@ -99,7 +99,7 @@ fn beyond_the_limit_of_the_backlog_a_gap_is_listed() -> Result<()> {
     write_many(&cluster, 0)?;
     eventually("a warning", || Ok(cluster.log(0).contains("Not a directory")))?;
     eventually("a finding", || {
-        let mut diagnose = coracle_tests::commands::coracle_ctl()?;
+        let mut diagnose = commands::coracle_ctl()?;
         let found = diagnose.args(["diagnose", "--endpoints", &cluster.endpoints()]).output()?;
         let text = String::from_utf8(found.stdout)?;
         Ok(!found.status.success()
