@@ -179,7 +179,7 @@ pub(super) const FLAGS: &[Flag] = &[
     acts(Monitoring, "activity-history", Bool, "true",
         "Record the last day and count requests by client, for the console (not in etcd)."),
     acts(Monitoring, "console-write", Bool, "false",
-        "Let the console change keys, as far as its user may (not in etcd)."),
+        "Let the console change keys, leases, users and roles, if its user may (not in etcd)."),
     acts(Monitoring, "metrics", Text, "basic",
         "Level of detail of the metrics; 'extensive' adds the duration of calls."),
     acts(Monitoring, "enable-pprof", Bool, "false",
@@ -240,7 +240,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "How much more log a member keeps while the backup is behind (not in etcd)."),
     acts(Features, "self-healing", Bool, "true",
         "Repair damaged files from other members, defragment, and disarm NOSPACE without an \
-         operator (not in etcd). With false, the member behaves like etcd."),
+         operator (not in etcd)."),
     acts(Features, "scrub-interval", Time, "24h",
         "How often --self-healing reads all files to find damage; 0: never (not in etcd)."),
     acts(Features, "lease-reads", Bool, "false",
