@@ -105,6 +105,12 @@ fn cfg_04_every_numeric_flag_accepts_its_extremes_or_reports_why_not() {
         ("election-timeout", "1"),
         ("election-timeout", "18446744073709551615"),
         ("compact-hash-check-time", "0s"),
+        // etcd does not have the following flags.
+        ("backup-max-lag", "0s"),
+        ("backup-max-lag", "1ns"),
+        ("backup-snapshot-interval", "0s"),
+        ("backup-snapshot-interval", "1ns"),
+        ("backup-retention", "1ns"),
     ];
     assert_eq!(refused, expected, "etcd refuses these and no others");
 }
@@ -591,6 +597,7 @@ fn another_value(flag: &row::Flag) -> &'static str {
 fn companions(name: &str) -> &'static [&'static str] {
     match name {
         "auto-compaction-mode" => &["--auto-compaction-retention=9"],
+        "backup-log-bytes" => &["--backup-to=backups"],
         "compact-hash-check-time" => &["--feature-gates=CompactHashCheck=true"],
         "listen-client-urls" => &["--advertise-client-urls=http://127.0.0.1:7"],
         "heartbeat-interval" => &["--election-timeout=1000"],
