@@ -91,6 +91,7 @@ test("the console and the command name six troubles, and none before", LONG, asy
   await shows(page, "link-1-3", /\d{3} ms/);
   await shows(page, "note-deletion", "127.0.0.23 deleted 200 keys below /app/config/");
   await shows(page, "warnings", /\d elections in the last hour/);
+  await shows(page, "note-crash", "Restarted after a crash");
   const { code, lines } = await diagnose(cedar.client);
   for (const title of Object.values(lasting)) assert.match(lines.join("\n"), title);
   assert.equal(code, 1);

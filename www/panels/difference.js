@@ -53,7 +53,7 @@ export async function betweenValues(key, values) {
       let found = changes((it) => likeKubectl(it, hasManaged));
       if (found.length === 0) found = changes((it) => it.tree);
       const [before, after] = sides.map((it) => it?.remarks?.join("\n") ?? "");
-      const other = before === after ? "Only layout or order" : "Comments, tags or anchors";
+      const other = before === after ? "Layout, order or quotes" : "Comments, tags or anchors";
       const note = faint(`${other} differ. "As stored" shows how.`);
       if (found.length === 0) return note;
       return stack(drawn(found, present.at(-1).syntax, reveals), before !== after && note);

@@ -44,7 +44,7 @@ export default function show(host, { prefix, canWrite }) {
   const save = () =>
     transfer(async (host) => (await import("./export.js")).exportKeys(host, prefix));
   const load = canWrite ? [button("Import", "import", () => file.click()), file] : [];
-  fill(host.element, row(words, button("Export", "export", save), ...load), work, results);
+  fill(host.element, row(words, button("Export prefix", "export", save), ...load), work, results);
 }
 
 /**

@@ -110,11 +110,14 @@ async function carryOut(element, { write }, steps) {
     }
     progress.textContent = `Done: changed ${count(done - skipped.length)}.`;
   } catch (error) {
-    progress.textContent = `Stopped after ${count(done)}. Start again to see what remains.`;
+    progress.textContent =
+      `Stopped after ${count(done)}; some of the next keys may be written too. ` +
+      "Start again to see what remains.";
     progress.after(problem(error));
   }
   if (skipped.length > 0) {
-    const title = faint(`Skipped ${count(skipped.length)} that changed after the preview:`);
+    const reason = "that changed after the preview, or that you may not write";
+    const title = faint(`Skipped ${count(skipped.length)} ${reason}:`);
     warning.after(
       title,
       list(skipped, (key) => keyName(atob(key))),

@@ -9,7 +9,7 @@ use coracle_core::auth::Caller;
 use coracle_core::node::NodeInfo;
 use futures_util::FutureExt;
 
-use super::history::DAY_MS;
+use super::history::{AFTER_CRASH, DAY_MS};
 use super::{Recorder, lock, now_ms};
 use crate::platform::Native;
 use crate::rpc::Member;
@@ -41,7 +41,7 @@ impl Events<'_> {
         let how = match last("start").max(history.last_ms()) {
             None => "started",
             running if last("stop") >= running => "restarted",
-            _ => "restarted after a crash or a kill",
+            _ => AFTER_CRASH,
         };
         drop(history);
         self.note(

@@ -20,6 +20,7 @@ pub(super) const EVENTS: usize = 300;
 /// The elections and deletions in a report.
 const NOTABLE_ELECTIONS: usize = 50;
 const NOTABLE_DELETIONS: usize = 3;
+pub(super) const AFTER_CRASH: &str = "restarted after a crash or a kill";
 /// With more records that wait for the disk, the whole file is written instead.
 const UNSAVED: usize = 200;
 
@@ -144,7 +145,8 @@ impl History {
         let mut deletions: Vec<_> = recent("deletion").collect();
         deletions.sort_by_key(|event| Reverse(deleted(event)));
         deletions.truncate(NOTABLE_DELETIONS);
-        recent("election").take(NOTABLE_ELECTIONS).chain(deletions).cloned().collect()
+        let crash = recent("start").find(|event| event.text.contains(AFTER_CRASH));
+        recent("election").take(NOTABLE_ELECTIONS).chain(deletions).chain(crash).cloned().collect()
     }
 }
 

@@ -8,6 +8,7 @@ use coracle_api::undo::{Decision, Outcome, Step, decide};
 use coracle_core::api::etcdserverpb::{LeaseTimeToLiveRequest, RangeRequest};
 use coracle_core::auth::Caller;
 use coracle_core::error::Error;
+use coracle_core::key_range::KeyRange;
 use coracle_core::platform::yield_now;
 use futures_util::future::try_join_all;
 
@@ -25,10 +26,16 @@ impl Console {
     pub(super) async fn plan_undo(&self, by: &Caller, plan: PlanUndo) -> Result<UndoPlan, Refusal> {
         let (keys, next) = self.keys_then_or_now(by, &plan).await?;
         let (mut steps, mut leases) = (Vec::new(), Leases::new());
+        let rights = self.member.rights(by).await?;
+        let is_denied =
+            |key: &[u8]| rights.as_ref().is_some_and(|it| !it.may_write(&KeyRange::Key(key)));
         for key in keys {
             let (action, reason, seen) =
                 match self.decide(by, &key, plan.revision, &mut leases).await? {
                     Decision::Unchanged => continue,
+                    Decision::Change(_) if is_denied(&key) => {
+                        ("skip", Some("you may not write it".to_owned()), 0)
+                    }
                     Decision::Change(step) => (step.verb(), None, step.seen),
                     Decision::Skip(reason) => ("skip", Some(reason.to_owned()), 0),
                 };
@@ -101,7 +108,9 @@ impl Console {
     async fn carry_out(&self, by: &Caller, step: Step) -> Result<Option<Data>, Error> {
         match self.member.txn(by, step.txn()).await {
             Ok(response) if step.outcome(&response) != Outcome::WrittenMeanwhile => Ok(None),
-            Ok(_) | Err(Error::LeaseNotFound) => Ok(Some(step.key[..].into())),
+            Ok(_) | Err(Error::LeaseNotFound | Error::PermissionDenied) => {
+                Ok(Some(step.key[..].into()))
+            }
             Err(error) => Err(error),
         }
     }

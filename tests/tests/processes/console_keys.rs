@@ -116,3 +116,22 @@ async fn a_restricted_user_gets_no_name_and_no_count_of_other_keys() -> Result<(
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn an_undo_names_the_keys_that_its_user_may_not_write() -> Result<()> {
+    let (cluster, console, _) = start(&["--bcrypt-cost=4", "--console-write"]).await?;
+    crate::backup::ctl(
+        &cluster,
+        "put a1 v; put a2 v; del --prefix a; user add root:r; user grant-role root root; user add \
+         ann:a; role add half; user grant-role ann half; role grant-permission half read a \
+         --prefix; role grant-permission half readwrite a2; auth enable",
+    )?;
+    let login = LogIn { name: "ann".into(), password: "a".into() };
+    let ann = console.with("authorization", &console.ask(&login).await?.token);
+    let plan = ann.ask(&PlanUndo { revision: 3, ..<_>::default() }).await?;
+    assert!(plan.steps.iter().map(|step| &step.action).eq(["skip", "create"]), "{plan:?}");
+    let both = Undo { revision: 3, keys: vec![(data("a1"), 0), (data("a2"), 0)] };
+    assert_eq!(ann.ask(&both).await?, [data("a1")]);
+    assert_eq!(crate::backup::ctl(&cluster, "--user=ann:a get --prefix a")?, "a2\nv\n");
+    Ok(())
+}

@@ -36,7 +36,11 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
     let seen = match observe(context).await {
         Ok(seen) => seen,
         Err(failure) if failure.exit == Exit::BadArguments => return Err(failure),
-        Err(Failure { message, .. }) => {
+        Err(Failure { mut message, .. }) => {
+            if let Some(text) = message.as_mut().filter(|it| it.ends_with("deadline exceeded")) {
+                *text += "; the member is down, or has no leader to confirm a login. Its /health \
+                          needs no login";
+            }
             if is_json {
                 let unknown =
                     json!({"status": "unknown", "error": message, "findings": [], "unchecked": []});

@@ -36,7 +36,7 @@ pub(super) fn all(seen: &Observation) -> Vec<Warning> {
     let (listers, writers) = (loads(seen, |it| &it.listers), loads(seen, |it| &it.writers));
     all.extend(listers.iter().filter_map(|it| large_lists(seen, it)).take(CLIENTS_MAX));
     all.extend(writers.iter().filter_map(|it| heavy_writer(seen, it)).take(CLIENTS_MAX));
-    all.extend([slow_watcher(seen), elections(seen)].into_iter().flatten());
+    all.extend([slow_watcher(seen), elections(seen), crashes(seen)].into_iter().flatten());
     all.extend(deletions(seen));
     all
 }
@@ -236,6 +236,20 @@ fn elections(seen: &Observation) -> Option<Warning> {
     Some(warning("elections", title, advice).note_if(are_few).see(Details::Charts))
 }
 
+/// A report has the event of a start only if it followed a crash.
+fn crashes(seen: &Observation) -> Option<Warning> {
+    let started = |(member, recent): (&Member, &Recent)| {
+        let at_ms = recent.events.iter().find(|event| event.kind == "start")?.at_ms;
+        let age = duration(seen.cluster.now_ms.saturating_sub(at_ms) / 1_000);
+        Some(format!("{} {age} ago", name(member)))
+    };
+    let all: Vec<_> = seen.recents().filter_map(started).collect();
+    let title = format!("Restarted after a crash or a kill: {}", list(&all));
+    let advice = "Read the member's log before that time, and check whether its machine has \
+                  restarted or run out of memory.";
+    (!all.is_empty()).then(|| warning("crash", title, advice).note_if(true).see(Details::Charts))
+}
+
 fn deletions(seen: &Observation) -> Vec<Warning> {
     let events = seen.recents().flat_map(|(_, recent)| &recent.events);
     let mut all: Vec<_> = events.filter_map(|it| Some((it.at_ms, it.deletion.as_ref()?))).collect();
@@ -255,7 +269,10 @@ fn deletions(seen: &Observation) -> Vec<Warning> {
         let advice = match is_kept {
             true => format!("Revision {before} still has them, until it is compacted."),
             false if before < 0 => "Earlier revisions have them, until they are compacted.".into(),
-            false => "Their revisions are compacted, so only a backup has them.".into(),
+            false => format!(
+                "Revision {before} had them, but is compacted. If they are still missing, `coracle \
+                 ctl undo --from-backup` reads it from a backup."
+            ),
         };
         // Without a shared prefix, an undo would take back every later change in the store.
         let can_undo = is_kept && !matches!(&it.prefix.0[..], [] | [b'/']);
@@ -268,7 +285,7 @@ fn deletions(seen: &Observation) -> Vec<Warning> {
             let keys = format!("--prefix --rev={before} -- '{}'", text(&it.prefix));
             note = note.command(&contact(seen), &format!("get {keys}"));
             if can_undo {
-                note.advice += " The second command previews how to bring them back.";
+                note.advice += " If they are still missing, the second command previews an undo.";
                 note = note.command_of("coracle ctl", &contact(seen), &format!("undo {keys}"));
             }
         }

@@ -120,6 +120,14 @@ fn elections_count_once_and_become_a_note() {
 }
 
 #[test]
+fn a_crash_is_a_note() {
+    let start = Occurrence { at_ms: NOW_MS - 600_000, kind: "start".into(), ..<_>::default() };
+    let Warning { severity, title, .. } = only(|it| it.events = vec![start]);
+    assert_eq!(title, "Restarted after a crash or a kill: a 10 min ago");
+    assert_eq!(severity, Severity::Note);
+}
+
+#[test]
 fn a_deleted_prefix_is_in_a_command_only_if_a_shell_takes_it_literally() {
     let commands = |prefix: &[u8]| {
         let deletion =

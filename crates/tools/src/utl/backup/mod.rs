@@ -22,6 +22,7 @@ pub(super) use self::restore::restore;
 pub(crate) use self::target::Target;
 pub(super) use self::verify::verify;
 use super::{Failure, only_argument};
+use crate::utl::print_error;
 
 pub(crate) struct Backup {
     destination: Arc<dyn Destination>,
@@ -50,12 +51,17 @@ impl Backup {
 
     /// Leaves out the histories of other clusters.
     pub(crate) fn keep_cluster(&mut self, id: u64) -> Result<()> {
-        let all = list::describe_all(&self.catalogs);
+        let (all, count) = (list::describe_all(&self.catalogs), self.catalogs.len());
         self.catalogs.retain(|it| it.end.as_ref().is_some_and(|end| end.cluster_id == id));
         ensure!(
             !self.catalogs.is_empty(),
             "no history is from this cluster ({id:x}); choose one with --history:\n{all}"
         );
+        if self.catalogs.len() < count {
+            print_error(
+                "Reading this cluster's history; --history chooses one from before a restore.",
+            );
+        }
         Ok(())
     }
 
