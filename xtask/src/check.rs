@@ -318,6 +318,10 @@ impl Plan<'_> {
 
     fn browser(&mut self) -> Result<()> {
         let mut tests = browser::tests(self.only)?;
+        // Its long test expects no warning, but the console reports a busy processor.
+        for test in tests.iter_mut().filter(|it| self.is_long && it.name == "browser::activity") {
+            test.load = Load::Alone;
+        }
         tests.extend(self.rust_tests(Some("page"))?);
         if !tests.is_empty() {
             let visit = Visit::prepare(&www::build(self.build())?, self.build())?;
