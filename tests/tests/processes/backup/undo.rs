@@ -64,9 +64,13 @@ fn an_undo_keeps_later_writes_and_revives_no_lock() -> Result<()> {
     let preview = ctl(&cluster, &format!("undo --prefix a/ --time={time}"))?;
     assert!(preview.contains("1 to change, 4 to create, 1 to delete, 2 to skip"), "{preview}");
     assert_eq!(revision(&cluster)?, before);
+    // The copy is what an undo leaves if it is killed after its last write.
+    fs::copy(cluster.folder().join("undo.plan"), cluster.folder().join("copy"))?;
 
     let applied = ctl(&cluster, &format!("put a/raced 3; lease revoke {ending}; undo --apply"))?;
     assert!(applied.contains("brought back: 4, already back: 0, skipped: 2"), "{applied}");
+    let again = ctl(&cluster, "put a/gone 3; undo --apply --plan=copy")?;
+    assert!(again.contains("brought back: 0, already back: 3, skipped: 3"), "{again}");
     assert!(ctl(&cluster, "del a/gone; undo --apply")?.contains("nothing left to do"));
     let keys = ctl(&cluster, "get --from-key a")?.replace('\n', " ");
     assert_eq!(keys, "a/alive 1 a/changed 1 a/lock 2 a/raced 3 b 2 ");
