@@ -43,6 +43,8 @@ jobs:
         with:
           name: packages
           path: packages
-      - run: gh release create "$GITHUB_REF_NAME" packages/* --draft --notes-file CHANGELOG.md
+      - name: Take the newest section of the changelog
+        run: awk '/^## / { section++; next } section == 1' CHANGELOG.md > notes.md
+      - run: gh release create "$GITHUB_REF_NAME" packages/* --draft --notes-file notes.md
         env:
           GH_TOKEN: ${{ github.token }}
