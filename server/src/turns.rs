@@ -20,7 +20,7 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
@@ -44,7 +44,9 @@ const LONG_POLL: Duration = Duration::from_micros(100);
 /// Tasks of one thread that other threads have woken.
 #[derive(Default)]
 struct Inbox {
-    woken: Mutex<Vec<Arc<Task>>>,
+    /// A task owns its inbox, so the inbox must not own the task: a wake after the last delivery
+    /// would keep both, and through their wakers the runtime's file descriptors.
+    woken: Mutex<Vec<Weak<Task>>>,
     /// Wakes the task that empties the inbox.
     announce: AtomicWaker,
 }
@@ -117,7 +119,7 @@ async fn deliver(inbox: Arc<Inbox>) {
         // Registered first, so that what arrives in between is announced again.
         inbox.announce.register(cx.waker());
         std::mem::swap(&mut tasks, &mut *inbox.lock());
-        for task in tasks.drain(..) {
+        for task in tasks.drain(..).filter_map(|task| task.upgrade()) {
             task.is_in_inbox.store(false, Ordering::Release);
             task.waker.wake();
         }
@@ -174,7 +176,7 @@ impl Turn {
 }
 
 impl Inbox {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Arc<Task>>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Weak<Task>>> {
         self.woken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -241,7 +243,7 @@ impl<T> Future for InTurns<T> {
 impl Task {
     fn enter_inbox(self: &Arc<Task>) {
         if !self.is_in_inbox.swap(true, Ordering::AcqRel) {
-            self.inbox.lock().push(self.clone());
+            self.inbox.lock().push(Arc::downgrade(self));
         }
     }
 }
@@ -353,6 +355,18 @@ mod tests {
         let told = block_on(&runtime, async { spawn(told).await.unwrap() });
         assert_eq!(told, Ok(7));
         other.join().unwrap();
+    }
+
+    #[test]
+    fn a_wake_after_the_last_turn_leaks_nothing() {
+        let runtime = runtime().unwrap();
+        let (waker, inbox) = block_on(&runtime, async {
+            let waker = spawn(poll_fn(|cx| Poll::Ready(cx.waker().clone()))).await.unwrap();
+            (waker, TURN.with_borrow(|turn| Arc::downgrade(&turn.as_ref().unwrap().inbox)))
+        });
+        waker.wake();
+        drop(runtime);
+        assert_eq!(inbox.strong_count(), 0);
     }
 
     #[test]
