@@ -102,6 +102,17 @@ fn wait_for_keys(cluster: &Cluster, prefix: &str, count: usize) -> Result<()> {
     )
 }
 
+/// A command in a queue has no request under way once it watches its predecessor. Its key exists
+/// earlier, when a signal still makes etcdctl log a cancelled request, and may leave the key there.
+fn wait_for_watchers(cluster: &Cluster, count: usize) -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let mut client = HttpClient::new(&cluster.client_address(0));
+    let line = format!("\netcd_debugging_mvcc_watcher_total {count}\n");
+    eventually(&format!("{count} watchers"), || {
+        Ok(runtime.block_on(client.get("/metrics"))?.text().contains(&line))
+    })
+}
+
 /// Puts a key, repeatedly if necessary, because the remaining members may first have to elect a
 /// leader.
 fn put(program: Program, cluster: &Cluster, key: &str, value: &str) -> Result<()> {
@@ -130,11 +141,13 @@ fn ctl_02_a_lock_is_held_until_a_signal() {
             ensure!(key.starts_with("l/") && holder.line()?.is_empty(), "{key}");
             let mut waiting = program.start(cluster, &["lock", "l"])?;
             wait_for_keys(cluster, "l/", 2)?;
+            wait_for_watchers(cluster, 1)?;
             waiting.signal(signal)?;
             let (status, complaint) = waiting.end()?;
             ensure!(status.code() == Some(1), "{status}");
             ensure!(complaint == "Error: context canceled\n", "{complaint}");
             wait_for_keys(cluster, "l/", 1)?;
+            wait_for_watchers(cluster, 0)?;
             holder.signal(signal)?;
             let (status, complaint) = holder.end()?;
             ensure!(status.success() && complaint.is_empty(), "{status} {complaint}");
@@ -183,6 +196,7 @@ fn cc_03_a_leader_is_elected_observed_and_replaced() {
         let mut second = program.start(cluster, &["elect", "e", "two"])?;
         let mut third = program.start(cluster, &["elect", "e", "three"])?;
         wait_for_keys(cluster, "e/", 3)?;
+        wait_for_watchers(cluster, 3)?;
         third.signal(Signal::INT)?;
         let (status, complaint) = third.end()?;
         ensure!(status.code() == Some(1), "{status}");
