@@ -72,7 +72,7 @@ export class Gateway {
   #provenUntil = -Infinity;
   /** The value of `Authorization` for a user. @type {Promise<string | undefined> | undefined} */
   #login;
-  /** @type {Map<Endpoint, { result: Promise<Probe>, until: number }>} */
+  /** @type {Map<Endpoint, { result: Promise<Probe>, until: number, scope: Scope, users: number }>} */
   #probes = new Map();
 
   /** @param {Target} target @param {Options} options */
@@ -184,17 +184,40 @@ export class Gateway {
 
   /**
    * Finds a member that is in contact with a majority, with a linearizable read of one key. Callers
-   * at the same time share the read.
+   * at the same time share the read. It outlives `scope`, so that a later request finds the member.
    * @param {Scope} scope @param {string} key @param {Endpoint} first
    */
   probe(scope, key, first = this.endpoint) {
     scope.throwIfEnded();
-    const [now, open] = [this.clock.now(), this.#probes.get(first)];
+    return scope.race(this.#joinProbe(key, first).result);
+  }
+
+  /**
+   * A probe that ends with `scope` unless it is shared. Repeating the read of a watch that has ended
+   * would create a deleted store again.
+   * @param {Scope} scope @param {string} key @param {Endpoint} first
+   */
+  probeWithin(scope, key, first) {
+    scope.throwIfEnded();
+    const open = this.#joinProbe(key, first);
+    return scope.race(open.result).finally(() => {
+      if (--open.users === 0) open.scope.end(scope.reason);
+    });
+  }
+
+  /** @param {string} key @param {Endpoint} first */
+  #joinProbe(key, first) {
+    const now = this.clock.now();
+    let open = this.#probes.get(first);
     // In a Worker, a probe never settles if the request that began it has ended.
-    if (open && now < open.until) return scope.race(open.result);
-    const result = this.#read(this.scope, { key }, first).finally(() => this.#probes.delete(first));
-    this.#probes.set(first, { result, until: now + this.timeoutMs });
-    return scope.race(result);
+    if (!open || open.scope.ended || now >= open.until) {
+      const scope = this.scope.child();
+      const result = this.#read(scope, { key }, first).finally(() => scope.end());
+      open = { result, until: now + this.timeoutMs, scope, users: 0 };
+      this.#probes.set(first, open);
+    }
+    open.users += 1;
+    return open;
   }
 
   /** @param {Scope} scope @param {object} range @param {Endpoint} first

@@ -141,7 +141,7 @@ export class Liveness {
     const { connection, channel, endpoint, key, second } = this.#subject;
     this.#isProbing = true;
     try {
-      const probe = await this.#gateway.probe(connection, key, endpoint);
+      const probe = await this.#gateway.probeWithin(connection, key, endpoint);
       if (probe.endpoint !== endpoint) return this.#fail("the member of the watch does not answer");
       this.#probed = probe.revision;
       if (channel.send || this.#silent === 0 || !second.isDue(probe.revision)) return;

@@ -11,10 +11,29 @@ function prepare(app) {
   cpSync("faults/objects-worker.js", `${app}/main.js`);
 }
 
+/** The system's clock. It knows its timers, and drops those that are due while `isStopped` is set. */
+class Clock {
+  timers = new Set();
+  isStopped = false;
+  now = Date.now;
+
+  setTimeout(callback, ms) {
+    const timer = setTimeout(() => this.timers.delete(timer) && !this.isStopped && callback(), ms);
+    this.timers.add(timer);
+    return timer;
+  }
+
+  clearTimeout(timer) {
+    this.timers.delete(timer);
+    clearTimeout(timer);
+  }
+}
+
 function toolsFor(t, url, members) {
   const act = async (action, name) => (await fetch(`${url}/test/${action}?name=${name}`)).json();
   const objects = (name) => (members === 1 ? [name] : [1, 2, 3].map((n) => `${name}/member-${n}-of-3`));
   return {
+    url,
     members,
     act,
     open(name, options) {
@@ -65,9 +84,11 @@ const TESTS = {
   },
 
   async "a store is deleted with the secret, or by root"({ open, isGone }) {
-    const store = open("gone");
-    const watch = store.watch("quiet");
+    const [store, clock] = [open("gone"), new Clock()];
+    const watch = open("gone", { clock }).watch("quiet");
     await Promise.all([watch.ready, store.get("key")]);
+    // A regular read of the watch that arrives after the deletion would create the store again.
+    clock.isStopped = true;
     await store.put("key", "");
     await assert.rejects(open("gone", { secret: "x" }).deleteStore(), { code: Code.Unauthenticated });
     await assert.rejects(open("member-1").deleteStore(), /only a store with a name/);
@@ -93,9 +114,37 @@ async function interruptedDeletion({ open, act, isGone }) {
   await eventually(() => isGone("half"));
 }
 
+async function readAfterDeletion({ url, open }) {
+  const [store, clock] = [open("read"), new Clock()];
+  await store.get("key");
+  let refusals = 0;
+  const refuseReads = async (request) => {
+    const { pathname } = new URL(request.url);
+    const init = { method: "POST", headers: { authorization: "s" }, body: await request.text() };
+    if (pathname !== "/v3/kv/range") return fetch(`${url}/store/read${pathname}`, init);
+    refusals += 1;
+    return Response.json({ code: Code.Unavailable, message: "refused" }, { status: 503 });
+  };
+  const client = connect({ fetch: refuseReads }, { clock, webSockets: false, timeoutMs: HANG_MS });
+  try {
+    const watch = client.watch("quiet");
+    await watch.ready;
+    await eventually(() => refusals > 0);
+    await store.deleteStore();
+    await assert.rejects(watch.next(), /the store was deleted/);
+    await new Promise(setImmediate);
+    assert.equal(clock.timers.size, 0, "the client will repeat the read");
+  } finally {
+    await client.close();
+  }
+}
+
 describe("objects", { concurrency: 3 }, () => {
   for (const members of [3, 1]) {
-    const more = members === 3 && { "an interrupted deletion completes": interruptedDeletion };
+    const more = members === 3 && {
+      "an interrupted deletion completes": interruptedDeletion,
+      "a watch of a deleted store does not repeat its read": readAfterDeletion,
+    };
     const vars = { CORACLE_MEMBERS: `${members}`, CORACLE_SECRET: "s" };
     for (const [name, run] of Object.entries({ ...more, ...TESTS })) {
       const work = (t) => (url) => unlessHanging(run(toolsFor(t, url, members)));
