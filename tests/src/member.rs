@@ -44,6 +44,8 @@ pub struct Member {
     pub is_alone: bool,
     folder: PathBuf,
     process: Option<Running>,
+    /// The length of the log before the last start.
+    log_offset: usize,
 }
 
 impl Member {
@@ -63,6 +65,7 @@ impl Member {
             is_alone: true,
             folder: folder.to_owned(),
             process: None,
+            log_offset: 0,
         })
     }
 
@@ -81,6 +84,7 @@ impl Member {
             _ => &[LONG_ELECTIONS],
         };
         let log = File::options().create(true).append(true).open(self.log_path())?;
+        self.log_offset = self.log().len();
         let (client, peer) = (&self.client_url, &self.peer_url);
         let child = commands::isolated(&words[0])
             .args(&words[1..])
@@ -138,8 +142,20 @@ impl Member {
 
     /// Sends SIGTERM, and waits for the exit.
     pub fn stop(&mut self) -> Result<ExitStatus> {
+        eventually("etcd's signal handler", || Ok(!self.serves_without_signal_handler()))
+            .with_context(|| self.log_tail())?;
         self.signal(Signal::TERM)?;
         self.wait_for_exit()
+    }
+
+    /// etcd answers clients a moment before it handles SIGTERM. In that moment, the signal ends it
+    /// like a crash, and its database lacks the last entries. Only 3.5 logs when the moment ends.
+    fn serves_without_signal_handler(&self) -> bool {
+        let log = self.log();
+        let log = log.get(self.log_offset..).unwrap_or_default();
+        self.kind == Kind::Etcd
+            && log.contains("ready to serve client requests")
+            && !log.contains("notifying init daemon")
     }
 
     /// Sends SIGKILL if the process runs, and waits for the exit.
