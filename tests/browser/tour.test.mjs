@@ -2,7 +2,7 @@
 import { test } from "node:test";
 import { assert, browser, lab, open, ready, violations } from "./harness.mjs";
 import { LAYOUTS, hidden } from "./layouts.mjs";
-import { advance, comes, sees, tick } from "./time.mjs";
+import { advance, comes, sees, settled, tick } from "./time.mjs";
 import { id, node } from "./visitor.mjs";
 
 const reached = (page, count) => comes(page.locator(`[data-reached="${count}"]`));
@@ -110,6 +110,18 @@ test("only a link to the laboratory draws its tools while the page loads", async
   for (const path of ["", "#course", "#lesson=keys&step=first-key", "#laboratory"]) {
     const page = await open(context, path);
     assert.equal(await page.evaluate(() => window.hadTools), path === "#laboratory", path);
+    await page.close();
+  }
+});
+
+test("no page scrolls beyond its content", async (t) => {
+  const context = await browser(t, { viewport: LAYOUTS.laptop });
+  for (const path of ["", "#course", "#lesson=keys&step=first-key", "#laboratory"]) {
+    const page = await open(context, path);
+    if (!path || path === "#course") await id(page, "lesson-file").waitFor({ state: "attached" });
+    await settled(page);
+    const excess = () => document.documentElement.scrollHeight - document.body.scrollHeight;
+    assert.equal(await page.evaluate(excess), 0, path);
     await page.close();
   }
 });
