@@ -34,6 +34,16 @@ test("the console's first screen leads to a deleted prefix, and brings it back",
   assert.deepEqual(Object.values(await stored()), ["name: a", "name: b", "newer", "kept"]);
 });
 
+test("a deletion without a shared prefix has no link to an undo of the whole store", async (t) => {
+  const { page, put, ctl, go, shows } = await operator(t);
+  for (const key of ["m1", "m2", "n1", "n2"]) await put(key, "x");
+  await ctl(["del", "m", "o"]);
+  await go("");
+  await shows("deletions", "4 keys were deleted");
+  const links = page.getByTestId("deletions").getByRole("link");
+  assert.deepEqual(await links.allTextContents(), ["Show them"]);
+});
+
 test("the console shows the changes around a moment, and brings one key back", async (t) => {
   const zone = { timezoneId: "Asia/Kolkata", colorScheme: "dark" };
   const { page, put, ctl, go, shows, click, stored, isUsable } = await operator(t, undefined, zone);

@@ -29,5 +29,7 @@ function item({ revision, last_revision, time, deletions, prefix }) {
   const which = prefix ? [" with the prefix ", keyName(atob(prefix))] : [];
   const when = make("small", {}, time ? `${localTime(time)}, ${revisions}` : revisions);
   const what = make("span", {}, count(deletions), ...which, " were deleted", when);
-  return make("li", {}, row(what, row(link("Show them", "keys"), link("Bring back…", "undo"))));
+  // Without a shared prefix, an undo would take back every later change in the store.
+  const undo = ["", "/"].includes(atob(prefix)) ? [] : [link("Bring back…", "undo")];
+  return make("li", {}, row(what, row(link("Show them", "keys"), ...undo)));
 }
