@@ -1,6 +1,6 @@
 //! Tests what members record about themselves and their clients, and `coracle ctl diagnose`.
 
-use std::process::Command;
+use std::process::{Command, Output};
 
 use anyhow::{Result, anyhow};
 use coracle_api::console::*;
@@ -58,11 +58,15 @@ fn watch(key: &'static str) -> WatchRequest {
     WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
 }
 
+fn run_diagnose(endpoint: &str, flags: &str) -> Result<Output> {
+    let mut command = Command::new(coracle_tests::programs::coracle()?);
+    command.args(["ctl", "diagnose", "--dial-timeout=2m", "--command-timeout=2m"]);
+    Ok(command.args(["--endpoints", endpoint]).args(flags.split_whitespace()).output()?)
+}
+
 /// The exit code and the JSON.
 fn diagnose(endpoint: &str, flags: &str) -> Result<(Option<i32>, Value)> {
-    let mut command = Command::new(coracle_tests::programs::coracle()?);
-    command.args(["ctl", "diagnose", "-w=json", "--dial-timeout=2m", "--command-timeout=2m"]);
-    let output = command.args(["--endpoints", endpoint]).args(flags.split_whitespace()).output()?;
+    let output = run_diagnose(endpoint, &format!("-w=json {flags}"))?;
     Ok((output.status.code(), serde_json::from_slice(&output.stdout)?))
 }
 
@@ -194,6 +198,8 @@ async fn the_history_outlasts_a_restart_and_the_command_reports_a_dead_member() 
     assert!(console.ask(&HOUR).await?.members[2].error.is_some());
     let (code, found) = diagnose(&cluster.endpoint(1), "")?;
     assert_eq!((code, found["status"].as_str()), (Some(2), Some("critical")));
+    let text = String::from_utf8(run_diagnose(&cluster.endpoint(1), "")?.stdout)?;
+    assert!(text.contains(" for 3 members, ") && text.ends_with(" critical.\n"), "{text}");
     Ok(())
 }
 
@@ -207,7 +213,13 @@ async fn without_the_history_nothing_is_recorded() -> Result<()> {
     assert!(found["unchecked"].to_string().contains("--activity-history"));
     assert!(!cluster.data_dir(0).join("member/history").exists());
     let unused = format!("127.0.0.1:{}", free_port()?);
-    assert_eq!(diagnose(&unused, "--command-timeout=1ms")?.0, Some(3));
+    for (flags, has_login) in [("", false), ("--user=a:b", true)] {
+        let (code, found) =
+            diagnose(&unused, &format!("--dial-timeout=1ms --command-timeout=1ms {flags}"))?;
+        let error = found["error"].to_string();
+        assert!(code == Some(3) && error.contains("--endpoints"), "{found}");
+        assert_eq!(error.contains("login"), has_login, "{error}");
+    }
     Ok(())
 }
 

@@ -38,8 +38,10 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
         Err(failure) if failure.exit == Exit::BadArguments => return Err(failure),
         Err(Failure { mut message, .. }) => {
             if let Some(text) = message.as_mut().filter(|it| it.ends_with("deadline exceeded")) {
-                *text += "; the member is down, or has no leader to confirm a login. Its /health \
-                          needs no login";
+                *text += "; the member is down or cannot be reached: try another with --endpoints";
+                if !context.parsed.text("user").is_empty() {
+                    *text += ". A login also needs a leader; the route /health needs no login";
+                }
             }
             if is_json {
                 let unknown =
@@ -60,9 +62,14 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
         context.print(&all.to_string());
     } else {
         let members = plural(seen.cluster.members.len() as u64, "member");
-        let summary = match findings.iter().filter(|it| it.severity != Severity::Note).count() {
-            0 => format!("No warnings for {members}."),
-            count => format!("{} for {members}.", plural(count as u64, "warning")),
+        let count = |severity| findings.iter().filter(|it| it.severity == severity).count() as u64;
+        let summary = match (count(Severity::Critical), count(Severity::Warning)) {
+            (0, 0) => format!("No warnings for {members}."),
+            (0, others) => format!("{} for {members}.", plural(others, "warning")),
+            (critical, others) => {
+                let all = plural(critical + others, "warning");
+                format!("{all} for {members}, {critical} critical.")
+            }
         };
         for line in findings.iter().flat_map(lines).chain([summary]).chain(unchecked) {
             // Clients choose their names, which must not control the terminal.

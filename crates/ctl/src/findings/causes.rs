@@ -270,8 +270,8 @@ fn deletions(seen: &Observation) -> Vec<Warning> {
             true => format!("Revision {before} still has them, until it is compacted."),
             false if before < 0 => "Earlier revisions have them, until they are compacted.".into(),
             false => format!(
-                "Revision {before} had them, but is compacted. If they are still missing, `coracle \
-                 ctl undo --from-backup` reads it from a backup."
+                "Revision {before} had them, but is compacted. If they are still missing, the \
+                 command “coracle ctl undo --from-backup” reads it from a backup."
             ),
         };
         // Without a shared prefix, an undo would take back every later change in the store.
