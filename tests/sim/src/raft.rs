@@ -217,19 +217,23 @@ impl RaftChecks {
         self.nodes.entry(node).or_default().dropped = last;
     }
 
-    /// Checks that a node that has dropped committed entries does nothing else before it installs a
-    /// snapshot that contains them.
+    /// Checks that a node that has dropped committed entries installs a snapshot that contains them
+    /// before its Raft takes another step.
     fn replaced(&mut self, node: NodeNumber, event: &Event) -> Option<(Property, String)> {
         let dropped = &mut self.nodes.entry(node).or_default().dropped;
         let (index, term) = match event {
-            // Watchers receive the snapshot's changes while it is installed.
-            Event::LogSynced { .. } | Event::WatchSent { .. } => None,
-            // The election timer runs beside Raft, and only begins another wait.
-            Event::ElectionTimeout { .. } => None,
             // A majority without this node has the snapshot's last entry, and so all earlier ones.
             Event::Stopped { .. } => dropped.take().and(None),
             Event::SnapshotInstalled { index } => dropped.take().filter(|last| last.0 > *index),
-            _ => dropped.take(),
+            Event::Role { role: Role::Candidate | Role::Leader, .. }
+            | Event::Voted { .. }
+            | Event::Appended { .. }
+            | Event::Truncated { .. }
+            | Event::Purged { .. }
+            | Event::Committed { .. }
+            | Event::Applied { .. } => dropped.take(),
+            // Other tasks go on meanwhile: they serve clients, sync files and report the leader.
+            _ => None,
         }?;
         let detail = format!("node {node} dropped the committed entry {index} of term {term}");
         Some((Property::LeaderCompleteness, detail))
@@ -321,6 +325,13 @@ mod tests {
         assert_eq!(then(wrote(5, 2)), [Property::LeaderCompleteness]);
         assert_eq!(then(Event::SnapshotInstalled { index: 4 }), [Property::LeaderCompleteness]);
         assert!(then(Event::SnapshotInstalled { index: 5 }).is_empty());
+        let follows = Event::Role { role: Role::Follower, term: 3, leader: Some(2) };
+        let forwards = Event::Note(Note::Proposed { command: 1, leader: 2 });
+        let meanwhile = [(1, follows), (1, forwards)];
+        let following = |event| broken(&[&dropped[..], &meanwhile, &[(1, event)]].concat());
+        assert!(following(Event::SnapshotInstalled { index: 5 }).is_empty());
+        assert_eq!(following(wrote(5, 3))[0], Property::LeaderCompleteness);
+        assert_eq!(then(leads(3)), [Property::LeaderCompleteness]);
         let differ = [(1, applied(5, 2)), (2, applied(5, 3))];
         assert_eq!(broken(&differ), [Property::StateMachineSafety]);
         assert_eq!(
