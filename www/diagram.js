@@ -112,7 +112,9 @@ class SpaceTime extends HTMLElement {
       // The page says why if the engine has ended.
       const [run, clients] = await Promise.all(asked).catch(() => []);
       const begun = performance.now();
-      if (run && this.dragged === undefined) this.draw({ ...run, clients }, from, to);
+      // The page may have removed the element meanwhile, which then has no size.
+      const isWanted = this.isConnected && this.dragged === undefined;
+      if (run && isWanted) this.draw({ ...run, clients }, from, to);
       await new Promise((go) => setTimeout(go, PAUSE_MS + 4 * (performance.now() - begun)));
     }
     this.ariaBusy = "false";

@@ -69,6 +69,21 @@ test("a challenge is solved with the keyboard, has a link, and fails with its ru
   await sees(id(page, "no-credit"));
 });
 
+test("a diagram that is removed while it waits for the run is not drawn", async (t) => {
+  const { page } = await visitor(t);
+  await id(page, "show-diagram").click();
+  await page.locator("space-time[aria-busy=false] svg").first().waitFor();
+  const markup = await id(page, "picture-diagram").evaluate(async (diagram) => {
+    while (diagram.ariaBusy === "true") await new Promise((go) => setTimeout(go));
+    const refreshed = diagram.refresh();
+    await Promise.resolve();
+    diagram.remove();
+    await refreshed;
+    return diagram.innerHTML;
+  });
+  assert.doesNotMatch(markup, /NaN/);
+});
+
 test("the diagram names a stale read, goes to a message, and is saved", async (t) => {
   const { page, first, rest } = await visitor(t);
   await id(page, "show-diagram").click();
