@@ -81,10 +81,10 @@ export async function browser(t, { realTime, ...options } = {}, expected = undef
   context.setDefaultTimeout(DEADLINE_MS);
   if (!realTime) await context.addInitScript(STILL);
   const errors = [];
-  const note = (error) => expected?.test(error) || errors.push(error);
+  const note = (error, url) => expected?.test(error) || errors.push(url ? `${error} (${url})` : error);
   context.on("weberror", (error) => note(String(error.error())));
   context.on("console", (message) => {
-    if (message.type() === "error") note(message.text());
+    if (message.type() === "error") note(message.text(), message.location().url);
   });
   t.after(async () => {
     await context.close();

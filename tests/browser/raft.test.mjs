@@ -127,11 +127,14 @@ test("the grid shows terms, and what the leader knows of a node that is down", a
 
 test("disks that shrink or vanish get a sentence and a new cluster", async (t) => {
   const { page } = await visitor(t);
+  // A page of the same origin. Without an icon, the browser would request /favicon.ico.
+  const blank = { contentType: "text/html", body: '<link rel="icon" href="data:,">' };
+  await page.route("**/blank", (route) => route.fulfill(blank));
   for (const size of [0, 4200, undefined]) {
     await lab(page).start();
     await elected(page);
     await lab(page).exec("put a 1");
-    await page.goto(`${process.env.CORACLE_URL}icon.svg`);
+    await page.goto(`${process.env.CORACLE_URL}blank`);
     await page.evaluate(async (size) => {
       const damage = async (folder) => {
         for await (const entry of folder.values()) {
