@@ -394,7 +394,9 @@ impl Plan<'_> {
                 self.part,
                 Part::Lasting | Part::Backups | Part::Limits | Part::Applications | Part::Dist
             ) || (self.is_long && test.name.starts_with("processes::chaos::"));
-            test.load = if measures { Load::Alone } else { Load::Waits };
+            // Each of these fills 2 cores. Four at once would exceed the time limit.
+            let is_heavy = (Part::Conformance1..=Part::Conformance4).contains(&self.part);
+            test.load = if measures || is_heavy { Load::Alone } else { Load::Waits };
         }
         Ok(tests)
     }

@@ -34,8 +34,8 @@ pub(crate) enum Load {
     Computes,
     /// It mostly waits for other processes. Two run for each core, beside those that compute.
     Waits,
-    /// It measures how soon a cluster recovers, so it runs after all others, and its output is
-    /// shown.
+    /// It measures how soon a cluster recovers, or needs all cores for a long time. It runs after
+    /// all others, and its output is shown.
     Alone,
 }
 
