@@ -89,7 +89,7 @@ test("the console searches, exports and imports any keys", async (t) => {
   await put("/a/Item/1", "older");
   const file = page.getByTestId("import-file");
   await file.setInputFiles(await download.path());
-  await shows("plan", /Create 150 keys.*Change 1 key/);
+  await shows("plan", /Create 150 keys.*Empty 1 key/);
   await isUsable();
   await put("/a/Item/2", "newer");
   await click("apply");
@@ -101,6 +101,10 @@ test("the console searches, exports and imports any keys", async (t) => {
   await shows("problem", "entry 2 needs a key and a value in base64");
   await choose(await ctl(["get", "--prefix", "/", "-w", "json"]));
   await shows("status", "nothing to change");
+  await choose(await ctl(["get", "--prefix", "/b/", "--keys-only", "-w", "json"]));
+  await shows("plan", /This would empty 1 key.*The file has no values/);
+  await choose('{"kvs":[{"key":"L2IvaXRlbQ==","value":"MQ=="}]}');
+  await shows("plan", "This would change 1 key");
 });
 
 test("the console manages leases, users and roles with the caller's rights", async (t) => {

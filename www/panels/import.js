@@ -46,11 +46,16 @@ export async function importFile(host, file) {
     }
   }
   const leased = edits.filter((it) => it.isLeased && !it.mod_revision).length;
+  /** @type {(edit: { value: string, mod_revision: unknown }) => string} */
+  const action = (it) => (it.mod_revision ? (it.value ? "change" : "empty") : "create");
+  // etcdctl omits an empty value, so such a file may also be a complete export.
+  const hasOnlyKeys = edits.length > 0 && all.every((it) => !it.value);
   showPlan(host, {
     verb: "Import",
-    steps: edits.map((it) => ({ ...it, action: it.mod_revision ? "change" : "create" })),
+    steps: edits.map((it) => ({ ...it, action: action(it) })),
     notes: [
       faint(`${file.name} has ${count(all.length)}. Already equal: ${all.length - edits.length}.`),
+      hasOnlyKeys && faint("The file has no values. Was it made with --keys-only?"),
       leased > 0 && faint(`${count(leased)} had a lease, and will be created without one.`),
     ],
     difference: async ({ key, value }) =>

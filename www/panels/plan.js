@@ -29,7 +29,7 @@ import {
 const BATCH_KEYS = 128;
 const BATCH_BYTES = 256 << 10;
 const LISTED = 100;
-const ACTIONS = { create: "Create", change: "Change", delete: "Delete" };
+const ACTIONS = { create: "Create", change: "Change", empty: "Empty", delete: "Delete" };
 
 /** @type {<T extends { key: string, value?: string }>(all: T[]) => T[][]} */
 export function batches(all) {
