@@ -220,6 +220,8 @@ async fn without_the_history_nothing_is_recorded() -> Result<()> {
         assert!(code == Some(3) && error.contains("--endpoints"), "{found}");
         assert_eq!(error.contains("login"), has_login, "{error}");
     }
+    let (code, found) = diagnose(&format!("https://{unused}"), "--cacert=missing.pem")?;
+    assert_eq!((code, found["status"].as_str()), (Some(3), Some("unknown")), "{found}");
     Ok(())
 }
 

@@ -35,13 +35,15 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
     };
     let seen = match observe(context).await {
         Ok(seen) => seen,
-        Err(failure) if failure.exit == Exit::BadArguments => return Err(failure),
         Err(Failure { mut message, .. }) => {
             if let Some(text) = message.as_mut().filter(|it| it.ends_with("deadline exceeded")) {
-                *text += "; the member is down or cannot be reached: try another with --endpoints";
-                if !context.parsed.text("user").is_empty() {
-                    *text += ". A login also needs a leader; the route /health needs no login";
-                }
+                *text += match context.parsed.text("user") {
+                    "" => "; the member is down or cannot be reached. Try another with --endpoints",
+                    _ => {
+                        "; the member has no leader to confirm the login, or is down. Its /health \
+                         needs no login; or try another member with --endpoints"
+                    }
+                };
             }
             if is_json {
                 let unknown =

@@ -270,8 +270,8 @@ fn deletions(seen: &Observation) -> Vec<Warning> {
             true => format!("Revision {before} still has them, until it is compacted."),
             false if before < 0 => "Earlier revisions have them, until they are compacted.".into(),
             false => format!(
-                "Revision {before} had them, but is compacted. If they are still missing, the \
-                 command “coracle ctl undo --from-backup” reads it from a backup."
+                "Revision {before} had them, but is compacted. If they are still missing, and \
+                 you have a backup, coracle ctl undo reads them from it with --from-backup."
             ),
         };
         // Without a shared prefix, an undo would take back every later change in the store.
@@ -288,6 +288,8 @@ fn deletions(seen: &Observation) -> Vec<Warning> {
                 note.advice += " If they are still missing, the second command previews an undo.";
                 note = note.command_of("coracle ctl", &contact(seen), &format!("undo {keys}"));
             }
+        } else if can_undo {
+            note.advice += " If they are still missing, coracle ctl undo brings them back.";
         }
         found.push(note);
     }

@@ -297,13 +297,15 @@ fn quota(seen: &Observation) -> Option<Warning> {
     let is_raised = seen.has_alarm("NOSPACE");
     let found = if is_raised {
         let advice = "Delete the keys that you do not need, or raise --quota-backend-bytes. Then \
-                      discard the history, free its space, and end the alarm:";
+                      discard the history, free its space, and end the alarm. After a deletion, \
+                      read this warning again: compact needs the new revision.";
         warning("nospace", "The quota is used up (NOSPACE): puts are refused".into(), advice)
             .critical()
     } else {
         let percent = percent_of_quota(report).filter(|_| is_nearly_full(report))?;
         let advice = "At 100 %, puts are refused. Delete the keys that you do not need, or raise \
-                      --quota-backend-bytes. Then discard the history and free its space:";
+                      --quota-backend-bytes. Then discard the history and free its space. After a \
+                      deletion, read this warning again: compact needs the new revision.";
         warning("quota", format!("{} uses {percent} % of its quota", name(member)), advice)
     };
     let (contact, newest) = (contact(seen), seen.newest()?);
