@@ -188,10 +188,8 @@ mod long {
                 );
                 println!("{size} × etcd to {kind:?}: {:.1?} without writes", begun.elapsed());
             }
-            ensure!(
-                etcdctl(&cluster, "get 0 --prefix --count-only -w fields")?
-                    .contains("\"Count\" : 100000")
-            );
+            let counted = etcdctl(&cluster, "get 0 --prefix --count-only -w fields")?;
+            ensure!(counted.contains("\"Count\" : 100000"), "{counted}\n{}", cluster.log_tails());
         }
         Ok(())
     }
