@@ -155,7 +155,7 @@ impl<R: AsyncRuntime> Node<R> {
         let log = open_log(&config, &platform, &shared, &start, &applier).await?;
         if let Some(file) = member_file {
             log.keep_end_file()?;
-            file.store(&*platform.disk())?;
+            file.store(&members, &*platform.disk())?;
         }
         backend.remove_older()?;
         log.enter_first_term(&backend).await?;
@@ -636,7 +636,7 @@ fn first_member_file(
     }
     let (file, disk) = (MemberFile::of(start.identity, backend, members)?, platform.disk());
     if MemberFile::load(&*disk).is_none() {
-        file.store(&*disk)?;
+        file.clone().store(members, &*disk)?;
     }
     Ok(Some(file))
 }

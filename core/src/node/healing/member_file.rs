@@ -56,12 +56,24 @@ impl MemberFile {
         record_file::read(disk, MEMBER_FILE)
     }
 
-    /// Writes the file, unless it has this content.
-    pub(in crate::node) fn store(&self, disk: &dyn Disk) -> Result<(), Fatal> {
-        if MemberFile::load(disk).as_ref() == Some(self) {
+    /// Writes the file with the current `members`, unless it has this content.
+    pub(in crate::node) fn store(
+        mut self,
+        members: &Members,
+        disk: &dyn Disk,
+    ) -> Result<(), Fatal> {
+        let (stored, mut listed) = (MemberFile::load(disk), members.list());
+        let is_listed = listed.extract_if(.., |it| it.id == self.owner.member_id).count() > 0;
+        self.others = match &stored {
+            // Until a new member has applied its own addition, its table is empty or older than the
+            // list that it got when it joined.
+            Some(stored) if !is_listed && stored.owner == self.owner => stored.others.clone(),
+            _ => listed,
+        };
+        if stored.as_ref() == Some(&self) {
             return Ok(());
         }
-        record_file::unless_full(record_file::store(disk, MEMBER_FILE, self))
+        record_file::unless_full(record_file::store(disk, MEMBER_FILE, &self))
             .map_err(|source| Fatal::Io { action: "write", file: MEMBER_FILE.to_owned(), source })
     }
 
@@ -124,7 +136,9 @@ impl<R: AsyncRuntime> Node<R> {
             *self.space.worker_seen.lock() = Some(self.meters.now());
             R::sleep(self.config.election_timeout).await;
             let (file, disk) = (self.member_file(), self.platform.disk());
-            if let Err(fatal) = on_worker(&self.shared.worker, move || file?.store(&*disk)).await {
+            let members = self.state.members.clone();
+            let store = move || file?.store(&members, &*disk);
+            if let Err(fatal) = on_worker(&self.shared.worker, store).await {
                 return self.fail(fatal);
             }
         }

@@ -96,6 +96,29 @@ fn a_member_heals_after_each_file_is_cut_off_or_deleted_without_an_election() {
 }
 
 #[test]
+fn a_new_member_that_restarted_before_it_caught_up_repairs_its_log() {
+    let (mut cluster, [a, ..]) = filled(healing);
+    cluster.add_learner(4, a);
+    cluster.kill(4);
+    cluster.partition(&[1, 2, 3], &[4]);
+    // A restart takes the members from the flags only if these list the cluster's first members.
+    let alone = |config: &mut NodeConfig| {
+        healing(config);
+        config.initial_cluster.retain(|(name, _)| *name == config.name);
+    };
+    cluster.start_with(4, alone).unwrap();
+    cluster.run(SECOND * 3);
+    assert_eq!(cluster.nodes[&4].state.members.list(), []);
+    cluster.kill(4);
+    cluster.heal();
+    cluster.disk(4).remove(&format!("wal-{:016x}", 1)).unwrap();
+    repair(&mut cluster, 4);
+    cluster.run(SECOND);
+    let applied = |tag| cluster.nodes[&tag].shared.applied.get();
+    assert_eq!(applied(4), applied(a));
+}
+
+#[test]
 fn a_member_without_its_log_elects_no_leader_that_lacks_a_write() {
     let (mut cluster, [a, b, c]) = filled(healing);
     cluster.partition(&[a, b], &[c]);
