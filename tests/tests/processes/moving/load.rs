@@ -154,9 +154,29 @@ async fn fs_01_clients_lose_nothing_through_moves_with_kills() -> Result<()> {
 
 mod long {
     use coracle_core::api::etcdserverpb::request_op::Request;
-    use coracle_core::api::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
+    use coracle_core::api::etcdserverpb::{
+        HashRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+    };
 
     use super::*;
+
+    const KEYS: i64 = 100_000;
+
+    /// Fails unless each member has all keys, and makes each write its database. etcd 3.5.0 to
+    /// 3.5.2 can store the index of an entry before its changes, and skip that entry after a kill.
+    async fn check_and_flush(cluster: &Cluster, kind: Kind) -> Result<()> {
+        for index in 0..cluster.size() {
+            let mut client = member(cluster, index).await?;
+            let (key, range_end) = ("0".into(), "1".into());
+            let all = RangeRequest { key, range_end, count_only: true, ..<_>::default() };
+            let count =
+                eventually_async("a count", async || Ok(client.kv.range(all.clone()).await));
+            let count = count.await?.into_inner().count;
+            ensure!(count == KEYS, "{kind:?} {index} has {count} keys\n{}", cluster.log_tails());
+            client.maintenance.hash(HashRequest {}).await?;
+        }
+        Ok(())
+    }
 
     /// Prints the time without writes. `cargo xtask test dist` runs it with the packaged binary.
     #[tokio::test]
@@ -165,7 +185,7 @@ mod long {
         for size in [1, 3] {
             let mut cluster = Cluster::start_with(Kind::Etcd, size, &["--snapshot-count=100"])?;
             let mut client = member(&cluster, 0).await?;
-            for first in (0..100_000).step_by(100) {
+            for first in (0..KEYS).step_by(100) {
                 let put = |number| PutRequest {
                     key: format!("{number:06}").into(),
                     value: vec![1; 10_000].into(),
@@ -179,17 +199,18 @@ mod long {
             cluster.add_flags(&[DEFAULT_ELECTIONS]);
             for kind in [Kind::Etcd, Kind::Coracle] {
                 cluster.wait_healthy()?;
-                let (before, begun) = (client.put("a", b"", 0).await?, Instant::now());
+                let before = client.put("a", b"", 0).await?;
+                check_and_flush(&cluster, Kind::Etcd).await?;
+                let begun = Instant::now();
                 kill_all(&mut cluster)?;
                 start_as(&mut cluster, kind, &Vec::from_iter(0..size))?;
                 ensure!(
                     eventually_async("a put", async || Ok(client.put("a", b"", 0).await)).await?
-                        >= before
+                        > before
                 );
                 println!("{size} × etcd to {kind:?}: {:.1?} without writes", begun.elapsed());
             }
-            let counted = etcdctl(&cluster, "get 0 --prefix --count-only -w fields")?;
-            ensure!(counted.contains("\"Count\" : 100000"), "{counted}\n{}", cluster.log_tails());
+            check_and_flush(&cluster, Kind::Coracle).await?;
         }
         Ok(())
     }
