@@ -151,7 +151,8 @@ async fn a_user_learns_nothing_about_other_callers_and_their_keys() -> Result<()
         let Clients { callers, watches, leases, .. } = first(&guessed);
         assert_eq!([callers.len(), watches.len(), leases.len()], [usize::from(is_root); 3]);
     }
-    assert_eq!(diagnose(&cluster.endpoint(0), "")?.0, Some(3));
+    let (code, found) = diagnose(&cluster.endpoint(0), "")?;
+    assert!(code == Some(3) && found["error"].to_string().contains("with --user"), "{found}");
     let (_, found) = diagnose(&cluster.endpoint(0), "--user=alice:secret")?;
     assert!(found["unchecked"].to_string().contains("needs the role root"), "{found}");
     Ok(())

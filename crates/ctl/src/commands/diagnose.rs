@@ -45,6 +45,9 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
                     }
                 };
             }
+            if let Some(text) = message.as_mut().filter(|it| it.ends_with("user name is empty")) {
+                *text += "; the cluster has authentication enabled. Log in with --user";
+            }
             if is_json {
                 let unknown =
                     json!({"status": "unknown", "error": message, "findings": [], "unchecked": []});

@@ -274,20 +274,19 @@ fn deletions(seen: &Observation) -> Vec<Warning> {
                  you have a backup, coracle ctl undo reads them from it with --from-backup."
             ),
         };
-        // Without a shared prefix, an undo would take back every later change in the store.
+        // Without a shared prefix, a `get` would read the whole store, and an undo would take back
+        // every later change in it.
         let can_undo = is_kept && !matches!(&it.prefix.0[..], [] | [b'/']);
         let view =
             if can_undo { Details::Undo(it.prefix.clone(), before) } else { Details::Charts };
         let mut note = warning("deletion", title, advice).note_if(true).see(view);
         // The operator pastes the command into a shell.
-        if is_kept && it.prefix.iter().all(|it| it.is_ascii_alphanumeric() || b"/._-".contains(it))
+        if can_undo && it.prefix.iter().all(|it| it.is_ascii_alphanumeric() || b"/._-".contains(it))
         {
             let keys = format!("--prefix --rev={before} -- '{}'", text(&it.prefix));
+            note.advice += " If they are still missing, the second command previews an undo.";
             note = note.command(&contact(seen), &format!("get {keys}"));
-            if can_undo {
-                note.advice += " If they are still missing, the second command previews an undo.";
-                note = note.command_of("coracle ctl", &contact(seen), &format!("undo {keys}"));
-            }
+            note = note.command_of("coracle ctl", &contact(seen), &format!("undo {keys}"));
         } else if can_undo {
             note.advice += " If they are still missing, coracle ctl undo brings them back.";
         }
