@@ -75,6 +75,8 @@ test("the console shows the changes around a moment, and brings one key back", a
   await ctl(["compact", "50"]);
   await page.reload();
   await shows("past", "That moment is compacted");
+  await go("history&key=a&revision=9000&show=undo");
+  await shows("past", /has no revision 9000 yet\. Its newest is \d+\.$/);
   await go("history&time=1000");
   await shows("past", /oldest changes.*revision 51 /);
 });

@@ -100,7 +100,7 @@ function prefixes(answers, parent) {
   const steps = [...parent.matchAll(/.[^/]*\/?/gs)].map(({ 0: part, index }) =>
     link(parent.slice(0, index) + part, keyName(part)),
   );
-  const own = parent ? "(this prefix itself)" : "(all keys, or no slash)";
+  const own = parent ? "(this prefix itself)" : "(all keys, or no prefix)";
   const name = (key) => [atob(key) === parent ? own : link(atob(key), keyName(atob(key)))];
   const columns = Object.keys(COLUMNS).filter((column) => column !== "others");
   const path = make("div", { className: "folders" }, link("", "All"), ...steps);

@@ -105,6 +105,11 @@ async function showMoment(host, place, canWrite) {
   const moment = `revision ${revision}${time ? ` of ${localTime(time)}` : ""}`;
   const isChosen = Boolean(asked.revision || asked.time);
   fill(host.element, make("div", { className: "actions shows" }, ...tabs), element);
+  if (asked.revision > revision && !asked.time) {
+    const text = `This member has no revision ${asked.revision} yet. Its newest is ${revision}.`;
+    element.before(make("p", { className: "warning" }, text));
+    if (place.show) return;
+  }
   if (revision < compact_revision) {
     element.before(make("p", { className: "warning" }, COMPACTED));
     if (place.show) return;
