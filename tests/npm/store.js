@@ -81,6 +81,7 @@ test("advances add up, and need a number", async () => {
   const start = store.now();
   await Promise.all([store.advance(20), store.advance(30)]);
   await assert.rejects(store.advance("100"), RangeError);
+  await assert.rejects(store.advance(), /needs a number of milliseconds.* not undefined$/);
   assert.equal(store.now() - start, 50);
 });
 

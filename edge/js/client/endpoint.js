@@ -39,10 +39,12 @@ export class Endpoint {
   constructor(address, tls) {
     this.fetcher = fetcherOf(address);
     this.tls = tls;
-    this.#base = new URL(this.fetcher ? "http://localhost" : String(address));
-    if (!/^https?:$/.test(this.#base.protocol)) {
-      throw new TypeError(`the address must begin with http:// or https://: ${address}`);
+    const url = this.fetcher ? "http://localhost" : String(address);
+    // The parser's own error, as for 127.0.0.1:2379, names neither the address nor the cause.
+    if (!/^\s*https?:/i.test(url)) {
+      throw new TypeError(`the address must begin with http:// or https://: ${url}`);
     }
+    this.#base = new URL(url);
     if (tls && this.#base.protocol !== "https:") {
       throw new TypeError("with ca, cert or key, each address must begin with https://");
     }

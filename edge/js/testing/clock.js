@@ -73,7 +73,8 @@ export class TestClock {
   /** @param {number} millis */
   async advance(millis) {
     if (!Number.isFinite(millis) || millis < 0) {
-      throw new RangeError(`cannot advance by the ${typeof millis} ${millis}`);
+      const given = typeof millis === "string" ? `the string "${millis}"` : String(millis);
+      throw new RangeError(`advance needs a number of milliseconds, 0 or more, not ${given}`);
     }
     this.#advanced = this.#advanced.then(async () => {
       const end = this.#now + millis;

@@ -50,6 +50,7 @@ for (const kind of ["coracle", "etcd"]) {
 }
 
 test("certificates that cannot work are refused at once", () => {
+  assert.throws(() => connect("127.0.0.1:2379"), /must begin with http:.*127.0.0.1:2379/);
   assert.throws(() => connect("http://127.0.0.1", { ca }), /https/);
   assert.throws(() => connect("https://127.0.0.1", { ca: "ca.pem" }), /content of a PEM file/);
   assert.throws(() => connect("https://127.0.0.1", { cert: identity.cert }), /both cert and key/);
