@@ -169,9 +169,8 @@ mod long {
             let mut client = member(cluster, index).await?;
             let (key, range_end) = ("0".into(), "1".into());
             let all = RangeRequest { key, range_end, count_only: true, ..<_>::default() };
-            let count =
-                eventually_async("a count", async || Ok(client.kv.range(all.clone()).await));
-            let count = count.await?.into_inner().count;
+            let read = async || Ok(client.kv.range(all.clone()).await.context("a range"));
+            let count = eventually_async("a count", read).await?.into_inner().count;
             ensure!(count == KEYS, "{kind:?} {index} has {count} keys\n{}", cluster.log_tails());
             client.maintenance.hash(HashRequest {}).await?;
         }
