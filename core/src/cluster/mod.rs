@@ -32,6 +32,7 @@ use crate::api::etcdserverpb::{
 };
 use crate::backend::{Backend, Bucket, Contents};
 use crate::error::{Error, Fatal, hex};
+use crate::notify::Notify;
 use crate::platform::PeerTarget;
 use crate::protocol::{self, Protocol};
 
@@ -39,6 +40,8 @@ use crate::protocol::{self, Protocol};
 pub struct Members {
     backend: Arc<Backend>,
     table: RwLock<Table>,
+    /// Wakes the task that copies the table into the file `members`.
+    pub(crate) changed: Notify,
     /// The protocol that all members know.
     pub protocol: Protocol,
 }
@@ -67,7 +70,8 @@ impl Members {
     /// The same for a member that knows the protocols up to `newest`.
     pub(crate) fn open_knowing(backend: Arc<Backend>, newest: u32) -> Result<Members, Fatal> {
         let protocol = Protocol::open(backend.clone(), newest)?;
-        let members = Members { backend, table: RwLock::default(), protocol };
+        let (table, changed) = (RwLock::default(), Notify::default());
+        let members = Members { backend, table, changed, protocol };
         members.reload()?;
         Ok(members)
     }
@@ -244,7 +248,10 @@ impl Members {
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Table> {
-        self.table.write().unwrap_or_else(PoisonError::into_inner)
+        let table = self.table.write().unwrap_or_else(PoisonError::into_inner);
+        // The woken task can read the table only after the caller has changed it.
+        self.changed.notify();
+        table
     }
 }
 

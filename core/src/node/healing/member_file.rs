@@ -134,7 +134,8 @@ impl<R: AsyncRuntime> Node<R> {
     pub(in crate::node) async fn keep_member_file(&self) {
         loop {
             *self.space.worker_seen.lock() = Some(self.meters.now());
-            R::sleep(self.config.election_timeout).await;
+            let changed = self.state.members.changed.notified();
+            let _ = R::timeout(self.config.election_timeout, changed).await;
             let (file, disk) = (self.member_file(), self.platform.disk());
             let members = self.state.members.clone();
             let store = move || file?.store(&members, &*disk);

@@ -119,6 +119,22 @@ fn a_new_member_that_restarted_before_it_caught_up_repairs_its_log() {
 }
 
 #[test]
+fn the_first_member_repairs_its_database_right_after_the_second_has_joined() {
+    let mut cluster = Cluster::with(1, healing);
+    cluster.put(1, "key", "value");
+    cluster.add_learner(2, 1);
+    cluster.eventually("a copy", || {
+        let applied = |tag| cluster.nodes[&tag].shared.applied.get();
+        (applied(2) == applied(1)).then_some(())
+    });
+    cluster.kill(1);
+    cluster.disk(1).remove(&format!("db-{:016x}", 1)).unwrap();
+    repair(&mut cluster, 1);
+    cluster.run(SECOND * 3);
+    assert_eq!(cluster.nodes[&1].range(&Internal, get("key")).on(&cluster).unwrap().count, 1);
+}
+
+#[test]
 fn a_member_without_its_log_elects_no_leader_that_lacks_a_write() {
     let (mut cluster, [a, b, c]) = filled(healing);
     cluster.partition(&[a, b], &[c]);
