@@ -289,6 +289,10 @@ fn deletions(seen: &Observation) -> Vec<Warning> {
             note = note.command_of("coracle ctl", &contact(seen), &format!("undo {keys}"));
         } else if can_undo {
             note.advice += " If they are still missing, coracle ctl undo brings them back.";
+        } else if is_kept {
+            note.advice += " The command lists them and all later changes, until you interrupt it.";
+            let watch = format!("watch --prefix --rev={} '{}'", it.revision, text(&it.prefix));
+            note = note.command(&contact(seen), &watch);
         }
         found.push(note);
     }

@@ -138,6 +138,7 @@ fn a_deleted_prefix_is_in_a_command_only_if_a_shell_takes_it_literally() {
         commands(b"/a/"),
         ["etcdctl get --prefix --rev=7 -- '/a/'", "coracle ctl undo --prefix --rev=7 -- '/a/'"]
     );
-    assert!(commands(b"/").is_empty() && commands(b"").is_empty());
+    assert_eq!(commands(b"/"), ["etcdctl watch --prefix --rev=8 '/'"]);
+    assert_eq!(commands(b""), ["etcdctl watch --prefix --rev=8 ''"]);
     assert!(commands(b"/a'$(id)").is_empty());
 }

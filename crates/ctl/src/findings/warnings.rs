@@ -164,9 +164,12 @@ fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
             warning("down", format!("{name} is paused"), advice)
         }
         (_, None) => {
-            let advice = "It answers, but its release has no console. Upgrade it to see its state.";
+            let advice = "It answers, but either its release has no console, or its list of \
+                          members differs. Upgrade it in the first case. In the second, replace it \
+                          unless it catches up: it may run on an old copy of its data.";
             let found = warning("release", format!("{name} sends no report"), advice);
-            return Some(found.command(&[member], "endpoint status -w table"));
+            let found = found.command(&[member], "endpoint status -w table");
+            return Some(found.command(&[member], "member list"));
         }
         (None, Some(_)) if member.name.is_empty() => {
             let advice = "Start it with --initial-cluster-state=existing, or remove it.";

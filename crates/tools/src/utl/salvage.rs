@@ -119,8 +119,9 @@ pub fn recovery_advice(data_dir: &Path) -> String {
     // A valid database has an empty file `.complete` beside it.
     let marked = |name: String| name.strip_suffix(".complete").map(str::to_owned);
     let names = names.filter_map(|entry| marked(entry.file_name().into_string().ok()?));
-    let replace = "if the cluster has other members, replace this one (`etcdctl member remove`, \
-                   then `member add`): they have its data";
+    let replace = "if the cluster has other members, they have its data: start this one again \
+                   with --self-healing while they run, or replace it (`etcdctl member remove`, \
+                   then `member add`)";
     let Some(newest) = names.filter(|name| number(name).is_some()).max() else {
         return replace.to_owned();
     };

@@ -160,8 +160,10 @@ impl Findings {
             match context.within_timeout(voter.client.hash_kv(HashKvRequest { revision })).await {
                 Ok(hash) => hashes.push((hash.compact_revision, hash.hash)),
                 Err(error) => {
-                    return context
-                        .print(&format!("the members' hashes were not compared ({error})"));
+                    return context.print(&format!(
+                        "WARNING: the members' hashes were not compared ({error}), so their data \
+                         may differ. With authentication, this check needs the role root"
+                    ));
                 }
             }
         }
