@@ -42,6 +42,9 @@ test("a deletion without a shared prefix has no link to an undo of the whole sto
   await shows("deletions", "4 keys were deleted");
   const links = page.getByTestId("deletions").getByRole("link");
   assert.deepEqual(await links.allTextContents(), ["Show them"]);
+  await links.click();
+  await page.getByText("deleted 4 keys", { exact: true }).click();
+  await shows("past-changes", /m1.*m2.*n1.*n2/);
 });
 
 test("the console shows the changes around a moment, and brings one key back", async (t) => {

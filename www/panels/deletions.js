@@ -29,7 +29,10 @@ function item({ revision, last_revision, time, deletions, prefix }) {
   const which = prefix ? [" with the prefix ", keyName(atob(prefix))] : [];
   const when = make("small", {}, time ? `${localTime(time)}, ${revisions}` : revisions);
   const what = make("span", {}, count(deletions), ...which, " were deleted", when);
-  // Without a shared prefix, an undo would take back every later change in the store.
-  const undo = ["", "/"].includes(atob(prefix)) ? [] : [link("Bring back…", "undo")];
-  return make("li", {}, row(what, row(link("Show them", "keys"), ...undo)));
+  // Without a shared prefix, the earlier keys are the whole store, and an undo would take back
+  // every later change in it. The list of changes names the deleted keys.
+  const links = ["", "/"].includes(atob(prefix))
+    ? [link("Show them", "")]
+    : [link("Show them", "keys"), link("Bring back…", "undo")];
+  return make("li", {}, row(what, row(...links)));
 }
