@@ -120,7 +120,11 @@ fn a_new_member_that_restarted_before_it_caught_up_repairs_its_log() {
 
 #[test]
 fn the_first_member_repairs_its_database_right_after_the_second_has_joined() {
-    let mut cluster = Cluster::with(1, healing);
+    let mut cluster = Cluster::with(1, |config| {
+        healing(config);
+        // The member also writes its list of peers after each election timeout.
+        config.election_timeout = SECOND * 30;
+    });
     cluster.put(1, "key", "value");
     cluster.add_learner(2, 1);
     cluster.eventually("a copy", || {
