@@ -107,6 +107,14 @@ pub const SCRUB_STEP_BYTES: usize = 256 * 1024;
 pub const MAX_REPAIR_ATTEMPTS: usize = 20;
 /// For how many election timeouts a damaged member looks for a peer that can repair it.
 pub const REPAIR_TIMEOUTS: u32 = 30;
+/// How many sets of replaced files a member keeps.
+pub const MAX_SETS_ASIDE: usize = 3;
+/// For how many terms a member knows where their entries begin.
+pub const LINEAGE_TERMS: usize = 128;
+/// For how many of its last entries a member keeps the digest in memory.
+pub const LINEAGE_DIGESTS: usize = 16 * 1024;
+/// How many members that are not in its table a member compares itself with.
+pub const MAX_UNLISTED_PEERS: usize = 32;
 /// How long a write that exceeds the quota waits for a compaction or a defragmentation.
 pub const QUOTA_WAIT: Duration = Duration::from_secs(4);
 /// Changes of members that wait at the leader; further ones are tried again later.

@@ -38,7 +38,7 @@ pub(crate) async fn check(context: &Context, head: &Head, path: &str) -> Result<
     }
     // The watchers of a saved stream were checked when they were created.
     if head.saved.is_none() {
-        node.require_user(&by).await?;
+        node.require_user_for_status(&by).await?;
     }
     Ok(Admitted { by, has_credentials: true })
 }

@@ -229,7 +229,7 @@ pub(crate) async fn hear(context: &Context, message: u64, data: Bytes) -> Vec<u8
         restore::follow(context, message, cluster_id);
         let text = format!("this member belongs to cluster {:x}", node.cluster_id());
         let status = Status { code: Code::Unavailable as u32, message: text };
-        return PeerResponse { response: Some(Response::Error(status)) }.encode_to_vec();
+        return PeerResponse::of(Response::Error(status)).encode_to_vec();
     }
     let answer = coracle_step_node::handle_peer(&node, member_id, request).await.encode_to_vec();
     context.peers.count(member_id, |counts| {

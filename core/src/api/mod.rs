@@ -13,3 +13,16 @@ pub mod coraclepb {
 
 pub mod loggable;
 pub mod validate;
+
+impl coraclepb::PeerRequest {
+    /// A request that no client has caused.
+    pub fn of(request: coraclepb::peer_request::Request) -> coraclepb::PeerRequest {
+        coraclepb::PeerRequest { request: Some(request), asker: None, past: None }
+    }
+}
+
+impl coraclepb::PeerResponse {
+    pub fn of(response: coraclepb::peer_response::Response) -> coraclepb::PeerResponse {
+        coraclepb::PeerResponse { response: Some(response), past: None }
+    }
+}

@@ -51,6 +51,7 @@ use crate::backend::Backend;
 use crate::cluster::{Alarms, ClusterVersion, Members, NoVersion};
 use crate::error::{Answer, Code, Error, Fatal};
 use crate::lease::Lessor;
+use crate::lineage::Lineage;
 use crate::mvcc::{Changes, Committed, Loaded, Store};
 use crate::quota::Quota;
 use crate::timeline::{Timeline, is_backed_up};
@@ -116,6 +117,7 @@ pub struct Applier {
     pub quota: Arc<Quota>,
     pub hub: Arc<Hub>,
     pub timeline: Timeline,
+    pub lineage: Arc<Lineage>,
 }
 
 impl Applier {
@@ -149,7 +151,20 @@ impl Applier {
         let hub = Hub::new(store.clone(), watch);
         let quota = Arc::new(quota);
         let timeline = Timeline::open(backend.clone(), store.clone())?;
-        Ok(Applier { backend, store, lessor, members, alarms, auth, version, quota, hub, timeline })
+        let lineage = Arc::new(Lineage::open(backend.clone(), store.clone())?);
+        Ok(Applier {
+            backend,
+            store,
+            lessor,
+            members,
+            alarms,
+            auth,
+            version,
+            quota,
+            hub,
+            timeline,
+            lineage,
+        })
     }
 
     /// Switches to the state that a finished raft snapshot left beside the backend's. All of it is
@@ -171,6 +186,7 @@ impl Applier {
         self.alarms.reload()?;
         self.version.reload()?;
         self.timeline.reload()?;
+        self.lineage.reload()?;
         self.hub.reset(self.store.current_revision());
         Ok(())
     }

@@ -33,8 +33,8 @@ mod tokens;
 
 pub use identity::{Caller, Credentials, Identity};
 pub use rights::Rights;
-pub(crate) use store::password_not_possible;
 pub use store::{AuthStore, LoadedAuth, StoredAuth};
+pub(crate) use store::{ENABLED_KEY, password_not_possible};
 pub use tokens::{Lookup, SavedToken, SimpleTokens, TOKEN_LETTERS};
 
 /// Authentication cannot be enabled without this user.

@@ -14,7 +14,7 @@ use crate::error::{Error, Fatal, hex};
 use crate::key_range::KeyRange;
 
 /// The keys in the bucket `auth`, and etcd's values for on and off.
-const ENABLED_KEY: &[u8] = b"authEnabled";
+pub(crate) const ENABLED_KEY: &[u8] = b"authEnabled";
 const REVISION_KEY: &[u8] = b"authRevision";
 const ON: &[u8] = &[1];
 const OFF: &[u8] = &[0];

@@ -14,7 +14,8 @@
 use std::io;
 
 use crate::error::{Damage, Fatal};
-use crate::platform::{DAMAGED_PREFIX, Disk};
+use crate::platform::Disk;
+use crate::set_aside::SetAside;
 
 const COMPLETE: &str = ".complete";
 const DATABASE: &str = "db-";
@@ -65,6 +66,14 @@ pub(super) fn newest_complete(disk: &dyn Disk) -> Result<Option<u64>, Fatal> {
     Ok(whole.max().or_else(|| marked.max()))
 }
 
+/// The bytes of all databases and their values.
+pub(super) fn bytes(disk: &dyn Disk) -> Result<u64, Fatal> {
+    let mut names = list(disk)?;
+    names.retain(|name| number(name).or(number_after(VALUES, name)).is_some());
+    let length = |name: &String| disk.open(name, false).and_then(|file| file.len()).ok();
+    Ok(names.iter().filter_map(length).sum())
+}
+
 /// How many databases are marked as complete.
 pub(super) fn count_complete(disk: &dyn Disk) -> Result<usize, Fatal> {
     Ok(list(disk)?.iter().filter_map(|name| number(name.strip_suffix(COMPLETE)?)).count())
@@ -83,10 +92,10 @@ pub(super) fn remove_above(disk: &dyn Disk, kept: u64) -> Result<(), Fatal> {
 }
 
 /// Renames the files with the data of all databases before `kept`, and removes their marks.
-pub(super) fn set_aside_below(disk: &dyn Disk, kept: u64) -> Result<(), Fatal> {
+pub(super) fn set_aside_below(disk: &dyn Disk, kept: u64, set: SetAside) -> Result<(), Fatal> {
     for name in list(disk)? {
         if number(&name).or(number_after(VALUES, &name)).is_some_and(|number| number < kept) {
-            let renamed = disk.rename(&name, &format!("{DAMAGED_PREFIX}{name}"));
+            let renamed = disk.rename(&name, &set.name(&name));
             renamed.map_err(|source| failed("renaming", &name, source))?;
         }
     }

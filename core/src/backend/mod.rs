@@ -30,6 +30,7 @@
 //! and the store then reads every large value. So damage that happened while the member was down
 //! is found at start. Later damage is found when a request or a scrub reads it from the disk.
 
+pub(crate) mod changes;
 mod checked;
 mod client_views;
 mod closed;
@@ -65,6 +66,7 @@ use crate::error::Fatal;
 use crate::limits::{LARGE_VALUE_BYTES, MAX_PENDING_BYTES};
 use crate::platform::Disk;
 
+use changes::Changes;
 use client_views::ClientViews;
 use database::Database;
 pub use defragment::DefragmentError;
@@ -192,6 +194,7 @@ pub struct Backend {
     /// same time.
     numbering: Mutex<()>,
     client_views: Mutex<ClientViews>,
+    pub(crate) changes: Changes,
     /// Set once the file may differ from what this process assumes.
     failed: AtomicBool,
 }
@@ -366,6 +369,7 @@ impl Backend {
             writing: Mutex::new(None),
             numbering: Mutex::new(()),
             client_views: Mutex::default(),
+            changes: Changes::default(),
             failed: AtomicBool::new(false),
         })
     }
@@ -384,11 +388,13 @@ impl Backend {
 
     /// Writes `value` at `key`. Reads see it at once; it is durable after the next flush.
     pub fn put(&self, bucket: Bucket, key: Bytes, value: Bytes) {
+        self.changes.note(bucket, &key, Some(&value));
         self.state_mut().pending.put(bucket, key, value);
     }
 
     /// Writes all `entries` in one step.
     pub fn put_all(&self, bucket: Bucket, entries: Entries) {
+        entries.iter().for_each(|(key, value)| self.changes.note(bucket, key, Some(value)));
         let mut state = self.state_mut();
         for (key, value) in entries {
             state.pending.put(bucket, key, value);
@@ -397,10 +403,12 @@ impl Backend {
 
     /// Deletes `key`. Reads see that at once; it is durable after the next flush.
     pub fn delete(&self, bucket: Bucket, key: Bytes) {
+        self.changes.note(bucket, &key, None);
         self.state_mut().pending.delete(bucket, key);
     }
 
-    /// Deletes all `keys` in one step.
+    /// Deletes all `keys` in one step, for a compaction. Each member does that at its own pace, so
+    /// it does not count in [`Changes`].
     pub fn delete_all(&self, bucket: Bucket, keys: Vec<Bytes>) {
         let mut state = self.state_mut();
         for key in keys {

@@ -6,6 +6,7 @@ use super::database::Database;
 use super::{Backend, BackendOptions, files};
 use crate::error::Fatal;
 use crate::platform::Disk;
+use crate::set_aside::SetAside;
 
 /// Opens the newest complete database, or creates the first one.
 pub(super) fn current_database(
@@ -41,6 +42,16 @@ impl Backend {
         Ok(files::highest(disk)? > 0)
     }
 
+    /// The bytes that the databases on `disk` take.
+    pub(crate) fn bytes_on(disk: &dyn Disk) -> Result<u64, Fatal> {
+        files::bytes(disk)
+    }
+
+    /// Removes the empty database that a refused first start has created.
+    pub(crate) fn remove_first(disk: &dyn Disk) -> Result<(), Fatal> {
+        files::remove_database(disk, 1)
+    }
+
     /// Whether `disk` has a complete database from before the current one.
     pub(crate) fn has_older(disk: &dyn Disk) -> Result<bool, Fatal> {
         Ok(files::count_complete(disk)? > 1)
@@ -52,7 +63,8 @@ impl Backend {
     }
 
     /// Keeps the databases that a repair has replaced, under other names.
-    pub(crate) fn set_older_aside(disk: &dyn Disk) -> Result<(), Fatal> {
-        files::newest_complete(disk)?.map_or(Ok(()), |number| files::set_aside_below(disk, number))
+    pub(crate) fn set_older_aside(disk: &dyn Disk, set: SetAside) -> Result<(), Fatal> {
+        files::newest_complete(disk)?
+            .map_or(Ok(()), |number| files::set_aside_below(disk, number, set))
     }
 }

@@ -148,6 +148,11 @@ impl Members {
         self.read().members.is_empty()
     }
 
+    /// Whether the member has published its client URLs, and so has had data.
+    pub fn has_run(&self, id: u64) -> bool {
+        self.read().members.get(&id).is_some_and(|member| !member.client_ur_ls.is_empty())
+    }
+
     pub fn is_removed(&self, id: u64) -> bool {
         self.read().removed.contains(&id)
     }

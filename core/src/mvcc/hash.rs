@@ -37,6 +37,7 @@ pub struct HashKvSteps {
     pass: Option<Pass>,
     /// The store's replacements when the pass began.
     replacements: u64,
+    reads_large_values: bool,
 }
 
 /// One pass over the stored changes.
@@ -65,7 +66,12 @@ enum Hidden {
 impl HashKvSteps {
     /// Starts a hash of the state at `revision` (0: the current one at the first step).
     pub fn new(revision: i64) -> HashKvSteps {
-        HashKvSteps { revision, pass: None, replacements: 0 }
+        HashKvSteps { revision, pass: None, replacements: 0, reads_large_values: true }
+    }
+
+    /// Computes the same hash from the stored checksums of large values, without reading them.
+    pub fn trusting_checksums(self) -> HashKvSteps {
+        HashKvSteps { reads_large_values: false, ..self }
     }
 
     /// Does the next step; returns `None` if there is more to read.
@@ -81,7 +87,7 @@ impl HashKvSteps {
         let mut pass = match self.pass.take().filter(current) {
             Some(pass) => pass,
             None => match Pass::begin(store, self.revision) {
-                Ok(pass) => pass,
+                Ok(pass) => Pass { buffer: self.reads_large_values.then(Vec::new), ..pass },
                 Err(refused) => return Ok(Some(Err(refused))),
             },
         };
@@ -104,7 +110,7 @@ impl Pass {
             return Err(Error::FutureRev);
         }
         let hash_revision = if revision == 0 { current } else { revision };
-        Ok(Pass { buffer: Some(Vec::new()), ..Pass::new(compact_revision, hash_revision) })
+        Ok(Pass::new(compact_revision, hash_revision))
     }
 
     /// A pass that does not read large values.

@@ -14,6 +14,7 @@ use crate::cluster::{
     ClusterVersion, MemberIdentity, Members, Verdict, bootstrap_members, cluster_id, judge,
     own_member,
 };
+use crate::error::Fatal;
 use crate::platform::{Platform, parse_peer_url};
 use crate::raft::types::AsyncRuntime;
 
@@ -28,8 +29,34 @@ pub(super) struct Bootstrap {
     /// The voters, if this is one of the first members of a cluster, which may have to be formed;
     /// otherwise empty.
     pub(super) form: BTreeSet<u64>,
-    /// See [`lease_promise::store`].
-    pub(super) former_promise: Option<Duration>,
+    pub(super) directory: Directory,
+}
+
+/// What the data directory has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Directory {
+    Own,
+    /// By the flags, the stored identity is wrong.
+    OtherIdentity,
+    Empty,
+    /// It is empty, but the cluster knows that this member has run before.
+    Wiped,
+}
+
+impl Bootstrap {
+    /// Stores the identity and the [lease promise](lease_promise::store). The log must have been
+    /// accepted, so that a refused start changes nothing.
+    pub(super) fn store(
+        &self,
+        config: &NodeConfig,
+        backend: &Backend,
+    ) -> Result<Option<Duration>, Fatal> {
+        if self.directory != Directory::Own {
+            self.identity.store(backend);
+            backend.flush()?;
+        }
+        lease_promise::store(config, backend)
+    }
 }
 
 /// Finds this member's identity and seeds the member table. As in etcd, flags about the initial
@@ -43,13 +70,9 @@ pub(super) async fn bootstrap<R: AsyncRuntime>(
     let initial = bootstrap_members(&config.initial_cluster, &config.initial_cluster_token);
     if let Some(stored) = MemberIdentity::load(backend)? {
         let identity = confirm_identity(config, stored, members)?;
-        if identity != stored {
-            identity.store(backend);
-            backend.flush()?;
-        }
+        let directory = if identity == stored { Directory::Own } else { Directory::OtherIdentity };
         let form = restart(config, identity, initial, members);
-        let former_promise = lease_promise::store(config, backend)?;
-        return Ok(Bootstrap { identity, form, former_promise });
+        return Ok(Bootstrap { identity, form, directory });
     }
     check_initial_cluster(config)?;
     let (identity, form) = match config.initial_cluster_state {
@@ -70,10 +93,21 @@ pub(super) async fn bootstrap<R: AsyncRuntime>(
             (join::<R>(config, platform, members).await?, BTreeSet::new())
         }
     };
-    identity.store(backend);
-    backend.flush()?;
-    let former_promise = lease_promise::store(config, backend)?;
-    Ok(Bootstrap { identity, form, former_promise })
+    let has_run = members.get(identity.member_id).is_some_and(|own| !own.client_ur_ls.is_empty());
+    let directory = if has_run { Directory::Wiped } else { Directory::Empty };
+    Ok(Bootstrap { identity, form, directory })
+}
+
+impl NodeConfig {
+    /// The identity of the cluster of one that a member without data would form, unless it has the
+    /// default peer URL, at which other machines cannot call it.
+    pub fn lone_identity(&self) -> Option<MemberIdentity> {
+        let initial = bootstrap_members(&self.initial_cluster, &self.initial_cluster_token);
+        let [only] = &initial[..] else { return None };
+        let is_new = self.initial_cluster_state == InitialClusterState::New;
+        (is_new && only.peer_ur_ls != [DEFAULT_PEER_URL])
+            .then(|| MemberIdentity { member_id: only.id, cluster_id: cluster_id(&initial) })
+    }
 }
 
 /// Refuses data that a newer release may have written: this release could misread it.
@@ -203,7 +237,7 @@ async fn refuse_a_second_start(
         if known.is_some_and(|member| !member.client_ur_ls.is_empty()) {
             return Err(StartError::Join(format!(
                 "member {:x} has already been bootstrapped: a member whose data is lost must be \
-                 removed and added again",
+                 removed and added again, or started with --initial-cluster-state=existing",
                 own.member_id
             )));
         }

@@ -95,6 +95,8 @@ pub struct NodeConfig {
     pub self_healing: bool,
     /// `--scrub-interval`; zero: never.
     pub scrub_interval: Duration,
+    /// `--compare-interval`: how often the members compare their stored data; zero: never.
+    pub compare_interval: Duration,
     /// Whether the member, as leader, gives each command the time of the cluster's clocks.
     pub revision_times: bool,
     /// `--backup-log-bytes`; 0 without a continuous backup.
@@ -229,6 +231,7 @@ impl NodeConfig {
             lease_reads: false,
             self_healing: false,
             scrub_interval: Duration::ZERO,
+            compare_interval: Duration::from_hours(24),
             revision_times: false,
             backup_log_bytes: 0,
             newest_protocol: protocol::NEWEST,

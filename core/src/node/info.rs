@@ -1,6 +1,7 @@
 //! What a node knows about itself without asking another member: for `/health`, `/metrics` and
 //! logs.
 
+use super::MissingState;
 use crate::api::etcdserverpb::AlarmMember;
 use crate::error::Damage;
 use crate::meters::Histogram;
@@ -92,6 +93,8 @@ pub enum StartError {
     /// A joining member could not reach the cluster it should join.
     #[error("{0}")]
     Join(String),
+    #[error("{0}")]
+    MissingState(Box<MissingState>),
 }
 
 impl StartError {
@@ -99,6 +102,7 @@ impl StartError {
     pub fn damage(&self) -> Option<Damage> {
         match self {
             StartError::Storage(fatal) => fatal.damage(),
+            StartError::MissingState(_) => Some(Damage::Log),
             _ => None,
         }
     }

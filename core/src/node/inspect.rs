@@ -21,7 +21,7 @@ use crate::trace::Change;
 impl<R: AsyncRuntime> Node<R> {
     /// The caller's rights on keys; `None` if it may do everything.
     pub async fn rights(&self, by: &Caller) -> Result<Option<Arc<Rights>>, Error> {
-        let rights = self.state.auth.current_rights(&self.identify(by).await?)?;
+        let rights = self.state.auth.current_rights(&self.identify_for_status(by).await?)?;
         Ok(rights.filter(|rights| !rights.is_admin()))
     }
 
@@ -121,8 +121,11 @@ impl<R: AsyncRuntime> Node<R> {
         let unknown = || TransportError::Unreachable(format!("member {member:x} is not known"));
         let target = self.state.members.target(self.state.members.get(member).ok_or_else(unknown)?);
         let request = Some(Request::Report(ReportRequest { question }));
-        let call =
-            self.platform.transport().call(target, PeerRequest { request, asker: None }, timeout);
+        let call = self.platform.transport().call(
+            target,
+            PeerRequest { request, ..Default::default() },
+            timeout,
+        );
         Ok(match call.await?.response {
             Some(Response::Report(answer)) => Some(answer),
             _ => None,

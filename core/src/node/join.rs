@@ -189,9 +189,9 @@ pub(super) async fn ask_for_members(
     patience: Duration,
 ) -> Result<pb::MembersResponse, String> {
     let target = PeerTarget { id: 0, urls: vec![url.to_owned()], protocol: protocol::OLDEST };
-    let request = pb::PeerRequest { request: Some(Request::Members(pb::Members {})), asker: None };
+    let request = pb::PeerRequest::of(Request::Members(pb::Members {}));
     match platform.transport().call(target, request, patience).await {
-        Ok(pb::PeerResponse { response: Some(Response::Members(answer)) }) => Ok(answer),
+        Ok(pb::PeerResponse { response: Some(Response::Members(answer)), .. }) => Ok(answer),
         Ok(_) => Err("an unexpected answer".to_owned()),
         Err(error) => Err(error.to_string()),
     }

@@ -171,7 +171,7 @@ impl<R: AsyncRuntime> Node<R> {
         }
         if !voters.contains(&self.identity.member_id) {
             // The next leader removes this member.
-            self.hand_over().await;
+            self.hand_over.to_any_voter().await;
             return None;
         }
         self.refuse_writes();

@@ -13,6 +13,7 @@ mod admission;
 mod backup;
 mod bootstrap;
 mod clock;
+mod comparison;
 mod config;
 mod forward;
 mod hand_over;
@@ -33,6 +34,8 @@ mod read_index;
 mod response_budget;
 mod service;
 mod sleep;
+mod space;
+mod start;
 mod stop;
 mod superseded;
 mod task;
@@ -42,8 +45,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
+pub use comparison::{DIFFERENCES_FILES, Difference, Ledger, REPLACE_FILE, Standing};
 pub use config::{InitialClusterState, Limits, NodeConfig};
-pub use healing::{MEMBER_FILE, Repair};
+pub use healing::{MEMBER_FILE, MissingState, Repair};
 pub use info::{NodeInfo, NodeProgress, StartError, StopReason};
 pub use leadership::LeaderLoss;
 pub use long_response::{LongResponse, Response};
@@ -54,50 +58,46 @@ pub use service::watch::{NodeWatch, SavedWatch};
 pub use superseded::{OTHER_CLUSTER_REMEDY, OTHER_CLUSTER_TEXT};
 pub use task::auto_compaction::AutoCompaction;
 
+use self::comparison::Comparison;
 use self::forward::ForwardQueue;
-use self::healing::{Healing, MemberFile};
+use self::hand_over::HandOver;
+use self::healing::{Healing, Source};
 use self::incoming::IncomingSnapshot;
 use self::leadership::Leadership;
 use self::member_change::MemberChanges;
 use self::read_index::ReadIndexQueue;
 use self::response_budget::ResponseBudget;
+use self::space::SpaceKeeper;
 use self::stop::StopSignal;
 use self::task::commit_stall::CommitStall;
 use self::task::leader_link::LeaderLink;
-use self::task::space::Space;
 use crate::api::etcdserverpb::{AlarmType, Member, ResponseHeader};
 use crate::apply::Applier;
-use crate::backend::{Backend, DefragmentError};
-use crate::cluster::{MemberIdentity, Members};
-use crate::error::Fatal;
-use crate::limits::CATCHUP_LOG_BYTES;
+use crate::cluster::MemberIdentity;
+use crate::error::Error;
 use crate::meters::{Histogram, Meters};
-use crate::mvcc::{Loaded, Store};
-use crate::platform::Platform;
-use crate::quota::Quota;
-use crate::raft::storage::log::{LogHost, LogMetrics, LogOptions, LogOwner, check_database};
-use crate::raft::storage::snapshot::load_applied;
+use crate::platform::{Platform, Transport};
+use crate::raft::storage::log::LogMetrics;
 use crate::raft::types::AsyncRuntime;
-use crate::raft::{
-    Consensus, ConsensusHost, ConsensusOptions, LogStore, SlowApplies, StateMachine,
-    StateMachineShared, force_single_voter,
-};
-use crate::trace::{Event, Trace};
-use crate::watch::WatchOptions;
+use crate::raft::{Consensus, LogStore, StateMachineShared};
+use crate::trace::Trace;
 
 /// A running member. `R` provides its tasks, timers and channels: tokio in the server, and the step
 /// executor in all other hosts.
 pub struct Node<R: AsyncRuntime> {
     platform: Arc<dyn Platform>,
-    config: NodeConfig,
+    /// Compares the members' data with each request.
+    transport: Arc<dyn Transport>,
+    config: Arc<NodeConfig>,
     identity: MemberIdentity,
     state: Arc<Applier>,
 
     // Raft.
-    consensus: Consensus<R>,
+    consensus: Arc<Consensus<R>>,
     log: LogStore<R>,
     shared: Arc<StateMachineShared>,
-    leadership: Leadership,
+    leadership: Arc<Leadership>,
+    hand_over: Arc<HandOver<R>>,
     peer_clocks: clock::PeerClocks,
     lost_cluster: LostCluster,
 
@@ -108,9 +108,13 @@ pub struct Node<R: AsyncRuntime> {
     member_changes: MemberChanges,
     leader_link: LeaderLink,
     response_budget: Arc<ResponseBudget>,
-    healing: Arc<Healing>,
-    space: Space,
     stop: Arc<StopSignal>,
+
+    // Parts that hold only the handles which they use.
+    healing: Arc<Healing>,
+    source: Source,
+    space: SpaceKeeper,
+    comparison: Arc<Comparison>,
 
     // Measurements.
     trace: Trace,
@@ -138,96 +142,6 @@ struct Counters {
 }
 
 impl<R: AsyncRuntime> Node<R> {
-    /// Opens the member's data, or makes it, and starts its Raft group and tasks.
-    pub async fn start(
-        config: NodeConfig,
-        platform: Arc<dyn Platform>,
-    ) -> Result<Arc<Node<R>>, StartError> {
-        let stop = Arc::new(StopSignal::default());
-        let backend = open_backend(&config, &platform)?;
-        let members = Arc::new(Members::open_knowing(backend.clone(), config.newest_protocol)?);
-        let start = bootstrap::bootstrap::<R>(&config, &*platform, &backend, &members).await?;
-        let healing = Healing::new(&config, &platform, &members, &stop);
-        let member_file = first_member_file(&config, &*platform, &start, &backend, &members)?;
-        let applier = Arc::new(open_applier(&config, &*platform, &backend, &members)?);
-        let meters = meters(&platform);
-        let shared = Arc::new(shared(&config, &platform, &healing, &meters));
-        let log = open_log(&config, &platform, &shared, &start, &applier).await?;
-        if let Some(file) = member_file {
-            log.keep_end_file()?;
-            file.store(&members, &*platform.disk())?;
-        }
-        backend.remove_older()?;
-        log.enter_first_term(&backend).await?;
-        let forced = config.force_new_cluster && force_new_cluster(&log, &start, &backend).await?;
-        let lost_seeds =
-            if forced { seed_alone(&config, start.identity, &members) } else { Vec::new() };
-        let reported = healing.clone();
-        let host = ConsensusHost {
-            members: members.clone(),
-            transport: platform.transport(),
-            own: start.identity,
-            on_removed: removed_handler(&stop),
-            on_damage: Arc::new(move |fatal| _ = reported.report(fatal)),
-            meters: meters.clone(),
-            trace: platform.trace(),
-        };
-        let state_machine = StateMachine::open(
-            applier.clone(),
-            shared.clone(),
-            log.durable_end(),
-            config.limits.long_apply_keys,
-        )?;
-        let options = consensus_options(&config, start.former_promise);
-        let consensus = Consensus::start(host, options, log.clone(), state_machine).await?;
-        if !start.form.is_empty() {
-            consensus.initialize(start.form.clone()).await?;
-        }
-        shared.command_ids.begin_at(platform.random());
-        let node = Arc::new(Node {
-            identity: start.identity,
-            state: applier,
-            started: platform.monotonic(),
-            lost_cluster: LostCluster { has_members: AtomicBool::new(forced), seeds: lost_seeds },
-            response_budget: Arc::new(ResponseBudget::new(config.limits.response_budget_bytes)),
-            counters: Counters::default(),
-            commit_stall: CommitStall::default(),
-            meters,
-            leadership: Leadership::default(),
-            peer_clocks: Default::default(),
-            incoming: IncomingSnapshot::default(),
-            trace: platform.trace(),
-            platform,
-            config,
-            consensus,
-            log,
-            shared,
-            read_index: ReadIndexQueue::new(),
-            forwards: ForwardQueue::default(),
-            member_changes: MemberChanges::default(),
-            leader_link: LeaderLink::default(),
-            healing,
-            space: Space::default(),
-            stop,
-        });
-        node.begin().await;
-        node.shorten_promise(start.former_promise);
-        Ok(node)
-    }
-
-    /// Starts the node's own tasks. A single voter elects itself at once.
-    async fn begin(self: &Arc<Self>) {
-        self.trace.emit(|| Event::Started {
-            member: self.identity.member_id,
-            applied: self.shared.applied.get(),
-            revision: self.state.store.current_revision(),
-        });
-        if self.consensus.status().voters.iter().eq([&self.identity.member_id]) {
-            self.consensus.elect().await;
-        }
-        self.spawn_tasks();
-    }
-
     /// A reply's header, with the term of this moment.
     fn header(&self, revision: i64) -> ResponseHeader {
         ResponseHeader {
@@ -297,6 +211,16 @@ impl<R: AsyncRuntime> Node<R> {
             wal_write: doubling(log.write_buckets, log.writes, log.write_time),
             wal_bytes_written: log.written_bytes,
         }
+    }
+
+    /// The members whose data differs from this one's, and whether it therefore refuses clients.
+    pub fn standing(&self) -> Standing {
+        self.comparison.standing()
+    }
+
+    /// The error for all reads and writes, while this member may have the wrong data.
+    pub fn refusal(&self) -> Option<Error> {
+        self.comparison.has_stopped_serving().then(comparison::refusal)
     }
 
     /// This node's metrics.
@@ -383,7 +307,7 @@ impl<R: AsyncRuntime> Node<R> {
     pub async fn shutdown(&self) {
         let is_damaged = matches!(self.stop.reason(), Some(StopReason::Damaged(_)));
         if !is_damaged {
-            self.hand_over().await;
+            self.hand_over.to_any_voter().await;
             self.refuse_last_writes().await;
         }
         self.stop.stop(StopReason::Shutdown);
@@ -415,154 +339,6 @@ impl<R: AsyncRuntime> Node<R> {
     }
 }
 
-fn open_backend(config: &NodeConfig, platform: &Arc<dyn Platform>) -> Result<Arc<Backend>, Fatal> {
-    if config.self_healing
-        && let Some(file) = MemberFile::load(&*platform.disk())
-    {
-        file.check_files(config, platform.disk())?;
-    }
-    check_database(platform.disk(), &config.wal)?;
-    let backend = Arc::new(Backend::open_beside_older(platform.disk(), config.backend_options())?);
-    if config.bootstrap_defrag_threshold > 0 {
-        Store::finish_compaction(&backend)?;
-        defragment_at_start(&backend, config.bootstrap_defrag_threshold)?;
-    }
-    Ok(backend)
-}
-
-/// Defragments the backend if at least `threshold` bytes of its file are unused.
-fn defragment_at_start(backend: &Backend, threshold: u64) -> Result<(), Fatal> {
-    let (size, in_use) = (backend.size(), backend.size_in_use());
-    if size - in_use < threshold {
-        crate::log!(
-            info,
-            current_db_size_bytes = size,
-            current_db_size_in_use_bytes = in_use,
-            bootstrap_defrag_threshold_bytes = threshold,
-            "Skipping defragmentation"
-        );
-        return Ok(());
-    }
-    match backend.defragment() {
-        Ok(()) => crate::log!(
-            info,
-            current_db_size_bytes_diff = size - backend.size().min(size),
-            current_db_size_bytes = backend.size(),
-            "finished defragmentation"
-        ),
-        Err(DefragmentError::Fatal(fatal)) => return Err(fatal),
-        Err(error) => crate::log!(warn, %error, "failed to defragment"),
-    }
-    Ok(())
-}
-
-/// Opens the state in the backend. Fails if a newer release may have written it.
-fn open_applier(
-    config: &NodeConfig,
-    platform: &dyn Platform,
-    backend: &Arc<Backend>,
-    members: &Arc<Members>,
-) -> Result<Applier, StartError> {
-    let quota = Quota::new(config.quota_backend_bytes);
-    let watch = WatchOptions {
-        max_request_bytes: config.max_request_bytes,
-        ring_revisions: config.limits.watch_ring_revisions,
-        ring_bytes: config.limits.watch_ring_bytes,
-        batch_bytes: config.limits.watch_batch_bytes,
-        largest_response_bytes: config.limits.largest_response_bytes,
-        largest_revision_events: config.limits.largest_revision_events,
-    };
-    let keys = match Loaded::of_checkpoint(&**backend, |part| platform.index_checkpoint(part))? {
-        Some(keys) => keys,
-        None => Loaded::of(&**backend)?,
-    };
-    let applier = Applier::with_keys(keys, backend.clone(), members.clone(), quota, watch)?;
-    bootstrap::check_version(&applier.version)?;
-    Ok(applier)
-}
-
-async fn open_log<R: AsyncRuntime>(
-    config: &NodeConfig,
-    platform: &Arc<dyn Platform>,
-    shared: &StateMachineShared,
-    start: &bootstrap::Bootstrap,
-    Applier { backend, members, .. }: &Applier,
-) -> Result<LogStore<R>, StartError> {
-    let clock = platform.clone();
-    let host = LogHost {
-        disk: platform.disk(),
-        worker: platform.worker("wal"),
-        clock: Arc::new(move || clock.monotonic()),
-        on_fatal: shared.on_fatal.clone(),
-        trace: platform.trace(),
-    };
-    let MemberIdentity { cluster_id, member_id } = start.identity;
-    let (owner, cache_bytes) = (LogOwner { cluster_id, member_id }, config.limits.log_cache_bytes);
-    let options = LogOptions {
-        wal: config.wal.clone(),
-        owner,
-        cache_bytes,
-        is_only_member: members.list().len() == 1,
-        ..LogOptions::default()
-    };
-    // kubeadm copies a backup over the directory. That replaces the log, but leaves a database that
-    // was defragmented since.
-    let is_overwritten = options.is_only_member
-        && Backend::has_older(&*host.disk)?
-        && crate::wal::is_on(&*host.disk)?;
-    let log =
-        LogStore::open_beside(backend, host, options, config.force_new_cluster || is_overwritten)?;
-    if is_overwritten && log.ends_before(backend)? {
-        crate::log!(
-            error,
-            "older files were copied over the data directory; the member continues with its newest \
-             database"
-        );
-        force_new_cluster(&log, start, backend).await?;
-    }
-    Ok(log)
-}
-
-fn meters(platform: &Arc<dyn Platform>) -> Arc<Meters> {
-    let clock = platform.clone();
-    Arc::new(Meters::new(Arc::new(move || clock.monotonic())))
-}
-
-fn slow_applies(config: &NodeConfig, platform: &Arc<dyn Platform>) -> SlowApplies {
-    let clock = platform.clone();
-    SlowApplies::new(config.warning_apply_duration, Arc::new(move || clock.monotonic()))
-}
-
-/// Makes this member the only voter. Returns false if there is no log and no state to do that with.
-async fn force_new_cluster<R: AsyncRuntime>(
-    log: &LogStore<R>,
-    start: &bootstrap::Bootstrap,
-    backend: &Backend,
-) -> Result<bool, StartError> {
-    let member_id = start.identity.member_id;
-    let (applied, _) = load_applied(backend)?;
-    let forced = force_single_voter(&mut log.clone(), member_id, applied)
-        .await
-        .map_err(|source| Fatal::Io { action: "append to", file: "the log".to_owned(), source })?;
-    if forced {
-        crate::log!(
-            warn,
-            local_member_id = format!("{member_id:x}"),
-            "forced a new cluster of this member alone"
-        );
-    }
-    Ok(forced)
-}
-
-/// Makes this member the only seed; returns the other initial members that the log has not
-/// recorded.
-fn seed_alone(config: &NodeConfig, own: MemberIdentity, members: &Members) -> Vec<Member> {
-    let mut lost = members.unrecorded_seeds();
-    lost.retain(|member| member.id != own.member_id);
-    members.seed(vec![bootstrap::member_alone(config, own, members)], true);
-    lost
-}
-
 /// Converts a histogram of the log. Its bounds start at 1 ms and double, and each of its buckets
 /// excludes the ones before it.
 fn doubling(counts: [u64; LogMetrics::BUCKETS], count: u64, sum: Duration) -> Histogram {
@@ -575,75 +351,6 @@ fn doubling(counts: [u64; LogMetrics::BUCKETS], count: u64, sum: Duration) -> Hi
         bound *= 2.0;
     }
     Histogram { buckets, count, sum: sum.as_secs_f64() }
-}
-
-fn consensus_options(config: &NodeConfig, former_promise: Option<Duration>) -> ConsensusOptions {
-    ConsensusOptions {
-        heartbeat_interval: config.heartbeat_interval,
-        election_timeout: config.election_timeout,
-        snapshot_count: config.snapshot_count,
-        snapshot_catchup_entries: config.snapshot_catchup_entries,
-        pre_vote: config.pre_vote,
-        former_promise,
-        window_bytes: config.limits.replication_window_bytes,
-        payload_entries: config.limits.payload_entries,
-        separates_terms: config.limits.separates_terms,
-        snapshot_chunk_bytes: config.limits.snapshot_chunk_bytes,
-        snapshot_log_bytes: match u64::try_from(config.quota_backend_bytes) {
-            Ok(quota @ 1..) => {
-                config.limits.snapshot_log_bytes.min(quota.max(config.wal.segment_bytes))
-            }
-            _ => config.limits.snapshot_log_bytes,
-        },
-        catchup_log_bytes: match u64::try_from(config.quota_backend_bytes) {
-            // Two segments may consist mostly of purged entries and unused space.
-            Ok(quota @ 1..) => CATCHUP_LOG_BYTES.min(quota + 2 * config.wal.segment_bytes),
-            _ => CATCHUP_LOG_BYTES,
-        },
-    }
-}
-
-fn shared(
-    config: &NodeConfig,
-    platform: &Arc<dyn Platform>,
-    healing: &Arc<Healing>,
-    meters: &Arc<Meters>,
-) -> StateMachineShared {
-    let healing = healing.clone();
-    StateMachineShared {
-        applied: Default::default(),
-        forwarded: Default::default(),
-        command_ids: Default::default(),
-        worker: platform.worker("backend"),
-        on_fatal: Arc::new(move |fatal| healing.fail(fatal)),
-        trace: platform.trace(),
-        slow: slow_applies(config, platform),
-        meters: meters.clone(),
-    }
-}
-
-/// The member's file for repairs, if it makes any. An existing file is replaced only later, when
-/// the log has shown that the database is this member's.
-fn first_member_file(
-    config: &NodeConfig,
-    platform: &dyn Platform,
-    start: &bootstrap::Bootstrap,
-    backend: &Backend,
-    members: &Members,
-) -> Result<Option<MemberFile>, Fatal> {
-    if !config.self_healing {
-        return Ok(None);
-    }
-    let (file, disk) = (MemberFile::of(start.identity, backend, members)?, platform.disk());
-    if MemberFile::load(&*disk).is_none() {
-        file.clone().store(members, &*disk)?;
-    }
-    Ok(Some(file))
-}
-
-fn removed_handler(stop: &Arc<StopSignal>) -> Arc<dyn Fn() + Send + Sync> {
-    let stop = stop.clone();
-    Arc::new(move || stop.stop(StopReason::Removed))
 }
 
 #[cfg(test)]

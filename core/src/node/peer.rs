@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{Either, select};
 
+use super::comparison::{self, Verdict, contradiction, only_asks};
 use super::propose::status;
 use super::{ETCD_VERSION, Node, StopReason};
 use crate::api::coraclepb as pb;
@@ -22,19 +23,51 @@ use crate::raft::types::AsyncRuntime;
 impl<R: AsyncRuntime> Node<R> {
     /// Answers a request of member `from` (0 for a process that has not joined yet).
     pub async fn handle_peer(&self, from: u64, request: pb::PeerRequest) -> pb::PeerResponse {
-        let response = match request.request {
-            _ if self.state.members.is_removed(from)
-                && !self.may_still_lead(from, &request.request) =>
-            {
-                Response::Error(PeerError::Removed.to_wire())
-            }
-            Some(message) => {
-                let who = Identity::from_asker(request.asker);
-                self.answer(from, &who, message).await
-            }
+        let pb::PeerRequest { request, asker, past } = request;
+        if self.state.members.is_removed(from) && !self.may_still_lead(from, &request) {
+            return pb::PeerResponse::of(Response::Error(PeerError::Removed.to_wire()));
+        }
+        let response = match request {
+            Some(message) => match self.screen(from, &message, past.as_deref()) {
+                Some(refusal) => Response::Error(refusal),
+                None => self.answer(from, &Identity::from_asker(asker), message).await,
+            },
             None => error(Code::InvalidArgument, "an empty request"),
         };
-        pb::PeerResponse { response: Some(response) }
+        let past = past.filter(|_| from != 0).map(|_| self.comparison.past_for(from));
+        pb::PeerResponse { response: Some(response), past }
+    }
+
+    /// Compares this member's data with that of the sender of `request`. Returns the answer if the
+    /// request must not be carried out.
+    fn screen(&self, from: u64, request: &Request, past: Option<&pb::Past>) -> Option<pb::Status> {
+        let mut verdict = self.comparison.examine(from, past.filter(|_| from != 0));
+        if verdict == Verdict::Accept
+            && let Some(index) = contradiction(request, &self.log, &self.state.lineage)
+        {
+            self.comparison.note_contradiction(from, past, index);
+            verdict = Verdict::Differs;
+        }
+        let is_refused = verdict.refusal().is_some() && verdict != Verdict::Incomplete;
+        let is_in_doubt = is_refused || self.comparison.is_refusing();
+        match request {
+            _ if only_asks(request) => None,
+            Request::AppendEntries(_) | Request::Snapshot(_) => {
+                if verdict == Verdict::Accept {
+                    self.comparison.note_leader();
+                }
+                verdict.refusal().map(|refusal| refusal.to_wire())
+            }
+            // The sender tries these again at the next leader.
+            Request::Propose(_)
+            | Request::ReadIndex(_)
+            | Request::LeaseKeepAlive(_)
+            | Request::LeaseTimeToLive(_) => is_in_doubt.then(|| status(&Error::NotLeader)),
+            Request::FetchState(_) if !is_refused => {
+                is_in_doubt.then(|| status(&comparison::refusal()))
+            }
+            _ => verdict.refusal().filter(|_| is_refused).map(|refusal| refusal.to_wire()),
+        }
     }
 
     /// A host calls this when all connections with `member` have closed, in both directions, and
@@ -104,13 +137,15 @@ impl<R: AsyncRuntime> Node<R> {
                 let times = Box::pin(self.consensus.measure_links(from, message)).await;
                 times.map_or_else(raft, Response::MeasureLinks)
             }
-            Request::FetchValues(message) => {
-                reply(Box::pin(self.serve_values(from, message)).await, Response::FetchValues)
-            }
-            Request::FetchState(message) => {
-                reply(Box::pin(self.serve_state(from, message)).await, Response::FetchState)
-            }
-            Request::Space(_) => Response::Space(self.own_space()),
+            Request::FetchValues(message) => reply(
+                Box::pin(self.source.serve_values(from, message)).await,
+                Response::FetchValues,
+            ),
+            Request::FetchState(message) => reply(
+                Box::pin(self.source.serve_state(from, message, self)).await,
+                Response::FetchState,
+            ),
+            Request::Space(_) => Response::Space(self.space.own_space()),
             Request::Report(_) => error(Code::Unimplemented, "this host makes no reports"),
             Request::MoveLeader(_) => error(Code::Unimplemented, "not a request between members"),
         }
@@ -188,12 +223,12 @@ impl<R: AsyncRuntime> Node<R> {
             return Err(TransportError::Unreachable(format!("member {id:x} is not known")));
         };
         let target = self.state.members.target(member);
-        let request = pb::PeerRequest { request: Some(request), asker: who.to_asker() };
+        let request = pb::PeerRequest { asker: who.to_asker(), ..pb::PeerRequest::of(request) };
         let is_leader = self.leadership.role().leader == Some(id);
         if is_leader {
             self.leader_link.expect_answer();
         }
-        let answer = self.platform.transport().call(target, request, timeout).await?;
+        let answer = self.transport.call(target, request, timeout).await?;
         if is_leader {
             self.leader_link.note_answer();
         }

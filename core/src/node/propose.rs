@@ -7,12 +7,15 @@ use std::time::Duration;
 
 use crate::raft::types::AsyncRuntime;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use prost::Message;
 
-use super::Node;
 use super::member_change::MemberChange;
+use super::{Node, comparison};
 use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::api::coraclepb::{Command, Propose, ProposeResponse, ProposeResult, Status};
+use crate::api::coraclepb::{
+    Command, ComparisonMark, Propose, ProposeResponse, ProposeResult, Status,
+};
 use crate::apply::{self, Outcome, Reply};
 use crate::auth::Identity;
 use crate::error::{Code, Error};
@@ -28,6 +31,43 @@ pub(super) enum Attempt {
     Done(Outcome),
     /// The command is certainly in no log: try again.
     Refused,
+}
+
+/// How the parts of a node that act by themselves propose commands for the cluster.
+pub(super) trait Proposer: Sync {
+    /// See [`Node::propose`].
+    fn propose_to_leader(&self, request: CommandRequest) -> BoxFuture<'_, Outcome>;
+    /// See [`Node::propose_as_leader`].
+    fn propose_in_term(&self, term: u64, request: CommandRequest) -> BoxFuture<'_, Outcome>;
+    /// The same for a command that only carries `mark`.
+    fn propose_mark(&self, term: u64, mark: ComparisonMark) -> BoxFuture<'_, Outcome>;
+    fn has_leader(&self) -> bool;
+}
+
+impl<R: AsyncRuntime> Proposer for Node<R> {
+    fn propose_to_leader(&self, request: CommandRequest) -> BoxFuture<'_, Outcome> {
+        Box::pin(self.propose(&Identity::Internal, request))
+    }
+
+    fn propose_in_term(&self, term: u64, request: CommandRequest) -> BoxFuture<'_, Outcome> {
+        Box::pin(self.propose_as_leader(term, request))
+    }
+
+    fn propose_mark(&self, term: u64, mark: ComparisonMark) -> BoxFuture<'_, Outcome> {
+        let command = Command {
+            id: self.shared.command_ids.next(),
+            // Every release applies this without any effect.
+            request: Some(CommandRequest::LeaseCheckpoint(Default::default())),
+            asker: Identity::Internal.to_asker(),
+            comparison_mark: Some(mark),
+            ..Command::default()
+        };
+        Box::pin(self.propose_encoded_as_leader(term, command.encode_to_vec().into()))
+    }
+
+    fn has_leader(&self) -> bool {
+        Node::has_leader(self)
+    }
 }
 
 impl<R: AsyncRuntime> Node<R> {
@@ -63,6 +103,10 @@ impl<R: AsyncRuntime> Node<R> {
     /// only the leader of that term knows.
     pub(super) async fn propose_as_leader(&self, term: u64, request: CommandRequest) -> Outcome {
         let encoded = self.encode(self.shared.command_ids.next(), &Identity::Internal, request)?;
+        self.propose_encoded_as_leader(term, encoded).await
+    }
+
+    async fn propose_encoded_as_leader(&self, term: u64, encoded: Bytes) -> Outcome {
         let proposed = async {
             // Like a client's write, it waits for the end of a change of the voters.
             while !self.is_writable() {
@@ -83,8 +127,12 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// Encodes the command for the log. Rejects commands that are too large, and all commands while
-    /// this member is too far behind in applying.
+    /// this member is too far behind in applying, or may have the wrong data.
     fn encode(&self, id: u64, who: &Identity, request: CommandRequest) -> Result<Bytes, Error> {
+        // This also stops the expiry of leases and compactions, which would destroy evidence.
+        if self.comparison.has_stopped_serving() {
+            return Err(comparison::refusal());
+        }
         let command =
             Command { id, request: Some(request), asker: who.to_asker(), ..Command::default() };
         if command.encoded_len() > self.config.max_request_bytes {

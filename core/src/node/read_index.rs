@@ -101,6 +101,8 @@ impl<R: AsyncRuntime> Node<R> {
             true => applied,
             false => self.confirmed(true).await?,
         };
+        // The confirmation may have shown a difference.
+        self.comparison.admit::<R>().await?;
         self.trace.emit(|| Event::Note(Note::Confirmed { index }));
         Ok(())
     }
@@ -198,6 +200,7 @@ impl<R: AsyncRuntime> Node<R> {
 
     async fn confirm_read_index(&self) -> Confirmed {
         loop {
+            self.comparison.admit::<R>().await?;
             let role = self.leadership.role();
             let index = match role.leader {
                 _ if role.is_leader => self

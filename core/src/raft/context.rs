@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::type_config::TypeConfigExt;
+use openraft::type_config::alias::WatchSenderOf;
 
 use super::election::ballot::Ballot;
 use super::election::link_speed::LinkHistory;
@@ -18,7 +20,7 @@ use super::replication::confirmations::Confirmations;
 use super::replication::followers::Followers;
 use super::storage::log::LogStore;
 use super::timeouts::Timeouts;
-use super::types::{LogId, Metrics};
+use super::types::{LogId, Metrics, TypeConfig};
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
 use crate::meters::Meters;
@@ -61,6 +63,8 @@ pub(super) struct Context<R: AsyncRuntime> {
     pub log: LogStore<R>,
     /// Set when openraft has started.
     pub metrics: OnceLock<Metrics<R>>,
+    /// Changes when a voter has told the end of its log.
+    pub answered: Mutex<WatchSenderOf<TypeConfig<R>, ()>>,
     state: Mutex<State>,
 }
 
@@ -74,14 +78,15 @@ impl<R: AsyncRuntime> Context<R> {
         let state = Mutex::new(State {
             timer: ElectionTimer::start(host.meters.now(), options.former_promise),
             ballot: Ballot::default(),
-            recovery: LogRecovery::new(log.is_new()),
+            recovery: LogRecovery::new(log.is_new() && !options.may_be_wiped),
             followers: Followers::default(),
             acknowledged: Acknowledged::default(),
             confirmations: Confirmations::new(host.own.member_id),
             links: LinkHistory::default(),
             received: None,
         });
-        Ok(Context { host, options, timeouts, log, metrics: OnceLock::new(), state })
+        let answered = Mutex::new(TypeConfig::<R>::watch_channel(()).0);
+        Ok(Context { host, options, timeouts, log, metrics: OnceLock::new(), answered, state })
     }
 
     /// The caller takes no other lock while it holds this one.

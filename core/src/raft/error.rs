@@ -30,6 +30,11 @@ pub enum PeerError {
     Stopping,
     #[error("it is repairing its own files")]
     Repairing,
+    #[error("the two members have different data")]
+    Differs,
+    /// The sender must repeat its message with the terms of more entries.
+    #[error("it has not compared its data with the sender's yet")]
+    NeedsTerms,
     /// The member is still storing the first copy of a snapshot's chunk.
     #[error("this chunk is being worked on")]
     ChunkInProgress,

@@ -66,7 +66,8 @@
 //!    for pre-votes first and helps only the longest log to win: its own may be an older copy. It
 //!    waits 2 *T* for silent voters, and 10 *T* for the longest log, which may be unable to win.
 //!    It never helps a candidate that lacks a committed entry; a majority with intact disks always
-//!    has another one.
+//!    has another one. It may also have forgotten a vote, so it neither votes nor acknowledges
+//!    before it has the voters' answers, and has entered the highest term among them.
 //!
 //! ## Leading
 //!

@@ -89,7 +89,7 @@ impl<R: AsyncRuntime> Peer<R> {
             )));
         };
         let target = self.context.host.members.target(member);
-        let request = pb::PeerRequest { request: Some(request), asker: None };
+        let request = pb::PeerRequest::of(request);
         let answer = self.context.host.transport.call(target, request, timeout).await;
         // A request that is abandoned early and repeated is not a failure yet. The node counts
         // members that do not answer at all, through its probes.

@@ -16,6 +16,8 @@ pub struct ConsensusOptions {
     /// See [`SNAPSHOT_LOG_BYTES`](crate::limits::SNAPSHOT_LOG_BYTES).
     pub snapshot_log_bytes: u64,
     pub pre_vote: bool,
+    /// Whether a new log may have replaced a lost one, so that rule 8 applies to it too.
+    pub may_be_wiped: bool,
     /// If this member promises leases: the longest promise that it may have made before its start.
     pub former_promise: Option<Duration>,
     /// Unanswered entries for one member, in bytes.

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use super::record::{HEADER_BYTES, Header, Position, record_bytes};
 use crate::error::Fatal;
 use crate::limits::SCRUB_STEP_BYTES;
-use crate::platform::{DAMAGED_PREFIX, Disk, File};
+use crate::platform::{Disk, File};
+use crate::set_aside::SetAside;
 use crate::sync::Mutex;
 
 const PREFIX: &str = "wal-";
@@ -177,10 +178,10 @@ pub(super) fn remove_segment(disk: &dyn Disk, number: u64) -> Result<(), Fatal> 
 }
 
 /// Renames all segments, so that `disk` has no log.
-pub(crate) fn set_aside(disk: &dyn Disk) -> Result<(), Fatal> {
+pub(crate) fn set_aside(disk: &dyn Disk, set: SetAside) -> Result<(), Fatal> {
     segment_numbers(disk)?.into_iter().try_for_each(|number| {
         let name = segment_name(number);
-        let renamed = disk.rename(&name, &format!("{DAMAGED_PREFIX}{name}"));
+        let renamed = disk.rename(&name, &set.name(&name));
         renamed.map_err(|error| io_error("rename", number, error))
     })
 }

@@ -207,6 +207,12 @@ impl Hub {
         wake_all(streams);
     }
 
+    /// Has the task of each stream poll it again.
+    pub fn wake_streams(&self) {
+        let streams: Vec<_> = self.lock().streams.values().cloned().collect();
+        wake_all(streams);
+    }
+
     /// Ends all streams, because the member stops.
     pub fn close(&self) {
         let mut state = self.lock();

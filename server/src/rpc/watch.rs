@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use coracle_core::api::etcdserverpb::{WatchRequest, WatchResponse};
 use coracle_core::auth::Caller;
-use coracle_core::error::Error;
 use coracle_core::meters::Distribution;
 use coracle_core::node::NodeWatch;
 use prost::Message;
@@ -77,7 +76,7 @@ impl Stream {
             }
             match self.watch.poll_next(cx) {
                 Poll::Ready(Some(response)) => self.send(responses, &response),
-                Poll::Ready(None) => return Poll::Ready(Error::Stopped.into()),
+                Poll::Ready(None) => return Poll::Ready(self.watch.end().into()),
                 Poll::Pending if unread => break,
                 Poll::Pending => return self.wait(false),
             }

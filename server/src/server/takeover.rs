@@ -91,7 +91,7 @@ impl Waiting {
                 urls: member.peer_ur_ls.clone(),
                 protocol: protocol::OLDEST,
             };
-            let request = PeerRequest { request: Some(Request::Members(Members {})), asker: None };
+            let request = PeerRequest::of(Request::Members(Members {}));
             match transport.call(target, request, CALL_LIMIT).await.map(|answer| answer.response) {
                 Ok(Some(Response::Members(table))) if !table.cluster_version.is_empty() => return,
                 Ok(_) => self.heard(member.id),
@@ -166,6 +166,6 @@ impl Responder for Waiting {
                 message: Error::Stopped.message().into(),
             }),
         };
-        PeerResponse { response: Some(response) }
+        PeerResponse::of(response)
     }
 }

@@ -360,7 +360,7 @@ mod tests {
         let grant = |term, node_id| {
             let vote = Some(Vote { term, node_id, ..Vote::default() });
             let answer = VoteResponse { vote, granted: true, ..VoteResponse::default() };
-            let answer = PeerResponse { response: Some(Response::Vote(answer)) };
+            let answer = PeerResponse::of(Response::Vote(answer));
             Packet {
                 at: 0,
                 to: 2,

@@ -8,13 +8,16 @@ pub struct Command {
     /// The caller on whose behalf it was proposed; absent for a client without credentials.
     #[prost(message, optional, tag = "50")]
     pub asker: ::core::option::Option<Asker>,
-    /// Older releases ignore the next two fields, so the outcome of a command must not depend on them.
+    /// Older releases ignore the following fields, so the outcome of a command must not depend on them.
     /// When the leader appended the command, in milliseconds since 1970; 0 if it keeps no times.
     #[prost(uint64, tag = "51")]
     pub unix_millis: u64,
     /// An encoded BackupMark, on a command that changes nothing else.
     #[prost(bytes = "bytes", tag = "52")]
     pub backup_mark: ::prost::bytes::Bytes,
+    /// On a command that changes nothing else.
+    #[prost(message, optional, tag = "53")]
+    pub comparison_mark: ::core::option::Option<ComparisonMark>,
     #[prost(
         oneof = "command::Request",
         tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 1300, 1302"
@@ -61,6 +64,13 @@ pub mod command {
         #[prost(message, tag = "1302")]
         DowngradeInfoSet(super::super::etcdserverpb::DowngradeInfo),
     }
+}
+/// At this entry every member begins its digest again, and hashes its stored data.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ComparisonMark {
+    /// The cluster's origin, for members that lack it; 0 if the leader does not know it.
+    #[prost(fixed64, tag = "1")]
+    pub origin: u64,
 }
 /// The state after one command.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -281,6 +291,9 @@ pub struct PeerRequest {
     /// The caller of a forwarded request about a lease.
     #[prost(message, optional, tag = "50")]
     pub asker: ::core::option::Option<Asker>,
+    /// Absent from older releases.
+    #[prost(message, optional, boxed, tag = "51")]
+    pub past: ::core::option::Option<::prost::alloc::boxed::Box<Past>>,
     #[prost(
         oneof = "peer_request::Request",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 16, 17, 18, 19"
@@ -333,6 +346,9 @@ pub mod peer_request {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerResponse {
+    /// Only in the answer to a request that has it.
+    #[prost(message, optional, boxed, tag = "51")]
+    pub past: ::core::option::Option<::prost::alloc::boxed::Box<Past>>,
     #[prost(
         oneof = "peer_response::Response",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 13, 14, 16, 17, 18, 19, 15"
@@ -382,6 +398,165 @@ pub mod peer_response {
         #[prost(message, tag = "15")]
         Error(super::Status),
     }
+}
+/// What the sender has applied, which the receiver compares with what it has applied itself.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Past {
+    #[prost(fixed64, tag = "1")]
+    pub cluster_id: u64,
+    /// See `Lineage`.
+    #[prost(fixed64, tag = "2")]
+    pub origin: u64,
+    #[prost(uint64, tag = "3")]
+    pub applied: u64,
+    /// The terms from the entry on that the receiver last reported as applied.
+    #[prost(message, repeated, tag = "4")]
+    pub terms: ::prost::alloc::vec::Vec<TermStart>,
+    #[prost(bool, tag = "5")]
+    pub omits_earlier_terms: bool,
+    /// The sender's digest at `applied`, and at the entry that the receiver last reported as applied.
+    #[prost(message, optional, tag = "6")]
+    pub digest: ::core::option::Option<Digest>,
+    #[prost(message, optional, tag = "7")]
+    pub earlier_digest: ::core::option::Option<Digest>,
+    #[prost(message, optional, tag = "8")]
+    pub stored: ::core::option::Option<StoredHash>,
+    /// A random number that changes when the sender gives up its data for the cluster's; 0 before.
+    #[prost(fixed64, tag = "9")]
+    pub copy: u64,
+    /// Whether the sender's member table shows that the receiver has run before.
+    #[prost(bool, tag = "10")]
+    pub receiver_has_run: bool,
+    /// Set if the sender has found that the receiver differs.
+    #[prost(message, optional, tag = "11")]
+    pub finding: ::core::option::Option<Finding>,
+    /// The sender's record, beside a finding: the receiver's table may lack it.
+    #[prost(message, optional, boxed, tag = "12")]
+    pub sender: ::core::option::Option<
+        ::prost::alloc::boxed::Box<super::etcdserverpb::Member>,
+    >,
+    /// Whether a majority has agreed with the sender about its finding.
+    #[prost(bool, tag = "13")]
+    pub has_majority: bool,
+}
+/// Where the applied entries of one term begin.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TermStart {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    /// Whether the term may have earlier entries, which an older release or etcd has applied.
+    #[prost(bool, tag = "3")]
+    pub is_partial: bool,
+    /// The index and the random ID of the term's first command; 0 until it has one. After machines
+    /// were rolled back, two leaders can use the same term, but not the same ID.
+    #[prost(uint64, tag = "4")]
+    pub command_index: u64,
+    #[prost(fixed64, tag = "5")]
+    pub command: u64,
+}
+/// A checksum of the changes of the entries after `start`, up to and including `index`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Digest {
+    #[prost(uint64, tag = "1")]
+    pub start: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    #[prost(fixed64, tag = "3")]
+    pub value: u64,
+}
+/// Checksums of the data that a member has stored at the entry of a `ComparisonMark`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredHash {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    /// Hashes of keys are comparable only at equal compact revisions.
+    #[prost(int64, tag = "2")]
+    pub compact_revision: i64,
+    #[prost(fixed32, tag = "3")]
+    pub keys: u32,
+    /// The revision, leases, users, roles and members.
+    #[prost(fixed64, tag = "4")]
+    pub others: u64,
+}
+/// The evidence that two members differ.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Finding {
+    #[prost(enumeration = "finding::Kind", tag = "1")]
+    pub kind: i32,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+    /// The `copy` of the member about which it was made.
+    #[prost(fixed64, tag = "3")]
+    pub copy: u64,
+}
+/// Nested message and enum types in `Finding`.
+pub mod finding {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Kind {
+        /// They have committed different entries at `index`.
+        Entries = 0,
+        /// Their clusters began separately.
+        Origin = 1,
+        /// The entries up to `index` have changed their data differently.
+        Changes = 2,
+        /// Their stored data was different at `index`.
+        Stored = 3,
+    }
+    impl Kind {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Entries => "ENTRIES",
+                Self::Origin => "ORIGIN",
+                Self::Changes => "CHANGES",
+                Self::Stored => "STORED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "ENTRIES" => Some(Self::Entries),
+                "ORIGIN" => Some(Self::Origin),
+                "CHANGES" => Some(Self::Changes),
+                "STORED" => Some(Self::Stored),
+                _ => None,
+            }
+        }
+    }
+}
+/// The record in the state that says which entries have led to it.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Lineage {
+    /// A random number that the cluster got when it began; 0 if it is not known.
+    #[prost(fixed64, tag = "1")]
+    pub origin: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub terms: ::prost::alloc::vec::Vec<TermStart>,
+    /// The time of the last `ComparisonMark`, or else of the first command.
+    #[prost(uint64, tag = "3")]
+    pub marked_unix_millis: u64,
+}
+/// The part of the lineage that changes with each entry.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LineageEnd {
+    #[prost(message, optional, tag = "1")]
+    pub digest: ::core::option::Option<Digest>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Empty {}
@@ -699,4 +874,7 @@ pub struct AppliedState {
     /// The last command that a backup contains. An older release drops this when it applies an entry.
     #[prost(message, optional, tag = "5")]
     pub position: ::core::option::Option<Position>,
+    /// Also dropped by an older release, so its absence shows that the stored `Lineage` is outdated.
+    #[prost(message, optional, tag = "6")]
+    pub lineage: ::core::option::Option<LineageEnd>,
 }

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-use super::Peers;
+use super::{Healing, Peers};
+use crate::api::coraclepb as pb;
 use crate::api::etcdserverpb::Member;
 use crate::backend::{Backend, BackendOptions, Restorer, own};
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::{Damage, Fatal};
-use crate::node::{Node, NodeConfig};
-use crate::platform::{Disk, PeerTarget, Platform, on_worker};
+use crate::lineage::LineageState;
+use crate::node::NodeConfig;
+use crate::platform::{Disk, PeerTarget, Platform, Worker, on_worker};
 use crate::raft::storage::log::{LogOwner, StoppedLog};
 use crate::raft::types::AsyncRuntime;
 use crate::record_file;
@@ -31,6 +34,9 @@ pub(in crate::node) struct MemberFile {
     /// Whether the database must stay in format 1.
     #[prost(bool, tag = "5")]
     is_one_file: bool,
+    /// The entries that the member has applied, up to the first command of the last term.
+    #[prost(message, required, tag = "6")]
+    pub lineage: pb::Lineage,
 }
 
 impl MemberFile {
@@ -40,7 +46,10 @@ impl MemberFile {
         members: &Members,
     ) -> Result<MemberFile, Fatal> {
         let MemberIdentity { cluster_id, member_id } = identity;
-        let own = own::records(backend)?.into_iter();
+        let mut own = own::records(backend)?;
+        // A start stores the identity only when it has accepted the log.
+        own.retain(|(key, _)| key != own::IDENTITY);
+        let own = own.into_iter().chain([identity.record()]);
         Ok(MemberFile {
             owner: LogOwner { cluster_id, member_id },
             others: members.list().into_iter().filter(|member| member.id != member_id).collect(),
@@ -49,6 +58,7 @@ impl MemberFile {
                 .map(|(key, value)| (String::from_utf8_lossy(&key).into(), value.into()))
                 .collect(),
             is_one_file: backend.same_format().large_value_bytes == usize::MAX,
+            lineage: LineageState::load(backend)?.record,
         })
     }
 
@@ -70,10 +80,11 @@ impl MemberFile {
             Some(stored) if !is_listed && stored.owner == self.owner => stored.others.clone(),
             _ => listed,
         };
-        if stored.as_ref() == Some(&self) {
-            return Ok(());
-        }
-        record_file::unless_full(record_file::store(disk, MEMBER_FILE, &self))
+        if stored.as_ref() == Some(&self) { Ok(()) } else { self.write(disk) }
+    }
+
+    pub(super) fn write(&self, disk: &dyn Disk) -> Result<(), Fatal> {
+        record_file::unless_full(record_file::store(disk, MEMBER_FILE, self))
             .map_err(|source| Fatal::Io { action: "write", file: MEMBER_FILE.to_owned(), source })
     }
 
@@ -108,7 +119,12 @@ impl MemberFile {
             protocol: self.protocol,
         };
         let targets = self.others.iter().map(target).collect();
-        Peers { platform: platform.clone(), targets, patience: config.election_timeout * 2 }
+        Peers {
+            platform: platform.clone(),
+            targets,
+            patience: config.election_timeout * 2,
+            past: None,
+        }
     }
 
     /// Begins a database with this member's identity and format.
@@ -125,22 +141,34 @@ impl MemberFile {
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
-    pub(super) fn member_file(&self) -> Result<MemberFile, Fatal> {
-        MemberFile::of(self.identity, &self.state.backend, &self.state.members)
+/// Keeps the file of a running member current.
+#[derive(Clone)]
+pub(in crate::node) struct MemberFileKeeper {
+    pub identity: MemberIdentity,
+    pub backend: Arc<Backend>,
+    pub members: Arc<Members>,
+    pub worker: Arc<dyn Worker>,
+    pub healing: Arc<Healing>,
+    pub interval: Duration,
+}
+
+impl MemberFileKeeper {
+    pub(super) fn current(&self) -> Result<MemberFile, Fatal> {
+        MemberFile::of(self.identity, &self.backend, &self.members)
     }
 
     /// Writes the file again when it is outdated or damaged.
-    pub(in crate::node) async fn keep_member_file(&self) {
+    pub(in crate::node) async fn run<R: AsyncRuntime>(&self) {
+        let platform = &self.healing.platform;
         loop {
-            *self.space.worker_seen.lock() = Some(self.meters.now());
-            let changed = self.state.members.changed.notified();
-            let _ = R::timeout(self.config.election_timeout, changed).await;
-            let (file, disk) = (self.member_file(), self.platform.disk());
-            let members = self.state.members.clone();
+            *self.healing.worker_seen.lock() = Some(platform.monotonic());
+            let changed = self.members.changed.notified();
+            let _ = R::timeout(self.interval, changed).await;
+            let (file, disk) = (self.current(), platform.disk());
+            let members = self.members.clone();
             let store = move || file?.store(&members, &*disk);
-            if let Err(fatal) = on_worker(&self.shared.worker, store).await {
-                return self.fail(fatal);
+            if let Err(fatal) = on_worker(&self.worker, store).await {
+                return self.healing.fail(fatal);
             }
         }
     }

@@ -10,9 +10,14 @@
 //! [`StopReason::Damaged`], and its host starts it again. A start checks all files. If it fails,
 //! the host runs a [`Repair`] and starts once more. So Raft never runs on damaged files, and to the
 //! others a member that is being repaired is one that is down: it neither votes nor acknowledges.
+//!
+//! A repair destroys nothing. It takes only a state that continues the member's own past
+//! (`continuity.rs`), and keeps the files that it replaces (`set_aside.rs`).
 
+mod continuity;
 mod member_file;
 mod online;
+mod peers;
 mod repair;
 mod scrub;
 mod source;
@@ -22,26 +27,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use futures_util::future::select;
-use futures_util::stream::{BoxStream, FuturesUnordered, StreamExt};
-
 pub use self::member_file::MEMBER_FILE;
-pub(super) use self::member_file::MemberFile;
-pub use self::repair::Repair;
-use self::source::Transfers;
+pub(super) use self::member_file::{MemberFile, MemberFileKeeper};
+pub(super) use self::online::Healer;
+use self::peers::Peers;
+pub use self::repair::{MissingState, Repair};
+pub(super) use self::scrub::Scrubber;
+pub(super) use self::source::Source;
 use super::stop::StopSignal;
 use super::{NodeConfig, StopReason};
-use crate::api::coraclepb::PeerRequest;
-use crate::api::coraclepb::peer_request::Request;
-use crate::api::coraclepb::peer_response::Response;
 use crate::cluster::Members;
 use crate::error::{Code, Error, Fatal};
 use crate::journal::{self, Action};
 use crate::notify::Notify;
-use crate::platform::{PeerTarget, Platform};
-use crate::raft::ask::ask_until_answered;
-use crate::raft::types::AsyncRuntime;
+use crate::platform::Platform;
 use crate::sync::Mutex;
 
 /// The time limit for an answer with data.
@@ -57,7 +56,8 @@ pub(super) struct Healing {
     found: Mutex<Option<Fatal>>,
     wake: Notify,
     is_repairing: AtomicBool,
-    transfers: Transfers,
+    /// When the backend's worker last finished a regular job.
+    worker_seen: Mutex<Option<Duration>>,
 }
 
 impl Healing {
@@ -75,7 +75,7 @@ impl Healing {
             found: Mutex::default(),
             wake: Notify::default(),
             is_repairing: AtomicBool::new(false),
-            transfers: Transfers::default(),
+            worker_seen: Mutex::default(),
         })
     }
 
@@ -119,6 +119,10 @@ impl Healing {
         Error::Other(Code::Unavailable, text.to_owned())
     }
 
+    pub(super) fn worker_seen(&self) -> Option<Duration> {
+        *self.worker_seen.lock()
+    }
+
     fn is_repairing(&self) -> bool {
         self.is_repairing.load(Ordering::Relaxed)
     }
@@ -127,61 +131,4 @@ impl Healing {
 /// The first sentence of an error. The others tell an operator what to do.
 fn without_advice(error: &str) -> String {
     error.split(". ").next().unwrap_or(error).to_owned()
-}
-
-/// The members from which this one can fetch data.
-struct Peers {
-    platform: Arc<dyn Platform>,
-    targets: Vec<PeerTarget>,
-    /// The time limit for a short answer.
-    patience: Duration,
-}
-
-impl Peers {
-    /// Those that answer, the nearest first.
-    fn reachable(&self) -> BoxStream<'static, PeerTarget> {
-        let ping = |target: PeerTarget| {
-            let request =
-                PeerRequest { request: Some(Request::Ping(Default::default())), asker: None };
-            let answer = self.platform.transport().call(target.clone(), request, self.patience);
-            async move { answer.await.ok().map(|_| target) }.boxed()
-        };
-        let pings: FuturesUnordered<_> = self.targets.iter().cloned().map(ping).collect();
-        pings.filter_map(std::future::ready).boxed()
-    }
-
-    /// Repeats `request` until `target` answers, or no longer answers pings. The error is for the
-    /// operator.
-    async fn ask<R: AsyncRuntime>(
-        &self,
-        target: &PeerTarget,
-        request: Request,
-    ) -> Result<Response, String> {
-        let transport = self.platform.transport();
-        let call = |request, limit| {
-            transport.call(
-                target.clone(),
-                PeerRequest { request: Some(request), asker: None },
-                limit,
-            )
-        };
-        let answer = ask_until_answered::<R, _>(self.patience, ANSWER_TIME, || {
-            call(request.clone(), ANSWER_TIME)
-        });
-        let silence = async {
-            loop {
-                R::sleep(self.patience).await;
-                let ping = || call(Request::Ping(Default::default()), self.patience * 4);
-                ask_until_answered::<R, _>(self.patience / 2, self.patience, ping).await?;
-            }
-        };
-        let answer = select(answer.boxed(), silence.boxed()).await.factor_first().0;
-        match answer.map_err(|error| error.to_string())?.response {
-            Some(Response::Error(status)) if status.code != Code::InvalidArgument as u32 => {
-                Err(status.message)
-            }
-            Some(Response::Error(_)) | None => Err("it runs an older release".to_owned()),
-            Some(response) => Ok(response),
-        }
-    }
 }

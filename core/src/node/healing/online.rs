@@ -4,12 +4,16 @@
 //! files by itself. That also works for a cluster's only member, and without risking a quorum that
 //! needs this member.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{values, without_advice};
+use super::{Healing, MemberFileKeeper, values, without_advice};
 use crate::error::{Damage, Fatal};
 use crate::journal::{self, Action};
-use crate::node::Node;
+use crate::node::NodeConfig;
+use crate::node::hand_over::HandOver;
+use crate::node::space::Defragmenter;
+use crate::raft::LogStore;
 use crate::raft::types::AsyncRuntime;
 
 /// How often it asks for damaged values, before it stops to fetch a whole state.
@@ -17,9 +21,20 @@ const VALUE_ATTEMPTS: u32 = 3;
 /// For how many election timeouts it waits until the entries of a damaged log are applied.
 const LOG_TIMEOUTS: u32 = 10;
 
-impl<R: AsyncRuntime> Node<R> {
+pub(in crate::node) struct Healer<R: AsyncRuntime> {
+    pub healing: Arc<Healing>,
+    pub member_file: MemberFileKeeper,
+    /// Also has the backend and its worker.
+    pub defragmenter: Defragmenter,
+    /// Also has Raft.
+    pub hand_over: Arc<HandOver<R>>,
+    pub log: LogStore<R>,
+    pub config: Arc<NodeConfig>,
+}
+
+impl<R: AsyncRuntime> Healer<R> {
     /// Acts on the damage that reads and scrubs report.
-    pub(in crate::node) async fn heal(&self) {
+    pub(in crate::node) async fn run(&self) {
         loop {
             self.healing.wake.notified().await;
             let Some(fatal) = self.healing.found.lock().take() else { continue };
@@ -28,8 +43,8 @@ impl<R: AsyncRuntime> Node<R> {
                 _ => self.rewrite(fatal).await,
             };
             if let Err(fatal) = repaired {
-                self.hand_over().await;
-                return self.fail(fatal);
+                self.hand_over.to_any_voter().await;
+                return self.healing.fail(fatal);
             }
             let found = self.healing.found.lock();
             self.healing.is_repairing.store(found.is_some(), Ordering::Relaxed);
@@ -38,12 +53,14 @@ impl<R: AsyncRuntime> Node<R> {
 
     async fn fetch_values(&self, mut fatal: Fatal) -> Result<(), Fatal> {
         for attempt in 0..VALUE_ATTEMPTS {
-            let peers = self.member_file()?.peers(&self.config, &self.platform);
+            let peers = self.member_file.current()?.peers(&self.config, &self.healing.platform);
             if peers.targets.is_empty() || fatal.damage() != Some(Damage::Values) {
                 break;
             }
             R::sleep(self.config.election_timeout * attempt).await;
-            match values::repair::<R>(&self.state.backend, &self.shared.worker, &peers).await {
+            match values::repair::<R>(&self.defragmenter.backend, &self.defragmenter.worker, &peers)
+                .await
+            {
                 Ok(()) => return Ok(()),
                 Err(remaining) => fatal = remaining,
             }
@@ -52,11 +69,11 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     async fn rewrite(&self, fatal: Fatal) -> Result<(), Fatal> {
-        if !journal::allow_repair(&*self.platform) {
+        if !journal::allow_repair(&*self.healing.platform) {
             return Err(fatal);
         }
         // Reading the damaged part would stop the node at once.
-        self.hand_over().await;
+        self.hand_over.to_any_voter().await;
         let (action, what) = match fatal.damage() {
             Some(Damage::Log) if self.leave_segments().await => {
                 (Action::RepairLog, "began a new log")
@@ -67,17 +84,18 @@ impl<R: AsyncRuntime> Node<R> {
             _ => return Err(fatal),
         };
         let text = format!("{what} because {}", without_advice(&fatal.to_string()));
-        journal::record(&*self.platform, action, text);
+        journal::record(&*self.healing.platform, action, text);
         Ok(())
     }
 
     /// Continues in a new segment, which begins with the vote, and removes the others once the
     /// database has their entries.
     async fn leave_segments(&self) -> bool {
-        let deadline = self.meters.now() + self.config.election_timeout * LOG_TIMEOUTS;
+        let deadline =
+            self.healing.platform.monotonic() + self.config.election_timeout * LOG_TIMEOUTS;
         let Some(damaged) = self.log.rotate().await else { return false };
-        while self.meters.now() < deadline {
-            self.consensus.purge_applied().await;
+        while self.healing.platform.monotonic() < deadline {
+            self.hand_over.consensus.purge_applied().await;
             R::sleep(self.config.heartbeat_interval).await;
             if self.log.segments().oldest() > Some(damaged) {
                 return true;
@@ -88,7 +106,8 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// Succeeds if the damaged pages are unused or cached. The copy checks all that it reads.
     async fn copy_database(&self) -> bool {
-        let (backend, damaged) = (&self.state.backend, self.state.backend.number());
-        self.defragment_with(backend.same_format()).await.is_ok() && backend.number() > damaged
+        let (backend, damaged) = (&self.defragmenter.backend, self.defragmenter.backend.number());
+        self.defragmenter.run::<R>(backend.same_format()).await.is_ok()
+            && backend.number() > damaged
     }
 }

@@ -1,26 +1,80 @@
 //! Repairs the files of a member that cannot start.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 
-use super::{MemberFile, Peers, values, without_advice};
+use super::continuity::{Continuity, Offer, OwnPast, is_confirmed};
+use super::peers::{Answer, Peers};
+use super::{MemberFile, values, without_advice};
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
-use crate::api::coraclepb::{FetchState, FetchedState, LogId, PeerRequest, PeerResponse};
+use crate::api::coraclepb::{FetchState, FetchedState, LogId, Past, PeerRequest, PeerResponse};
 use crate::backend::{Backend, Restorer};
 use crate::cluster::MemberIdentity;
 use crate::error::{Damage, Error, Fatal};
 use crate::journal::{self, Action};
 use crate::limits::REPAIR_TIMEOUTS;
+use crate::lineage::LineageState;
+use crate::node::comparison::{Ledger, REPLACE_FILE};
 use crate::node::propose::status;
 use crate::node::{NodeConfig, StartError};
-use crate::platform::{DAMAGED_PREFIX, Disk, PeerTarget, Platform, Worker};
+use crate::platform::{Disk, PeerTarget, Platform, Worker};
 use crate::raft::PeerError;
+use crate::raft::storage::log::{IntactLog, StoppedLog};
 use crate::raft::types::AsyncRuntime;
+use crate::set_aside::SetAside;
 use crate::trace::{Event, Note};
+
+/// The reason for a start to fail if the member has no usable data, although no file is damaged.
+#[derive(Debug)]
+pub struct MissingState {
+    member: MemberFile,
+    cause: Cause,
+}
+
+/// Why a member needs another member's state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cause {
+    Damage(Damage),
+    /// Its directory is empty, but it has run before.
+    Wiped,
+    /// The operator has created [`REPLACE_FILE`].
+    Requested,
+}
+
+impl MissingState {
+    pub(in crate::node) fn wiped(member: MemberFile) -> StartError {
+        StartError::MissingState(Box::new(MissingState { member, cause: Cause::Wiped }))
+    }
+
+    pub(in crate::node) fn requested(member: MemberFile) -> StartError {
+        StartError::MissingState(Box::new(MissingState { member, cause: Cause::Requested }))
+    }
+}
+
+impl fmt::Display for MissingState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.cause {
+            Cause::Requested => write!(
+                f,
+                "the file {REPLACE_FILE} asks for the cluster's data in place of this member's. \
+                 That needs a majority of the other members; start this one again when they work, \
+                 or delete the file"
+            ),
+            Cause::Wiped | Cause::Damage(_) => write!(
+                f,
+                "member {:x} has run before, and its data is missing. Is a disk not mounted? \
+                 With --self-healing, it fetches the data while a majority of the other members \
+                 works. Otherwise remove the member from the cluster, and add it again",
+                self.member.owner.member_id
+            ),
+        }
+    }
+}
 
 /// The repair after a failed [`Node::start`](crate::node::Node::start). The host passes the
 /// requests of peers to [`Repair::answer`] while [`Repair::run`] runs, and serves no clients.
@@ -42,10 +96,22 @@ pub struct Repair {
     peers: Peers,
     disk: Arc<dyn Disk>,
     worker: Arc<dyn Worker>,
-    damage: Damage,
-    cause: String,
+    cause: Cause,
+    cause_text: String,
     /// Open if only values are damaged. Other members may need the intact ones.
     backend: Option<Arc<Backend>>,
+    /// What the database has applied, if it can be read.
+    applied: Option<LineageState>,
+    /// The ledger with which the member continues, if it gives its data up.
+    new_ledger: Option<Ledger>,
+}
+
+/// A peer's state in an unfinished database.
+struct Fetched {
+    state: Restorer,
+    applied: LogId,
+    continuity: Continuity,
+    set: SetAside,
 }
 
 impl Repair {
@@ -55,19 +121,73 @@ impl Repair {
         config: NodeConfig,
         platform: Arc<dyn Platform>,
     ) -> Option<Repair> {
-        let damage = error.damage().filter(|_| config.self_healing && !config.force_new_cluster)?;
-        let (disk, cause) = (platform.disk(), without_advice(&error.to_string()));
-        let member = MemberFile::load(&*disk).filter(|member| !member.others.is_empty())?;
-        if !journal::allow_repair(&*platform) {
+        let disk = platform.disk();
+        let (member, mut cause) = match error {
+            StartError::MissingState(missing) => (missing.member.clone(), missing.cause),
+            _ => (MemberFile::load(&*disk)?, Cause::Damage(error.damage()?)),
+        };
+        if disk.open(REPLACE_FILE, false).is_ok() {
+            cause = Cause::Requested;
+        }
+        let member = with_differing_peers(member, cause, &*disk)?;
+        let is_allowed = config.self_healing || cause == Cause::Requested;
+        if !is_allowed || config.force_new_cluster || !journal::allow_repair(&*platform) {
             return None;
         }
-        let text = format!("asks the other members for a copy because {cause}");
+        let cause_text = match cause {
+            Cause::Requested => "the operator has asked for it".to_owned(),
+            _ => without_advice(&error.to_string()),
+        };
+        let text = format!("asks the other members for a copy because {cause_text}");
         crate::log!(warn, "self-healing: {text}");
         platform.trace().emit(|| Event::Note(Note::SelfHealing { text }));
+
+        let is_readable = matches!(cause, Cause::Damage(Damage::Values | Damage::Log));
         let open = || Backend::open_beside_older(disk.clone(), config.backend_options()).ok();
-        let backend = (damage == Damage::Values).then(open).flatten().map(Arc::new);
-        let (peers, worker) = (member.peers(&config, &platform), platform.worker("backend"));
-        Some(Repair { config, member, peers, disk, worker, damage, cause, backend })
+        let mut backend = is_readable.then(open).flatten().map(Arc::new);
+        let applied = backend.as_ref().and_then(|backend| LineageState::load(backend).ok());
+        if let Some(unneeded) = backend.take_if(|_| cause == Cause::Damage(Damage::Log)) {
+            unneeded.abandon();
+        }
+        let gives_up = !matches!(cause, Cause::Damage(_));
+        let new_ledger = gives_up.then(|| Ledger::new(member.owner.member_id, platform.random()));
+        let mut repair = Repair {
+            peers: member.peers(&config, &platform),
+            worker: platform.worker("backend"),
+            config,
+            member,
+            disk,
+            cause,
+            cause_text,
+            backend,
+            applied,
+            new_ledger,
+        };
+        repair.peers.past = Some(Box::new(repair.told_past()));
+        Some(repair)
+    }
+
+    /// What the member can read of its past. Nothing counts if it gives its data up.
+    fn own_past(&self, log: Option<IntactLog>) -> OwnPast {
+        match self.cause {
+            Cause::Wiped | Cause::Requested => OwnPast::default(),
+            Cause::Damage(_) => OwnPast {
+                applied: self.applied.clone(),
+                committed: log.and_then(|log| log.committed),
+                noted: LineageState::of_record(self.member.lineage.clone()),
+            },
+        }
+    }
+
+    fn told_past(&self) -> Past {
+        let owner = self.member.owner;
+        let stored = || Ledger::load(&*self.disk, owner.member_id);
+        let copy = self.new_ledger.clone().unwrap_or_else(stored).copy;
+        Past { cluster_id: owner.cluster_id, copy, ..self.own_past(None).told() }
+    }
+
+    fn log(&self) -> StoppedLog {
+        self.member.log(&self.config, self.disk.clone())
     }
 
     pub fn identity(&self) -> MemberIdentity {
@@ -103,7 +223,7 @@ impl Repair {
             ) => Response::Error(status(&Error::NotLeader)),
             _ => Response::Error(PeerError::Repairing.to_wire()),
         };
-        PeerResponse { response: Some(response) }
+        PeerResponse::of(response)
     }
 
     /// Returns whether the member can be started again. If not, the reason is logged, and the
@@ -117,9 +237,14 @@ impl Repair {
     }
 
     async fn try_peers<R: AsyncRuntime>(&self) -> Result<(), Fatal> {
-        let (platform, log) =
-            (&self.peers.platform, self.member.log(&self.config, self.disk.clone()));
-        let mut oldest = log.oldest_state()?.filter(|_| self.damage != Damage::Log);
+        let platform = &self.peers.platform;
+        let log = match self.cause {
+            Cause::Damage(_) => self.log().intact()?,
+            Cause::Wiped | Cause::Requested => None,
+        };
+        let own = self.own_past(log);
+        let kept_log = log.filter(|_| self.cause != Cause::Damage(Damage::Log));
+        let mut oldest = kept_log.map(|log| log.oldest_state);
         let silent = |peer: &PeerTarget| (peer.id, "it does not answer".to_owned());
         let mut refusals: BTreeMap<_, _> = self.peers.targets.iter().map(silent).collect();
         let (patience, mut progress_at) =
@@ -136,11 +261,9 @@ impl Repair {
             }
             let mut reachable = self.peers.reachable();
             while let Some(peer) = reachable.next().await {
-                match self.fetch_state::<R>(&peer, oldest, &mut progress_at).await? {
-                    Ok((_, applied)) if oldest.is_some() && !log.fit(applied)? => oldest = None,
-                    Ok((state, applied)) => {
-                        return self.install(state, applied, oldest.is_some(), peer.id);
-                    }
+                match self.fetch_state::<R>(&peer, &own, oldest, &mut progress_at).await? {
+                    Ok(it) if oldest.is_some() && !self.log().fit(it.applied)? => oldest = None,
+                    Ok(fetched) => return self.install(fetched, oldest.is_some(), peer.id),
                     Err(why) => _ = refusals.insert(peer.id, why),
                 }
             }
@@ -151,72 +274,104 @@ impl Repair {
         Err(Fatal::Incomplete(refusals.join("; ")))
     }
 
-    /// Writes a peer's state into an unfinished database. The inner error is the peer's refusal.
+    /// Writes a peer's state into an unfinished database. The inner error is why this peer's state
+    /// cannot be used.
     async fn fetch_state<R: AsyncRuntime>(
         &self,
         peer: &PeerTarget,
+        own: &OwnPast,
         oldest: Option<u64>,
         progress_at: &mut Duration,
-    ) -> Result<Result<(Restorer, LogId), String>, Fatal> {
+    ) -> Result<Result<Fetched, String>, Fatal> {
         let mut request = FetchState { transfer: self.peers.platform.random(), chunk: 0, oldest };
         let mut begun = None;
         loop {
-            let (applied, data) =
-                match self.peers.ask::<R>(peer, Request::FetchState(request)).await {
-                    Ok(Response::FetchState(FetchedState { applied: Some(applied), data })) => {
-                        (applied, data)
+            let answer = match self.peers.ask::<R>(peer, Request::FetchState(request)).await {
+                Ok(answer) => answer,
+                Err(why) => return Ok(Err(why)),
+            };
+            let Answer { response, past } = answer;
+            let Response::FetchState(FetchedState { applied: Some(applied), data }) = response
+            else {
+                return Ok(Err("it has no state".to_owned()));
+            };
+            let mut fetched = match begun {
+                Some(fetched) => fetched,
+                None => {
+                    let keeps_log = oldest.is_some();
+                    let offer = Offer { applied, past: past.as_deref(), keeps_log };
+                    match self.judge::<R>(own, peer.id, offer).await {
+                        Ok(continuity) => self.begin_database(applied, continuity)?,
+                        Err(why) => return Ok(Err(why)),
                     }
-                    Ok(_) => return Ok(Err("it has no state".to_owned())),
-                    Err(why) => return Ok(Err(why)),
-                };
-            let mut state = begun.map_or_else(|| self.begin_database(), Ok)?;
+                }
+            };
             if data.is_empty() {
-                return Ok(Ok((state, applied)));
+                return Ok(Ok(fetched));
             }
-            state.write_chunk(&data)?;
+            fetched.state.write_chunk(&data)?;
             *progress_at = self.peers.platform.monotonic();
-            (begun, request.chunk) = (Some(state), request.chunk + 1);
+            (begun, request.chunk) = (Some(fetched), request.chunk + 1);
         }
     }
 
-    /// Only the files of the latest repair are kept, so this first removes earlier ones.
-    fn begin_database(&self) -> Result<Restorer, Fatal> {
-        let removed = self.disk.list().and_then(|names| {
-            let mut kept = names.iter().filter(|name| name.starts_with(DAMAGED_PREFIX));
-            kept.try_for_each(|name| self.disk.remove(name))
-        });
-        removed.map_err(|source| Fatal::Io {
-            action: "remove",
-            file: format!("{DAMAGED_PREFIX}*"),
-            source,
-        })?;
-        Backend::remove_unfinished(&*self.disk)?;
-        self.member.restorer(self.disk.clone(), self.config.backend_options())
+    async fn judge<R: AsyncRuntime>(
+        &self,
+        own: &OwnPast,
+        source: u64,
+        offer: Offer<'_>,
+    ) -> Result<Continuity, String> {
+        let continuity = own.judge(offer)?;
+        // If the only other member has committed the barrier alone, this member is its learner.
+        let is_learner = self.peers.targets.len() == 1 && !offer.keeps_log;
+        let own_id = self.member.owner.member_id;
+        if continuity == Continuity::Continues
+            || is_learner
+            || is_confirmed::<R>(&self.peers, own_id, source, offer).await
+        {
+            return Ok(continuity);
+        }
+        Err("no second member confirms its state".to_owned())
     }
 
-    fn install(
-        &self,
-        state: Restorer,
-        applied: LogId,
-        keeps_log: bool,
-        peer: u64,
-    ) -> Result<(), Fatal> {
+    fn begin_database(&self, applied: LogId, continuity: Continuity) -> Result<Fetched, Fatal> {
+        Backend::remove_unfinished(&*self.disk)?;
+        let set = SetAside::prepare(&*self.disk, Backend::bytes_on(&*self.disk)?)?;
+        // After a crash, these make the next start repeat the repair.
+        if self.cause == Cause::Wiped {
+            self.log().invalidate()?;
+        }
+        if self.new_ledger.is_some() {
+            self.member.write(&*self.disk)?;
+        }
+        let state = self.member.restorer(self.disk.clone(), self.config.backend_options())?;
+        Ok(Fetched { state, applied, continuity, set })
+    }
+
+    fn install(&self, fetched: Fetched, keeps_log: bool, peer: u64) -> Result<(), Fatal> {
+        let Fetched { state, applied, continuity, set } = fetched;
         self.close();
-        let install = || {
-            state.finish()?;
-            // The next start removes an intact database.
-            if self.damage == Damage::Log { Ok(()) } else { Backend::set_older_aside(&*self.disk) }
-        };
+        if continuity == Continuity::Continues {
+            set.mark_continued(&*self.disk)?;
+        }
+        let install = || state.finish().and_then(|()| Backend::set_older_aside(&*self.disk, set));
         let (action, what) = if keeps_log {
             install()?;
             (Action::RepairDatabase, "database")
         } else {
-            self.member.log(&self.config, self.disk.clone()).replace(applied, install)?;
+            self.log().replace(applied, set, install)?;
             (Action::RepairLog, "log and database")
         };
+        if let Some(ledger) = &self.new_ledger {
+            let failed = |source| Fatal::Io { action: "end", file: REPLACE_FILE.into(), source };
+            ledger.store(&*self.disk).map_err(failed)?;
+            if self.cause == Cause::Requested {
+                self.disk.remove(REPLACE_FILE).map_err(failed)?;
+            }
+        }
         let named = self.member.others.iter().find(|it| it.id == peer && !it.name.is_empty());
         let peer = named.map_or_else(|| format!("member {peer:x}"), |it| it.name.clone());
-        let (index, cause) = (applied.index, &self.cause);
+        let (index, cause) = (applied.index, &self.cause_text);
         let text =
             format!("replaced its {what} by the state of {peer} at entry {index} because {cause}");
         journal::record(&*self.peers.platform, action, text);
@@ -226,4 +381,25 @@ impl Repair {
     fn close(&self) {
         self.backend.iter().for_each(|backend| backend.abandon());
     }
+}
+
+/// Adds the members from which this one differs, because its own table may lack them. `None` if it
+/// has no peers, or must not be repaired because its data may be the only good copy.
+fn with_differing_peers(mut file: MemberFile, cause: Cause, disk: &dyn Disk) -> Option<MemberFile> {
+    let ledger = Ledger::load(disk, file.owner.member_id);
+    let is_disputed = ledger.differences.iter().any(|it| !it.is_outvoted && !it.member.is_learner);
+    if is_disputed && cause != Cause::Requested {
+        crate::log!(
+            error,
+            remedy = "if the other members have the right data, run `coracle utl replace-data`",
+            "this member does not repair itself, because its data differs from a peer's"
+        );
+        return None;
+    }
+    for member in ledger.differences.into_iter().map(|difference| difference.member) {
+        if !member.peer_ur_ls.is_empty() && file.others.iter().all(|it| it.id != member.id) {
+            file.others.push(member);
+        }
+    }
+    Some(file).filter(|file| !file.others.is_empty())
 }

@@ -1,40 +1,53 @@
 //! Reads all files regularly, so that damage is found while the other members still have the data.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::Healing;
+use crate::backend::Backend;
 use crate::error::Fatal;
 use crate::humanize::humanize_bytes;
 use crate::journal::{self, Action};
 use crate::limits::SCRUB_RATE;
-use crate::node::Node;
-use crate::platform::on_worker;
+use crate::node::NodeConfig;
+use crate::platform::{Worker, on_worker};
+use crate::raft::LogStore;
 use crate::raft::types::AsyncRuntime;
 
 /// Checks some bytes, and returns their number; 0 at the end.
 type Step = Box<dyn FnMut() -> Result<usize, Fatal> + Send>;
 
-impl<R: AsyncRuntime> Node<R> {
-    pub(in crate::node) async fn scrub_regularly(&self) {
+pub(in crate::node) struct Scrubber<R: AsyncRuntime> {
+    pub healing: Arc<Healing>,
+    pub backend: Arc<Backend>,
+    pub log: LogStore<R>,
+    pub worker: Arc<dyn Worker>,
+    pub config: Arc<NodeConfig>,
+}
+
+impl<R: AsyncRuntime> Scrubber<R> {
+    pub(in crate::node) async fn run(&self) {
+        let platform = &*self.healing.platform;
         let interval = self.config.scrub_interval;
         if interval.is_zero() {
             return;
         }
         // The start has just read everything. Members that started together scrub at other times.
-        let mut pause = interval / 2_000 * (1_000 + (self.platform.random() % 1_000) as u32);
+        let mut pause = interval / 2_000 * (1_000 + (platform.random() % 1_000) as u32);
         loop {
             R::sleep(pause).await;
             while self.healing.is_repairing() {
                 R::sleep(self.config.heartbeat_interval).await;
             }
-            let begun = self.meters.now();
+            let begun = platform.monotonic();
             pause = match self.scrub().await {
                 Ok(bytes) => {
                     let text =
                         format!("read {} of its files and found no damage", humanize_bytes(bytes));
-                    journal::record(&*self.platform, Action::Scrub, text);
-                    interval.saturating_sub(self.meters.since(begun))
+                    journal::record(platform, Action::Scrub, text);
+                    interval.saturating_sub(platform.monotonic() - begun)
                 }
                 Err(fatal) => {
                     self.healing.report(fatal);
@@ -48,9 +61,9 @@ impl<R: AsyncRuntime> Node<R> {
     /// Returns the number of bytes. Values come last, because their repair checks all of them.
     async fn scrub(&self) -> Result<u64, Fatal> {
         let (segments, mut at) = (self.log.segments(), (0, 0));
-        let (listed, disk) = (segments.clone(), self.platform.disk());
+        let (listed, disk) = (segments.clone(), self.healing.platform.disk());
         let measure = move || listed.check_listed(&*disk).and_then(|()| listed.size());
-        let (_, log_bytes) = on_worker(&self.shared.worker, measure).await?;
+        let (_, log_bytes) = on_worker(&self.worker, measure).await?;
         self.log.renew_end_file();
         let log = self
             .scrub_in_steps(
@@ -59,17 +72,17 @@ impl<R: AsyncRuntime> Node<R> {
             )
             .await?;
 
-        let (backend, mut offset) = (self.state.backend.clone(), 0);
+        let (backend, mut offset) = (self.backend.clone(), 0);
         let pages = move || backend.scrub_pages(offset).inspect(|bytes| offset += *bytes as u64);
         let pages = self.scrub_in_steps(u64::MAX, Box::new(pages)).await?;
 
-        let (backend, mut from) = (self.state.backend.clone(), Bytes::new());
+        let (backend, mut from) = (self.backend.clone(), Bytes::new());
         let values = move || {
             let Some(checked) = backend.scrub_values(&from)? else { return Ok(0) };
             from = checked.next;
             checked.cause.map_or(Ok(checked.checked_bytes), Err)
         };
-        Ok(log + pages + self.scrub_in_steps(self.state.backend.size(), Box::new(values)).await?)
+        Ok(log + pages + self.scrub_in_steps(self.backend.size(), Box::new(values)).await?)
     }
 
     /// Ends after `most` bytes, because clients may write faster than this reads.
@@ -77,8 +90,7 @@ impl<R: AsyncRuntime> Node<R> {
         let mut total = 0;
         while total <= most {
             let bytes;
-            (bytes, step) =
-                on_worker(&self.shared.worker, move || Ok((step()? as u64, step))).await?;
+            (bytes, step) = on_worker(&self.worker, move || Ok((step()? as u64, step))).await?;
             if bytes == 0 {
                 break;
             }

@@ -1,24 +1,35 @@
 //! The healthy side of a repair: sends values and states to the member that asks for them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::{ANSWER_TIME, values};
+use super::{ANSWER_TIME, Healing, values};
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::{FetchState, FetchValues, FetchedState, FetchedValues};
 use crate::api::etcdserverpb::{AlarmRequest, AlarmType};
-use crate::auth::Identity;
-use crate::backend::{BackendView, Chunks};
+use crate::backend::{Backend, BackendView, Chunks};
+use crate::cluster::Alarms;
 use crate::error::{Code, Error, Fatal};
-use crate::node::Node;
+use crate::node::propose::Proposer;
 use crate::platform::on_worker;
+use crate::raft::StateMachineShared;
 use crate::raft::storage::snapshot::view_applied;
-use crate::raft::types::AsyncRuntime;
 use crate::sync::Mutex;
+
+pub(in crate::node) struct Source {
+    pub healing: Arc<Healing>,
+    pub backend: Arc<Backend>,
+    pub alarms: Arc<Alarms>,
+    /// Has the applied index and the backend's worker.
+    pub shared: Arc<StateMachineShared>,
+    pub chunk_bytes: usize,
+    pub transfers: Arc<Transfers>,
+}
 
 /// At most one transfer for each member. Only the backend's worker locks this for long.
 #[derive(Default)]
-pub(super) struct Transfers(Mutex<BTreeMap<u64, Transfer>>);
+pub(in crate::node) struct Transfers(Mutex<BTreeMap<u64, Transfer>>);
 
 struct Transfer {
     id: u64,
@@ -46,52 +57,61 @@ impl Transfer {
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
+impl Source {
     pub(in crate::node) async fn serve_values(
         &self,
         from: u64,
         request: FetchValues,
     ) -> Result<FetchedValues, Error> {
-        self.state.members.get(from).ok_or(Error::MemberNotFound)?;
-        let (backend, healing) = (self.state.backend.clone(), self.healing.clone());
+        self.healing.members.get(from).ok_or(Error::MemberNotFound)?;
+        let (backend, healing) = (self.backend.clone(), self.healing.clone());
         let read =
             move || Ok(values::serve(&backend, &request, &|fatal| _ = healing.report(fatal)));
-        self.or_stop(on_worker(&self.shared.worker, read).await)
+        self.on_worker(read).await
     }
 
     pub(in crate::node) async fn serve_state(
         &self,
         from: u64,
         request: FetchState,
+        proposer: &dyn Proposer,
     ) -> Result<FetchedState, Error> {
-        self.state.members.get(from).ok_or(Error::MemberNotFound)?;
+        self.healing.members.get(from).ok_or(Error::MemberNotFound)?;
         if request.chunk == 0 {
-            self.begin_transfer(from, request).await?;
+            self.begin_transfer(from, request, proposer).await?;
         }
-        let (healing, now) = (self.healing.clone(), self.meters.now());
-        let read = move || match healing.transfers.0.lock().get_mut(&from) {
+        let transfers = self.transfers.clone();
+        let now = self.shared.meters.now();
+        let read = move || match transfers.0.lock().get_mut(&from) {
             Some(transfer) if transfer.id == request.transfer => {
                 transfer.asked_at = now;
                 transfer.chunk(request.chunk)
             }
             _ => Ok(None),
         };
-        let chunk = self.or_stop(on_worker(&self.shared.worker, read).await)?;
+        let chunk = self.on_worker(read).await?;
         chunk.ok_or_else(|| unavailable("it has ended the transfer"))
     }
 
-    async fn begin_transfer(&self, from: u64, request: FetchState) -> Result<(), Error> {
+    async fn begin_transfer(
+        &self,
+        from: u64,
+        request: FetchState,
+        proposer: &dyn Proposer,
+    ) -> Result<(), Error> {
         // This member may be the one whose state differs.
-        if self.state.alarms.is_raised(AlarmType::Corrupt) {
+        if self.alarms.is_raised(AlarmType::Corrupt) {
             return Err(Error::Corrupt);
         }
         match request.oldest {
             Some(oldest) if self.shared.applied.get() >= oldest => {}
             Some(_) => return Err(unavailable("its state is too old")),
-            None => self.commit_barrier().await?,
+            None => commit_barrier(proposer).await?,
         }
-        let (backend, healing) = (self.state.backend.clone(), self.healing.clone());
-        let (chunk_bytes, asked_at) = (self.config.limits.snapshot_chunk_bytes, self.meters.now());
+        let backend = self.backend.clone();
+        let transfers = self.transfers.clone();
+        let chunk_bytes = self.chunk_bytes;
+        let asked_at = self.shared.meters.now();
         let begin = move || {
             backend.flush()?;
             let (view, id) = (backend.client_view(), request.transfer);
@@ -100,35 +120,41 @@ impl<R: AsyncRuntime> Node<R> {
                 ..Default::default()
             };
             let state = Some((view.clone(), view.chunks_for(Vec::new(), chunk_bytes)));
-            let mut transfers = healing.transfers.0.lock();
+            let mut transfers = transfers.0.lock();
             if transfers.get(&from).is_none_or(|transfer| transfer.id != id) {
                 transfers.insert(from, Transfer { id, state, made: 0, last, asked_at });
             }
             Ok(())
         };
-        self.or_stop(on_worker(&self.shared.worker, begin).await)
+        self.on_worker(begin).await
     }
 
-    /// Commits and applies an entry that changes nothing; [`Repair`](super::Repair) explains why.
-    /// Leaders of all releases know the command, which lists the alarms.
-    async fn commit_barrier(&self) -> Result<(), Error> {
-        let barrier =
-            self.propose(&Identity::Internal, CommandRequest::Alarm(AlarmRequest::default()));
-        if !self.has_leader() || barrier.await.is_err() {
-            return Err(unavailable("the other members cannot commit without this one"));
-        }
-        Ok(())
+    async fn on_worker<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> Result<T, Fatal> + Send + 'static,
+    ) -> Result<T, Error> {
+        on_worker(&self.shared.worker, job).await.map_err(|fatal| self.healing.report(fatal))
     }
 
     /// Frees the views of members that no longer ask.
-    pub(in crate::node) fn discard_abandoned_transfers(&self) {
+    pub(in crate::node) fn discard_abandoned(&self) {
         let is_abandoned =
-            |_: &u64, it: &mut Transfer| self.meters.since(it.asked_at) > ANSWER_TIME * 2;
-        let Some(mut transfers) = self.healing.transfers.0.try_lock() else { return };
+            |_: &u64, it: &mut Transfer| self.shared.meters.since(it.asked_at) > ANSWER_TIME * 2;
+        let Some(mut transfers) = self.transfers.0.try_lock() else { return };
         for abandoned in transfers.extract_if(.., is_abandoned) {
             self.shared.worker.submit(Box::new(move || drop(abandoned)));
         }
     }
+}
+
+/// Commits and applies an entry that changes nothing; [`Repair`](super::Repair) explains why.
+/// Leaders of all releases know the command, which lists the alarms.
+async fn commit_barrier(proposer: &dyn Proposer) -> Result<(), Error> {
+    let barrier = CommandRequest::Alarm(AlarmRequest::default());
+    if !proposer.has_leader() || proposer.propose_to_leader(barrier).await.is_err() {
+        return Err(unavailable("the other members cannot commit without this one"));
+    }
+    Ok(())
 }
 
 fn unavailable(text: &str) -> Error {

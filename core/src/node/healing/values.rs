@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::StreamExt;
 
-use super::Peers;
+use super::peers::{Answer, Peers};
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{FetchValues, FetchedValues};
@@ -54,7 +54,9 @@ async fn fetch<R: AsyncRuntime>(
         && let Some(peer) = reachable.next().await
     {
         let request = Request::FetchValues(FetchValues { revisions: damaged.keys() });
-        if let Ok(Response::FetchValues(fetched)) = peers.ask::<R>(&peer, request).await {
+        if let Ok(Answer { response: Response::FetchValues(fetched), .. }) =
+            peers.ask::<R>(&peer, request).await
+        {
             damaged = on_worker(worker, move || damaged.repair(fetched.values)).await?;
         }
     }

@@ -31,8 +31,19 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// Identifies the caller. Fails with `InvalidAuthToken` for a token that is unknown or has
-    /// expired.
+    /// expired, and for every client while this member may have the wrong data.
     pub(in crate::node) async fn identify(&self, by: &Caller) -> Result<Identity, Error> {
+        if matches!(by, Caller::Client(_)) {
+            self.comparison.admit::<R>().await?;
+        }
+        self.identify_for_status(by).await
+    }
+
+    /// The same for a request about the member itself, which it also answers with the wrong data.
+    pub(in crate::node) async fn identify_for_status(
+        &self,
+        by: &Caller,
+    ) -> Result<Identity, Error> {
         let credentials = match by {
             Caller::Internal => return Ok(Identity::Internal),
             Caller::Client(_) if !self.state.auth.is_enabled() => return Ok(Identity::Anonymous),
@@ -108,6 +119,13 @@ impl<R: AsyncRuntime> Node<R> {
     /// Rejects unauthenticated callers. AUTH-06.
     pub async fn require_user(&self, by: &Caller) -> Result<Identity, Error> {
         let who = self.identify(by).await?;
+        self.state.auth.check_user(&who)?;
+        Ok(who)
+    }
+
+    /// The same for a request about the member itself; see [`Node::refusal`].
+    pub async fn require_user_for_status(&self, by: &Caller) -> Result<Identity, Error> {
+        let who = self.identify_for_status(by).await?;
         self.state.auth.check_user(&who)?;
         Ok(who)
     }

@@ -261,10 +261,11 @@ impl<R: AsyncRuntime> Node<R> {
         by: &Caller,
         request: pb::MemberListRequest,
     ) -> Result<pb::MemberListResponse, Error> {
-        if request.linearizable {
+        // Clients find the other members through this list, so a member that refuses them has it.
+        if request.linearizable && self.refusal().is_none() {
             self.linearize().await?;
         }
-        self.require_user(by).await?;
+        self.require_user_for_status(by).await?;
         Ok(pb::MemberListResponse {
             header: Some(self.header(0)),
             members: self.state.members.list(),
@@ -310,10 +311,13 @@ impl<R: AsyncRuntime> Node<R> {
     pub async fn published(&self) {
         let is_electing =
             || !self.has_leader() && self.voters().iter().eq([&self.identity.member_id]);
-        while !self.is_published()
-            || is_electing()
-            || self.lost_cluster.has_members.load(Ordering::Acquire)
-        {
+        let is_waiting = || {
+            !self.is_published()
+                || is_electing()
+                || self.lost_cluster.has_members.load(Ordering::Acquire)
+        };
+        // A member that refuses clients must still tell them why.
+        while is_waiting() && self.refusal().is_none() {
             R::sleep(PUBLISHED_LOOKS).await;
         }
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_channel::{mpsc, oneshot};
+use futures_channel::mpsc;
 use futures_util::{SinkExt, StreamExt};
 
 use crate::api::coraclepb::command::Request as CommandRequest;
@@ -13,7 +13,6 @@ use crate::api::etcdserverpb::AlarmType;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::apply::Reply;
 use crate::auth::{Caller, Identity};
-use crate::backend::{BackendOptions, DefragmentError};
 use crate::error::{Code, Error, Fatal};
 use crate::humanize::{humanize_bytes, humanize_duration};
 use crate::limits;
@@ -72,7 +71,7 @@ impl<R: AsyncRuntime> Node<R> {
             return Err(Error::NoSpace);
         }
         if self.state.quota.admits(self.state.backend.size(), cost)
-            || Box::pin(self.wait_for_room(cost)).await
+            || Box::pin(self.space.wait_for_room::<R>(cost)).await
         {
             return Ok(());
         }
@@ -97,7 +96,7 @@ impl<R: AsyncRuntime> Node<R> {
     pub(in crate::node) async fn watch_quota(&self) {
         loop {
             self.state.quota.exceeded.notified().await;
-            if self.wait_for_room(put_cost(&pb::PutRequest::default())).await {
+            if self.space.wait_for_room::<R>(put_cost(&pb::PutRequest::default())).await {
                 continue;
             }
             while !self.state.alarms.is_raised(AlarmType::Nospace)
@@ -116,12 +115,13 @@ impl<R: AsyncRuntime> Node<R> {
         by: &Caller,
         _request: pb::StatusRequest,
     ) -> Result<pb::StatusResponse, Error> {
-        self.require_user(by).await?;
+        self.require_user_for_status(by).await?;
         let info = self.info();
         let mut errors = Vec::new();
         if info.leader == 0 {
             errors.push(Error::NoLeader.message().to_owned());
         }
+        errors.extend(self.refusal().map(|refusal| refusal.message().to_owned()));
         errors.extend(info.alarms.iter().map(|alarm| {
             // Formatted as Go prints the message, which leaves out fields with default values.
             let member = match alarm.member_id {
@@ -155,77 +155,8 @@ impl<R: AsyncRuntime> Node<R> {
         _request: pb::DefragmentRequest,
     ) -> Result<pb::DefragmentResponse, Error> {
         self.require_admin(by).await?;
-        self.defragment_with(self.state.backend.options()).await?;
+        self.space.defragmenter.run::<R>(self.state.backend.options()).await?;
         Ok(pb::DefragmentResponse { header: None })
-    }
-
-    /// `options` determine the format of the new database.
-    pub(in crate::node) async fn defragment_with(
-        &self,
-        options: BackendOptions,
-    ) -> Result<(), Error> {
-        let (backend, store) = (self.state.backend.clone(), self.state.store.clone());
-        let (measured, healing) = (backend.clone(), self.healing.clone());
-        let (shared, stop, meters) = (self.shared.clone(), self.stop.clone(), self.meters.clone());
-        let compact_revision = store.compact_revision();
-        let step = move || -> Result<Option<Result<(), Error>>, Fatal> {
-            // The next start removes an unfinished copy.
-            if stop.reason().is_some() {
-                return Ok(Some(Err(Error::Stopped)));
-            }
-            // Compacted revisions are removed first: the copy would only take their space again.
-            if store.is_removing(compact_revision) {
-                store.compact_step(limits::COMPACTION_BATCH)?;
-                return Ok(None);
-            }
-            match backend.defragment_step_with(options) {
-                Ok(continues) => Ok((!continues).then_some(Ok(()))),
-                Err(DefragmentError::Fatal(fatal)) => Err(fatal),
-                Err(error) => {
-                    crate::log!(warn, %error, "failed to defragment");
-                    Ok(Some(Err(Error::Other(Code::Unknown, error.to_string()))))
-                }
-            }
-        };
-        let (sender, done) = oneshot::channel();
-        // A task of its own completes the work even if the caller stops waiting.
-        drop(R::spawn(async move {
-            let (start, size, in_use) = (meters.now(), measured.size(), measured.size_in_use());
-            crate::log!(info, "starting defragment");
-            crate::log!(
-                info,
-                current_db_size_bytes = size,
-                current_db_size = humanize_bytes(size),
-                current_db_size_in_use_bytes = in_use,
-                current_db_size_in_use = humanize_bytes(in_use),
-                "defragmenting"
-            );
-            meters.defrag_inflight.add(1);
-            let done = in_steps(&shared.worker, step)
-                .await
-                .unwrap_or_else(|fatal| Err(healing.report(fatal)));
-            meters.defrag_inflight.subtract(1);
-            let took = meters.since(start);
-            meters.backend_defrag.took(took);
-            if done.is_ok() {
-                let (size_now, in_use_now) = (measured.size(), measured.size_in_use());
-                crate::log!(
-                    info,
-                    current_db_size_bytes_diff = size_now as i64 - size as i64,
-                    current_db_size_bytes = size_now,
-                    current_db_size = humanize_bytes(size_now),
-                    current_db_size_in_use_bytes_diff = in_use_now as i64 - in_use as i64,
-                    current_db_size_in_use_bytes = in_use_now,
-                    current_db_size_in_use = humanize_bytes(in_use_now),
-                    took = humanize_duration(took),
-                    "finished defragmenting directory"
-                );
-                crate::log!(info, "finished defragment");
-            }
-            // The caller may be gone.
-            let _ = sender.send(done);
-        }));
-        done.await.unwrap_or(Err(Error::Stopped))
     }
 
     /// Maintenance.Hash: a hash of the whole backend. MNT-06.
@@ -257,7 +188,7 @@ impl<R: AsyncRuntime> Node<R> {
         by: &Caller,
         request: pb::HashKvRequest,
     ) -> Result<pb::HashKvResponse, Error> {
-        self.require_admin(by).await?;
+        self.state.auth.check_admin(&self.identify_for_status(by).await?)?;
         let start = self.meters.now();
         let hash = match self.state.store.hash_before_compaction(request.revision) {
             Some(hash) => Ok(hash),
@@ -290,7 +221,7 @@ impl<R: AsyncRuntime> Node<R> {
             return Err(Error::BadLeaderTransferee);
         }
         if request.target_id != self.identity.member_id {
-            self.transfer_leadership(&[request.target_id], self.request_timeout()).await?;
+            self.hand_over.to_one_of(&[request.target_id], self.request_timeout()).await?;
         }
         Ok(pb::MoveLeaderResponse { header: None })
     }

@@ -127,8 +127,16 @@ impl<R: AsyncRuntime> NodeWatch<R> {
         self.node.or_stop(self.stream.next_piece())
     }
 
-    /// The next response; `None` when the node stops.
+    /// Why the stream has ended.
+    pub fn end(&self) -> Error {
+        self.node.refusal().unwrap_or(Error::Stopped)
+    }
+
+    /// The next response; `None` when the node stops, or [refuses](Node::refusal) its clients.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<pb::WatchResponse>> {
+        if self.node.comparison.has_stopped_serving() {
+            return Poll::Ready(None);
+        }
         while self.progress.as_mut().poll(context).is_ready() {
             self.stream.progress_tick();
             (self.progress, self.progress_at) = self.node.progress_sleep();

@@ -102,7 +102,7 @@ impl<R: AsyncRuntime> Node<R> {
     pub(in crate::node) async fn compact_automatically(self: &Arc<Self>) {
         let Some(mode) = self.config.auto_compaction else { return };
         if let AutoCompaction::Space(retention) = mode {
-            return self.compact_for_space(retention).await;
+            return self.space.compact::<R>(retention, &**self).await;
         }
         let mut schedule = Schedule::new(mode, self.platform.monotonic());
         loop {

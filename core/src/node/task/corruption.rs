@@ -5,12 +5,12 @@
 //! * *initial* (gate `InitialCorruptCheck`): before a member serves, at its own revision.
 //! * *periodic* (`--corrupt-check-time`): the leader, at its own revision.
 //! * *compact* (gate `CompactHashCheck`): the leader, at the compact revision, whose hash cannot
-//!   change any more. Here a majority can be counted, so that the minority is blamed, the leader
-//!   included.
+//!   change any more.
 //! * *takeover*: each member once, after it has imported etcd's files.
 //!
-//! A mismatch raises the alarm CORRUPT for the member that is blamed. From then on no member
-//! accepts writes, until an operator disarms the alarm.
+//! A mismatch raises the alarm CORRUPT for each member in the minority, the leader included. From
+//! then on no member accepts writes, until an operator disarms the alarm. The checks of
+//! `node/comparison` need no flag, and raise no alarm.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -75,7 +75,8 @@ impl<R: AsyncRuntime> Node<R> {
                 "found different hash values from remote peer"
             );
         }
-        if !differ.is_empty() {
+        let blamed = blame_minority(&comparable(id, own, &peers), self.state.members.list().len());
+        if blamed.contains(&id) || blamed.contains(&0) {
             return Err(StartError::Config(format!("{id:x} found data inconsistency with peers")));
         }
         crate::log!(
@@ -109,13 +110,21 @@ impl<R: AsyncRuntime> Node<R> {
         let peers = self.peer_hashes(first.hash_revision, PEER_HASH_TIMEOUT).await;
         self.linearize().await?;
         let second = self.own_hash(0).await?;
-        match blame_of_one_moment(self.identity.member_id, first, second, &peers) {
-            Some(member) => self.raise_corrupt(member).await,
-            None => crate::log!(
-                info,
-                number_of_peers_checked = peers.len(),
-                "finished peer corruption check"
-            ),
+        let members = self.state.members.list().len();
+        let blamed = blame_of_one_moment(self.identity.member_id, first, second, &peers, members);
+        for member in &blamed {
+            self.raise_corrupt(*member).await;
+        }
+        // A member that is known to differ gets no more entries, so it may lack that revision.
+        let differing = self.standing().differences.into_iter().map(|it| it.member.id);
+        for member in differing.filter(|id| peers.iter().all(|peer| peer.member != *id)) {
+            if let Some(peer) = self.peer_hash(member, 0, PEER_HASH_TIMEOUT).await {
+                self.check_compact_hash(peer.revision).await?;
+            }
+        }
+        if blamed.is_empty() {
+            let number_of_peers_checked = peers.len();
+            crate::log!(info, number_of_peers_checked, "finished peer corruption check");
         }
         Ok(())
     }
@@ -182,12 +191,8 @@ impl<R: AsyncRuntime> Node<R> {
     /// Compares the hashes at `revision`; returns whether every member had one to compare.
     async fn check_compact_hash(&self, revision: i64) -> Result<bool, Error> {
         let own = self.own_hash(revision).await?;
-        let mut hashes = BTreeMap::from([(self.identity.member_id, own.hash)]);
-        for peer in self.peer_hashes(revision, PEER_HASH_TIMEOUT).await {
-            if peer.compact_revision == own.compact_revision {
-                hashes.insert(peer.member, peer.hash);
-            }
-        }
+        let peers = self.peer_hashes(revision, PEER_HASH_TIMEOUT).await;
+        let hashes = comparable(self.identity.member_id, own, &peers);
         let members = self.state.members.list().len();
         for member in blame_minority(&hashes, members) {
             self.raise_corrupt(member).await;
@@ -260,26 +265,35 @@ fn peer_hash(member: u64, answer: &HashKvResponse) -> PeerHash {
     }
 }
 
-/// The member whose data differs, if there is one. `first` and `second` are the leader's own
-/// hashes, from before and after it asked its `peers` for theirs. A follower can be neither ahead
-/// of the leader nor compacted further than it.
+/// The hash of member `own_id`, and those of its `peers` that can be compared with it.
+fn comparable(own_id: u64, own: HashKv, peers: &[PeerHash]) -> BTreeMap<u64, u32> {
+    let peers = peers.iter().filter(|peer| peer.compact_revision == own.compact_revision);
+    peers.map(|peer| (peer.member, peer.hash)).chain([(own_id, own.hash)]).collect()
+}
+
+/// The members whose data differs, of a cluster with this number of `members`. `first` and `second`
+/// are the leader's own hashes, from before and after it asked its `peers` for theirs.
 fn blame_of_one_moment(
     leader: u64,
     first: HashKv,
     second: HashKv,
     peers: &[PeerHash],
-) -> Option<u64> {
+    members: usize,
+) -> Vec<u64> {
     let same_state = first.hash_revision == second.hash_revision
         && first.compact_revision == second.compact_revision;
     if same_state && first.hash != second.hash {
-        return Some(leader);
+        return vec![leader];
     }
-    let differs = |peer: &&PeerHash| {
-        peer.revision > second.hash_revision
-            || peer.compact_revision > second.compact_revision
-            || (peer.compact_revision == first.compact_revision && peer.hash != first.hash)
+    // A follower can be neither ahead of the leader nor compacted further than it.
+    let is_ahead = |peer: &&PeerHash| {
+        peer.revision > second.hash_revision || peer.compact_revision > second.compact_revision
     };
-    peers.iter().find(differs).map(|peer| peer.member)
+    match peers.iter().filter(is_ahead).map(|peer| peer.member).collect::<Vec<_>>() {
+        ahead if ahead.is_empty() => blame_minority(&comparable(leader, first, peers), members),
+        ahead if ahead.len() > members / 2 => vec![leader],
+        ahead => ahead,
+    }
 }
 
 /// The members whose hash differs from that of a majority of all `members`. If no hash has a
@@ -323,10 +337,14 @@ mod tests {
             (vec![peer(2, 9, 10, 2)], None),
             (vec![peer(2, 7, 13, 3)], Some(2)),
             (vec![peer(2, 9, 10, 4)], Some(2)),
+            (vec![peer(2, 9, 10, 3), peer(3, 9, 10, 3)], Some(1)),
+            (vec![peer(2, 7, 13, 3), peer(3, 7, 13, 3)], Some(1)),
+            (vec![peer(2, 9, 10, 3)], Some(0)),
         ] {
-            assert_eq!(blame_of_one_moment(1, first, second, &peers), blamed, "{peers:?}");
+            let found = blame_of_one_moment(1, first, second, &peers, 3);
+            assert_eq!(found, Vec::from_iter(blamed), "{peers:?}");
         }
-        assert_eq!(blame_of_one_moment(1, first, own(8, 10, 3), &[]), Some(1));
+        assert_eq!(blame_of_one_moment(1, first, own(8, 10, 3), &[], 3), [1]);
     }
 
     #[test]

@@ -9,8 +9,6 @@ mod membership;
 mod probe;
 mod protocol;
 mod role;
-pub(super) mod space;
-mod space_compaction;
 mod upkeep;
 pub(super) mod version;
 
@@ -20,6 +18,8 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, select};
 
 use super::Node;
+use super::comparison::{Marks, Survey};
+use super::healing::{Healer, MemberFileKeeper, Scrubber};
 use crate::raft::types::AsyncRuntime;
 
 impl<R: AsyncRuntime> Node<R> {
@@ -53,12 +53,66 @@ impl<R: AsyncRuntime> Node<R> {
         self.spawn(|node| async move { node.probe_peers().await });
         self.spawn(|node| async move { node.watch_commits().await });
         if self.config.self_healing {
-            self.spawn(|node| async move { node.heal().await });
-            self.spawn(|node| async move { node.scrub_regularly().await });
-            self.spawn(|node| async move { node.keep_member_file().await });
-            self.spawn(|node| async move { node.defragment_when_due().await });
-            self.spawn(|node| async move { node.disarm_no_space().await });
+            self.spawn_healing();
         }
+        self.spawn_comparison();
+    }
+
+    fn spawn_healing(self: &Arc<Self>) {
+        let member_file = MemberFileKeeper {
+            identity: self.identity,
+            backend: self.state.backend.clone(),
+            members: self.state.members.clone(),
+            worker: self.shared.worker.clone(),
+            healing: self.healing.clone(),
+            interval: self.config.election_timeout,
+        };
+        let healer = Healer {
+            healing: self.healing.clone(),
+            member_file: member_file.clone(),
+            defragmenter: self.space.defragmenter.clone(),
+            hand_over: self.hand_over.clone(),
+            log: self.log.clone(),
+            config: self.config.clone(),
+        };
+        let scrubber = Scrubber {
+            healing: self.healing.clone(),
+            backend: self.state.backend.clone(),
+            log: self.log.clone(),
+            worker: self.shared.worker.clone(),
+            config: self.config.clone(),
+        };
+        self.spawn(|_| async move { healer.run().await });
+        self.spawn(|_| async move { scrubber.run().await });
+        self.spawn(|_| async move { member_file.run::<R>().await });
+        self.spawn(|node| async move { node.space.defragment_when_due::<R>().await });
+        self.spawn(|node| async move { node.space.disarm_no_space::<R>(&*node).await });
+    }
+
+    fn spawn_comparison(self: &Arc<Self>) {
+        let survey = Survey {
+            comparison: self.comparison.clone(),
+            transport: self.transport.clone(),
+            backend: self.state.backend.clone(),
+            worker: self.shared.worker.clone(),
+            log: self.log.clone(),
+            hub: self.state.hub.clone(),
+            stop: self.stop.clone(),
+            election_timeout: self.config.election_timeout,
+        };
+        let marks = Arc::new(Marks {
+            comparison: self.comparison.clone(),
+            leadership: self.leadership.clone(),
+            healing: self.healing.clone(),
+            store: self.state.store.clone(),
+            worker: self.shared.worker.clone(),
+            election_timeout: self.config.election_timeout,
+            interval: self.config.compare_interval,
+        });
+        let hashed = marks.clone();
+        self.spawn(|node| async move { node.fail(survey.run().await) });
+        self.spawn(|node| async move { marks.propose::<R>(&*node).await });
+        self.spawn(|_| async move { hashed.hash().await });
     }
 
     pub(in crate::node) fn spawn<F>(self: &Arc<Self>, task: impl FnOnce(Arc<Self>) -> F)

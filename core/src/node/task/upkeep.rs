@@ -23,7 +23,7 @@ impl<R: AsyncRuntime> Node<R> {
         let mut logged_bytes = 0;
         loop {
             self.discard_abandoned_snapshot();
-            self.discard_abandoned_transfers();
+            self.source.discard_abandoned();
             let next = self.shared.applied.get() + 1;
             if self.state.backend.pending_bytes() == 0 {
                 // An idle member does not wake up for every interval.

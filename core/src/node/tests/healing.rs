@@ -215,8 +215,11 @@ fn a_database_heals_from_one_peer_and_keeps_log_promise_and_format() {
         repair(&mut cluster, b);
         assert_equal_and_serving(&cluster);
         let mut names = cluster.disk(b).list().unwrap();
-        names.retain(|name| name.starts_with("damaged-") || name.starts_with("values-"));
-        assert_eq!(names, [format!("damaged-db-{number:016x}")]);
+        names.retain(|name| name.starts_with("damaged-db") || name.starts_with("values-"));
+        assert_eq!(
+            names,
+            ["damaged-db-0000000000000001", "damaged-db-0000000000000002.2"][..number]
+        );
     }
     assert!(
         cluster.nodes[&b].state.backend.get(Bucket::Meta, own::LEASE_PROMISE).unwrap().is_some()

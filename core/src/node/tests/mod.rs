@@ -3,6 +3,7 @@
 mod abandoned;
 mod clocks;
 pub(crate) mod cluster;
+mod differences;
 mod elections;
 mod harmful_requests;
 mod healing;

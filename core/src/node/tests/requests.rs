@@ -459,7 +459,7 @@ fn mnt_07_an_unexpected_chunk_does_not_end_the_transfer_of_a_snapshot() {
         let chunk =
             coraclepb::SnapshotChunk { transfer, offset, data: data.into(), ..Default::default() };
         let request = Some(coraclepb::peer_request::Request::Snapshot(chunk));
-        node.handle_peer(7, coraclepb::PeerRequest { request, asker: None })
+        node.handle_peer(7, coraclepb::PeerRequest { request, ..Default::default() })
     };
     let is_taken = |answer: coraclepb::PeerResponse| {
         matches!(answer.response, Some(coraclepb::peer_response::Response::Snapshot(_)))

@@ -134,6 +134,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         let begun = context.now();
         context.state().timer.reset(begun);
         let deadline = begun + Next::AfterSilence.wait(random(), &context.timeouts);
+        self.recall_term(&pb::Vote { node_id: self.own_id, ..Default::default() }).await;
         self.end_lease().await?;
         let refused_term = context.state().timer.refused_term;
         if !pre_vote && refused_term > self.term() {

@@ -1,8 +1,10 @@
-//! Asks the other voters for the ends of their logs, which [`recovery`](super::recovery) needs.
+//! Asks the other voters for their terms and the ends of their logs, which
+//! [`recovery`](super::recovery) needs.
 
 use std::sync::Arc;
 
 use openraft::AsyncRuntime;
+use openraft::async_runtime::watch::{WatchReceiver, WatchSender};
 
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
@@ -25,6 +27,23 @@ impl<R: AsyncRuntime> Consensus<R> {
                 drop(R::spawn(context.clone().ask_for_end(context.host.members.target(voter))));
             }
             R::sleep(context.timeouts.compare_logs).await;
+        }
+    }
+
+    /// Must precede a vote for `sender`, or an acknowledgement to it: waits for the other voters'
+    /// answers, and enters the highest term among them.
+    pub(in crate::raft) async fn recall_term(&self, sender: &pb::Vote) {
+        let context = &self.context;
+        let mut answered = context.answered.lock().subscribe();
+        while !context.knows_other_logs() {
+            // The loop finds out which of the two has ended the wait.
+            let _ = R::timeout(context.timeouts.poll, answered.changed()).await;
+        }
+        let term = context.state().recovery.forgotten_term(sender.node_id);
+        // A leader of that term needs no vote.
+        let is_passed = sender.term > term || (sender.term == term && sender.committed);
+        if !is_passed && term > context.log.term() {
+            self.enter_term_without_voting(term).await;
         }
     }
 }
@@ -69,13 +88,19 @@ impl<R: AsyncRuntime> Context<R> {
         let id = voter.id;
         let vote = pb::Vote { node_id: self.host.own.member_id, ..Default::default() };
         let question = pb::VoteRequest { vote: Some(vote), ..Default::default() };
-        let request = pb::PeerRequest { request: Some(Request::PreVote(question)), asker: None };
+        let request = pb::PeerRequest::of(Request::PreVote(question));
         let answer = match self.host.transport.call(voter, request, self.timeouts.answer).await {
-            Ok(pb::PeerResponse { response: Some(Response::PreVote(answer)) }) => answer,
+            Ok(pb::PeerResponse { response: Some(Response::PreVote(answer)), .. }) => Some(answer),
             Ok(_) | Err(TransportError::Timeout(_)) => return,
+            Err(TransportError::Refused(_)) => None,
             // A member that refuses connections counts as one without entries.
-            Err(_) => pb::VoteResponse::default(),
+            Err(_) => Some(pb::VoteResponse::default()),
         };
-        self.state().recovery.note_answer(id, &answer, self.now());
+        match answer {
+            Some(answer) => self.state().recovery.note_answer(id, &answer, self.now()),
+            None => self.state().recovery.note_foreign(id, self.now()),
+        }
+        // Fails if no message waits.
+        let _ = self.answered.lock().send(());
     }
 }

@@ -6,6 +6,10 @@
 //! with the longest log that it can find: if one of the running members still has the entries, that
 //! member becomes leader. If it does not within ten election timeouts, for example because its disk
 //! hangs, any candidate will do that has all entries which a voter has reported as committed.
+//!
+//! It may also have forgotten a vote. It would then vote twice in that term, or acknowledge the
+//! entries of a leader that its own vote has deposed. The candidate that got the vote is still in
+//! that term or a later one. So this member first enters the highest term that a voter reports.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,22 +25,27 @@ pub(in crate::raft) struct LogRecovery {
     is_finished: bool,
     /// The last answers of the other voters, and when they arrived.
     ends: BTreeMap<u64, (Option<LogId>, Duration)>,
-    /// The last entry that another voter has reported as committed.
-    committed: Option<LogId>,
+    /// The last entry that each voter has reported as committed.
+    committed: BTreeMap<u64, LogId>,
+    /// The term in each voter's first answer. Later terms began after this member's start.
+    terms: BTreeMap<u64, u64>,
     /// When this member first refused a candidate in favour of a longer log.
     first_veto: Option<Duration>,
 }
 
-/// Whether the receiver of `message` has all entries that its sender knows to be committed.
+/// Whether the receiver of `message` has all committed entries. A leader knows which these are only
+/// after it has committed an entry of its own term.
 pub(in crate::raft) fn reaches_commit(message: &pb::AppendEntries) -> bool {
     let last = message.entries.last().map_or(message.prev_log_id, |entry| entry.log_id);
-    message.leader_commit.is_some_and(|commit| last.map(LogId::from) >= Some(commit.into()))
+    let term = message.vote.unwrap_or_default().term;
+    let commit = message.leader_commit.filter(|commit| commit.term == term);
+    commit.is_some_and(|commit| last.map(LogId::from) >= Some(commit.into()))
 }
 
 impl LogRecovery {
-    /// A new log has acknowledged nothing, and needs no recovery.
-    pub(in crate::raft) fn new(is_log_new: bool) -> LogRecovery {
-        LogRecovery { is_finished: is_log_new, ..LogRecovery::default() }
+    /// A member that is known to be new has acknowledged nothing, and needs no recovery.
+    pub(in crate::raft) fn new(is_member_new: bool) -> LogRecovery {
+        LogRecovery { is_finished: is_member_new, ..LogRecovery::default() }
     }
 
     pub(in crate::raft) fn start(&mut self, now: Duration) {
@@ -53,8 +62,27 @@ impl LogRecovery {
     }
 
     pub(super) fn note_answer(&mut self, voter: u64, answer: &pb::VoteResponse, now: Duration) {
-        self.committed = self.committed.max(answer.committed.map(LogId::from));
+        if let Some(reported) = answer.committed.map(LogId::from) {
+            let known = self.committed.entry(voter).or_insert(reported);
+            *known = reported.max(*known);
+        }
+        if let Some(vote) = answer.vote {
+            self.terms.entry(voter).or_insert(vote.term);
+        }
         self.ends.insert(voter, (answer.last_log_id.map(LogId::from), now));
+    }
+
+    /// Forgets the answers of a voter whose entries are not this cluster's.
+    pub(super) fn note_foreign(&mut self, voter: u64, now: Duration) {
+        self.committed.remove(&voter);
+        self.terms.remove(&voter);
+        self.ends.insert(voter, (None, now));
+    }
+
+    /// The highest term in which this member may have voted for another member than `sender`.
+    pub(super) fn forgotten_term(&self, sender: u64) -> u64 {
+        let others = self.terms.iter().filter(|(voter, _)| **voter != sender);
+        others.map(|(_, term)| *term).max().unwrap_or(0)
     }
 
     /// Whether each of `voters` has told the end of its log, or has had the time to do so.
@@ -79,7 +107,7 @@ impl LogRecovery {
         if !self.knows_logs(others, now, timeouts) {
             return None;
         }
-        if end < self.committed {
+        if end < self.committed.values().max().copied() {
             return Some(false);
         }
         let mut answers = others.iter().filter_map(|voter| self.ends.get(voter));

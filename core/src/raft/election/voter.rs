@@ -17,9 +17,9 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Answers a candidate's request for a vote.
     pub async fn vote(&self, asked: pb::VoteRequest) -> Result<pb::VoteResponse, PeerError> {
         let (context, vote) = (&self.context, asked.vote.ok_or(NO_VOTE)?);
-        if !asked.leadership_transfer
-            && let Some(why) = self.objection(&asked).await
-        {
+        if asked.leadership_transfer {
+            self.recall_term(&vote).await;
+        } else if let Some(why) = self.objection(&asked).await {
             self.trace_refusal(&asked, false, why);
             return Ok(pb::VoteResponse { vote: Some(self.current_vote()), ..Default::default() });
         }
@@ -45,6 +45,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         if !self.context.may_elect(asked).await {
             return Some(VoteRefusal::MayLackEntries);
         }
+        self.recall_term(&asked.vote.unwrap_or_default()).await;
         // Nothing may be awaited between this check and the vote: a heartbeat that is acknowledged
         // in between would renew the leader's lease.
         let leader = self.current_vote().node_id;
@@ -71,7 +72,12 @@ impl<R: AsyncRuntime> Consensus<R> {
             self.context.state().timer.note_pre_vote();
         }
         // A member that may lack entries needs this and the end of the log, also from a refusal.
-        answer.committed = self.metrics.borrow_watched().local_committed.map(Into::into);
+        let metrics = self.metrics.borrow_watched();
+        // The commits of an old copy that has elected itself alone must not veto all candidates.
+        let membership = metrics.membership_config.membership();
+        let committed =
+            metrics.local_committed.filter(|_| membership.get_node(&vote.node_id).is_some());
+        answer.committed = committed.map(Into::into);
         Ok(answer)
     }
 

@@ -37,6 +37,9 @@ impl<R: AsyncRuntime> Consensus<R> {
                 context.now(),
             );
         }
+        if !context.state().recovery.has_all_committed_entries() {
+            Box::pin(self.recall_term(&vote.into())).await;
+        }
         // Otherwise the leader's repeated messages would pile up in memory.
         if context.log.stalled_for() > context.timeouts.hung_disk {
             return Err(PeerError::DiskHangs);
@@ -99,6 +102,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             last_log_id: last.last_log_id.map(LogId::from),
             last_membership: StoredMembership::try_from(membership)?,
         };
+        self.recall_term(&vote.into()).await;
         let snapshot = Snapshot { meta, snapshot: RaftSnapshot::Received(Box::new(received)) };
         let answer = self.raft.install_full_snapshot(vote, snapshot).await;
         answer.map(|answer| answer.vote.into()).map_err(PeerError::failed)

@@ -44,7 +44,7 @@ impl Transport for Stubborn {
     ) -> BoxFuture<'static, Result<PeerResponse, TransportError>> {
         self.asked.fetch_add(1, Ordering::Relaxed);
         let response = Some(self.answer.clone());
-        Box::pin(async move { Ok(PeerResponse { response }) })
+        Box::pin(async move { Ok(PeerResponse { response, past: None }) })
     }
 }
 

@@ -55,6 +55,7 @@ use openraft::storage::{IOFlushed, LeaderBoundedStreamResult, LogState, RaftLogS
 use openraft::type_config::TypeConfigExt;
 use openraft::{OptionalSend, RaftLogReader};
 
+use crate::api::coraclepb as pb;
 use crate::backend::Backend;
 use crate::error::Fatal;
 use crate::platform::{Disk, Worker};
@@ -70,7 +71,7 @@ use metrics::Counters;
 pub use metrics::LogMetrics;
 pub use record::LogOwner;
 pub(in crate::raft) use record::entry_bytes;
-pub(crate) use repair::StoppedLog;
+pub(crate) use repair::{IntactLog, StoppedLog};
 use writer::{Request, Writer};
 
 /// Sizes, in bytes.
@@ -243,6 +244,22 @@ impl<R: AsyncRuntime> LogStore<R> {
     pub(in crate::raft) fn hard_state(&self) -> (Option<Vote>, Option<LogId>) {
         let state = lock(&self.shared.state);
         (state.vote, state.committed)
+    }
+
+    /// The term of the vote.
+    pub(crate) fn term(&self) -> u64 {
+        self.hard_state().0.map_or(0, |vote| vote.leader_id.term)
+    }
+
+    /// The last entry in the log that is known to be committed.
+    pub(crate) fn last_committed(&self) -> Option<pb::LogId> {
+        let state = lock(&self.shared.state);
+        state.committed.filter(|_| !state.lacks_entries()).map(Into::into)
+    }
+
+    /// The term of the entry `index`, if the log has it.
+    pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
+        lock(&self.shared.state).index.log_id(index).map(|entry| entry.leader_id.term)
     }
 
     pub(in crate::raft) fn last_log_id(&self) -> Option<LogId> {

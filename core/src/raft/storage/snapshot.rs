@@ -7,8 +7,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::log::DurableEnd;
-use crate::api::coraclepb::AppliedState;
-use crate::api::coraclepb::Position;
+use crate::api::coraclepb::{AppliedState, LineageEnd, Position};
 use crate::backend::Contents;
 use crate::backend::{Backend, BackendView, Bucket, Restorer};
 use crate::error::{Fatal, hex};
@@ -35,11 +34,13 @@ pub fn store_applied(
     membership: &StoredMembership,
     log: &DurableEnd,
     position: Option<Position>,
+    lineage: Option<LineageEnd>,
 ) {
     let mut state = AppliedState {
         last_applied: applied.map(Into::into),
         membership: Some(membership.into()),
         position,
+        lineage,
         ..AppliedState::default()
     };
     log.record(&mut state);

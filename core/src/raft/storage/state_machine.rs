@@ -20,6 +20,7 @@ use super::snapshot::{self, RaftSnapshot};
 use crate::api::coraclepb::Command;
 use crate::apply::{self, Applier, Outcome, Reply};
 use crate::error::Fatal;
+use crate::lineage::AppliedCommand;
 use crate::meters::Meters;
 use crate::platform::Worker;
 use crate::raft::types::{LogId, Payload, StoredMembership, TypeConfig};
@@ -210,9 +211,9 @@ impl StateMachine {
                         && (responder.is_some() || self.shared.forwarded.awaits(*id))
                 });
                 let permitted = self.applier.permitted(decoded, is_awaited);
-                if let (Some(keys), Ok(Command { request: Some(request), .. })) =
+                if let (Some(keys), Ok(command @ Command { request: Some(_), .. })) =
                     (long_keys, &permitted.command)
-                    && (self.applier.is_long(request, keys) || (has_begun && self.is_over_limit()))
+                    && (self.is_long(command, keys) || (has_begun && self.is_over_limit()))
                 {
                     group.push_front((entry, responder));
                     break;
@@ -222,6 +223,7 @@ impl StateMachine {
                 self.check_is_next(log_id)?;
                 self.applied = Some(log_id);
                 let change = self.shared.trace.listens().then(|| describe(&entry.payload).0);
+                let applied = permitted.command.as_ref().ok().and_then(AppliedCommand::of);
                 let outcome = match entry.payload {
                     EntryPayload::Blank => Ok(Reply::Empty),
                     EntryPayload::Membership(membership) => {
@@ -238,13 +240,13 @@ impl StateMachine {
                         self.shared.forwarded.complete(id, outcome)
                     }
                 };
+                self.applier.lineage.advance(log_id.into(), applied)?;
                 if let Some(change) = change {
                     self.tell_applied(log_id, change);
                 }
                 answers.push((responder, outcome));
             }
-            let (backend, position) = (&self.applier.backend, self.applier.timeline.write());
-            snapshot::store_applied(backend, self.applied, &self.membership, &self.log, position);
+            self.store_applied();
             batch.end();
         }
         self.shared.applied.advance(self.applied.map_or(0, |id| id.index));
@@ -254,6 +256,21 @@ impl StateMachine {
             }
         }
         Ok(())
+    }
+
+    /// Whether `command` takes as long as deleting `keys` keys. A comparison's mark reads all
+    /// leases.
+    fn is_long(&self, command: &Command, keys: usize) -> bool {
+        command.request.as_ref().is_some_and(|request| self.applier.is_long(request, keys))
+            || (command.comparison_mark.is_some() && self.applier.lessor.count() >= keys)
+    }
+
+    fn store_applied(&self) {
+        let Applier { backend, timeline, lineage, .. } = &*self.applier;
+        let position = timeline.write();
+        let lineage = Some(lineage.write());
+        let membership = &self.membership;
+        snapshot::store_applied(backend, self.applied, membership, &self.log, position, lineage);
     }
 
     fn check_is_next(&self, log_id: LogId) -> Result<(), Fatal> {

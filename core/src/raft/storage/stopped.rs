@@ -122,7 +122,8 @@ pub fn recover(
                 }
             }
         }
-        store_applied(backend, applied, &membership, &log.durable_end(), applier.timeline.write());
+        let position = applier.timeline.write();
+        store_applied(backend, applied, &membership, &log.durable_end(), position, None);
         batch.end();
         backend.flush()?;
     }

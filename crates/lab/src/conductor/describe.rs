@@ -47,7 +47,9 @@ pub(super) fn describe(body: &Body, asked: Option<MessageKind>) -> Message {
             _ => message(MessageKind::Other, false, Fields(Vec::new())),
         },
         Body::PeerAnswer { data, .. } => match pb::PeerResponse::decode(bytes(data)) {
-            Ok(pb::PeerResponse { response: Some(response) }) => describe_answer(&response, asked),
+            Ok(pb::PeerResponse { response: Some(response), .. }) => {
+                describe_answer(&response, asked)
+            }
             _ => message(MessageKind::Other, true, Fields(Vec::new())),
         },
         other => describe_rpc(other),

@@ -145,7 +145,7 @@ where
 
     /// Answers the HTTP request that begins with `seen`.
     async fn answer_http(&self, socket: &Socket, seen: &[u8]) -> io::Result<()> {
-        let request = PeerRequest { request: Some(Request::Members(Members {})), asker: None };
+        let request = PeerRequest::of(Request::Members(Members {}));
         let Some(Response::Members(cluster)) = (self.handle)(0, request).await.response else {
             return Err(io::Error::other("the node did not list its members"));
         };

@@ -36,7 +36,8 @@ use crate::front::io::{Socket, flushing};
 
 /// After a failed attempt, requests fail at once for this long, which doubles each time.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// A wiped member listens for its former peers for `--former-peers-wait`, which must be longer.
+const LONGEST_PAUSE: Duration = Duration::from_millis(150);
 
 /// When a second attempt to connect begins beside the first one. A listener that is just closing
 /// can drop the first packet, which TCP would repeat only after a second.

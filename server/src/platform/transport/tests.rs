@@ -27,7 +27,7 @@ async fn answer(from: u64, request: PeerRequest) -> PeerResponse {
         }),
         _ => std::future::pending().await,
     };
-    PeerResponse { response: Some(response) }
+    PeerResponse::of(response)
 }
 
 /// Starts member 2 of [`CLUSTER`]; returns its target.
@@ -103,17 +103,17 @@ fn transport(cluster_id: u64) -> TcpTransport {
 }
 
 fn read_index() -> PeerRequest {
-    PeerRequest { request: Some(Request::ReadIndex(pb::ReadIndex::default())), asker: None }
+    PeerRequest::of(Request::ReadIndex(pb::ReadIndex::default()))
 }
 
 /// A request of slightly more than `length` bytes.
 fn propose(length: usize) -> PeerRequest {
     let request = pb::Propose { commands: vec![vec![1; length].into()] };
-    PeerRequest { request: Some(Request::Propose(request)), asker: None }
+    PeerRequest::of(Request::Propose(request))
 }
 
 fn members() -> PeerRequest {
-    PeerRequest { request: Some(Request::Members(pb::Members {})), asker: None }
+    PeerRequest::of(Request::Members(pb::Members {}))
 }
 
 #[tokio::test]
@@ -122,7 +122,7 @@ async fn requests_are_answered_in_any_number_and_order() {
     let transport = transport(CLUSTER);
     let never = PeerRequest {
         request: Some(Request::MoveLeader(pb::MoveLeader { target: 3 })),
-        asker: None,
+        ..Default::default()
     };
     let never = transport.call(target.clone(), never, Duration::from_millis(300));
     let large = propose(8 << 20);
@@ -273,7 +273,7 @@ async fn a_broken_connection_fails_its_requests_and_is_made_anew() {
     transport.call(target.clone(), read_index(), LIMIT).await.unwrap();
     let never = PeerRequest {
         request: Some(Request::MoveLeader(pb::MoveLeader { target: 3 })),
-        asker: None,
+        ..Default::default()
     };
     let waiting = tokio::spawn(transport.call(target.clone(), never, LIMIT));
     // Is answered only after the request above was read.

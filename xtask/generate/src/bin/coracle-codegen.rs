@@ -51,6 +51,10 @@ fn main() -> Result<()> {
     let mut config = prost_build::Config::new();
     // Keys and values are slices of the received frame instead of copies.
     config.bytes(["."]).out_dir(&messages);
+    // Messages between members are copied often, and these fields are large.
+    for field in ["PeerRequest.past", "PeerResponse.past", "Past.sender"] {
+        config.boxed(format!(".coraclepb.{field}"));
+    }
     config.compile_fds(descriptors.clone())?;
 
     let mut builder = tonic_prost_build::configure()

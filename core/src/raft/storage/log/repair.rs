@@ -14,6 +14,7 @@ use crate::api::coraclepb as pb;
 use crate::error::{Damage, Fatal};
 use crate::platform::{Disk, on_worker};
 use crate::raft::types::{AsyncRuntime, LogId, NO_MEMBER, Vote};
+use crate::set_aside::SetAside;
 use crate::wal::{self, Segments, Wal, WalOptions};
 
 impl<R: AsyncRuntime> LogStore<R> {
@@ -63,14 +64,27 @@ pub(crate) struct StoppedLog {
     pub owner: LogOwner,
 }
 
+#[derive(Clone, Copy)]
+pub(crate) struct IntactLog {
+    /// The index of the oldest state that the log continues.
+    pub oldest_state: u64,
+    /// The last entry that is known to be committed.
+    pub committed: Option<pb::LogId>,
+}
+
 impl StoppedLog {
+    /// Makes a start fail until the log is [replaced](StoppedLog::replace).
+    pub(crate) fn invalidate(&self) -> Result<(), Fatal> {
+        self.end_file().invalidate_log()
+    }
+
     /// Fails if all segments are gone from a folder that is still the log's.
     pub(crate) fn check_exists(&self) -> Result<(), Fatal> {
         if wal::is_on(&*self.disk)? { Ok(()) } else { self.end_file().check(End::default()) }
     }
 
-    /// The index of the oldest state that the log continues; `None` if the log is damaged.
-    pub(crate) fn oldest_state(&self) -> Result<Option<u64>, Fatal> {
+    /// `None` if the log is damaged or lacks entries.
+    pub(crate) fn intact(&self) -> Result<Option<IntactLog>, Fatal> {
         let opened = self.open().and_then(|(wal, replay)| {
             self.end_file().check(End::of(&wal, &replay.base)).map(|()| replay.base)
         });
@@ -78,7 +92,10 @@ impl StoppedLog {
         match opened {
             Ok(base) if base.owner.or(self.owner) != self.owner => Err(log_is_foreign(&*self.disk)),
             Ok(base) if base.vote.is_none() || index(base.committed) > index(base.last) => Ok(None),
-            Ok(base) => Ok(Some(index(base.purged).unwrap_or(0))),
+            Ok(base) => Ok(Some(IntactLog {
+                oldest_state: index(base.purged).unwrap_or(0),
+                committed: base.committed.or(base.purged).map(Into::into),
+            })),
             Err(fatal) if fatal.damage() == Some(Damage::Log) => Ok(None),
             Err(fatal) => Err(fatal),
         }
@@ -110,11 +127,12 @@ impl StoppedLog {
     pub(crate) fn replace(
         &self,
         applied: pb::LogId,
+        set: SetAside,
         install: impl FnOnce() -> Result<(), Fatal>,
     ) -> Result<(), Fatal> {
-        self.end_file().invalidate_log()?;
+        self.invalidate()?;
         install()?;
-        wal::set_aside(&*self.disk)?;
+        wal::set_aside(&*self.disk, set)?;
         let (vote, last) = (Some(abstention(applied.into())), Some(applied.into()));
         let base = LogBase { vote, purged: last, last, committed: last, owner: self.owner };
         let wal =

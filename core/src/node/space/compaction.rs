@@ -6,13 +6,13 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::{Defragmenter, SpaceKeeper};
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::etcdserverpb::CompactionRequest;
-use crate::auth::Identity;
 use crate::humanize::humanize_bytes;
 use crate::journal::{self, Action};
 use crate::limits::DEFAULT_QUOTA_BYTES;
-use crate::node::Node;
+use crate::node::propose::Proposer;
 use crate::platform::on_worker;
 use crate::raft::types::AsyncRuntime;
 
@@ -50,17 +50,21 @@ fn surplus(revisions: i64, in_use: u64, quota: u64) -> i64 {
     (revisions as f64 * (in_use - quota / 100 * AIM) as f64 / in_use as f64).ceil() as i64
 }
 
-impl<R: AsyncRuntime> Node<R> {
-    pub(super) async fn compact_for_space(&self, retention: Duration) {
-        let (store, backend) = (&self.state.store, &self.state.backend);
-        let quota = self.state.quota.bytes().try_into().unwrap_or(DEFAULT_QUOTA_BYTES as u64);
+impl SpaceKeeper {
+    pub(in crate::node) async fn compact<R: AsyncRuntime>(
+        &self,
+        retention: Duration,
+        proposer: &dyn Proposer,
+    ) {
+        let Defragmenter { store, backend, worker, healing, meters, .. } = &self.defragmenter;
+        let quota = self.quota.bytes().try_into().unwrap_or(DEFAULT_QUOTA_BYTES as u64);
         let mut notes = Notes { retention, notes: VecDeque::new() };
         // The compaction whose effect the measured size includes.
         let mut measured = 0;
         loop {
             R::sleep(self.config.heartbeat_interval).await;
             let (compacted, current) = (store.compact_revision().max(0), store.current_revision());
-            let allowed = notes.advance(self.meters.now(), current);
+            let allowed = notes.advance(meters.now(), current);
             if !self.leadership.role().is_leader || allowed <= compacted {
                 continue;
             }
@@ -73,17 +77,17 @@ impl<R: AsyncRuntime> Node<R> {
                         backend.flush().map(|()| true)
                     }
                 };
-                match on_worker(&self.shared.worker, flush).await {
+                match on_worker(worker, flush).await {
                     Ok(true) => measured = compacted,
                     Ok(false) => continue,
-                    Err(fatal) => return self.fail(fatal),
+                    Err(fatal) => return healing.fail(fatal),
                 }
             }
             let in_use = backend.size_in_use();
             let revision = allowed.min(compacted + surplus(current - compacted, in_use, quota));
             let request =
                 CommandRequest::Compaction(CompactionRequest { revision, physical: false });
-            if revision > compacted && self.propose(&Identity::Internal, request).await.is_ok() {
+            if revision > compacted && proposer.propose_to_leader(request).await.is_ok() {
                 let [in_use, quota] = [in_use, quota].map(humanize_bytes);
                 let text =
                     format!("compacted to revision {revision}, with {in_use} of {quota} in use");

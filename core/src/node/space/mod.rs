@@ -1,24 +1,33 @@
 //! Defragments and disarms NOSPACE without an operator. The members agree through optional
 //! requests, because a new kind of log entry would need a new protocol.
 
+mod compaction;
+mod defragment;
+
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 
+pub(super) use self::defragment::Defragmenter;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
-use crate::api::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
+use crate::api::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, Member};
+use crate::cluster::{Alarms, Members};
 use crate::humanize::humanize_bytes;
 use crate::journal::{self, Action};
 use crate::limits::QUOTA_WAIT;
-use crate::node::{AutoCompaction, Node};
+use crate::node::leadership::Leadership;
+use crate::node::propose::Proposer;
+use crate::node::{AutoCompaction, NodeConfig};
 use crate::notify::Notify;
+use crate::platform::{Platform, Transport};
+use crate::quota::Quota;
 use crate::raft::types::AsyncRuntime;
-use crate::sync::Mutex;
 
 /// Up to this share of the quota a member is well below it, in percent.
 const ROOMY: u64 = 80;
@@ -32,14 +41,27 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 const HUNG_TIMEOUTS: u32 = 30;
 const ROOM_POLL: Duration = Duration::from_millis(10);
 
+/// Keeps the member's database below its quota.
+pub(super) struct SpaceKeeper {
+    pub own_id: u64,
+    /// Also has the backend, the store, their worker and the metrics.
+    pub defragmenter: Defragmenter,
+    pub quota: Arc<Quota>,
+    pub alarms: Arc<Alarms>,
+    pub members: Arc<Members>,
+    pub leadership: Arc<Leadership>,
+    pub transport: Arc<dyn Transport>,
+    pub platform: Arc<dyn Platform>,
+    pub config: Arc<NodeConfig>,
+    pub turn: Turn,
+}
+
 #[derive(Default)]
-pub(in crate::node) struct Space {
+pub(super) struct Turn {
     /// Set before this member asks the others. So of two that ask at once, at most one proceeds.
     has_turn: AtomicBool,
     /// A write waits for room.
     wake: Notify,
-    /// When the backend's worker last finished a regular job.
-    pub worker_seen: Mutex<Option<Duration>>,
 }
 
 /// Why a defragmentation is due.
@@ -73,93 +95,95 @@ impl Usage {
     }
 }
 
-impl<R: AsyncRuntime> Node<R> {
-    fn space_usage(&self) -> Usage {
+impl SpaceKeeper {
+    fn usage(&self) -> Usage {
         Usage {
-            size: self.state.backend.flushed_size(),
-            in_use: self.state.backend.size_in_use(),
-            quota: self.state.quota.bytes().try_into().unwrap_or(u64::MAX),
-            has_alarm: self.state.alarms.is_raised(AlarmType::Nospace),
+            size: self.defragmenter.backend.flushed_size(),
+            in_use: self.defragmenter.backend.size_in_use(),
+            quota: self.quota.bytes().try_into().unwrap_or(u64::MAX),
+            has_alarm: self.alarms.is_raised(AlarmType::Nospace),
         }
     }
 
-    pub(in crate::node) fn own_space(&self) -> pb::Space {
-        let seen = *self.space.worker_seen.lock();
-        if seen
-            .is_some_and(|at| self.meters.since(at) > self.config.election_timeout * HUNG_TIMEOUTS)
-        {
+    pub(super) fn own_space(&self) -> pb::Space {
+        let seen = self.defragmenter.healing.worker_seen();
+        if seen.is_some_and(|at| {
+            self.defragmenter.meters.since(at) > self.config.election_timeout * HUNG_TIMEOUTS
+        }) {
             return pb::Space { has_room: true, defragments: false };
         }
         pb::Space {
-            has_room: self.state.backend.size() <= self.space_usage().roomy(),
-            defragments: self.space.has_turn.load(Ordering::SeqCst)
-                || self.meters.defrag_inflight.get() > 0,
+            has_room: self.defragmenter.backend.size() <= self.usage().roomy(),
+            defragments: self.turn.has_turn.load(Ordering::SeqCst)
+                || self.defragmenter.meters.defrag_inflight.get() > 0,
         }
     }
 
     /// The other members that answer. One of an older release counts as full.
     async fn others_space(&self) -> Vec<(u64, pb::Space)> {
-        let ask = |id| async move {
-            match self
-                .call_peer(id, Request::Space(pb::Empty {}), self.config.election_timeout)
-                .await
-                .ok()?
-            {
+        let ask = |member: Member| async move {
+            let id = member.id;
+            let question = pb::PeerRequest::of(Request::Space(pb::Empty {}));
+            let target = self.members.target(member);
+            let answer = self.transport.call(target, question, self.config.election_timeout).await;
+            match answer.ok()?.response? {
                 Response::Space(space) => Some((id, space)),
                 _ => Some((id, pb::Space::default())),
             }
         };
-        join_all(self.others().into_iter().map(ask)).await.into_iter().flatten().collect()
+        let others = self.members.list().into_iter().filter(|member| member.id != self.own_id);
+        join_all(others.map(ask)).await.into_iter().flatten().collect()
     }
 
     /// Waits while the member is making room for `cost` bytes; returns whether it has.
-    pub(in crate::node) async fn wait_for_room(&self, cost: u64) -> bool {
+    pub(super) async fn wait_for_room<R: AsyncRuntime>(&self, cost: u64) -> bool {
         let compacts = matches!(self.config.auto_compaction, Some(AutoCompaction::Space(_)));
         let defragments =
-            || self.state.store.compaction_pending() || self.space_usage().reason().is_some();
+            || self.defragmenter.store.compaction_pending() || self.usage().reason().is_some();
         if !(compacts || (self.config.self_healing && defragments())) {
             return false;
         }
-        let begun = self.meters.now();
-        while !self.state.quota.admits(self.state.backend.size(), cost) {
-            if self.meters.since(begun) >= QUOTA_WAIT {
+        let begun = self.defragmenter.meters.now();
+        while !self.quota.admits(self.defragmenter.backend.size(), cost) {
+            if self.defragmenter.meters.since(begun) >= QUOTA_WAIT {
                 return false;
             }
-            self.space.wake.notify();
+            self.turn.wake.notify();
             R::sleep(ROOM_POLL).await;
         }
         true
     }
 
-    pub(super) async fn defragment_when_due(&self) {
+    pub(super) async fn defragment_when_due<R: AsyncRuntime>(&self) {
         let mut next_routine = Duration::ZERO;
         loop {
             // Either ends the pause.
-            let _ = R::timeout(self.config.election_timeout, self.space.wake.notified()).await;
-            match self.space_usage().reason() {
+            let _ = R::timeout(self.config.election_timeout, self.turn.wake.notified()).await;
+            match self.usage().reason() {
                 Some(Reason::Quota) => {}
-                Some(Reason::Routine) if self.meters.now() >= next_routine => {}
+                Some(Reason::Routine) if self.defragmenter.meters.now() >= next_routine => {}
                 _ => continue,
             }
             let is_busy = self.own_space().defragments;
-            self.space.has_turn.store(true, Ordering::SeqCst);
+            self.turn.has_turn.store(true, Ordering::SeqCst);
             let pause = if is_busy || self.others_space().await.iter().any(|(_, it)| it.defragments)
             {
                 self.config.heartbeat_interval * (self.platform.random() % 200) as u32 / 100
             } else {
-                next_routine = self.meters.now() + ROUTINE_PAUSE;
-                self.defragment_in_turn().await
+                next_routine = self.defragmenter.meters.now() + ROUTINE_PAUSE;
+                self.defragment_in_turn::<R>().await
             };
-            self.space.has_turn.store(false, Ordering::SeqCst);
+            self.turn.has_turn.store(false, Ordering::SeqCst);
             R::sleep(pause).await;
         }
     }
 
     /// Returns the pause after it, in which the other members get their turns.
-    async fn defragment_in_turn(&self) -> Duration {
-        let backend = &self.state.backend;
-        let (begun, before, number) = (self.meters.now(), backend.size(), backend.number());
-        if self.defragment_with(backend.same_format()).await.is_err() {
+    async fn defragment_in_turn<R: AsyncRuntime>(&self) -> Duration {
+        let backend = &self.defragmenter.backend;
+        let (begun, before, number) =
+            (self.defragmenter.meters.now(), backend.size(), backend.number());
+        if self.defragmenter.run::<R>(backend.same_format()).await.is_err() {
             return FAILURE_PAUSE;
         }
         // Nothing is copied while a snapshot is being received.
@@ -169,16 +193,15 @@ impl<R: AsyncRuntime> Node<R> {
         let [before, after] = [before, backend.size()].map(humanize_bytes);
         let text = format!("defragmented its database from {before} to {after}");
         journal::record(&*self.platform, Action::Defragment, text);
-        self.meters.since(begun).max(self.config.heartbeat_interval)
+        self.defragmenter.meters.since(begun).max(self.config.heartbeat_interval)
     }
 
     /// A silent member that returns full raises the alarm again at the next write.
-    pub(super) async fn disarm_no_space(&self) {
+    pub(super) async fn disarm_no_space<R: AsyncRuntime>(&self, proposer: &dyn Proposer) {
         loop {
             R::sleep(self.config.election_timeout).await;
-            let (role, alarms) =
-                (self.leadership.role(), self.state.alarms.list(AlarmType::Nospace));
-            let is_manual = self.state.quota.is_alarm_manual.load(Ordering::Relaxed);
+            let (role, alarms) = (self.leadership.role(), self.alarms.list(AlarmType::Nospace));
+            let is_manual = self.quota.is_alarm_manual.load(Ordering::Relaxed);
             if !role.is_leader
                 || alarms.is_empty()
                 || is_manual
@@ -189,7 +212,8 @@ impl<R: AsyncRuntime> Node<R> {
             for AlarmMember { member_id, alarm } in alarms {
                 let disarm =
                     AlarmRequest { action: AlarmAction::Deactivate as i32, member_id, alarm };
-                if self.propose_as_leader(role.term, CommandRequest::Alarm(disarm)).await.is_ok() {
+                if proposer.propose_in_term(role.term, CommandRequest::Alarm(disarm)).await.is_ok()
+                {
                     let text = format!("disarmed the alarm NOSPACE of member {member_id:x}");
                     journal::record(&*self.platform, Action::Disarm, text);
                 }
@@ -199,8 +223,10 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// Whether the members that answer are a majority, and all well below their quotas.
     async fn has_room_everywhere(&self) -> bool {
-        let (mut answers, voters) = (self.others_space().await, self.consensus.voters());
-        answers.push((self.identity.member_id, self.own_space()));
+        let mut answers = self.others_space().await;
+        let voters = self.members.list().into_iter().filter(|member| !member.is_learner);
+        let voters: Vec<u64> = voters.map(|member| member.id).collect();
+        answers.push((self.own_id, self.own_space()));
         answers.iter().all(|(_, space)| space.has_room)
             && answers.iter().filter(|(id, _)| voters.contains(id)).count() > voters.len() / 2
     }

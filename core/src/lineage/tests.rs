@@ -1,0 +1,114 @@
+//! Lineages of short logs, and what their comparisons find.
+
+use super::compare::{Agreement, compare};
+use super::*;
+use crate::api::coraclepb::Finding;
+use crate::api::coraclepb::finding::Kind;
+
+/// Applies entries such as `2` (Raft's own entry in term 2), `2a` (the command with the ID `a`),
+/// `2a!` (the same with another effect) and `2m` (a mark with the origin 7).
+fn apply(mut lineage: LineageState, log: &str) -> LineageState {
+    for entry in log.split_whitespace() {
+        let (term, rest) = entry.split_at(1);
+        let index = if lineage.record.terms.is_empty() { 0 } else { lineage.applied + 1 };
+        let command = rest.bytes().next().map(|id| AppliedCommand {
+            id: id.into(),
+            unix_millis: 0,
+            mark: (id == b'm').then_some(pb::ComparisonMark { origin: 7 }),
+        });
+        let log_id = pb::LogId { term: term.parse().unwrap(), index, node_id: 0 };
+        lineage.advance(log_id, command, rest.ends_with('!').into());
+    }
+    lineage
+}
+
+fn of(log: &str) -> LineageState {
+    apply(LineageState::empty(), log)
+}
+
+/// A member whose entries up to `index`, of `term`, were applied by an older release.
+fn upgraded(term: u64, index: u64, log: &str) -> LineageState {
+    apply(LineageState::only(pb::LogId { term, index, node_id: 0 }), log)
+}
+
+/// Each of the two must come to the same result.
+fn both(one: &LineageState, other: &LineageState) -> Result<Agreement, Finding> {
+    let found = compare(one, &other.past_for(one.applied));
+    assert_eq!(found, compare(other, &one.past_for(other.applied)));
+    found
+}
+
+#[test]
+fn members_differ_only_in_what_both_have_applied() {
+    let differs = |kind, index| Err(Finding::new(kind, index));
+    let own = of("0 1 1a 1b 2 2c 2d");
+    for (case, other, expected) in [
+        ("equal", of("0 1 1a 1b 2 2c 2d"), Ok(Some(6))),
+        ("behind", of("0 1 1a"), Ok(Some(2))),
+        ("before the first command of a term", of("0 1 1a 1b 2"), Ok(Some(4))),
+        ("empty", of(""), Ok(None)),
+        ("ahead", of("0 1 1a 1b 2 2c 2d 3 3e"), Ok(Some(6))),
+        ("began separately", of("0 1 1x 1b 2 2c 2d"), differs(Kind::Origin, 1)),
+        ("a longer term", of("0 1 1a 1b 1x"), differs(Kind::Entries, 4)),
+        ("a term with two leaders", of("0 1 1a 1b 2 2x"), differs(Kind::Entries, 5)),
+        ("one leader that went back", of("0 1 1a 1b 2 2c 2x"), differs(Kind::Changes, 6)),
+        ("another effect", of("0 1 1a 1b! 2 2c 2d 2e"), differs(Kind::Changes, 6)),
+        ("upgraded", upgraded(2, 5, "2d"), Ok(Some(6))),
+        ("upgraded later", upgraded(3, 9, ""), Ok(None)),
+        ("upgraded with another log", upgraded(1, 5, ""), differs(Kind::Entries, 5)),
+        ("a later entry of an earlier term", upgraded(1, 9, ""), differs(Kind::Entries, 6)),
+    ] {
+        assert_eq!(both(&own, &other).map(|agreement| agreement.entries), expected, "{case}");
+    }
+}
+
+#[test]
+fn a_mark_gives_upgraded_members_an_origin_and_a_common_digest() {
+    let one = upgraded(2, 5, "2a 2m 2b");
+    let agreement = both(&one, &upgraded(2, 6, "2m 2b 2c")).unwrap();
+    assert_eq!((one.record.origin, agreement.changes), (7, Some(8..=8)));
+    assert_eq!(both(&one, &upgraded(2, 6, "2m 2b!")), Err(Finding::new(Kind::Changes, 8)));
+    assert_eq!(of("0 1 1a 1m").record.origin, u64::from(b'a'), "a known origin stays");
+    assert_eq!(upgraded(0, 3, "4 4a").record.origin, u64::from(b'a'), "a restored cluster");
+    assert_eq!(upgraded(2, 3, "4 4a").record.origin, 0);
+}
+
+#[test]
+fn a_member_that_lags_is_no_witness_for_either_side() {
+    let (own, other) = (of("0 1 1a 1b 1c"), of("0 1 1a 1b 2"));
+    let finding = both(&own, &other).unwrap_err();
+    assert!(!both(&own, &of("0 1 1a 1b")).unwrap().covers(&finding));
+    assert!(both(&own, &of("0 1 1a 1b 1c")).unwrap().covers(&finding));
+    // Digests that began after a difference say nothing about it.
+    let later = both(&of("0 1 1a 1m 1b"), &of("0 1 1a! 1m 1b")).unwrap();
+    assert!(!later.covers(&Finding::new(Kind::Changes, 2)));
+}
+
+#[test]
+fn keys_are_compared_only_at_equal_compact_revisions() {
+    let hashed = |compact_revision, keys, others| LineageState {
+        stored: Some(pb::StoredHash { index: 3, compact_revision, keys, others }),
+        ..of("0 1 1a 1m")
+    };
+    let stored = |other| both(&hashed(5, 1, 1), &other).map(|agreement| agreement.stored);
+    assert_eq!(stored(hashed(5, 1, 1)), Ok(Some(3)));
+    assert_eq!(stored(hashed(6, 2, 1)), Ok(None));
+    assert_eq!(stored(hashed(5, 2, 1)), Err(Finding::new(Kind::Stored, 3)));
+    assert_eq!(stored(hashed(6, 1, 2)), Err(Finding::new(Kind::Stored, 3)));
+}
+
+#[test]
+fn terms_and_digests_have_bounds() {
+    let mut lineage = of("0 1 1a");
+    for index in 3..=2 * LINEAGE_DIGESTS as u64 {
+        lineage.advance(pb::LogId { term: index, index, node_id: 0 }, None, 0);
+    }
+    assert_eq!(lineage.record.terms.len(), LINEAGE_TERMS);
+    assert_eq!(lineage.digests.len(), LINEAGE_DIGESTS);
+    assert_eq!(both(&lineage, &of("0 1 1x")), Err(Finding::new(Kind::Origin, 1)));
+}
+
+#[test]
+fn all_releases_compute_this_digest() {
+    assert_eq!(of("0 1 1a 2 2b!").digest_at(4).unwrap().value, 3456740289978136433);
+}

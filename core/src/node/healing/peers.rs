@@ -1,0 +1,83 @@
+//! Requests of a damaged member to the members from which it can fetch data.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, select};
+use futures_util::stream::{BoxStream, FuturesUnordered, StreamExt};
+
+use super::ANSWER_TIME;
+use crate::api::coraclepb::peer_request::Request;
+use crate::api::coraclepb::peer_response::Response;
+use crate::api::coraclepb::{Past, PeerRequest, PeerResponse};
+use crate::error::Code;
+use crate::platform::{PeerTarget, Platform, TransportError};
+use crate::raft::ask::ask_until_answered;
+use crate::raft::types::AsyncRuntime;
+
+pub(super) struct Peers {
+    pub platform: Arc<dyn Platform>,
+    pub targets: Vec<PeerTarget>,
+    /// The time limit for a short answer.
+    pub patience: Duration,
+    /// Sent with each request, so that the answer has the peer's past.
+    pub past: Option<Box<Past>>,
+}
+
+pub(super) struct Answer {
+    pub response: Response,
+    /// `None` from an older release.
+    pub past: Option<Box<Past>>,
+}
+
+impl Peers {
+    pub(super) fn call(
+        &self,
+        target: &PeerTarget,
+        request: Request,
+        limit: Duration,
+    ) -> BoxFuture<'static, Result<PeerResponse, TransportError>> {
+        let request = PeerRequest { past: self.past.clone(), ..PeerRequest::of(request) };
+        self.platform.transport().call(target.clone(), request, limit)
+    }
+
+    /// Those that answer, the nearest first.
+    pub(super) fn reachable(&self) -> BoxStream<'static, PeerTarget> {
+        let ping = |target: PeerTarget| {
+            let answer = self.call(&target, Request::Ping(Default::default()), self.patience);
+            async move { answer.await.ok().map(|_| target) }.boxed()
+        };
+        let pings: FuturesUnordered<_> = self.targets.iter().cloned().map(ping).collect();
+        pings.filter_map(std::future::ready).boxed()
+    }
+
+    /// Repeats `request` until `target` answers, or no longer answers pings. The error is for the
+    /// operator.
+    pub(super) async fn ask<R: AsyncRuntime>(
+        &self,
+        target: &PeerTarget,
+        request: Request,
+    ) -> Result<Answer, String> {
+        let answer = ask_until_answered::<R, _>(self.patience, ANSWER_TIME, || {
+            self.call(target, request.clone(), ANSWER_TIME)
+        });
+        let silence = async {
+            loop {
+                R::sleep(self.patience).await;
+                let ping =
+                    || self.call(target, Request::Ping(Default::default()), self.patience * 4);
+                ask_until_answered::<R, _>(self.patience / 2, self.patience, ping).await?;
+            }
+        };
+        let answer = select(answer.boxed(), silence.boxed()).await.factor_first().0;
+        let PeerResponse { response, past } = answer.map_err(|error| error.to_string())?;
+        match response {
+            Some(Response::Error(status)) if status.code != Code::InvalidArgument as u32 => {
+                Err(status.message)
+            }
+            Some(Response::Error(_)) | None => Err("it runs an older release".to_owned()),
+            Some(response) => Ok(Answer { response, past }),
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Copies the database into a new file, in steps between which the member goes on.
+
+use std::sync::Arc;
+
+use futures_channel::oneshot;
+
+use crate::backend::{Backend, BackendOptions, DefragmentError};
+use crate::error::{Code, Error, Fatal};
+use crate::humanize::{humanize_bytes, humanize_duration};
+use crate::limits;
+use crate::meters::Meters;
+use crate::mvcc::Store;
+use crate::node::healing::Healing;
+use crate::node::stop::StopSignal;
+use crate::platform::{Worker, in_steps};
+use crate::raft::types::AsyncRuntime;
+
+#[derive(Clone)]
+pub(in crate::node) struct Defragmenter {
+    pub backend: Arc<Backend>,
+    pub store: Arc<Store>,
+    pub worker: Arc<dyn Worker>,
+    pub healing: Arc<Healing>,
+    pub stop: Arc<StopSignal>,
+    pub meters: Arc<Meters>,
+}
+
+impl Defragmenter {
+    /// `options` determine the format of the new database.
+    pub(in crate::node) async fn run<R: AsyncRuntime>(
+        &self,
+        options: BackendOptions,
+    ) -> Result<(), Error> {
+        let Defragmenter { backend, store, worker, healing, stop, meters } = self.clone();
+        let measured = backend.clone();
+        let compact_revision = store.compact_revision();
+        let step = move || -> Result<Option<Result<(), Error>>, Fatal> {
+            // The next start removes an unfinished copy.
+            if stop.reason().is_some() {
+                return Ok(Some(Err(Error::Stopped)));
+            }
+            // Compacted revisions are removed first: the copy would only take their space again.
+            if store.is_removing(compact_revision) {
+                store.compact_step(limits::COMPACTION_BATCH)?;
+                return Ok(None);
+            }
+            match backend.defragment_step_with(options) {
+                Ok(continues) => Ok((!continues).then_some(Ok(()))),
+                Err(DefragmentError::Fatal(fatal)) => Err(fatal),
+                Err(error) => {
+                    crate::log!(warn, %error, "failed to defragment");
+                    Ok(Some(Err(Error::Other(Code::Unknown, error.to_string()))))
+                }
+            }
+        };
+        let (sender, done) = oneshot::channel();
+        // A task of its own completes the work even if the caller stops waiting.
+        drop(R::spawn(async move {
+            let (start, size, in_use) = (meters.now(), measured.size(), measured.size_in_use());
+            crate::log!(info, "starting defragment");
+            crate::log!(
+                info,
+                current_db_size_bytes = size,
+                current_db_size = humanize_bytes(size),
+                current_db_size_in_use_bytes = in_use,
+                current_db_size_in_use = humanize_bytes(in_use),
+                "defragmenting"
+            );
+            meters.defrag_inflight.add(1);
+            let done =
+                in_steps(&worker, step).await.unwrap_or_else(|fatal| Err(healing.report(fatal)));
+            meters.defrag_inflight.subtract(1);
+            let took = meters.since(start);
+            meters.backend_defrag.took(took);
+            if done.is_ok() {
+                let (size_now, in_use_now) = (measured.size(), measured.size_in_use());
+                crate::log!(
+                    info,
+                    current_db_size_bytes_diff = size_now as i64 - size as i64,
+                    current_db_size_bytes = size_now,
+                    current_db_size = humanize_bytes(size_now),
+                    current_db_size_in_use_bytes_diff = in_use_now as i64 - in_use as i64,
+                    current_db_size_in_use_bytes = in_use_now,
+                    current_db_size_in_use = humanize_bytes(in_use_now),
+                    took = humanize_duration(took),
+                    "finished defragmenting directory"
+                );
+                crate::log!(info, "finished defragment");
+            }
+            // The caller may be gone.
+            let _ = sender.send(done);
+        }));
+        done.await.unwrap_or(Err(Error::Stopped))
+    }
+}
