@@ -123,7 +123,7 @@ impl Member {
 
     fn prepare(flags: &[&str], mut ports: Ports) -> Result<Member, Error> {
         let lacks = |names: &[&str]| names.iter().all(|name| flag(flags, name).is_none());
-        let mut all = Vec::new();
+        let mut all = vec!["--former-peers-wait=0s".to_owned()];
         if lacks(&CLIENT_FLAGS) {
             let url = url(ports.reserve()?);
             all.extend(CLIENT_FLAGS.map(|name| format!("--{name}={url}")));

@@ -12,6 +12,7 @@
 //! cluster knows the member. A stop does this in reverse order, but first transfers leadership
 //! while clients are still served.
 
+mod former_peers;
 mod peer_ports;
 mod repair;
 mod takeover;
@@ -89,6 +90,13 @@ pub enum ServeError {
     Backup(anyhow::Error),
     #[error("a file is damaged, and the disk hangs; check the disk and start the member again")]
     StillWriting,
+    #[error(
+        "member {own:x} has already been bootstrapped: its data directory is empty, but member \
+         {peer:x} of its cluster calls it. Is a disk not mounted? If the data is lost, start it \
+         with --initial-cluster-state=existing and all members in --initial-cluster. To begin an \
+         empty cluster instead, stop the former members first"
+    )]
+    FormerPeer { own: u64, peer: u64 },
     #[error("cannot start a thread: {0}")]
     Thread(#[from] io::Error),
     #[error(transparent)]
@@ -488,6 +496,10 @@ fn run_node(
             let listeners = listeners
                 .map(|(listener, tls)| Ok((listener.into_async()?, tls)))
                 .collect::<io::Result<Vec<_>>>()?;
+            let wait = config.former_peers_wait;
+            if let Some(own) = config.node.lone_identity().filter(|_| peers.turn_away) {
+                former_peers::expect_none(&listeners, own, wait).await?;
+            }
             let member = tokio::select! {
                 member = Node::start(config.node, Arc::new(native)) => member?,
                 never = turn_away(&listeners), if peers.turn_away => match never {},

@@ -18,6 +18,8 @@ pub struct Config {
     pub node: NodeConfig,
     /// The fault of the initial cluster, if there is one. It matters only to a new member.
     pub initial_cluster_fault: Option<String>,
+    /// `--former-peers-wait`
+    pub former_peers_wait: Duration,
     pub data_dir: PathBuf,
     /// The folder for the log, if `--wal-dir` sets one.
     pub wal_dir: Option<PathBuf>,

@@ -243,6 +243,13 @@ pub(super) const FLAGS: &[Flag] = &[
          operator (not in etcd)."),
     acts(Features, "scrub-interval", Time, "24h",
         "How often --self-healing reads all files to find damage; 0: never (not in etcd)."),
+    acts(Features, "compare-interval", Time, "24h",
+        "How often the members compare all their stored data; 0: only after an upgrade or a \
+         restore. They always compare what they apply (not in etcd)."),
+    acts(Features, "former-peers-wait", Time, "500ms",
+        "How long a new cluster of one member listens before it starts: if members of a cluster \
+         with its ID call, its data is missing, and it stops. It does not wait with the default \
+         peer URL (not in etcd)."),
     acts(Features, "lease-reads", Bool, "false",
         "Linearizable reads do not ask a quorum while the leader's lease lasts (not in etcd). Set \
          this on every member; unless a majority has it, reads ask a quorum. A member that has or \
