@@ -142,7 +142,9 @@ async fn health<R: AsyncRuntime>(node: &Node<R>, query: &Query<'_>) -> Response<
     let serializable = query.all("serializable").next().as_deref() == Some("true");
     let excluded: Vec<_> = query.all("exclude").collect();
     let excluded: Vec<_> = excluded.iter().map(AsRef::as_ref).collect();
-    let reason = match fault(&node.info(), serializable, &excluded) {
+    // Older manifests probe with `serializable`, and a restart would not help this member.
+    let differs = node.refusal().filter(|_| !serializable).map(|_| "DATA DIFFERS".to_owned());
+    let reason = match differs.or_else(|| fault(&node.info(), serializable, &excluded)) {
         Some(reason) => Some(reason),
         None => range_fault(read(node, serializable).await),
     };
@@ -265,7 +267,7 @@ impl Check {
                 if node.info().alarms.iter().any(corrupt) {
                     return Err("alarm activated: CORRUPT".to_owned());
                 }
-                Ok(())
+                node.refusal().map_or(Ok(()), |refusal| Err(refusal.message().to_owned()))
             }
             SerializableRead => read(node, true).await,
             LinearizableRead => read(node, false).await,

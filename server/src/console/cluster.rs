@@ -12,6 +12,7 @@ use coracle_core::auth::{Caller, Rights};
 use coracle_core::error::Error;
 use coracle_core::journal;
 use coracle_core::key_range::KeyRange;
+use coracle_core::node::Difference;
 use coracle_core::trace::Change;
 use coracle_native::disk::NativeDisk;
 use futures_util::future::join_all;
@@ -62,10 +63,7 @@ impl Reporter {
             true => json(&self.report(member)),
             false => self.answer_question(member, &asked.question),
         };
-        member
-            .others()
-            .contains(&from)
-            .then(|| PeerResponse { response: Some(Response::Report(answer())) })
+        member.others().contains(&from).then(|| PeerResponse::of(Response::Report(answer())))
     }
 
     /// The report for an administrator.
@@ -80,7 +78,10 @@ impl Reporter {
         };
         let mut unreachable = member.others();
         unreachable.retain(|id| !Native::of(member).traffic().counts(*id).active);
+        let standing = member.standing();
         Report {
+            refuses_clients: standing.is_refusing,
+            differences: standing.differences.into_iter().map(difference).collect(),
             release: env!("CARGO_PKG_VERSION").to_owned(),
             role: progress.role,
             term: progress.term,
@@ -176,6 +177,17 @@ fn healed(entry: journal::Entry) -> console::SelfHealing {
         at_ms: entry.unix_millis,
         follows_damage: entry.action.follows_damage(),
         text: entry.text,
+    }
+}
+
+fn difference(found: Difference) -> console::Difference {
+    console::Difference {
+        member: found.member.id,
+        name: found.member.name,
+        since_ms: found.unix_millis,
+        evidence: found.finding.describe(),
+        agreeing: found.agreeing,
+        is_outvoted: found.is_outvoted,
     }
 }
 

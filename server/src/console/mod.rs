@@ -140,7 +140,7 @@ impl Console {
     }
 
     async fn session(&self, by: &Caller) -> Result<Session, Refusal> {
-        let user = match self.member.require_user(by).await {
+        let user = match self.member.require_user_for_status(by).await {
             Ok(Identity::User { name, .. }) => Some(name),
             _ => None,
         };

@@ -78,6 +78,9 @@ pub struct Report {
     pub unreachable: Vec<u64>,
     /// The cluster's alarms: the member that has raised one, and `NOSPACE` or `CORRUPT`.
     pub alarms: Vec<(u64, String)>,
+    /// Whether it refuses reads and writes, because no majority agrees with its data.
+    pub refuses_clients: bool,
+    pub differences: Vec<Difference>,
     pub keys: u64,
     pub leases: u64,
     pub watchers: u64,
@@ -94,6 +97,22 @@ pub struct Report {
     pub self_healing: Vec<SelfHealing>,
     /// `None` without `--backup-to`.
     pub backup: Option<Backup>,
+}
+
+/// Another member whose data differs from that of the reporting one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Difference {
+    pub member: u64,
+    /// For a member that the cluster's list lacks; it may be empty.
+    pub name: String,
+    /// When it was found, in milliseconds since 1970.
+    pub since_ms: u64,
+    /// What was found about the two, such as "their clusters began separately".
+    pub evidence: String,
+    /// The other members that agree with the reporting one, and whether they were a majority.
+    pub agreeing: Vec<u64>,
+    pub is_outvoted: bool,
 }
 
 /// The continuous backup, as one member sees it.

@@ -1,6 +1,7 @@
 //! What the members' reports say about a cluster, for the console's page and for `diagnose`.
 
 mod causes;
+mod differences;
 pub mod observation;
 pub mod standing;
 #[cfg(test)]

@@ -62,9 +62,10 @@ impl Observation {
         self.cluster.members.iter().find(|member| member.id == id)
     }
 
-    /// The report of the member that has applied the most.
+    /// The report of the member that has applied the most, among those that serve if any do.
     pub fn newest(&self) -> Option<&Report> {
-        self.reports().map(|(_, report)| report).max_by_key(|report| report.applied)
+        let reports = self.reports().map(|(_, report)| report);
+        reports.max_by_key(|report| (!report.refuses_clients, report.applied))
     }
 
     /// The alarms that are raised.
@@ -108,7 +109,9 @@ impl Observer {
         self.samples.retain(|sample| is_same && at_ms - sample.at_ms <= WINDOW_MS);
         self.cluster_id = cluster.cluster_id;
         let mut seen = Observation { cluster, trends: Vec::new() };
-        let committed = seen.reports().map(|(_, report)| report.committed).max().unwrap_or(0);
+        // A member with other data may have any index.
+        let serving = seen.reports().filter(|(_, report)| !report.refuses_clients);
+        let committed = serving.map(|(_, report)| report.committed).max().unwrap_or(0);
         let disks =
             seen.reports().map(|(it, Report { disk, .. })| (it.id, disk.syncs, disk.sync_seconds));
         self.samples.push_back(Sample { at_ms, committed, disks: disks.collect() });

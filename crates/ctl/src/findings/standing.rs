@@ -27,7 +27,8 @@ pub fn standing(seen: &Observation) -> Standing<'_> {
     if answering().count() < majority {
         return Standing::Minority(answering().count());
     }
-    let named = seen.reports().filter_map(|(_, it)| Some((it.term, seen.member(it.leader?)?)));
+    let serving = seen.reports().filter(|(_, report)| !report.refuses_clients);
+    let named = serving.filter_map(|(_, it)| Some((it.term, seen.member(it.leader?)?)));
     let Some((_, leader)) = named.max_by_key(|(term, _)| *term) else {
         return Standing::Leaderless;
     };

@@ -3,10 +3,10 @@
 use coracle_api::console::{Data, Member, Process, Report};
 use serde::Serialize;
 
-use super::causes;
 use super::observation::{Observation, Trend};
 use super::standing::{Standing, asker, misses, no_answer, standing};
 use super::words::{count, duration, list, millis, name, names, phases, plural, size};
+use super::{causes, differences};
 
 /// From this mean duration of several syncs on, a disk is slow. etcd recommends 10 ms at most.
 const SLOW_SYNC_MS: f64 = 25.0;
@@ -63,7 +63,7 @@ pub(super) fn warning(kind: &'static str, title: String, advice: impl Into<Strin
 }
 
 impl Warning {
-    fn critical(self) -> Warning {
+    pub(super) fn critical(self) -> Warning {
         Warning { severity: Severity::Critical, ..self }
     }
 
@@ -103,12 +103,13 @@ pub fn warnings(seen: &Observation) -> Vec<Warning> {
             .into_iter()
             .flatten()
             .collect();
+    all.splice(0..0, differences::all(seen));
     for (member, trend) in seen.members() {
         match &member.report {
             None => all.extend(absence(seen, member)),
             Some(report) => {
                 all.extend(connections(seen, member));
-                all.extend(lag(member, trend));
+                all.extend(lag(member, trend).filter(|_| !differences::concerns(seen, member)));
                 all.extend(slow_disk(member, report, trend));
                 all.extend(free_space(member, report));
             }

@@ -50,6 +50,7 @@ pub fn write<R: AsyncRuntime>(page: &mut Page, sources: &Sources<'_, R>) {
     server::cluster_version(page, node.cluster_version());
     storage::write(page, &info, meters);
     storage::self_healing(page, &node.platform().journal());
+    storage::comparison(page, &node.standing());
     network::write(page, node, sources.peer_counts);
     health(page, sources.health);
     calls::write(page, &sources.rpcs, sources.client_versions, sources.extensive);

@@ -2,7 +2,7 @@
 
 use coracle_core::journal::{Action, Journal};
 use coracle_core::meters::{Distribution, Histogram, Meters};
-use coracle_core::node::NodeInfo;
+use coracle_core::node::{NodeInfo, Standing};
 
 use super::page::Page;
 
@@ -21,6 +21,13 @@ pub(super) fn self_healing(page: &mut Page, journal: &Journal) {
     for action in Action::ALL.into_iter().filter(|action| *action != Action::Backup) {
         page.sample(name, &[("action", action.name())], journal.count(action));
     }
+}
+
+pub(super) fn comparison(page: &mut Page, standing: &Standing) {
+    let help = "Whether this member refuses clients, because no majority agrees with its data.";
+    page.gauge("coracle_member_differs", u64::from(standing.is_refusing), help);
+    let help = "The number of members whose data differs from this member's.";
+    page.gauge("coracle_differing_peers", standing.differences.len() as u64, help);
 }
 
 fn disk(page: &mut Page, info: &NodeInfo, meters: &Meters) {

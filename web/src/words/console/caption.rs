@@ -16,6 +16,13 @@ pub(crate) fn caption(seen: &Observation, lab: &Lab) -> String {
         Some(Process::Running(_)) | None => member.report.is_some(),
         Some(_) => true,
     };
+    let refusing = seen.reports().filter(|(_, report)| report.refuses_clients);
+    let refusing: Vec<_> = refusing.map(|(member, _)| member).collect();
+    if !refusing.is_empty() {
+        let verb = if refusing.len() == 1 { "refuses" } else { "refuse" };
+        let refusal = format!("{} {verb} reads and writes", names(&refusing));
+        return format!("The members have different data: {refusal}. {}", verdict(seen));
+    }
     // The demo knows all processes and links, as the laboratory does.
     if seen.is_demo() && seen.cluster.members.iter().all(is_known) {
         let cut_off = cut_off(lab);

@@ -1,0 +1,98 @@
+//! Members whose data differs: which of them agree, since when, and what the operator can do.
+
+use std::collections::BTreeMap;
+
+use coracle_api::console::{Difference, Member};
+
+use super::observation::Observation;
+use super::warnings::{Warning, warning};
+use super::words::{duration, list, name};
+
+/// One warning for each member that refuses clients, or that a majority has outvoted.
+pub(super) fn all(seen: &Observation) -> Vec<Warning> {
+    let mut found = BTreeMap::new();
+    for (member, report) in seen.reports() {
+        // The outvoted member may be down, or unable to report.
+        for it in report.differences.iter().filter(|it| it.is_outvoted || is_learner(seen, it)) {
+            found.entry(it.member).or_insert_with(|| outvoted(seen, member, it));
+        }
+    }
+    for (member, report) in seen.reports().filter(|(_, report)| report.refuses_clients) {
+        let open: Vec<_> = report.differences.iter().filter(|it| !it.is_outvoted).collect();
+        if let Some(first) = open.first() {
+            found.entry(member.id).or_insert_with(|| refusing(seen, member, first, &open));
+        }
+    }
+    found.into_values().collect()
+}
+
+/// Whether this explains why `member` lags or has no leader.
+pub(super) fn concerns(seen: &Observation, member: &Member) -> bool {
+    let is_named = |it: &Difference| it.member == member.id && it.is_outvoted;
+    member.report.as_ref().is_some_and(|report| report.refuses_clients)
+        || seen.reports().any(|(_, report)| report.differences.iter().any(is_named))
+}
+
+fn outvoted(seen: &Observation, reporter: &Member, found: &Difference) -> Warning {
+    let other = name_of(seen, found);
+    let title = format!("{other} has other data than {}", side(seen, reporter, found));
+    let advice = format!(
+        "{} {other} refuses reads and writes and keeps its files, which may have writes that the \
+         others lack. Stop it, and compare its directory with a snapshot of the cluster. If the \
+         cluster has the right data, the last command makes {other} set its files aside and fetch \
+         that data.",
+        evidence(seen, found)
+    );
+    let mut found = warning("differs", title, advice).critical();
+    found = found.command(&[reporter], "snapshot save cluster.db");
+    found.commands.push("etcdutl diff DATA_DIR cluster.db".to_owned());
+    found.commands.push("etcdutl replace-data --data-dir=DATA_DIR".to_owned());
+    found
+}
+
+fn refusing(
+    seen: &Observation,
+    member: &Member,
+    first: &Difference,
+    open: &[&Difference],
+) -> Warning {
+    let others: Vec<String> = open.iter().map(|it| name_of(seen, it)).collect();
+    let title = format!(
+        "{} refuses clients: its data differs from that of {}",
+        name(member),
+        list(&others)
+    );
+    let advice = format!(
+        "{} Its data is that of {}, which is no majority. Start the members that are down: if a \
+         majority agrees, it serves again. Otherwise stop the members, compare their directories, \
+         and continue from the one with the right data with --force-new-cluster.",
+        evidence(seen, first),
+        side(seen, member, first)
+    );
+    let mut found = warning("differs", title, advice).critical();
+    found.commands.push("etcdutl describe DATA_DIR".to_owned());
+    found.commands.push("etcdutl diff DATA_DIR OTHER_DATA_DIR".to_owned());
+    found
+}
+
+fn evidence(seen: &Observation, found: &Difference) -> String {
+    let age = duration(seen.cluster.now_ms.saturating_sub(found.since_ms) / 1_000);
+    format!("Found {age} ago: {}.", found.evidence)
+}
+
+/// `member`, and those that agree with it.
+fn side(seen: &Observation, member: &Member, found: &Difference) -> String {
+    let agreeing = found.agreeing.iter().filter_map(|id| seen.member(*id));
+    let mut names: Vec<String> = agreeing.chain([member]).map(name).collect();
+    names.sort();
+    list(&names)
+}
+
+fn is_learner(seen: &Observation, found: &Difference) -> bool {
+    seen.member(found.member).is_some_and(|member| member.is_learner)
+}
+
+fn name_of(seen: &Observation, found: &Difference) -> String {
+    let unlisted = Member { id: found.member, name: found.name.clone(), ..Member::default() };
+    name(seen.member(found.member).unwrap_or(&unlisted))
+}
