@@ -176,11 +176,11 @@ impl LineageState {
     fn advance(&mut self, entry: pb::LogId, command: Option<AppliedCommand>, changes: u64) {
         self.applied = entry.index;
         self.note_term(entry, command);
-        if let Some(AppliedCommand { mark: Some(mark), unix_millis, .. }) = command {
+        if let Some(AppliedCommand { mark: Some(mark), .. }) = command {
             if self.record.origin == 0 {
                 self.record.origin = mark.origin;
             }
-            self.record.marked_unix_millis = unix_millis;
+            self.record.marked_unix_millis = mark.unix_millis;
             self.is_record_unwritten = true;
             self.digest_start = Some(entry.index);
             self.digests.clear();

@@ -14,7 +14,7 @@ fn apply(mut lineage: LineageState, log: &str) -> LineageState {
         let command = rest.bytes().next().map(|id| AppliedCommand {
             id: id.into(),
             unix_millis: 0,
-            mark: (id == b'm').then_some(pb::ComparisonMark { origin: 7 }),
+            mark: (id == b'm').then_some(pb::ComparisonMark { origin: 7, unix_millis: 0 }),
         });
         let log_id = pb::LogId { term: term.parse().unwrap(), index, node_id: 0 };
         lineage.advance(log_id, command, rest.ends_with('!').into());

@@ -71,6 +71,9 @@ pub struct ComparisonMark {
     /// The cluster's origin, for members that lack it; 0 if the leader does not know it.
     #[prost(fixed64, tag = "1")]
     pub origin: u64,
+    /// The leader's clock, also on a host that gives commands no time.
+    #[prost(uint64, tag = "2")]
+    pub unix_millis: u64,
 }
 /// The state after one command.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

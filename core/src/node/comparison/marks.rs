@@ -102,6 +102,7 @@ impl Marks {
             });
         (gives_origin || is_lacking || is_old || is_undecided).then(|| ComparisonMark {
             origin: known.or_else(|| invents.then(|| platform.random())).unwrap_or(0),
+            unix_millis: platform.unix_millis(),
         })
     }
 

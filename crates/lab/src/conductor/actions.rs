@@ -281,6 +281,15 @@ impl Conductor {
             Fault::PutBack => self.tamper(node, Tamper::PutBack),
             Fault::FlipBit(bit) => self.tamper(node, Tamper::FlipBit(bit)),
             Fault::CutFile(place) => self.tamper(node, Tamper::CutFile(place)),
+            Fault::AlterValue => self.tamper(node, Tamper::AlterValue),
+            Fault::AlterKey => self.tamper(node, Tamper::AlterKey),
+            Fault::ReplaceData => self.tamper(node, Tamper::ReplaceData),
+            Fault::Wipe(joins) => {
+                self.crash(node, Condition::Down);
+                self.wipe(node);
+                let is_first = self.initial.contains(&node);
+                self.node(node).existing = joins || !is_first;
+            }
             fault => self.input(node, Input::Fault(fault)),
         }
     }

@@ -328,6 +328,11 @@ impl Conductor {
         promotions.next() == Some(true) && promotions.all(|is_one| is_one)
     }
 
+    /// Whether `caller` can call `other` and receive its answers.
+    pub fn can_call(&self, caller: NodeNumber, other: NodeNumber) -> bool {
+        self.links.can_call(caller, other)
+    }
+
     /// Whether each of two nodes can call the other one and receive its answers.
     pub fn are_connected(&self, one: NodeNumber, other: NodeNumber) -> bool {
         self.links.can_call(one, other) && self.links.can_call(other, one)

@@ -16,6 +16,12 @@ const HISTORY_KEYS: i64 = 60;
 const HISTORY_VALUE_BYTES: usize = 120;
 
 impl NodeProcess {
+    /// How the node's data compares with that of its peers; `None` unless it runs.
+    pub fn standing(&self) -> Option<coracle_core::node::Standing> {
+        let node = self.shared.lock().node.clone()?;
+        Some(node.standing())
+    }
+
     /// What a serializable `member list` shows, if the node runs.
     pub fn members(&self) -> Option<Vec<Member>> {
         let node = self.shared.lock().node.clone()?;

@@ -283,10 +283,10 @@ impl NodeProcess {
             }
             // These fail only if the file is unusable anyway.
             Input::Fault(Fault::FlipBitLive(bit)) => {
-                _ = tamper(&*self.disk.below, Tamper::FlipBit(bit))
+                _ = tamper(&self.disk.below, Tamper::FlipBit(bit))
             }
             Input::Fault(Fault::CutFileLive(at)) => {
-                _ = tamper(&*self.disk.below, Tamper::CutFile(at))
+                _ = tamper(&self.disk.below, Tamper::CutFile(at))
             }
             Input::Fault(fault) => self.shared.lock().fault = Some(fault),
             Input::Clock { permille } => self.clock.set_rate(at, permille),
@@ -336,7 +336,7 @@ impl NodeProcess {
             }
         }
         if let Some(kind) = setup.tamper
-            && let Err(error) = tamper(&*self.disk.below, kind)
+            && let Err(error) = tamper(&self.disk.below, kind)
         {
             let reason = format!("the disk could not be changed: {error}");
             self.shared.lock().stopped = Some(Stopped::Failed(reason));
@@ -560,6 +560,7 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         self_healing: setup.self_healing,
         // Only the simulator damages the files of a running node.
         scrub_interval: Duration::from_secs(if tuning.loses_unsynced { 3 } else { 0 }),
+        compare_interval: Duration::from_secs(tuning.compare_seconds.unwrap_or(0).into()),
         backend_batch_interval: Duration::from_millis(tuning.batch_interval_ms.into()),
         limits: match (tuning.low_limits, tuning.loses_unsynced) {
             (true, true) => LOWEST_LIMITS,

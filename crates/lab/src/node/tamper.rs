@@ -1,8 +1,15 @@
 //! Changes a node's disk without the node's knowledge.
 
 use std::io;
+use std::sync::Arc;
 
+use bytes::Bytes;
+use coracle_core::api::mvccpb::KeyValue;
+use coracle_core::backend::{Backend, BackendOptions, Bucket, Contents};
+use coracle_core::error::Fatal;
+use coracle_core::node::REPLACE_FILE;
 use coracle_core::platform::{Disk, File};
+use prost::Message;
 
 use crate::protocol::Tamper;
 
@@ -16,7 +23,8 @@ const TORN_BYTES: u64 = 24;
 const CHUNK: usize = 64 * 1024;
 
 /// Changes a disk as requested.
-pub(super) fn tamper(disk: &dyn Disk, kind: Tamper) -> io::Result<()> {
+pub(super) fn tamper(shared: &Arc<dyn Disk>, kind: Tamper) -> io::Result<()> {
+    let disk = &**shared;
     let names = disk.list()?;
     match kind {
         Tamper::Wipe => return names.iter().try_for_each(|name| disk.remove(name)),
@@ -25,6 +33,12 @@ pub(super) fn tamper(disk: &dyn Disk, kind: Tamper) -> io::Result<()> {
             return at_place(disk, bit, |file, at| invert(file, at, 1 << (bit % 8)));
         }
         Tamper::CutFile(place) => return at_place(disk, place, |file, at| file.set_len(at)),
+        Tamper::ReplaceData => return disk.open(REPLACE_FILE, true).map(drop),
+        Tamper::AlterValue | Tamper::AlterKey => {
+            // A database that cannot be opened stays as it is.
+            let _ = alter(shared.clone(), kind);
+            return Ok(());
+        }
         Tamper::TearLog | Tamper::CorruptLog => {}
     }
     let Some(newest) = names.iter().rfind(|name| name.starts_with(LOG_PREFIX)) else {
@@ -40,6 +54,25 @@ pub(super) fn tamper(disk: &dyn Disk, kind: Tamper) -> io::Result<()> {
         _ => invert(&*log, end / 2, 1)?,
     }
     log.sync()
+}
+
+/// Changes the newest stored key or its value.
+fn alter(disk: Arc<dyn Disk>, kind: Tamper) -> Result<(), Fatal> {
+    if !Backend::is_on(&*disk)? {
+        return Ok(());
+    }
+    let backend = Backend::open(disk, BackendOptions::default())?;
+    let mut newest_first = backend.all(Bucket::Key)?.into_iter().rev();
+    let decode = |(key, stored): (Bytes, Bytes)| Some((key, KeyValue::decode(stored).ok()?));
+    if let Some((key, kv)) = newest_first.find_map(|it| decode(it).filter(|(_, kv)| kv.version > 0))
+    {
+        let altered = match kind {
+            Tamper::AlterKey => KeyValue { key: "altered".into(), ..kv },
+            _ => KeyValue { value: "altered".into(), ..kv },
+        };
+        backend.put(Bucket::Key, key, altered.encode_to_vec().into());
+    }
+    backend.flush()
 }
 
 fn invert(file: &dyn File, offset: u64, mask: u8) -> io::Result<()> {

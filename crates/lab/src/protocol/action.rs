@@ -291,4 +291,13 @@ pub enum Fault {
     /// The last two without a crash.
     FlipBitLive(u32),
     CutFileLive(u32),
+    /// Crashes the node, and empties its disk. It starts with `--initial-cluster-state=existing` if
+    /// this is true.
+    Wipe(bool),
+    /// Crashes the node, and changes a stored value so that its checksums still fit.
+    AlterValue,
+    /// The same for the name of a key, so that later entries have other effects.
+    AlterKey,
+    /// Crashes the node, and asks it to set its files aside and fetch the cluster's data.
+    ReplaceData,
 }

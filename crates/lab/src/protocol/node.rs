@@ -45,6 +45,9 @@ pub enum Tamper {
     PutBack,
     FlipBit(u32),
     CutFile(u32),
+    AlterValue,
+    AlterKey,
+    ReplaceData,
 }
 
 /// The inputs of a process between two moments.

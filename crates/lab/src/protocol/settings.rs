@@ -59,6 +59,9 @@ pub struct Tuning {
     pub low_limits: bool,
     /// Whether nodes store their unsynced writes, so that [`Fault::PowerLoss`] can remove them.
     pub loses_unsynced: bool,
+    /// The same as `--compare-interval`. Off by default, because its entries would distract.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub compare_seconds: Option<u32>,
 }
 
 impl Default for Tuning {
@@ -73,6 +76,7 @@ impl Default for Tuning {
             batch_interval_ms: 100,
             low_limits: false,
             loses_unsynced: false,
+            compare_seconds: None,
         }
     }
 }

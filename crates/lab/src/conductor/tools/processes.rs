@@ -76,7 +76,7 @@ impl Conductor {
         }
     }
 
-    fn wipe(&mut self, node: NodeNumber) {
+    pub(in crate::conductor) fn wipe(&mut self, node: NodeNumber) {
         let Some(state) = self.nodes.get_mut(&node) else { return };
         state.image = Some(DiskImage::new());
         state.is_wiped = true;
