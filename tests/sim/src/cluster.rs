@@ -5,6 +5,7 @@
 
 mod actions;
 mod changes;
+mod losses;
 mod majority;
 
 use std::cell::RefCell;
@@ -21,6 +22,7 @@ use coracle_lab::protocol::{
 use self::changes::Trigger;
 use crate::durability::Durability;
 use crate::fault::{Fault, Kind, Victim};
+use crate::histories::Histories;
 use crate::laboratory::{Laboratory, Seen, leader_of};
 use crate::membership::Membership;
 use crate::raft::RaftChecks;
@@ -49,6 +51,9 @@ pub struct Cluster {
     /// While the faults of all other nodes last: the nodes that were healed.
     healed: Option<BTreeSet<NodeNumber>>,
     self_healing: bool,
+    pub(crate) histories: Rc<RefCell<Histories>>,
+    /// Whether members may have lost data without being able to know it.
+    pub is_deceived: bool,
 }
 
 /// What the simulator knows about a member.
@@ -60,6 +65,10 @@ struct Member {
     lacks: Option<u64>,
     /// The id of the member that may have lost them. Its replacement has another one.
     damaged: u64,
+    /// Whether it learns of that loss only from the answers of all other members.
+    must_ask: bool,
+    /// The voters when its disk was last copied.
+    copied_with: Vec<u64>,
     /// Whether the member may stop by itself because of a disk fault.
     may_stop: bool,
     /// When the last fault that kept it from running ended.
@@ -77,6 +86,9 @@ struct Member {
 const CANNOT_JOIN: [&str; 2] =
     ["cannot fetch cluster info from peer urls", "the cluster has no member with the peer URLs"];
 
+/// Why a wiped member with the flags of a new cluster stops. The operator then changes the flags.
+const HAS_RUN: &str = "has already been bootstrapped";
+
 /// The index of the newest entry in any log. A node reports `last_index` only from time to time.
 fn newest_entry(state: &Lab) -> Option<u64> {
     state.nodes.iter().map(|view| view.last_index.max(view.log.next().saturating_sub(1))).max()
@@ -89,8 +101,12 @@ impl Cluster {
         let membership = Rc::new(RefCell::new(Membership::default()));
         let lists = membership.clone();
         let mut durability = Durability::default();
+        let histories = Rc::new(RefCell::new(Histories::default()));
+        let followed = histories.clone();
         let observe = move |node, seen: Seen<'_>| {
+            let lost = followed.borrow_mut().look(node, &seen);
             let mut checks = told.borrow_mut();
+            checks.violations.extend(lost);
             match seen {
                 Seen::Started { is_new: true } => {
                     checks.tampered(node);
@@ -128,6 +144,8 @@ impl Cluster {
             revocation_fault: None,
             healed: None,
             self_healing: false,
+            histories,
+            is_deceived: false,
         }
     }
 
@@ -232,6 +250,9 @@ impl Cluster {
         }
         let state = self.state();
         let Some(node) = self.victim(fault.victim, &state) else { return };
+        if fault.kind.is_loss() {
+            return self.begin_loss(fault, node, &state);
+        }
         if !self.may_begin(fault.kind, &state) {
             return;
         }
@@ -273,6 +294,7 @@ impl Cluster {
         let actions = self.actions(fault, node, others);
         self.act(actions);
         self.active.push((fault, node));
+        self.note_silence();
     }
 
     /// Records how a fault of this kind affects the member.
@@ -332,6 +354,7 @@ impl Cluster {
     fn end(&mut self, fault: Fault, node: NodeNumber) {
         match fault.kind {
             Kind::Crash | Kind::Exit | Kind::OtherTimeout => self.release(node),
+            Kind::RollBack | Kind::Wipe => self.release(node),
             // The power may not have failed yet, if the disk has not done enough operations since.
             Kind::PowerLoss | Kind::DiskError => {
                 self.act([Action::Crash(node)]);
@@ -411,6 +434,8 @@ impl Cluster {
     /// Does the operator's regular check of all members.
     pub fn tend(&mut self) {
         let state = self.state();
+        self.note_silence();
+        self.expect_no_difference(&state);
         for view in &state.nodes {
             // A member that is down while it waits for its promotion would never catch up.
             // A member of the healed majority may be needed to commit its own removal.
@@ -454,6 +479,7 @@ impl Cluster {
             && member.lacks.is_some_and(|lacks| view.applied >= lacks)
         {
             member.lacks = None;
+            member.must_ask = false;
         }
         member.may_stop &= member.held > 0 || now < member.released + NOTICE;
     }
@@ -476,7 +502,12 @@ impl Cluster {
         }
         member.next_attempt = now + ATTEMPT_PAUSE;
         member.futile_starts += 1;
-        if member.lacks.is_some() && member.futile_starts > FUTILE_STARTS && !self.self_healing {
+        if why.is_some_and(|why| why.contains(HAS_RUN)) {
+            self.act([Action::Fault(node, DiskFault::Wipe(true)), Action::Restart(node)]);
+        } else if member.lacks.is_some()
+            && member.futile_starts > FUTILE_STARTS
+            && !self.self_healing
+        {
             self.act([Action::LoseDisk(node)]);
         } else {
             self.act([Action::Restart(node)]);

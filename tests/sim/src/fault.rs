@@ -136,6 +136,15 @@ kinds! {
     /// whether the member runs meanwhile. Only for members that heal, beside any other fault.
     Damage "has a damaged file"
     DamageLog "is killed, and a bit of its log flips"
+    /// For the next three, each bit of the amount adds the node with its number to the victim.
+    CopyDisks "and some others have their disks copied"
+    RollBack "and some others get the last copies of their disks"
+    /// They start with `--initial-cluster-state=existing`, unless the amount is odd.
+    Wipe "and some others start with empty disks"
+    /// With an odd amount, it is the name of a key.
+    AlterValue "is killed, and a stored value changes without any damage"
+    /// As `Damage` at a stop, but whatever the other members have lost.
+    LateDamage "is killed, and a file is damaged"
 }
 
 impl Kind {
@@ -154,6 +163,12 @@ impl Kind {
     /// No other fault may occur meanwhile, since Raft does not protect against that.
     pub fn deceives(self) -> bool {
         matches!(self, Kind::PutBack | Kind::FlipBit | Kind::TearLog)
+    }
+
+    /// Whether the fault is one of those in `cluster/losses.rs`, which occur beside any other.
+    pub fn is_loss(self) -> bool {
+        use Kind::*;
+        matches!(self, CopyDisks | RollBack | Wipe | AlterValue | LateDamage)
     }
 
     /// Whether the fault may change the number of members.
@@ -175,7 +190,7 @@ impl Kind {
         use Kind::*;
         let is_request =
             matches!(self, Elect | Transfer | AddNode | AddVoter | RemoveNode | CancelledChange);
-        !is_request && self != Reconnect && !self.destroys()
+        !is_request && self != Reconnect && !self.destroys() && !self.is_loss()
     }
 
     /// Draws a random amount for a fault of this kind.

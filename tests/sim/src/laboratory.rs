@@ -101,6 +101,11 @@ impl Laboratory {
         }
     }
 
+    /// How the data of `node` compares with that of its peers; `None` unless it runs.
+    pub fn standing(&self, node: NodeNumber) -> Option<coracle_core::node::Standing> {
+        self.processes.get(&node)?.standing()
+    }
+
     fn set_going(&mut self) {
         self.conductor.request(Request::Speed(Speed::Paused));
         self.work();

@@ -23,6 +23,7 @@ pub mod commands;
 mod damage;
 pub mod durability;
 pub mod fault;
+mod histories;
 pub mod laboratory;
 pub mod leases;
 pub mod load;

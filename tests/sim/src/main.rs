@@ -57,6 +57,9 @@ struct Options {
     /// Starts no seed after a failure, and neither shrinks nor writes it.
     #[arg(long)]
     until_failure: bool,
+    /// Skips the seeds in which no member is wiped or rolled back beside other faults.
+    #[arg(long)]
+    only_losses: bool,
 }
 
 impl Options {
@@ -112,6 +115,9 @@ fn work(options: &Options, first: u64, progress: &Progress) {
             return;
         }
         let plan = Plan::draw(first + place, options.minutes, options.nodes);
+        if options.only_losses && !plan.has_losses() {
+            continue;
+        }
         let outcome = carry_out(&plan);
         if options.traces {
             println!("seed {}: {}", plan.seed, outcome.trace);

@@ -4,6 +4,7 @@ mod connections;
 mod directed;
 mod healing;
 mod leaders;
+mod losses;
 mod scenario;
 
 use coracle_core::platform::SplitMix64;
@@ -92,9 +93,15 @@ impl Plan {
             connections::add(&mut plan);
             if !leaders::direct(&mut plan, nodes.is_none()) {
                 healing::add(&mut plan);
+                losses::add(&mut plan, nodes);
             }
         }
         plan
+    }
+
+    /// Whether members are wiped or rolled back beside other faults.
+    pub fn has_losses(&self) -> bool {
+        self.faults.iter().any(|fault| fault.kind.is_loss())
     }
 
     /// The longest time that a cluster of healthy members may take to recover, in milliseconds:
@@ -155,6 +162,7 @@ fn draw_settings(seed: u64, nodes: Option<NodeNumber>, random: &mut SplitMix64) 
         pre_vote: random.chance(85),
         lease_reads: false,
         loses_unsynced: true,
+        compare_seconds: Some(7),
         ..Tuning::default()
     };
     Settings {

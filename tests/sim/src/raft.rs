@@ -15,8 +15,8 @@ use crate::damage::Damage;
 use crate::renewals::Renewals;
 use crate::violation::{Property, Violation};
 
-/// Votes and refusals are shorter than this; longer messages are not decoded.
-const SHORT_BYTES: usize = 200;
+/// How an encoded vote request begins. Other requests, which may be long, are not decoded.
+const VOTE_REQUEST: u8 = 0x12;
 /// How many append requests a member may refuse in one second, even with faults.
 const MOST_REFUSALS: u32 = 50;
 
@@ -146,7 +146,7 @@ impl RaftChecks {
             Body::PeerAnswer { data, .. } => (data, true),
             _ => return,
         };
-        if data.len() >= SHORT_BYTES {
+        if !is_answer && data.first() != Some(&VOTE_REQUEST) {
             return;
         }
         let broken = match if is_answer { said(data) } else { own_vote(data).map(Said::Vote) } {

@@ -1,5 +1,6 @@
 //! One run: applies a plan, and then judges what was recorded.
 
+mod deceived;
 mod judge;
 mod leadership;
 mod liveness;
@@ -79,6 +80,7 @@ impl<'a> Run<'a> {
     pub fn new(plan: &'a Plan) -> Run<'a> {
         let first_memory = thread_metrics().allocated_bytes;
         let mut cluster = Cluster::new(plan.settings.clone());
+        cluster.histories.borrow_mut().is_on = plan.has_losses();
         if plan.self_healing {
             cluster.enable_self_healing();
         }
@@ -117,11 +119,14 @@ impl<'a> Run<'a> {
             self.check_liveness();
         }
         let (mut violations, mut report) = (Vec::new(), Report::default());
-        if !self.has_failed() {
+        if !self.has_failed() && !self.cluster.is_deceived {
             match self.judge() {
                 Ok(found) => report = found,
                 Err(found) => violations = found,
             }
+        }
+        if !self.has_failed() && self.cluster.is_deceived {
+            violations = Vec::from_iter(self.judge_deceived().err());
         }
         violations.splice(0..0, self.found());
         let (steps, time) = (self.cluster.lab.steps, self.now());
@@ -191,6 +196,7 @@ impl<'a> Run<'a> {
         if self.is_loaded && self.load.next().is_some_and(|next| next <= now) {
             self.give_commands(now);
         }
+        self.excuse_if_deceived();
         if let Some(witness) = &mut self.witness {
             witness(&mut self.cluster.lab);
         }

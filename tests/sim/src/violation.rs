@@ -44,6 +44,18 @@ properties! {
     Leadership "leadership";
     Durability "durability";
     CancelledCalls "cancelled calls";
+    NoFalseDifference "no false difference";
+    NoSilentDifference "no silent difference";
+    LastCopy "last copy";
+    Replacement "replacement";
+}
+
+impl Property {
+    /// Whether it must also hold after a loss of data that the members cannot know of.
+    pub fn survives_any_loss(self) -> bool {
+        use Property::*;
+        matches!(self, NoSilentDifference | LastCopy | Replacement | NoPanic | BoundedMemory)
+    }
 }
 
 /// A broken property, with the evidence.

@@ -77,6 +77,13 @@ impl Cluster {
                 vec![Action::HangDisk(node, hung)]
             }
             Kind::AddVoter => vec![Action::AddVoter(true)],
+            Kind::CopyDisks => vec![Action::Fault(node, DiskFault::KeepCopy)],
+            Kind::RollBack => vec![Action::Fault(node, DiskFault::PutBack)],
+            Kind::Wipe => vec![Action::Fault(node, DiskFault::Wipe(amount & 1 == 0))],
+            Kind::AlterValue if amount & 1 == 1 => vec![Action::Fault(node, DiskFault::AlterKey)],
+            Kind::AlterValue => vec![Action::Fault(node, DiskFault::AlterValue)],
+            Kind::LateDamage if amount & 1 == 0 => vec![Action::CorruptLog(node)],
+            Kind::LateDamage => vec![Action::Fault(node, DiskFault::CutFile(amount / 2))],
             // These consist of other faults.
             Kind::FailedChange | Kind::CancelledChange => Vec::new(),
         }

@@ -81,7 +81,7 @@ impl<'a> Run<'a> {
         Err(vec![Violation::new(Property::CancelledCalls, detail)])
     }
 
-    fn patience(&self) -> Nanos {
+    pub(super) fn patience(&self) -> Nanos {
         let entries = self.cluster.state().nodes.iter().map(|node| node.last_index).max();
         self.plan.patience(entries.unwrap_or_default()) * MILLISECOND
     }
