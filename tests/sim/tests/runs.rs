@@ -1,5 +1,7 @@
 //! Whole runs: they break no property, repeat exactly, and can be loaded by the laboratory.
 
+mod model;
+
 use std::env;
 use std::process::Command;
 

@@ -1,0 +1,94 @@
+//! The model's logs, and the comparison of two members' histories.
+
+use super::rules::{Rule, Rules};
+
+/// The largest value of `Bounds::entries`.
+const CAPACITY: usize = 4;
+
+/// A client's write. Each leader begins its term with one.
+#[derive(Clone, Copy, Debug, Default, Hash, PartialEq)]
+pub(super) struct Entry {
+    pub(super) term: u8,
+    /// Stands for the command's random ID: entries with equal terms and indexes have different
+    /// values if different leaders made them, or one leader before and after a loss.
+    pub(super) random: u8,
+    /// One bit for each member of which the member table says, from here on, that it has run.
+    pub(super) published: u8,
+}
+
+/// All that Raft knows of an entry. The order is that of "at least as recent".
+#[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub(super) struct LogId {
+    pub(super) term: u8,
+    pub(super) index: u8,
+}
+
+/// Indexes begin at 1. Unused places have the default value, so that equal logs compare equal.
+#[derive(Clone, Copy, Debug, Default, Hash, PartialEq)]
+pub(super) struct Log {
+    entries: [Entry; CAPACITY],
+    pub(super) len: u8,
+}
+
+/// What a history says about an index: the first entry of the same term, and its index.
+#[derive(PartialEq)]
+struct Row {
+    first: LogId,
+    random: Option<u8>,
+}
+
+impl Log {
+    pub(super) fn at(&self, index: u8) -> Option<Entry> {
+        (1..=self.len).contains(&index).then(|| self.entries[usize::from(index) - 1])
+    }
+
+    pub(super) fn entries(&self) -> &[Entry] {
+        &self.entries[..usize::from(self.len)]
+    }
+
+    pub(super) fn id(&self, index: u8) -> LogId {
+        self.at(index).map_or_else(LogId::default, |entry| LogId { term: entry.term, index })
+    }
+
+    pub(super) fn end(&self) -> LogId {
+        self.id(self.len)
+    }
+
+    pub(super) fn push(&mut self, entry: Entry) {
+        self.entries[usize::from(self.len)] = entry;
+        self.len += 1;
+    }
+
+    pub(super) fn prefix(mut self, len: u8) -> Log {
+        self.len = self.len.min(len);
+        self.entries[usize::from(self.len)..].fill(Entry::default());
+        self
+    }
+
+    /// Whether the logs really have different entries at an index. Only properties may ask this.
+    pub(super) fn contradicts(&self, other: &Log) -> bool {
+        self.entries().iter().zip(other.entries()).any(|(own, other)| own != other)
+    }
+
+    pub(super) fn begins_with(&self, other: &Log) -> bool {
+        self.prefix(other.len) == *other
+    }
+
+    /// The first index in both logs at which their histories differ. The origin is that of index 1.
+    pub(super) fn difference(&self, other: &Log, rules: Rules) -> Option<u8> {
+        let mut shared = 1..=self.len.min(other.len);
+        shared.find(|index| self.row(*index, rules) != other.row(*index, rules))
+    }
+
+    /// The first index at which the logs have the same term, but from different leaderships.
+    pub(super) fn reused_term(&self, other: &Log, rules: Rules) -> Option<u8> {
+        self.difference(other, rules).filter(|index| self.id(*index) == other.id(*index))
+    }
+
+    fn row(&self, index: u8, rules: Rules) -> Option<Row> {
+        let term = self.at(index)?.term;
+        let first = (1..=index).find(|earlier| self.id(*earlier).term == term)?;
+        let random = rules.have(Rule::RandomIds).then_some(self.at(first)?.random);
+        Some(Row { first: self.id(first), random })
+    }
+}

@@ -1,0 +1,187 @@
+//! Gives the steps and the properties to Stateright, which visits every state within the bounds.
+
+use stateright::{Checker, HasDiscoveries, Model, Property};
+
+use super::rules::{Bounds, Loss, Rules};
+use super::state::{Event, MEMBERS, Role, State, others};
+use super::steps::{Action, Files, Step};
+
+/// Holds while at most one member lacks data at a time, that member reaches both others at each of
+/// its starts, and it does not give up waiting for the longest log.
+pub(super) const WRITES_SURVIVE: &str = "no acknowledged write is lost";
+/// Holds at the end of each contact, and also between contacts unless there is a further loss.
+pub(super) const ONE_SIDE_SERVES: &str = "members that have met do not serve different data";
+pub(super) const NO_MIXING: &str = "no member accepts entries that contradict its applied ones";
+pub(super) const LAST_COPY_STAYS: &str = "no member deletes the last copy of a committed write";
+pub(super) const PAST_CONTINUES: &str =
+    "a repair drops applied writes only if they are unreadable and both other members agree";
+pub(super) const NO_FALSE_ALARM: &str = "no difference is reported without a loss";
+pub(super) const NO_FOREIGN_VETO: &str = "the commit of a member that differs blocks no election";
+
+pub(super) const WRITE_AFTER_LOSS: &str = "a member that lost data is complete again";
+pub(super) const REPAIRED: &str = "a member is repaired";
+pub(super) const BOTH_REFUSE: &str = "two members refuse while the third lags";
+pub(super) const MAJORITY_SERVES: &str = "a majority serves while the third member refuses";
+pub(super) const TWO_ORIGINS: &str = "members of two origins have found each other";
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Search {
+    pub(super) rules: Rules,
+    pub(super) bounds: Bounds,
+    /// Extends [`WRITES_SURVIVE`] to runs in which rule 8 gives up the longest log.
+    pub(super) promises_without_longest_log: bool,
+}
+
+pub(super) struct Counterexample {
+    pub(super) actions: Vec<Action>,
+    pub(super) end: State,
+}
+
+impl Search {
+    pub(super) fn new(rules: Rules, bounds: Bounds) -> Search {
+        Search { rules, bounds, promises_without_longest_log: false }
+    }
+
+    /// A short run that breaks `property`. Panics if there is none.
+    pub(super) fn refute(self, property: &'static str) -> Counterexample {
+        let checker = self.checker().finish_when(HasDiscoveries::AnyOf([property].into()));
+        let path = checker.spawn_bfs().join().discovery(property);
+        let path = path.unwrap_or_else(|| panic!("\"{property}\" holds in {self:?}"));
+        let end = *path.last_state();
+        let actions = path.into_actions();
+        println!("{:?} breaks \"{property}\":", self.rules);
+        actions.iter().for_each(|action| println!("  {action:?}"));
+        Counterexample { actions, end }
+    }
+
+    /// Panics unless all states have all properties, and each of `reached` describes one of them.
+    pub(super) fn prove(self, reached: &[&'static str]) {
+        let checker = self.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
+        println!("{} states within {:?}", checker.unique_state_count(), self.bounds);
+        let discoveries = checker.discoveries();
+        for property in self.properties().iter().filter(|it| it.expectation.discovery_is_failure())
+        {
+            if let Some(path) = discoveries.get(property.name) {
+                panic!("\"{}\" is broken by {path}{:#?}", property.name, path.last_state());
+            }
+        }
+        for name in reached {
+            assert!(discoveries.contains_key(name), "in no state, {name}");
+        }
+    }
+
+    fn starts(&self, state: &State, member: usize, actions: &mut Vec<Action>) {
+        let mut start = |files, asks: bool| {
+            let choices = [[false, false], [true, true], [true, false], [false, true]];
+            for reached in choices.into_iter().take(if asks { 4 } else { 1 }) {
+                actions.push(Action::Start { member, files, reached });
+            }
+        };
+        let own = &state.members[member];
+        if state.restarts < self.bounds.restarts {
+            start(Files::Intact, true);
+        }
+        if state.losses == self.bounds.losses || own.term == 0 || !own.runs_raft() {
+            return;
+        }
+        for &loss in self.bounds.kinds {
+            match loss {
+                Loss::Wipe => start(Files::After { loss, kept: 0 }, true),
+                Loss::Rollback => {
+                    (1..=own.log.len).for_each(|kept| start(Files::After { loss, kept }, true));
+                }
+                Loss::DamagedLog | Loss::DamagedState if own.commit > 0 => {
+                    start(Files::After { loss, kept: 0 }, false);
+                }
+                Loss::DamagedLog | Loss::DamagedState => {}
+            }
+        }
+    }
+}
+
+impl Model for Search {
+    type State = State;
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<State> {
+        vec![State::new(self.bounds.beginning)]
+    }
+
+    fn actions(&self, state: &State, actions: &mut Vec<Action>) {
+        for id in MEMBERS {
+            self.starts(state, id, actions);
+            let member = &state.members[id];
+            let has_room = member.log.len < self.bounds.entries;
+            if member.role == Role::Leader && member.serves() && has_room {
+                actions.push(Action::Write { leader: id });
+            }
+            for peer in others(id).into_iter().filter(|peer| state.members[*peer].runs_raft()) {
+                if !member.runs_raft() {
+                    actions.push(Action::Repair { member: id, source: peer });
+                    continue;
+                }
+                if id < peer {
+                    actions.push(Action::Meet { one: id, other: peer });
+                }
+                if has_room && member.term.max(state.members[peer].term) < self.bounds.terms {
+                    actions.push(Action::Elect { candidate: id, voter: peer });
+                }
+                if member.role == Role::Leader {
+                    let send = |last| Action::Replicate { leader: id, follower: peer, last };
+                    actions.extend((member.commit.max(1)..=member.log.len).map(send));
+                }
+            }
+        }
+    }
+
+    fn next_state(&self, state: &State, action: Action) -> Option<State> {
+        let Search { rules, promises_without_longest_log, .. } = *self;
+        let next = Step { rules, promises_without_longest_log, state: *state }.take(action);
+        (next != *state).then_some(next)
+    }
+
+    fn properties(&self) -> Vec<Property<Search>> {
+        vec![
+            Property::<Self>::always(WRITES_SURVIVE, |_, state| !state.saw(Event::LostWrite)),
+            Property::<Self>::always(ONE_SIDE_SERVES, |_, state| one_side_serves(state)),
+            Property::<Self>::always(NO_MIXING, |_, it| !it.saw(Event::FollowedOtherEntries)),
+            Property::<Self>::always(LAST_COPY_STAYS, |_, it| !it.saw(Event::DeletedLastCopy)),
+            Property::<Self>::always(PAST_CONTINUES, |_, state| !state.saw(Event::ReplacedPast)),
+            Property::<Self>::always(NO_FALSE_ALARM, |_, it| it.losses > 0 || !it.has_finding()),
+            Property::<Self>::always(NO_FOREIGN_VETO, |_, it| !it.saw(Event::ObeyedForeignCommit)),
+            Property::<Self>::sometimes(WRITE_AFTER_LOSS, |_, state| {
+                let is_complete = state.promise.is_some_and(|it| it.incomplete.is_none());
+                state.losses > 0 && is_complete
+            }),
+            Property::<Self>::sometimes(REPAIRED, |_, state| state.saw(Event::Repaired)),
+            Property::<Self>::sometimes(BOTH_REFUSE, |_, state| {
+                refusing(state) == 2 && state.members.iter().any(|it| it.serves() && it.commit < 2)
+            }),
+            Property::<Self>::sometimes(MAJORITY_SERVES, |_, state| {
+                let is_settled = |id: usize| {
+                    let member = &state.members[id];
+                    member.serves() && member.findings.iter().any(Option::is_some)
+                };
+                MEMBERS.into_iter().filter(|id| is_settled(*id)).count() == 2
+                    && refusing(state) == 1
+            }),
+            Property::<Self>::sometimes(TWO_ORIGINS, |_, state| {
+                let mut findings = state.members.iter().flat_map(|member| member.findings);
+                findings.any(|finding| finding.is_some_and(|finding| finding.index == 1))
+            }),
+        ]
+    }
+}
+
+fn refusing(state: &State) -> usize {
+    state.members.iter().filter(|member| member.refuses()).count()
+}
+
+fn one_side_serves(state: &State) -> bool {
+    let both_serve = |one: usize| {
+        let has_met = |other: &usize| state.members[one].findings[*other].is_some();
+        others(one).into_iter().filter(has_met).any(|other| state.serve_different_data(one, other))
+    };
+    !state.saw(Event::BothServed)
+        && (state.has_loss_after_finding || !MEMBERS.into_iter().any(both_serve))
+}

@@ -1,0 +1,150 @@
+//! The state of the model: three members, and what an observer has recorded for the properties.
+
+use super::log::{Entry, Log, LogId};
+use super::rules::Beginning;
+
+pub(super) const MEMBERS: [usize; 3] = [0, 1, 2];
+
+/// The member that is neither `one` nor `other`.
+pub(super) fn third(one: usize, other: usize) -> usize {
+    3 - one - other
+}
+
+pub(super) fn others(member: usize) -> [usize; 2] {
+    [(member + 1) % 3, (member + 2) % 3]
+}
+
+#[derive(Clone, Copy, Debug, Default, Hash, PartialEq)]
+pub(super) enum Role {
+    #[default]
+    Follower,
+    Leader,
+    /// In a repair, with a readable applied state. After a wipe, that state is empty.
+    LacksLog,
+    /// In a repair, with a readable log.
+    LacksState,
+}
+
+/// A member's durable record that another member differs from it.
+#[derive(Clone, Copy, Debug, Hash, PartialEq)]
+pub(super) struct Finding {
+    pub(super) index: u8,
+    pub(super) has_majority: bool,
+}
+
+/// What the other voters have reported to a started member (rule 8).
+#[derive(Clone, Copy, Debug, Default, Hash, PartialEq)]
+pub(super) struct Reports {
+    pub(super) longest: LogId,
+    pub(super) committed: LogId,
+}
+
+/// An election is one step, so a member needs no stored vote: it votes only as it enters a term.
+#[derive(Clone, Copy, Debug, Default, Hash, PartialEq)]
+pub(super) struct Member {
+    pub(super) role: Role,
+    pub(super) term: u8,
+    pub(super) log: Log,
+    /// The member applies an entry as soon as it knows it to be committed.
+    pub(super) commit: u8,
+    pub(super) findings: [Option<Finding>; 3],
+    pub(super) reports: Reports,
+}
+
+impl Member {
+    pub(super) fn applied(&self) -> Log {
+        self.log.prefix(self.commit)
+    }
+
+    pub(super) fn runs_raft(&self) -> bool {
+        matches!(self.role, Role::Follower | Role::Leader)
+    }
+
+    pub(super) fn refuses(&self) -> bool {
+        self.findings.iter().flatten().any(|finding| !finding.has_majority)
+    }
+
+    pub(super) fn serves(&self) -> bool {
+        self.runs_raft() && !self.refuses()
+    }
+
+    pub(super) fn knows_start_of(&self, member: usize) -> bool {
+        self.applied().entries().iter().any(|entry| entry.published & (1 << member) != 0)
+    }
+}
+
+/// The conditions under which acknowledged writes must survive still hold.
+#[derive(Clone, Copy, Debug, Default, Hash, PartialEq)]
+pub(super) struct Promise {
+    pub(super) acknowledged: Log,
+    /// The member that has lost data, until it has the whole log of a current leader again.
+    pub(super) incomplete: Option<u8>,
+}
+
+/// Something that has happened in a step, and that a property asks for.
+#[derive(Clone, Copy, Debug, Hash, PartialEq)]
+pub(super) enum Event {
+    LostWrite,
+    BothServed,
+    FollowedOtherEntries,
+    DeletedLastCopy,
+    ReplacedPast,
+    ObeyedForeignCommit,
+    Repaired,
+}
+
+#[derive(Clone, Copy, Debug, Default, Hash, PartialEq)]
+pub(super) struct State {
+    pub(super) members: [Member; 3],
+    pub(super) losses: u8,
+    pub(super) restarts: u8,
+    pub(super) promise: Option<Promise>,
+    /// A member has lost data after a difference was found, so it may count for both sides in turn.
+    pub(super) has_loss_after_finding: bool,
+    /// One bit for each `Event` of the last step.
+    pub(super) events: u8,
+}
+
+impl State {
+    pub(super) fn new(beginning: Beginning) -> State {
+        let mut member = Member::default();
+        if matches!(beginning, Beginning::Formed) {
+            member.log.push(Entry { term: 1, random: 0, published: 0b111 });
+            member.term = 1;
+            member.commit = 1;
+        }
+        let promise = Some(Promise { acknowledged: member.log, incomplete: None });
+        let mut state = State { members: [member; 3], promise, ..State::default() };
+        if matches!(beginning, Beginning::Formed) {
+            state.members[0].role = Role::Leader;
+        }
+        state
+    }
+
+    /// Any member may give up the longest log, which matters only for the promise. Without the
+    /// other members' reports of it, there are fewer states.
+    pub(super) fn forget_unused_reports(&mut self) {
+        let incomplete = self.promise.and_then(|promise| promise.incomplete).map(usize::from);
+        for id in MEMBERS.into_iter().filter(|id| Some(*id) != incomplete) {
+            self.members[id].reports.longest = LogId::default();
+        }
+    }
+
+    pub(super) fn note(&mut self, event: Event, has_happened: bool) {
+        self.events |= u8::from(has_happened) << event as u8;
+    }
+
+    pub(super) fn saw(&self, event: Event) -> bool {
+        self.events & (1 << event as u8) != 0
+    }
+
+    pub(super) fn has_finding(&self) -> bool {
+        self.members.iter().any(|member| member.findings.iter().any(Option::is_some))
+    }
+
+    pub(super) fn serve_different_data(&self, one: usize, other: usize) -> bool {
+        let one = &self.members[one];
+        let other = &self.members[other];
+        one.serves() && other.serves() && one.applied().contradicts(&other.applied())
+    }
+}
