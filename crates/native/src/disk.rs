@@ -24,11 +24,12 @@ use crate::syncs::LongSyncs;
 const WAL_PREFIX: &str = "wal-";
 /// Network file systems pass the locks of files on to their server, but not those of folders. So
 /// the folders of the state and the log each have this file, which is locked too.
-const LOCK_FILE: &str = "lock";
+pub const LOCK_FILE: &str = "lock";
 /// Clean-up jobs delete empty files.
 const LOCK_TEXT: &[u8] = b"Coracle locks this file while it uses this folder.\n";
 
-fn belongs_to_log(name: &str) -> bool {
+/// Whether the file `name` is in the folder of the log.
+pub fn belongs_to_log(name: &str) -> bool {
     name.trim_start_matches(DAMAGED_PREFIX).starts_with(WAL_PREFIX) || name == LOG_END_FILE
 }
 

@@ -22,6 +22,7 @@ mod errors;
 mod gateway;
 mod healing;
 mod http2;
+mod inspect;
 mod large_data;
 mod lock_and_election;
 mod long;

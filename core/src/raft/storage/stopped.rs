@@ -1,4 +1,4 @@
-//! Reads Raft's state from the files of a stopped member, so that etcd can continue with it.
+//! Reads Raft's state from the files of a stopped member, for etcd and for the operator.
 //!
 //! Committed entries are applied to the backend. The later ones must stay entries: other members
 //! may have committed them, or may replace them.
@@ -58,6 +58,32 @@ pub enum Uncommitted {
     Membership,
 }
 
+/// A stopped member after the committed entries of its log were applied.
+pub struct Replayed {
+    /// The committed state.
+    pub applier: Applier,
+    /// Its `uncommitted` is empty.
+    pub raft: RaftState,
+    /// The last entry that the database contained before.
+    pub stored_index: u64,
+    uncommitted: Vec<Entry>,
+}
+
+impl Replayed {
+    pub fn last_index(&self) -> u64 {
+        self.uncommitted.last().map_or(self.raft.applied_index, |entry| entry.log_id.index)
+    }
+
+    pub fn last_term(&self) -> u64 {
+        self.uncommitted.last().map_or(self.raft.applied_term, |entry| entry.log_id.leader_id.term)
+    }
+
+    /// The number of entries that are not known to be committed.
+    pub fn uncommitted(&self) -> usize {
+        self.uncommitted.len()
+    }
+}
+
 struct InlineWorker;
 
 impl Worker for InlineWorker {
@@ -66,12 +92,27 @@ impl Worker for InlineWorker {
     }
 }
 
-/// Applies the committed entries of the log on `disk` to `backend`, as a start would.
+/// As [`replay`], and also finds the outcomes of the later entries.
 pub fn recover(
     disk: Arc<dyn Disk>,
     backend: Backend,
     own: MemberIdentity,
 ) -> Result<RaftState, Fatal> {
+    let Replayed { applier, mut raft, uncommitted, .. } = replay(disk, backend, own)?;
+    // This batch never ends, so none of its writes becomes durable.
+    let _trial = applier.backend.batch();
+    for entry in uncommitted {
+        raft.uncommitted.push((entry.log_id.leader_id.term, try_out(&applier, entry)?));
+    }
+    Ok(raft)
+}
+
+/// Applies the committed entries of the log on `disk` to `backend`, as a start would.
+pub fn replay(
+    disk: Arc<dyn Disk>,
+    backend: Backend,
+    own: MemberIdentity,
+) -> Result<Replayed, Fatal> {
     let backend = &Arc::new(backend);
     let members = Arc::new(Members::open(backend.clone())?);
     let host = LogHost {
@@ -90,6 +131,7 @@ pub fn recover(
     let applier =
         Applier::open(backend.clone(), members.clone(), Quota::new(-1), WatchOptions::default())?;
     let (mut applied, mut membership) = load_applied(backend)?;
+    let stored_index = applied.map_or(0, |id| id.index);
     let mut uncommitted = Vec::new();
     loop {
         let next = applied.map_or(0, |id| id.index + 1) + uncommitted.len() as u64;
@@ -127,7 +169,7 @@ pub fn recover(
         batch.end();
         backend.flush()?;
     }
-    let mut state = RaftState {
+    let raft = RaftState {
         term: load_first_term(backend)?.max(vote.map_or(0, |vote| vote.leader_id.term)),
         vote: vote.map_or(0, |vote| vote.leader_id.voted_for),
         view: backend.view()?,
@@ -138,12 +180,7 @@ pub fn recover(
         removed: members.removed(),
         uncommitted: Vec::new(),
     };
-    // This batch never ends, so none of its writes becomes durable.
-    let _trial = backend.batch();
-    for entry in uncommitted {
-        state.uncommitted.push((entry.log_id.leader_id.term, try_out(&applier, entry)?));
-    }
-    Ok(state)
+    Ok(Replayed { applier, raft, stored_index, uncommitted })
 }
 
 /// Whether this member is the only voter at `entry`, so that no leader can replace the entry.

@@ -5,6 +5,7 @@ use coracle_ctl::{FlagOutline, Outline, describe_flag};
 
 use super::backup;
 use super::{Failure, GLOBAL, completion, hashkv, maintain, restore, status, to_etcd, version};
+use super::{diff, inspect};
 
 /// A command's function; returns its output.
 type Run = fn(&Parsed) -> Result<String, Failure>;
@@ -21,6 +22,8 @@ pub(super) struct Command {
     subcommands: &'static [Command],
     /// `None` for a group, which prints its help.
     pub(super) run: Option<Run>,
+    /// The exit code after wrong flags or a general failure.
+    pub(super) error_exit: u8,
 }
 
 const NONE: Command = Command {
@@ -31,6 +34,7 @@ const NONE: Command = Command {
     required: &[],
     subcommands: &[],
     run: None,
+    error_exit: 1,
 };
 
 const DATA_DIR: Flag = Flag::new("data-dir", Kind::Text, "", "Path to the etcd data dir");
@@ -59,6 +63,7 @@ pub(super) static ROOT: Command = Command {
             run: Some(maintain::defrag),
             ..NONE
         },
+        DIFF,
         Command {
             name: "hashkv",
             arguments: "<filename>",
@@ -73,6 +78,7 @@ pub(super) static ROOT: Command = Command {
             ..NONE
         },
         Command { name: "help", short: "Help about any command", ..NONE },
+        INSPECT,
         Command {
             name: "migrate",
             short: "Migrates schema of etcd data dir files to make them compatible with different \
@@ -193,6 +199,30 @@ const BACKUP: Command = Command {
             ..NONE
         },
     ],
+    ..NONE
+};
+
+const INSPECT: Command = Command {
+    name: "inspect",
+    arguments: "<data directory>",
+    short: "Describes the data of a stopped member, and changes nothing (not in etcd)",
+    flags: &[Flag::new("wal-dir", Kind::Text, "", "The member's --wal-dir, if it has one")],
+    run: Some(inspect::inspect),
+    ..NONE
+};
+
+const DIFF: Command = Command {
+    name: "diff",
+    arguments: "<first> <second>",
+    short: "Lists the keys in which two data directories, snapshots or database files differ \
+            (not in etcd)",
+    flags: &[
+        Flag::new("first-wal-dir", Kind::Text, "", "The first member's --wal-dir, if it has one"),
+        Flag::new("second-wal-dir", Kind::Text, "", "The second member's --wal-dir, if it has one"),
+        Flag::switch("values", "Also print the values of these keys"),
+    ],
+    run: Some(diff::diff),
+    error_exit: diff::FAILED,
     ..NONE
 };
 

@@ -39,11 +39,19 @@ pub(super) fn lock(dir: &DataDir, parsed: &Parsed) -> Result<Arc<dyn Disk>, Fail
     if !dir.root.join("member").is_dir() {
         return Err(Failure::error(format!("{} is not a data directory", dir.root.display())));
     }
+    Ok(Arc::new(when_unlocked(parsed, || NativeDisk::open_with_wal(&dir.root, &dir.wal, true))?))
+}
+
+/// Repeats `open` while another process holds a lock that it needs, at most for `--timeout`.
+pub(super) fn when_unlocked<T>(
+    parsed: &Parsed,
+    open: impl Fn() -> io::Result<T>,
+) -> Result<T, Failure> {
     let patience = parsed.duration("timeout");
     let begun = Instant::now();
     loop {
-        match NativeDisk::open_with_wal(&dir.root, &dir.wal, true) {
-            Ok(disk) => return Ok(Arc::new(disk)),
+        match open() {
+            Ok(opened) => return Ok(opened),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 if !patience.is_zero() && begun.elapsed() >= patience {
                     return Err(Failure::error(error));

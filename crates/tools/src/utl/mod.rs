@@ -9,14 +9,18 @@ pub(crate) mod backup;
 mod commands;
 mod completion;
 mod data_dir;
+mod diff;
 mod etcd_raft;
 mod etcd_records;
 mod former;
 mod hashkv;
+mod inspect;
 mod maintain;
+mod overlay;
 mod restore;
 mod salvage;
 mod snapshot_file;
+mod source;
 mod status;
 mod takeover;
 mod to_etcd;
@@ -64,6 +68,11 @@ impl Failure {
     /// The command failed (exit code 1).
     fn error(message: impl ToString) -> Failure {
         Failure { exit: 1, message: message.to_string() }
+    }
+
+    /// The command has printed its result, and the exit code is a part of it.
+    fn silent(exit: u8) -> Failure {
+        Failure { exit, message: String::new() }
     }
 
     /// The output format is unknown, or does not fit this result (exit code 4).
@@ -138,9 +147,10 @@ pub fn run(arguments: &[String]) -> ExitCode {
     });
     match run(&parsed) {
         Ok(output) => print(&output),
+        Err(Failure { exit, message }) if message.is_empty() => ExitCode::from(exit),
         Err(Failure { exit, message }) => {
             print_error(&format!("Error: {message}"));
-            ExitCode::from(exit)
+            ExitCode::from(if exit == 1 { command.error_exit } else { exit })
         }
     }
 }
@@ -165,7 +175,7 @@ fn descend(words: &mut Vec<Vec<u8>>) -> Vec<&'static Command> {
 
 fn misuse(path: &[&Command], message: &str) -> ExitCode {
     print_error(&format!("Error: {message}\n{}\nError: {message}", commands::usage(path)));
-    ExitCode::FAILURE
+    path.last().map_or(ExitCode::FAILURE, |command| command.error_exit.into())
 }
 
 fn print(text: &str) -> ExitCode {
@@ -205,6 +215,15 @@ fn check_format(parsed: &Parsed) -> Result<(), Failure> {
     match parsed.text("write-out") {
         "simple" | "fields" | "json" | "protobuf" | "table" => Ok(()),
         _ => Err(Failure::format("unsupported output format")),
+    }
+}
+
+/// For commands without tables. Returns whether the format is `json`, and not `simple`.
+fn wants_json(parsed: &Parsed) -> Result<bool, Failure> {
+    match parsed.text("write-out") {
+        "simple" => Ok(false),
+        "json" => Ok(true),
+        other => Err(Failure::format(format!("{other:?} is not supported: use simple or json"))),
     }
 }
 

@@ -3,14 +3,14 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use coracle_core::backend::Bucket;
 use coracle_core::backend::salvage::{Losses, MAGIC, salvage};
 use coracle_core::limits::LARGE_VALUE_BYTES;
 use coracle_core::mvcc::Revision;
-use coracle_core::platform::{self, Disk};
+use coracle_core::platform::{self, DAMAGED_PREFIX, Disk};
 use coracle_core::snapshot::{Import, NewCluster};
 
 use super::Failure;
@@ -52,22 +52,41 @@ pub(super) fn is_own(path: &str) -> Result<bool, Failure> {
     Ok(is_read && beginning == MAGIC || number(&name).is_some())
 }
 
-fn number(name: &str) -> Option<u64> {
+/// The number in the name of a database: `db-N`, or, if it was set aside, `damaged-db-N` with an
+/// optional ending such as `.2`.
+pub(super) fn number(name: &str) -> Option<u64> {
+    let name = match name.strip_prefix(DAMAGED_PREFIX) {
+        Some(aside) => match aside.split_once('.') {
+            Some((name, count)) => count.parse::<u64>().is_ok().then_some(name)?,
+            None => aside,
+        },
+        None => name,
+    };
     u64::from_str_radix(name.strip_prefix("db-")?, 16).ok()
 }
 
-/// The file of large values beside the database at `path`, if there is one.
-fn open_values(path: &str) -> Option<File> {
-    let path = Path::new(path);
-    let number = number(path.file_name()?.to_str()?)?;
-    File::open(path.with_file_name(format!("values-{number:016x}"))).ok()
+/// Where the database at `path` has its large values, if its name tells that.
+pub(super) fn values_path(path: &Path) -> Option<PathBuf> {
+    let name = path.file_name()?.to_str()?;
+    number(name).map(|_| path.with_file_name(name.replacen("db-", "values-", 1)))
+}
+
+/// What to do about the database at `path` if its file of large values is missing.
+pub(super) fn lacks_values(path: &str) -> String {
+    let remedy = match values_path(path.as_ref()) {
+        Some(values) => format!("put it back as {}", values.display()),
+        None => "put values-N from the same folder beside it, and call it db-N with the same \
+                 number N"
+            .to_owned(),
+    };
+    format!("{path} keeps its large values in a second file: {remedy}")
 }
 
 /// Imports everything readable in the database at `path` as the state of a new member on the empty
 /// `disk`.
 pub(super) fn import(path: &str, disk: Arc<dyn Disk>, cluster: &NewCluster) -> Result<(), Failure> {
     let file = ReadOnly(open_file(path)?);
-    let values = open_values(path).map(ReadOnly);
+    let values = values_path(path.as_ref()).and_then(|path| File::open(path).ok()).map(ReadOnly);
     let values = values.as_ref().map(|values| values as &dyn platform::File);
     let mut import = Import::create(disk, LARGE_VALUE_BYTES).map_err(Failure::error)?;
     let mut refusal = None;
@@ -83,9 +102,8 @@ pub(super) fn import(path: &str, disk: Arc<dyn Disk>, cluster: &NewCluster) -> R
     }
     if losses.lacks_values {
         return Err(Failure::error(format!(
-            "{path} keeps its large values in a second file: put values-N from the same folder \
-             beside it, and call it db-N with the same number N. To restore without these values, \
-             create that file empty"
+            "{}. To restore without these values, create that file empty",
+            lacks_values(path)
         )));
     }
     log_losses(path, &losses);
@@ -151,5 +169,20 @@ mod tests {
             recovery_advice(folder.path()).contains(&format!("restore {path} --skip-hash-check"))
         );
         assert!(is_own(path).unwrap());
+    }
+
+    #[test]
+    fn the_values_of_a_database_have_its_prefix_and_ending() {
+        for (database, values) in [
+            ("db-00000000000000db", Some("values-00000000000000db")),
+            ("damaged-db-0000000000000002", Some("damaged-values-0000000000000002")),
+            ("damaged-db-0000000000000002.13", Some("damaged-values-0000000000000002.13")),
+            ("damaged-db-0000000000000002.complete", None),
+            ("db-0000000000000002.complete", None),
+            ("db", None),
+        ] {
+            let folder = Path::new("db-1");
+            assert_eq!(values_path(&folder.join(database)), values.map(|it| folder.join(it)));
+        }
     }
 }

@@ -71,6 +71,11 @@ fn unreadable(error: ReadError) -> Failure {
     }
 }
 
+/// Whether the file is a saved snapshot, and not a copy of etcd's database.
+pub(super) fn has_hash(path: &str) -> Result<bool, Failure> {
+    Ok(open_file(path)?.metadata()?.len() % SECTOR_BYTES == HASH_BYTES as u64)
+}
+
 /// Compares the file with the hash at its end; the errors are those of etcd's restore.
 pub(super) fn check_hash(path: &str) -> Result<(), Failure> {
     let mut file = open_file(path)?;

@@ -1,15 +1,18 @@
-//! `snapshot status`: shows the content of an etcd database file, and checks it.
+//! `snapshot status`: shows the content of a database file or a data directory, and checks it.
 
 use std::collections::HashSet;
+use std::path::Path;
 
 use coracle_core::api::mvccpb::KeyValue;
+use coracle_core::backend::{Bucket, Contents};
 use coracle_core::humanize::humanize_bytes;
 use coracle_core::mvcc::Revision;
 use coracle_ctl::args::Parsed;
 use prost::Message;
 use serde::Serialize;
 
-use super::{Failure, Report, check_format, only_argument, show, snapshot_file};
+use super::source::{self, Kind, Source};
+use super::{Failure, Report, check_format, only_argument, salvage, show, snapshot_file};
 
 /// The result with etcd's names.
 #[derive(Debug, Default, Serialize)]
@@ -29,8 +32,11 @@ struct Status {
 pub(super) fn status(parsed: &Parsed) -> Result<String, Failure> {
     let path = only_argument(parsed, "snapshot status requires exactly one argument")?;
     // As in etcdutl, the file is checked first.
-    snapshot_file::open_file(&path)?;
+    let is_own = source::own_directory(&path).is_some() || salvage::is_own(&path)?;
     check_format(parsed)?;
+    if is_own {
+        return show(parsed, report(&of_own(&path, parsed)?));
+    }
     let database = snapshot_file::open(&path)?;
     let mut status = Status { total_size: database.size(), ..Status::default() };
     let mut hash = 0;
@@ -53,6 +59,43 @@ pub(super) fn status(parsed: &Parsed) -> Result<String, Failure> {
     status.hash = hash;
     status.total_key = keys.len();
     show(parsed, report(&status))
+}
+
+/// The status of Coracle's data directory, or of its database file.
+fn of_own(path: &str, parsed: &Parsed) -> Result<Status, Failure> {
+    let source = Source::open(path, None, parsed)?;
+    match source.kind {
+        Kind::Directory { uncommitted } => {
+            if !Path::new(path).is_dir() {
+                tracing::warn!(
+                    "{path} is only a placeholder, and a copy of it is no backup; this is the \
+                     status of its data directory"
+                );
+            }
+            if uncommitted > 0 {
+                tracing::warn!(uncommitted, "left out entries that are not known to be committed");
+            }
+        }
+        Kind::Database | Kind::Snapshot => {
+            tracing::warn!("this is a database without its log, which may have later writes");
+        }
+    }
+    let state = &source.state;
+    let mut hash = 0;
+    for bucket in Bucket::ALL {
+        hash = crc32c::crc32c_append(hash, bucket.name().as_bytes());
+        state.backend.visit(bucket, &mut |key, value| {
+            hash = crc32c::crc32c_append(crc32c::crc32c_append(hash, key), value);
+            Ok(())
+        })?;
+    }
+    Ok(Status {
+        hash,
+        revision: state.store.current_revision(),
+        total_key: state.store.key_count() as usize,
+        total_size: state.backend.size(),
+        version: String::new(),
+    })
 }
 
 /// Adds the key of a stored change to `keys`, or removes it; returns the revision of the change.

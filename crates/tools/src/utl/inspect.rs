@@ -1,0 +1,130 @@
+//! `inspect`: describes a stopped member, so that an operator can choose the one to continue with.
+
+use std::fmt;
+use std::path::Path;
+
+use coracle_api::go::quote;
+use coracle_backup::time;
+use coracle_core::api::etcdserverpb::Member;
+use coracle_ctl::args::Parsed;
+use serde::Serialize;
+
+use super::source::StoppedMember;
+use super::{DataDir, Failure, only_argument, wants_json};
+
+/// The member with all entries that it knows to be committed. IDs are hexadecimal, as in logs.
+#[derive(Serialize)]
+struct Description {
+    /// Empty if the member table does not have it.
+    name: String,
+    member_id: String,
+    cluster_id: String,
+    is_removed: bool,
+    members: Vec<Listed>,
+    term: u64,
+    last_log_index: u64,
+    last_log_term: u64,
+    committed_index: u64,
+    /// The last entry in the database. Only the log has the committed ones after it.
+    applied_index: u64,
+    /// The entries after the committed one. Clients may have been told that they succeeded.
+    uncommitted_entries: usize,
+    revision: i64,
+    /// 0 if the store was never compacted.
+    compact_revision: i64,
+    keys: u64,
+    /// When `revision` was made. Older releases record no time.
+    last_write: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Listed {
+    id: String,
+    name: String,
+    peer_urls: Vec<String>,
+    is_learner: bool,
+}
+
+pub(super) fn inspect(parsed: &Parsed) -> Result<String, Failure> {
+    let root = only_argument(parsed, "inspect requires exactly one argument: a data directory")?;
+    let is_json = wants_json(parsed)?;
+    let wal_dir = Some(parsed.text("wal-dir")).filter(|path| !path.is_empty());
+    let dir = DataDir::new(Path::new(&root), wal_dir.map(Path::new));
+    let description = Description::of(&StoppedMember::open(&dir, parsed)?)?;
+    match is_json {
+        true => Ok(serde_json::to_string(&description).map_err(Failure::error)? + "\n"),
+        false => Ok(description.to_string()),
+    }
+}
+
+impl Description {
+    fn of(member: &StoppedMember) -> Result<Description, Failure> {
+        let StoppedMember { own, replayed } = member;
+        let raft = &replayed.raft;
+        let store = &replayed.applier.store;
+        let record = raft.members.iter().find(|member| member.id == own.member_id);
+        let revision = store.current_revision();
+        Ok(Description {
+            name: record.map(|member| member.name.clone()).unwrap_or_default(),
+            member_id: format!("{:x}", own.member_id),
+            cluster_id: format!("{:x}", own.cluster_id),
+            is_removed: raft.removed.contains(&own.member_id),
+            members: raft.members.iter().map(Listed::of).collect(),
+            term: raft.term,
+            last_log_index: replayed.last_index(),
+            last_log_term: replayed.last_term(),
+            committed_index: raft.applied_index,
+            applied_index: replayed.stored_index,
+            uncommitted_entries: replayed.uncommitted(),
+            revision,
+            compact_revision: store.compact_revision().max(0),
+            keys: store.key_count(),
+            last_write: replayed.applier.timeline.time_of(revision)?.ok().map(time::show),
+        })
+    }
+}
+
+impl Listed {
+    fn of(member: &Member) -> Listed {
+        Listed {
+            id: format!("{:x}", member.id),
+            name: member.name.clone(),
+            peer_urls: member.peer_ur_ls.clone(),
+            is_learner: member.is_learner,
+        }
+    }
+}
+
+impl fmt::Display for Description {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut row = |label: &str, text: String| writeln!(out, "{label:18}{text}");
+        let removed = if self.is_removed { ", removed from the cluster" } else { "" };
+        row("member:", format!("{} {}{removed}", self.member_id, quote(self.name.as_bytes())))?;
+        row("cluster:", self.cluster_id.clone())?;
+        for member in &self.members {
+            let name = quote(member.name.as_bytes());
+            let urls = member.peer_urls.join(",");
+            let label = if member.is_learner { "learner:" } else { "voter:" };
+            row(label, format!("{} {name} {}", member.id, urls.escape_debug()))?;
+        }
+        row("term:", self.term.to_string())?;
+        row("last log index:", format!("{} (term {})", self.last_log_index, self.last_log_term))?;
+        row("committed index:", self.committed_index.to_string())?;
+        let in_log = match self.applied_index < self.committed_index {
+            true => " (the later committed entries were read from the log)",
+            false => "",
+        };
+        row("applied index:", format!("{}{in_log}", self.applied_index))?;
+        let left_out = match self.uncommitted_entries {
+            0 => "",
+            _ => {
+                " (not known to be committed, and not counted below; they may be acknowledged writes)"
+            }
+        };
+        row("further entries:", format!("{}{left_out}", self.uncommitted_entries))?;
+        row("revision:", self.revision.to_string())?;
+        row("compact revision:", self.compact_revision.to_string())?;
+        row("keys:", self.keys.to_string())?;
+        row("last write:", self.last_write.clone().unwrap_or_else(|| "not recorded".to_owned()))
+    }
+}
