@@ -24,6 +24,7 @@ use crate::durability::Durability;
 use crate::fault::{Fault, Kind, Victim};
 use crate::histories::Histories;
 use crate::laboratory::{Laboratory, Seen, leader_of};
+use crate::log_tail;
 use crate::membership::Membership;
 use crate::raft::RaftChecks;
 use crate::violation::{Property, Violation};
@@ -118,11 +119,15 @@ impl Cluster {
                     output.packets.iter().for_each(|packet| checks.look_at_packet(node, packet));
                     let mut lists = lists.borrow_mut();
                     let former = lists.look(node, output, process);
+                    checks
+                        .violations
+                        .extend(former.as_ref().and_then(|_| lists.check_majorities()));
                     let voters = [lists.newest(), former.as_deref().unwrap_or(lists.newest())];
                     for (at, event) in &output.events {
                         checks.violations.extend(durability.look(node, *at, event, &voters));
                     }
                 }
+                Seen::OpenedLog(disk) => checks.violations.extend(log_tail::check(node, disk)),
                 Seen::Panicked(said) => {
                     let detail = format!("node {node}: {said}");
                     checks.violations.push(Violation::new(Property::NoPanic, detail));

@@ -8,6 +8,7 @@ use std::io;
 use std::sync::Arc;
 
 use coracle_core::platform::{Disk, MemoryDisk};
+use coracle_core::trace::{Event, Note};
 use coracle_lab::conductor::{Boot, Conductor, DiskImage, Task};
 use coracle_lab::node::{NodeProcess, step_bytes};
 use coracle_lab::protocol::{
@@ -31,6 +32,8 @@ pub enum Seen<'a> {
     Started { is_new: bool },
     /// The output of a step, and the process after it.
     Stepped(&'a StepOutput, &'a NodeProcess),
+    /// The disk of a running process after the step in which it has opened its log.
+    OpenedLog(&'a MemoryDisk),
     /// The process panicked and has ended.
     Panicked(&'a str),
 }
@@ -154,6 +157,10 @@ impl Laboratory {
                     match catch(|| process.step(input)) {
                         Ok(output) => {
                             observer(node, Seen::Stepped(&output, process));
+                            if let Some(disk) = self.disks.get(&node).filter(|_| opens_log(&output))
+                            {
+                                observer(node, Seen::OpenedLog(disk));
+                            }
                             self.conductor.stepped(node, output);
                         }
                         Err(said) => {
@@ -393,6 +400,13 @@ impl Laboratory {
         assert!(!self.processes.contains_key(&node), "node {node} runs");
         self.disks.insert(node, disk_of(copy).expect("memory takes what it is given"));
     }
+}
+
+/// A process that stops in the same step may have torn its log again.
+fn opens_log(output: &StepOutput) -> bool {
+    let events = || output.events.iter().map(|(_, event)| event);
+    events().any(|event| matches!(event, Event::Note(Note::LogOpened { .. })))
+        && !events().any(|event| matches!(event, Event::Stopped { .. }))
 }
 
 fn disk_of(image: &DiskImage) -> io::Result<MemoryDisk> {

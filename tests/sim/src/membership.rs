@@ -7,6 +7,8 @@ use coracle_core::trace::{Change, Event, Note};
 use coracle_lab::node::{NodeProcess, number_at};
 use coracle_lab::protocol::{Nanos, NodeNumber, StepOutput};
 
+use crate::violation::{Property, Violation};
+
 /// A listed member that is not a learner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Voter {
@@ -25,6 +27,8 @@ pub struct Membership {
     created: (u64, u64),
     /// The index of the newest entry of a change that was applied.
     applied: u64,
+    /// Raft's voters at that entry.
+    raft_voters: Vec<u64>,
     /// The times of all steps of changes: an entry is created, or is applied for the first time.
     pub steps: Vec<Nanos>,
 }
@@ -63,6 +67,26 @@ impl Membership {
         is_newest.then(|| std::mem::replace(&mut self.newest, (voters, applied)).0)
     }
 
+    /// Checks that each majority of the newest list is also one for Raft. Otherwise a majority of
+    /// the listed voters could not elect a leader if the others failed at this moment.
+    pub fn check_majorities(&self) -> Option<Violation> {
+        let listed: Vec<u64> = self.newest().iter().map(|voter| voter.id).collect();
+        let in_raft = &self.raft_voters;
+        if listed.is_empty() || in_raft.is_empty() {
+            return None;
+        }
+        let only_listed = listed.iter().filter(|id| !in_raft.contains(id)).count();
+        let fewest_votes = (listed.len() / 2 + 1).saturating_sub(only_listed);
+        let detail = || {
+            format!(
+                "at entry {}, a majority of the listed voters {listed:x?} need not be one of \
+                 Raft's voters {in_raft:x?}",
+                self.newest.1
+            )
+        };
+        (fewest_votes <= in_raft.len() / 2).then(|| Violation::new(Property::Liveness, detail()))
+    }
+
     fn note_step(&mut self, at: Nanos, event: &Event) {
         match event {
             Event::Note(Note::Entry { index, term, change, .. })
@@ -72,6 +96,9 @@ impl Membership {
             }
             Event::Applied { index, change, .. } if is_step(change) && *index > self.applied => {
                 self.applied = *index;
+                if let Change::Membership { voters, .. } = change {
+                    self.raft_voters.clone_from(voters);
+                }
             }
             _ => return,
         }

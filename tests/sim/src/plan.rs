@@ -5,6 +5,7 @@ mod directed;
 mod healing;
 mod leaders;
 mod losses;
+mod narrow;
 mod scenario;
 
 use coracle_core::platform::SplitMix64;
@@ -53,6 +54,7 @@ impl Plan {
         let mut random = SplitMix64(seed ^ 0x5eed);
         let millis = (minutes * 60_000.0) as u64;
         let mut directed = Directed::draw(seed);
+        let narrow = narrow::Situation::of(seed).filter(|_| nodes.is_none());
         let nodes = nodes.or(directed.as_mut().map(Directed::nodes));
         let checks_liveness = random.chance(50) || directed.is_some();
         // The check takes about the last quarter of the time.
@@ -87,7 +89,9 @@ impl Plan {
             self_healing: false,
         };
         scenario::add(&mut plan, &mut random);
-        if let Some(directed) = directed {
+        if let Some(situation) = narrow {
+            situation.apply(&mut plan);
+        } else if let Some(directed) = directed {
             directed.apply(&mut plan);
         } else {
             connections::add(&mut plan);
@@ -295,7 +299,9 @@ mod tests {
         for seed in 0..300 {
             let plan = Plan::draw(seed, 1.0, None);
             assert_eq!(plan, Plan::draw(seed, 1.0, None));
-            let is_open = |fault: &&Fault| fault.kind.deceives();
+            // In this situation the member can ask the leader, so it knows what it lacks.
+            let can_know = narrow::Situation::of(seed) == Some(narrow::Situation::OlderCopyVotes);
+            let is_open = |fault: &&Fault| fault.kind.deceives() && !can_know;
             for deceived in plan.faults.iter().filter(is_open) {
                 let overlaps = |other: &&Fault| {
                     *other != deceived && other.begin < deceived.end && deceived.begin < other.end

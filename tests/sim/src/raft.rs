@@ -13,7 +13,9 @@ use prost::Message;
 
 use crate::damage::Damage;
 use crate::renewals::Renewals;
+use crate::revocations::Revocations;
 use crate::violation::{Property, Violation};
+use crate::votes::UnsyncedVotes;
 
 /// How an encoded vote request begins. Other requests, which may be long, are not decoded.
 const VOTE_REQUEST: u8 = 0x12;
@@ -34,6 +36,8 @@ pub struct RaftChecks {
     pub revoked: BTreeMap<i64, Nanos>,
     /// The lease whose revocation a follower has last appended, and that follower.
     pub replicated_revocation: Option<(i64, NodeNumber)>,
+    revocations: Revocations,
+    unsynced_votes: UnsyncedVotes,
     pub renewals: Renewals,
     pub damage: Damage,
     pub violations: Vec<Violation>,
@@ -109,17 +113,16 @@ impl RaftChecks {
             *known = (*known).max(*term);
         }
         self.renewals.look(self.nodes.get(&node).map_or(0, |node| node.term), at, event);
+        self.unsynced_votes.look(node, event);
+        let lease = self.revocations.look(node, event);
+        if let Some(lease) = lease.filter(|lease| !self.revoked.contains_key(lease)) {
+            self.replicated_revocation = Some((lease, node));
+        }
         let broken = match event {
             Event::Role { role: Role::Leader, term, .. } => self.led(node, *term),
             Event::Appended { last, term, .. } => self.appended(node, *last, *term),
             Event::Truncated { after } => {
                 self.truncated(node, *after);
-                None
-            }
-            Event::Note(Note::Entry { term, change: Change::LeaseRevoke { id }, .. })
-                if self.leaders.get(term) != Some(&node) && !self.revoked.contains_key(id) =>
-            {
-                self.replicated_revocation = Some((*id, node));
                 None
             }
             Event::SnapshotInstalled { index } => {
@@ -150,6 +153,11 @@ impl RaftChecks {
             return;
         }
         let broken = match if is_answer { said(data) } else { own_vote(data).map(Said::Vote) } {
+            Some(Said::Vote(vote)) if self.unsynced_votes.contains(node, vote.term) => {
+                let detail =
+                    format!("node {node} sent its vote of term {} before a sync", vote.term);
+                Some((Property::ElectionSafety, detail))
+            }
             Some(Said::Vote(vote)) => self.voted(node, vote.term, vote.node_id),
             Some(Said::Refusal) => self.refused(node, packet.at),
             None => None,

@@ -1,0 +1,40 @@
+//! Notices when a follower appends the revocation of a lease, so that a fault can begin then.
+
+use coracle_core::trace::{Change, Event, Note};
+use coracle_lab::protocol::NodeNumber;
+
+#[derive(Default)]
+pub(crate) struct Revocations {
+    /// The newest one that a leader has created. Only that node traces the content of the entry.
+    created: Option<Created>,
+}
+
+struct Created {
+    lease: i64,
+    leader: NodeNumber,
+    index: u64,
+    term: u64,
+}
+
+impl Revocations {
+    /// Returns the lease if `node` is the first follower that appends its revocation.
+    pub(crate) fn look(&mut self, node: NodeNumber, event: &Event) -> Option<i64> {
+        match *event {
+            Event::Note(Note::Entry {
+                index, term, change: Change::LeaseRevoke { id }, ..
+            }) => {
+                self.created = Some(Created { lease: id, leader: node, index, term });
+                None
+            }
+            Event::Appended { first, last, term } => {
+                let is_appended = |created: &mut Created| {
+                    created.leader != node
+                        && created.term == term
+                        && (first..=last).contains(&created.index)
+                };
+                self.created.take_if(is_appended).map(|created| created.lease)
+            }
+            _ => None,
+        }
+    }
+}
