@@ -277,12 +277,12 @@ impl Lineage {
         LineageEnd { digest: state.digest_at(state.applied) }
     }
 
+    /// `None` if the cluster's origin is not known.
+    pub fn origin(&self) -> Option<u64> {
+        Some(self.state.lock().record.origin).filter(|origin| *origin != 0)
+    }
+
     pub(crate) fn state(&self) -> MutexGuard<'_, LineageState> {
         self.state.lock()
     }
-}
-
-/// The origin of the cluster whose state `backend` has; `None` if it is not known.
-pub fn origin_of(backend: &Backend) -> Result<Option<u64>, Fatal> {
-    Ok(Some(LineageState::load(backend)?.record.origin).filter(|origin| *origin != 0))
 }

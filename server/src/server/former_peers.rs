@@ -44,7 +44,8 @@ pub(super) async fn expect_none(
             }
             Some(greeted) = callers.next() => {
                 // A restored cluster has another ID, but the same members.
-                let is_former = |it: &Hello| it.cluster_id == own.cluster_id || it.to == own.member_id;
+                let is_former =
+                    |it: &Hello| it.cluster_id == own.cluster_id || it.to == own.member_id;
                 if let Some(hello) = greeted.ok().flatten().filter(is_former) {
                     return Err(ServeError::FormerPeer { own: own.member_id, peer: hello.from });
                 }

@@ -16,6 +16,7 @@ mod console;
 mod console_keys;
 mod ctl;
 mod demo;
+mod differences;
 mod discovery;
 mod durability;
 mod errors;

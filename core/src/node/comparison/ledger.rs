@@ -56,8 +56,12 @@ impl Ledger {
 
     /// The ledger of member `owner` on `disk`; an empty one if there is none.
     pub fn load(disk: &dyn Disk, owner: u64) -> Ledger {
-        let read = |name| record_file::read::<Ledger>(disk, name).filter(|it| it.owner == owner);
-        DIFFERENCES_FILES.into_iter().find_map(read).unwrap_or_else(|| Ledger::new(owner, 0))
+        Ledger::stored(disk).find(|it| it.owner == owner).unwrap_or_else(|| Ledger::new(owner, 0))
+    }
+
+    /// The ledgers in the files that are intact, the newer one first.
+    pub fn stored(disk: &dyn Disk) -> impl Iterator<Item = Ledger> {
+        DIFFERENCES_FILES.into_iter().filter_map(|name| record_file::read(disk, name))
     }
 
     pub(in crate::node) fn store(&self, disk: &dyn Disk) -> io::Result<()> {

@@ -70,7 +70,7 @@ fn refusing(
         side(seen, member, first)
     );
     let mut found = warning("differs", title, advice).critical();
-    found.commands.push("etcdutl describe DATA_DIR".to_owned());
+    found.commands.push("etcdutl inspect DATA_DIR".to_owned());
     found.commands.push("etcdutl diff DATA_DIR OTHER_DATA_DIR".to_owned());
     found
 }
@@ -95,4 +95,40 @@ fn is_learner(seen: &Observation, found: &Difference) -> bool {
 fn name_of(seen: &Observation, found: &Difference) -> String {
     let unlisted = Member { id: found.member, name: found.name.clone(), ..Member::default() };
     name(seen.member(found.member).unwrap_or(&unlisted))
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_api::console::{Cluster, Report};
+
+    use super::super::observation::Observer;
+    use super::*;
+
+    /// The titles for `a` and `c`, which differ. `b` is down, and has agreed with `a` or not.
+    fn titles(has_agreed: bool) -> Vec<String> {
+        let member =
+            |id, name: &str, report| Member { id, name: name.into(), report, ..<_>::default() };
+        let report = |member, is_outvoted: bool| {
+            let agreeing = Vec::from_iter(is_outvoted.then_some(2));
+            let differences = vec![Difference { member, agreeing, is_outvoted, ..<_>::default() }];
+            Some(Report { differences, refuses_clients: !is_outvoted, ..Report::default() })
+        };
+        let members = vec![
+            member(1, "a", report(3, has_agreed)),
+            member(2, "b", None),
+            member(3, "c", report(1, false)),
+        ];
+        let cluster = Cluster { viewpoint: 1, members, ..Cluster::default() };
+        all(&Observer::default().observe(cluster, 0.0)).into_iter().map(|it| it.title).collect()
+    }
+
+    #[test]
+    fn only_a_majority_decides_which_member_is_named() {
+        assert_eq!(titles(true), ["c has other data than a and b"]);
+        let both = [
+            "a refuses clients: its data differs from that of c",
+            "c refuses clients: its data differs from that of a",
+        ];
+        assert_eq!(titles(false), both);
+    }
 }

@@ -5,7 +5,7 @@ use coracle_ctl::{FlagOutline, Outline, describe_flag};
 
 use super::backup;
 use super::{Failure, GLOBAL, completion, hashkv, maintain, restore, status, to_etcd, version};
-use super::{diff, inspect};
+use super::{diff, inspect, replace_data};
 
 /// A command's function; returns its output.
 type Run = fn(&Parsed) -> Result<String, Failure>;
@@ -102,6 +102,7 @@ pub(super) static ROOT: Command = Command {
             run: Some(maintain::migrate),
             ..NONE
         },
+        REPLACE_DATA,
         Command {
             name: "snapshot",
             short: "Manages etcd node snapshots",
@@ -208,6 +209,15 @@ const INSPECT: Command = Command {
     short: "Describes the data of a stopped member, and changes nothing (not in etcd)",
     flags: &[Flag::new("wal-dir", Kind::Text, "", "The member's --wal-dir, if it has one")],
     run: Some(inspect::inspect),
+    ..NONE
+};
+
+const REPLACE_DATA: Command = Command {
+    name: "replace-data",
+    short: "Makes a member set its files aside, and fetch the cluster's data (not in etcd)",
+    flags: &[DATA_DIR],
+    required: &["data-dir"],
+    run: Some(replace_data::replace_data),
     ..NONE
 };
 

@@ -11,7 +11,7 @@ use std::os::unix::fs::{
 };
 use std::path::{Path, PathBuf};
 
-use coracle_core::node::MEMBER_FILE;
+use coracle_core::node::{DIFFERENCES_FILES, MEMBER_FILE, REPLACE_FILE};
 use coracle_core::raft::storage::log::LOG_END_FILE;
 
 /// Every release recognises a placeholder by this first line.
@@ -119,6 +119,7 @@ impl DataDir {
     /// Moves [`DataDir::own_files`] aside, after the small files that describe them.
     pub(super) fn set_own_files_aside(&self) -> io::Result<()> {
         let mut paths = vec![self.snap.join(MEMBER_FILE), self.wal.join(LOG_END_FILE)];
+        paths.extend(DIFFERENCES_FILES.iter().chain([&REPLACE_FILE]).map(|it| self.snap.join(it)));
         paths.retain(|path| path.is_file());
         paths.extend(self.own_files()?);
         self.set_aside(&paths, "former-coracle")

@@ -6,6 +6,7 @@ use std::path::Path;
 use coracle_api::go::quote;
 use coracle_backup::time;
 use coracle_core::api::etcdserverpb::Member;
+use coracle_core::node::Difference;
 use coracle_ctl::args::Parsed;
 use serde::Serialize;
 
@@ -19,6 +20,9 @@ struct Description {
     name: String,
     member_id: String,
     cluster_id: String,
+    /// Differs between clusters that began separately, even with equal IDs. Older releases record
+    /// none.
+    origin: Option<String>,
     is_removed: bool,
     members: Vec<Listed>,
     term: u64,
@@ -35,6 +39,18 @@ struct Description {
     keys: u64,
     /// When `revision` was made. Older releases record no time.
     last_write: Option<String>,
+    differences: Vec<Differing>,
+}
+
+/// A member whose data this one has found to differ from its own.
+#[derive(Serialize)]
+struct Differing {
+    id: String,
+    name: String,
+    since: String,
+    evidence: String,
+    /// Whether a majority has agreed with this member.
+    is_outvoted: bool,
 }
 
 #[derive(Serialize)]
@@ -59,7 +75,7 @@ pub(super) fn inspect(parsed: &Parsed) -> Result<String, Failure> {
 
 impl Description {
     fn of(member: &StoppedMember) -> Result<Description, Failure> {
-        let StoppedMember { own, replayed } = member;
+        let StoppedMember { own, replayed, differences } = member;
         let raft = &replayed.raft;
         let store = &replayed.applier.store;
         let record = raft.members.iter().find(|member| member.id == own.member_id);
@@ -68,6 +84,8 @@ impl Description {
             name: record.map(|member| member.name.clone()).unwrap_or_default(),
             member_id: format!("{:x}", own.member_id),
             cluster_id: format!("{:x}", own.cluster_id),
+            origin: replayed.applier.lineage.origin().map(|origin| format!("{origin:016x}")),
+            differences: differences.iter().map(Differing::of).collect(),
             is_removed: raft.removed.contains(&own.member_id),
             members: raft.members.iter().map(Listed::of).collect(),
             term: raft.term,
@@ -81,6 +99,18 @@ impl Description {
             keys: store.key_count(),
             last_write: replayed.applier.timeline.time_of(revision)?.ok().map(time::show),
         })
+    }
+}
+
+impl Differing {
+    fn of(difference: &Difference) -> Differing {
+        Differing {
+            id: format!("{:x}", difference.member.id),
+            name: difference.member.name.clone(),
+            since: time::show(difference.unix_millis),
+            evidence: difference.finding.describe(),
+            is_outvoted: difference.is_outvoted,
+        }
     }
 }
 
@@ -101,6 +131,15 @@ impl fmt::Display for Description {
         let removed = if self.is_removed { ", removed from the cluster" } else { "" };
         row("member:", format!("{} {}{removed}", self.member_id, quote(self.name.as_bytes())))?;
         row("cluster:", self.cluster_id.clone())?;
+        row("origin:", self.origin.clone().unwrap_or_else(|| "not recorded".to_owned()))?;
+        for Differing { id, name, since, evidence, is_outvoted } in &self.differences {
+            let name = quote(name.as_bytes());
+            let majority = if *is_outvoted { "a majority" } else { "no majority" };
+            let text = format!(
+                "{id} {name} since {since}: {evidence}; {majority} agrees with this member"
+            );
+            row("differs from:", text)?;
+        }
         for member in &self.members {
             let name = quote(member.name.as_bytes());
             let urls = member.peer_urls.join(",");
@@ -117,9 +156,7 @@ impl fmt::Display for Description {
         row("applied index:", format!("{}{in_log}", self.applied_index))?;
         let left_out = match self.uncommitted_entries {
             0 => "",
-            _ => {
-                " (not known to be committed, and not counted below; they may be acknowledged writes)"
-            }
+            _ => " (not known to be committed, and not counted below; they may be acknowledged)",
         };
         row("further entries:", format!("{}{left_out}", self.uncommitted_entries))?;
         row("revision:", self.revision.to_string())?;

@@ -17,6 +17,7 @@ mod hashkv;
 mod inspect;
 mod maintain;
 mod overlay;
+mod replace_data;
 mod restore;
 mod salvage;
 mod snapshot_file;

@@ -10,6 +10,7 @@ use coracle_core::apply::Applier;
 use coracle_core::backend::{Backend, BackendOptions};
 use coracle_core::cluster::{MemberIdentity, Members};
 use coracle_core::error::Fatal;
+use coracle_core::node::{Difference, Ledger};
 use coracle_core::platform::{DAMAGED_PREFIX, Disk};
 use coracle_core::quota::Quota;
 use coracle_core::raft::storage::stopped::{Replayed, replay};
@@ -81,6 +82,7 @@ pub(super) fn own_directory(path: &str) -> Option<&Path> {
 pub(super) struct StoppedMember {
     pub(super) own: MemberIdentity,
     pub(super) replayed: Replayed,
+    pub(super) differences: Vec<Difference>,
 }
 
 impl StoppedMember {
@@ -100,9 +102,9 @@ impl StoppedMember {
         let unreadable = |fatal: Fatal| {
             let advice = fatal.damage().map(|_| {
                 format!(
-                    "\n`coracle utl diff` and `snapshot status` can read an intact database {}/db-* \
-                     without its log, and `snapshot restore --skip-hash-check` saves what is left \
-                     of a damaged one",
+                    "\n`coracle utl diff` and `snapshot status` can read an intact database \
+                     {}/db-* without its log, and `snapshot restore --skip-hash-check` saves what \
+                     is left of a damaged one",
                     dir.snap.display()
                 )
             });
@@ -113,7 +115,9 @@ impl StoppedMember {
         let own = own.ok_or_else(|| {
             Failure::error(format!("{root} has no data: its member has never completed a start"))
         })?;
-        Ok(StoppedMember { own, replayed: replay(disk, backend, own).map_err(unreadable)? })
+        let differences = Ledger::load(&*disk, own.member_id).differences;
+        let replayed = replay(disk, backend, own).map_err(unreadable)?;
+        Ok(StoppedMember { own, replayed, differences })
     }
 }
 
@@ -151,8 +155,8 @@ fn check_files(dir: &DataDir, disk: &dyn Disk) -> Result<(), Failure> {
     // A restored member that has not started yet has only the placeholder.
     if !coracle_core::wal::is_on(disk)? && !dir.log_placeholder().exists() {
         return Err(Failure::error(format!(
-            "there is no log in {}. Give the member's --wal-dir to `coracle utl inspect` or `diff`. \
-             If the log is lost, `snapshot status` and `diff` read the database {}/db-* alone",
+            "there is no log in {}. Give the member's --wal-dir to `coracle utl inspect` or \
+             `diff`. If the log is lost, `snapshot status` and `diff` read {}/db-* alone",
             dir.wal.display(),
             dir.snap.display()
         )));

@@ -1,0 +1,51 @@
+//! `replace-data`: the operator's decision that a member gives its data up for the cluster's.
+//!
+//! This only creates the file [`REPLACE_FILE`]. The member does the rest, as a repair: it sets its
+//! files aside only when it has fetched a state that a majority has committed.
+
+use std::io;
+use std::path::Path;
+
+use coracle_core::node::{DIFFERENCES_FILES, Ledger, MEMBER_FILE, REPLACE_FILE};
+use coracle_ctl::args::Parsed;
+
+use super::data_dir::write_file;
+use super::overlay::OverlayDisk;
+use super::{DataDir, Failure};
+
+pub(super) fn replace_data(parsed: &Parsed) -> Result<String, Failure> {
+    let dir = DataDir::new(Path::new(parsed.text("data-dir")), None);
+    let root = dir.root.display();
+    let has_data = dir.has_own_database()? || dir.snap.join(MEMBER_FILE).is_file();
+    if !has_data || dir.has_etcds_database() {
+        return Err(Failure::error(format!(
+            "{root} has no data of Coracle. A member with an empty directory fetches the \
+             cluster's data when it starts with --initial-cluster-state=existing"
+        )));
+    }
+    let mut disk = OverlayDisk::new(&dir.snap, &dir.wal);
+    let is_running = match disk.lock(&dir.snap) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => true,
+        locked => locked.map(|()| false)?,
+    };
+    for name in DIFFERENCES_FILES.into_iter().filter(|name| dir.snap.join(name).is_file()) {
+        disk.add(name, &dir.snap.join(name))?;
+    }
+    // Such a member would find the file only at its next start, perhaps months later.
+    if is_running && Ledger::stored(&disk).all(|ledger| ledger.differences.is_empty()) {
+        return Err(Failure::error(format!(
+            "the member in {root} runs, and knows of no difference to another member. To replace \
+             its data nevertheless, stop it first"
+        )));
+    }
+    let request = dir.snap.join(REPLACE_FILE);
+    write_file(&request, |_| Ok(()))?;
+    let undo = format!("To withdraw this before that start, delete {}.\n", request.display());
+    Ok(format!(
+        "{} the member fetches the cluster's data, which needs a majority of the other members.\n\
+         It keeps its present files as damaged-* in {} and in the log's folder.\n{}",
+        if is_running { "Now" } else { "At its next start," },
+        dir.snap.display(),
+        if is_running { "" } else { &undo }
+    ))
+}

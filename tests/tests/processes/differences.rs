@@ -1,0 +1,182 @@
+//! Wipes and rolls back real members, and follows the operator's steps afterwards.
+
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use coracle_tests::cluster::{Cluster, Kind, copy_folder, http_get};
+use coracle_tests::commands::coracle_ctl;
+use coracle_tests::member::DEFAULT_ELECTIONS;
+use coracle_tests::wait::eventually;
+
+use crate::snapshots::coracle_utl;
+
+/// The standard output and the standard error.
+fn said(command: &mut Command) -> Result<String> {
+    let output = command.output()?;
+    Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
+}
+
+fn ctl(cluster: &Cluster, member: usize, line: &str) -> Result<String> {
+    let endpoint = format!("--endpoints={}", cluster.endpoint(member));
+    said(coracle_ctl()?.current_dir(cluster.folder()).arg(endpoint).args(line.split(' ')))
+}
+
+fn utl(cluster: &Cluster, line: &str) -> Result<String> {
+    said(coracle_utl()?.current_dir(cluster.folder()).args(line.split(' ')))
+}
+
+/// Repeats `line` until its output contains `text`; returns that output.
+fn ctl_until(cluster: &Cluster, member: usize, line: &str, text: &str) -> Result<String> {
+    let output = || Ok(Some(ctl(cluster, member, line)?).filter(|it| it.contains(text)));
+    eventually(text, output).map_err(|error| error.context(cluster.log_tails()))
+}
+
+fn expect_page(cluster: &Cluster, member: usize, path: &str, text: &str) -> Result<()> {
+    let page = || http_get(&cluster.client_address(member), path);
+    eventually(text, || Ok(page().is_ok_and(|page| page.contains(text))))
+}
+
+/// The third member is stopped, and has the only copy of the key `old`. The others have begun
+/// again with the same flags, and have the key `new`.
+fn with_only_copy() -> Result<Cluster> {
+    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
+    ctl_until(&cluster, 2, "put old 1", "OK")?;
+    for member in [2, 1, 0] {
+        cluster.kill(member)?;
+    }
+    for member in [0, 1] {
+        fs::remove_dir_all(cluster.data_dir(member))?;
+        cluster.restart(member)?;
+    }
+    ctl_until(&cluster, 0, "put new 1", "OK")?;
+    Ok(cluster)
+}
+
+#[test]
+fn the_only_copy_stays_until_the_operator_gives_it_up() -> Result<()> {
+    let mut cluster = with_only_copy()?;
+    cluster.restart(2)?;
+    expect_page(&cluster, 2, "/metrics", "\ncoracle_member_differs 1\n")?;
+    expect_page(&cluster, 0, "/metrics", "\ncoracle_differing_peers 1\n")?;
+    expect_page(&cluster, 2, "/livez", "ok")?;
+    expect_page(&cluster, 2, "/health", "DATA DIFFERS")?;
+    ctl_until(&cluster, 2, "get old --consistency=s --command-timeout=1m", "data differs")?;
+    ctl_until(&cluster, 2, "endpoint status -w json", "raftTerm")?;
+    ctl_until(&cluster, 0, "diagnose", "n3 has other data than n1 and n2")?;
+    ctl_until(&cluster, 1, "put later 1", "OK")?;
+    assert_eq!(ctl(&cluster, 0, "alarm list")?, "");
+
+    cluster.stop(2)?;
+    ctl_until(&cluster, 0, "snapshot save cluster.db", "Snapshot saved")?;
+    let described = utl(&cluster, "inspect n3.data")?;
+    ensure!(described.contains("their clusters began separately; no majority"), "{described}");
+    let listed = utl(&cluster, "diff n3.data cluster.db")?;
+    ensure!(["old", "new", "later"].iter().all(|key| listed.contains(key)), "{listed}");
+
+    // A restart does not end the refusal, and the step also works while the member runs.
+    cluster.restart(2)?;
+    expect_page(&cluster, 2, "/metrics", "\ncoracle_member_differs 1\n")?;
+    let answer = utl(&cluster, "replace-data --data-dir=n3.data")?;
+    ensure!(answer.starts_with("Now the member fetches"), "{answer}");
+    ctl_until(&cluster, 2, "get later", "later")?;
+    expect_page(&cluster, 0, "/metrics", "\ncoracle_differing_peers 0\n")?;
+    let former = "n3.data/member/snap/damaged-db-0000000000000001";
+    let listed = utl(&cluster, &format!("diff {former} cluster.db"))?;
+    ensure!(listed.contains("old"), "{listed}");
+    let answer = utl(&cluster, "replace-data --data-dir=n3.data")?;
+    ensure!(answer.contains("stop it first"), "{answer}");
+    Ok(())
+}
+
+#[test]
+fn the_operator_can_continue_from_the_minority() -> Result<()> {
+    let mut cluster = with_only_copy()?;
+    cluster.restart(2)?;
+    expect_page(&cluster, 2, "/metrics", "\ncoracle_member_differs 1\n")?;
+    for member in 0..3 {
+        cluster.stop(member)?;
+    }
+    cluster.add_flags(&["--force-new-cluster"]);
+    cluster.restart(2)?;
+    assert_eq!(ctl_until(&cluster, 2, "get --from-key a", "old")?, "old\n1\n");
+    ctl_until(&cluster, 2, "put later 1", "OK").map(drop)
+}
+
+#[test]
+fn a_wiped_member_returns_by_a_repair_with_its_id() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
+    ctl_until(&cluster, 0, "put old 1", "OK")?;
+    let members = ctl(&cluster, 0, "member list")?;
+    cluster.kill(2)?;
+    cluster.start_anew(2)?;
+    ctl_until(&cluster, 2, "get old", "old\n1\n")?;
+    assert_eq!(ctl(&cluster, 2, "member list")?, members);
+    ensure!(cluster.log(2).contains("replaced its log and database"), "{}", cluster.log(2));
+    Ok(())
+}
+
+/// A cluster that has grown from one member, as kubeadm makes it. The folder `alone` has a copy of
+/// the first member from before that.
+fn grown() -> Result<Cluster> {
+    let flags = [DEFAULT_ELECTIONS, "--strict-reconfig-check=false"];
+    let mut cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+    ctl_until(&cluster, 0, "put first 1", "OK")?;
+    cluster.stop(0)?;
+    copy_folder(&cluster.data_dir(0), &cluster.folder().join("alone"))?;
+    cluster.restart(0)?;
+    let endpoint = format!("--endpoints={}", cluster.endpoint(0));
+    for name in ["n2", "n3"] {
+        cluster.wait_healthy()?;
+        cluster.join(|url| {
+            let words = [&endpoint, "member", "add", name, "--peer-urls", url];
+            let answer = said(coracle_ctl()?.args(words))?;
+            ensure!(answer.contains("added to cluster"), "{answer}");
+            Ok(())
+        })?;
+    }
+    cluster.wait_healthy()?;
+    ctl_until(&cluster, 0, "put second 1", "OK")?;
+    Ok(cluster)
+}
+
+#[test]
+fn the_wiped_first_member_of_a_grown_cluster_begins_no_cluster_of_its_own() -> Result<()> {
+    let mut cluster = grown()?;
+    cluster.kill(0)?;
+    fs::remove_dir_all(cluster.data_dir(0))?;
+    // On a busy machine, the others may take longer than the default.
+    cluster.add_flags(&["--former-peers-wait=1m"]);
+    cluster.restart(0)?;
+    ensure!(!cluster.wait_for_exit(0)?.success());
+    ensure!(cluster.log(0).contains("of its cluster calls it"), "{}", cluster.log(0));
+
+    // This is the remedy in the error.
+    cluster.kill(0)?;
+    let peers =
+        (0..3).map(|it| format!("{}=http://{}", cluster.name(it), cluster.peer_address(it)));
+    let all = format!("--initial-cluster={}", peers.collect::<Vec<_>>().join(","));
+    cluster.add_flags(&[&all, "--initial-cluster-state=existing"]);
+    cluster.restart(0)?;
+    ctl_until(&cluster, 0, "get second", "second\n1\n").map(drop)
+}
+
+#[test]
+fn a_copy_from_the_time_as_the_only_member_stops_serving_at_the_first_contact() -> Result<()> {
+    let mut cluster = grown()?;
+    for member in 0..3 {
+        cluster.kill(member)?;
+    }
+    fs::remove_dir_all(cluster.data_dir(0))?;
+    fs::rename(cluster.folder().join("alone"), cluster.data_dir(0))?;
+    cluster.restart(0)?;
+    ctl_until(&cluster, 0, "put stray 1", "OK")?;
+    cluster.restart(1)?;
+    cluster.restart(2)?;
+    expect_page(&cluster, 0, "/metrics", "\ncoracle_member_differs 1\n")?;
+    ctl_until(&cluster, 1, "put third 1", "OK")?;
+    utl(&cluster, "replace-data --data-dir=n1.data")?;
+    let keys = ctl_until(&cluster, 0, "get --from-key a", "third")?;
+    assert_eq!(keys, "first\n1\nsecond\n1\nthird\n1\n");
+    Ok(())
+}
