@@ -11,7 +11,7 @@ use crate::run::{capture, run};
 use crate::{build, paths};
 
 /// The commits of the released versions, the newest first.
-pub(crate) const COMMITS: [&str; 3] = ["3637d15", "0387762", "0040950"];
+pub(crate) const COMMITS: [&str; 4] = ["4d8cd792", "3637d15", "0387762", "0040950"];
 
 /// The path of the commit's binary, which is built if it does not exist. The build uses the
 /// dependencies that were compiled for the current version, which saves most of its time.

@@ -43,10 +43,20 @@ const STEPS: [(usize, Kind); 5] = [
 /// Whether the released version lacks the console and the file for large values. Both came between
 /// the commits 0387762 and 3637d15.
 fn is_early_release() -> Result<bool> {
+    Ok(!released_has_flag("listen-console-urls")?)
+}
+
+fn released_has_flag(name: &str) -> Result<bool> {
     let help = commands::isolated(programs::released()?).args(["serve", "--help"]).output()?;
     let help = String::from_utf8([help.stdout, help.stderr].concat())?;
     ensure!(help.contains("listen-client-urls"), "{help}");
-    Ok(!help.contains("listen-console-urls"))
+    Ok(help.contains(name))
+}
+
+fn expect_no_difference(cluster: &Cluster) -> Result<()> {
+    let logs = cluster.logs();
+    let found = logs.lines().find(|line| line.contains("of this member and of a peer differ"));
+    found.map_or(Ok(()), |line| bail!("{line}"))
 }
 
 #[tokio::test]
@@ -84,6 +94,7 @@ fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
     load.wait_for_operations(between)?;
     let (history, statistics) = load.finish().with_context(|| cluster.log_tails())?;
     println!("{statistics}");
+    expect_no_difference(&cluster)?;
     match check(&history) {
         Ok(report) => println!("{report}"),
         Err(violations) => {
@@ -123,6 +134,23 @@ fn both_releases_read_the_same_from_log_and_snapshots() -> Result<()> {
 
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
+fn upgraded_members_compare_the_data_that_the_released_version_has_stored() -> Result<()> {
+    use crate::backup::ctl;
+    let mut cluster = Cluster::start_with(Kind::Released, 3, &["--election-timeout=1000"])?;
+    ctl(&cluster, "put a 1; put a 2; compact 3; lease grant 600; role add r; user add u:p")?;
+    cluster.move_to(Kind::Coracle)?;
+    let has_hashed = |index| cluster.log(index).contains("hashed the stored data");
+    eventually("a comparison", || Ok((0..3).all(has_hashed)))?;
+    // This takes messages between all members, which have the hashes.
+    cluster.wait_healthy()?;
+    expect_no_difference(&cluster)?;
+    cluster.move_to(Kind::Released)?;
+    assert_eq!(ctl(&cluster, "get a")?, "a\n2\n");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn times_and_backups_leave_the_way_back_open() -> Result<()> {
     use crate::backup::{Backup, backed_up, ctl, refused};
     let (backup, mut cluster) = (Backup::new()?, Cluster::start(Kind::Released, 1)?);
@@ -135,9 +163,14 @@ fn times_and_backups_leave_the_way_back_open() -> Result<()> {
             backed_up(&cluster, 0)?;
         }
     }
-    refused(ctl(&cluster, "revision 2"), "an older release")?;
     ctl(&cluster, "put k5 v; revision 5")?;
-    refused(ctl(&cluster, "revision 4"), "an older release")?;
+    for question in ["revision 2", "revision 4"] {
+        // Times came with backups.
+        match released_has_flag("backup-to")? {
+            true => ctl(&cluster, question)?,
+            false => refused(ctl(&cluster, question), "an older release")?,
+        };
+    }
     let restored = backup.restore(Kind::Coracle, 1, "--rev=4")?.started()?;
     assert_eq!(ctl(&restored, "get --prefix k")?, "k2\nv\nk3\nv\nk4\nv\n");
     backup.utl("verify").map(drop)
@@ -352,7 +385,7 @@ impl Mixed {
                 self.cluster.log_tails()
             );
         }
-        Ok(())
+        expect_no_difference(&self.cluster)
     }
 
     fn picture(&self, index: usize) -> Result<(Picture, Vec<String>)> {
