@@ -40,6 +40,9 @@ pub(crate) struct Options {
     /// Report failures without searching for the fewest faults that cause them.
     #[arg(long)]
     no_shrink: bool,
+    /// Skip the seeds in which no member is wiped or rolled back beside other faults.
+    #[arg(long)]
+    only_losses: bool,
     /// Write the trace and the experiment of every run, not only of failures.
     #[arg(long)]
     write: bool,
@@ -74,6 +77,7 @@ pub(crate) fn sim(options: &Options) -> Result<()> {
     add("--nodes", options.nodes.map(|nodes| nodes.to_string()));
     add("--jobs", options.jobs.map(|jobs| jobs.to_string()));
     command.args(options.no_shrink.then_some("--no-shrink"));
+    command.args(options.only_losses.then_some("--only-losses"));
     command.args(options.write.then_some("--write"));
     let status = command.status().context("the simulator does not start")?;
     match status.success() {

@@ -83,6 +83,7 @@ impl Histories {
                 node.is_copied = false;
                 return None;
             }
+            Seen::OpenedLog(_) => return None,
             Seen::Stepped(output, _) => output,
         };
         let lost = output.events.iter().filter_map(|(_, event)| node.look(event)).last();

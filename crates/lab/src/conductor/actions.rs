@@ -287,8 +287,7 @@ impl Conductor {
             Fault::Wipe(joins) => {
                 self.crash(node, Condition::Down);
                 self.wipe(node);
-                let is_first = self.initial.contains(&node);
-                self.node(node).existing = joins || !is_first;
+                self.node(node).existing |= joins;
             }
             fault => self.input(node, Input::Fault(fault)),
         }

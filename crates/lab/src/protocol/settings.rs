@@ -60,7 +60,6 @@ pub struct Tuning {
     /// Whether nodes store their unsynced writes, so that [`Fault::PowerLoss`] can remove them.
     pub loses_unsynced: bool,
     /// The same as `--compare-interval`. Off by default, because its entries would distract.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub compare_seconds: Option<u32>,
 }
 

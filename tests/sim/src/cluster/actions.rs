@@ -77,17 +77,28 @@ impl Cluster {
                 vec![Action::HangDisk(node, hung)]
             }
             Kind::AddVoter => vec![Action::AddVoter(true)],
-            Kind::CopyDisks => vec![Action::Fault(node, DiskFault::KeepCopy)],
-            Kind::RollBack => vec![Action::Fault(node, DiskFault::PutBack)],
-            Kind::Wipe => vec![Action::Fault(node, DiskFault::Wipe(amount & 1 == 0))],
-            Kind::AlterValue if amount & 1 == 1 => vec![Action::Fault(node, DiskFault::AlterKey)],
-            Kind::AlterValue => vec![Action::Fault(node, DiskFault::AlterValue)],
-            Kind::LateDamage if amount & 1 == 0 => vec![Action::CorruptLog(node)],
-            Kind::LateDamage => vec![Action::Fault(node, DiskFault::CutFile(amount / 2))],
+            Kind::CopyDisks | Kind::RollBack | Kind::Wipe | Kind::AlterValue | Kind::LateDamage => {
+                vec![loss(fault, node)]
+            }
             // These consist of other faults.
             Kind::FailedChange | Kind::CancelledChange => Vec::new(),
         }
     }
+}
+
+/// The action of a fault that [is a loss](Kind::is_loss).
+fn loss(fault: Fault, node: NodeNumber) -> Action {
+    let is_even = fault.amount & 1 == 0;
+    let disk_fault = match fault.kind {
+        Kind::CopyDisks => DiskFault::KeepCopy,
+        Kind::RollBack => DiskFault::PutBack,
+        Kind::Wipe => DiskFault::Wipe(is_even),
+        Kind::AlterValue if is_even => DiskFault::AlterValue,
+        Kind::AlterValue => DiskFault::AlterKey,
+        _ if is_even => return Action::CorruptLog(node),
+        _ => DiskFault::CutFile(fault.amount / 2),
+    };
+    Action::Fault(node, disk_fault)
 }
 
 /// Each bit of `sides` says whether the node with its number stays with `node`.
