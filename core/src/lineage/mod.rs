@@ -57,13 +57,14 @@ pub(crate) struct AppliedCommand {
     pub id: u64,
     pub unix_millis: u64,
     pub mark: Option<pb::ComparisonMark>,
+    pub offers_origin: bool,
 }
 
 impl AppliedCommand {
     /// `None` for the empty command that stands for an entry of Raft's own.
     pub(crate) fn of(command: &pb::Command) -> Option<AppliedCommand> {
-        let pb::Command { id, unix_millis, comparison_mark: mark, .. } = *command;
-        command.request.is_some().then_some(AppliedCommand { id, unix_millis, mark })
+        let pb::Command { id, unix_millis, comparison_mark: mark, offers_origin, .. } = *command;
+        command.request.is_some().then_some(AppliedCommand { id, unix_millis, mark, offers_origin })
     }
 }
 
@@ -208,7 +209,8 @@ impl LineageState {
             return;
         }
         // Term 0 has only the first members, or a restored state.
-        if *origin == 0 && terms[0].term == 0 && terms.iter().all(lacks_command) {
+        let is_first = terms[0].term == 0 && terms.iter().all(lacks_command);
+        if *origin == 0 && is_first && command.offers_origin {
             *origin = command.id;
             *marked_unix_millis = command.unix_millis;
         }

@@ -6,7 +6,8 @@ use crate::api::coraclepb::Finding;
 use crate::api::coraclepb::finding::Kind;
 
 /// Applies entries such as `2` (Raft's own entry in term 2), `2a` (the command with the ID `a`),
-/// `2a!` (the same with another effect) and `2m` (a mark with the origin 7).
+/// `2a!` (the same with another effect) and `2m` (a mark with the origin 7). An older release has
+/// proposed the command `o`.
 fn apply(mut lineage: LineageState, log: &str) -> LineageState {
     for entry in log.split_whitespace() {
         let (term, rest) = entry.split_at(1);
@@ -14,6 +15,7 @@ fn apply(mut lineage: LineageState, log: &str) -> LineageState {
         let command = rest.bytes().next().map(|id| AppliedCommand {
             id: id.into(),
             unix_millis: 0,
+            offers_origin: id != b'o',
             mark: (id == b'm').then_some(pb::ComparisonMark { origin: 7, unix_millis: 0 }),
         });
         let log_id = pb::LogId { term: term.parse().unwrap(), index, node_id: 0 };
@@ -36,6 +38,14 @@ fn both(one: &LineageState, other: &LineageState) -> Result<Agreement, Finding> 
     let found = compare(one, &other.past_for(one.applied));
     assert_eq!(found, compare(other, &one.past_for(other.applied)));
     found
+}
+
+#[test]
+fn a_member_that_joins_an_upgraded_cluster_waits_for_the_origin_of_its_mark() {
+    let leader = upgraded(1, 3, "1m 1b");
+    for (log, has_same_origin) in [("0 1 1o 1a", false), ("0 1 1o 1a 1m", true)] {
+        assert_eq!(both(&leader, &of(log)).unwrap().has_same_origin, has_same_origin, "{log}");
+    }
 }
 
 #[test]

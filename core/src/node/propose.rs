@@ -139,7 +139,8 @@ impl<R: AsyncRuntime> Node<R> {
             return Err(Error::RequestTooLarge);
         }
         check_backlog(self.committed_index(), self.shared.applied.get())?;
-        Ok(command.encode_to_vec().into())
+        let offers_origin = self.state.lineage.origin().is_none();
+        Ok(Command { offers_origin, ..command }.encode_to_vec().into())
     }
 
     /// Waits for a proposal's outcome, at most for the request timeout.

@@ -143,6 +143,13 @@ fn upgraded_members_compare_the_data_that_the_released_version_has_stored() -> R
     eventually("a comparison", || Ok((0..3).all(has_hashed)))?;
     // This takes messages between all members, which have the hashes.
     cluster.wait_healthy()?;
+    // This member applies the entries of the released version from the first one on.
+    let endpoint = format!("--endpoints={}", cluster.endpoint(0));
+    cluster.join(|url| {
+        let words = [&endpoint, "member", "add", "n4", "--peer-urls", url];
+        eventually("a new member", || Ok(commands::coracle_ctl()?.args(words).status()?.success()))
+    })?;
+    cluster.wait_healthy()?;
     expect_no_difference(&cluster)?;
     cluster.move_to(Kind::Released)?;
     assert_eq!(ctl(&cluster, "get a")?, "a\n2\n");

@@ -18,6 +18,10 @@ pub struct Command {
     /// On a command that changes nothing else.
     #[prost(message, optional, tag = "53")]
     pub comparison_mark: ::core::option::Option<ComparisonMark>,
+    /// The ID becomes the cluster's origin if this is its first command. If an older release has
+    /// proposed that command, a mark gives the origin, and members that join later must wait for it.
+    #[prost(bool, tag = "54")]
+    pub offers_origin: bool,
     #[prost(
         oneof = "command::Request",
         tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 1300, 1302"

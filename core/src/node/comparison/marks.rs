@@ -85,7 +85,8 @@ impl Marks {
         // leader invents one only if all members have answered that they have none.
         let equal = peers.iter().filter(|peer| peer.agreement.entries.is_some());
         let known = [own.origin].into_iter().chain(equal.map(|it| it.origin)).find(|it| *it != 0);
-        let invents = peers.len() == others.len() && peers.iter().all(|peer| peer.origin == 0);
+        let has_none = |peer: &&Peer| peer.origin == 0 && peer.applied >= Some(since);
+        let invents = peers.len() == others.len() && peers.iter().all(has_none);
         let gives_origin = own.origin == 0 && (known.is_some() || invents);
 
         let is_lacking = own.digest_start.is_none()
