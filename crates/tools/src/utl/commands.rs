@@ -24,6 +24,8 @@ pub(super) struct Command {
     pub(super) run: Option<Run>,
     /// The exit code after wrong flags or a general failure.
     pub(super) error_exit: u8,
+    /// The length of its shortest abbreviation.
+    shortest: usize,
 }
 
 const NONE: Command = Command {
@@ -35,6 +37,7 @@ const NONE: Command = Command {
     subcommands: &[],
     run: None,
     error_exit: 1,
+    shortest: 0,
 };
 
 const DATA_DIR: Flag = Flag::new("data-dir", Kind::Text, "", "Path to the etcd data dir");
@@ -233,6 +236,8 @@ const DIFF: Command = Command {
     ],
     run: Some(diff::diff),
     error_exit: diff::FAILED,
+    // `d` means `defrag`, as in etcd.
+    shortest: 2,
     ..NONE
 };
 
@@ -310,8 +315,9 @@ impl Command {
         let subcommands = self.subcommands;
         let exact = subcommands.iter().find(|command| command.name.as_bytes() == name);
         exact.or_else(|| {
-            let mut matches =
-                subcommands.iter().filter(|command| command.name.as_bytes().starts_with(name));
+            let mut matches = subcommands.iter().filter(|command| {
+                command.name.as_bytes().starts_with(name) && name.len() >= command.shortest
+            });
             matches.next().filter(|_| matches.next().is_none())
         })
     }
