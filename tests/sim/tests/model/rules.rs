@@ -10,6 +10,7 @@ pub(super) enum Rule {
     /// A follower compares the leader's entries with those that it knows to be committed.
     CheckEntries,
     /// It also compares them with its other entries of the same terms, which Raft takes for equal.
+    /// In `core`, the running digest finds such entries instead, once they are applied.
     CheckReusedTerms,
     /// These checks leave out a leader whose term is lower than the follower's.
     SpareDeposedLeaders,
@@ -32,6 +33,7 @@ pub(super) enum Rule {
     /// If the past is unreadable, a second member must agree with the state.
     SecondOpinion,
     /// A repair keeps the log only if it leads to the fetched state, judged by the random IDs too.
+    /// `core` compares only terms here; its running digest finds the other cases afterwards.
     KeepOnlyMatchingLog,
     /// A repair keeps the files that it replaces.
     KeepFiles,
