@@ -210,8 +210,8 @@ impl LineageState {
         }
         // Term 0 has only the first members, or a restored state.
         let is_first = terms[0].term == 0 && terms.iter().all(lacks_command);
-        if *origin == 0 && is_first && command.offers_origin {
-            *origin = command.id;
+        if is_first && command.offers_origin {
+            *origin = if *origin == 0 { command.id } else { *origin };
             *marked_unix_millis = command.unix_millis;
         }
         if let Some(last) = terms.last_mut() {

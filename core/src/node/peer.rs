@@ -54,7 +54,7 @@ impl<R: AsyncRuntime> Node<R> {
             _ if only_asks(request) => None,
             Request::AppendEntries(_) | Request::Snapshot(_) => {
                 if verdict == Verdict::Accept {
-                    self.comparison.note_leader();
+                    self.comparison.note_leader(past);
                 }
                 verdict.refusal().map(|refusal| refusal.to_wire())
             }

@@ -32,6 +32,11 @@ fn ctl_until(cluster: &Cluster, member: usize, line: &str, text: &str) -> Result
     eventually(text, output).map_err(|error| error.context(cluster.log_tails()))
 }
 
+/// Repeats `line`, because a member stores a difference shortly after it has found it.
+fn utl_until(cluster: &Cluster, line: &str, text: &str) -> Result<()> {
+    eventually(text, || Ok(utl(cluster, line)?.contains(text)))
+}
+
 fn expect_page(cluster: &Cluster, member: usize, path: &str, text: &str) -> Result<()> {
     let page = || http_get(&cluster.client_address(member), path);
     eventually(text, || Ok(page().is_ok_and(|page| page.contains(text))))
@@ -74,19 +79,18 @@ fn the_only_copy_stays_until_the_operator_gives_it_up() -> Result<()> {
     let listed = utl(&cluster, "diff n3.data cluster.db")?;
     ensure!(["old", "new", "later"].iter().all(|key| listed.contains(key)), "{listed}");
 
+    utl_until(&cluster, "replace-data --data-dir=n1.data", "belongs to the majority")?;
+
     // A restart does not end the refusal, and the step also works while the member runs.
     cluster.restart(2)?;
     expect_page(&cluster, 2, "/metrics", "\ncoracle_member_differs 1\n")?;
-    let answer = utl(&cluster, "replace-data --data-dir=n3.data")?;
-    ensure!(answer.starts_with("Now the member fetches"), "{answer}");
+    utl_until(&cluster, "replace-data --data-dir=n3.data", "Now the member fetches")?;
     ctl_until(&cluster, 2, "get later", "later")?;
     expect_page(&cluster, 0, "/metrics", "\ncoracle_differing_peers 0\n")?;
     let former = "n3.data/member/snap/damaged-db-0000000000000001";
     let listed = utl(&cluster, &format!("diff {former} cluster.db"))?;
     ensure!(listed.contains("old"), "{listed}");
-    let answer = utl(&cluster, "replace-data --data-dir=n3.data")?;
-    ensure!(answer.contains("stop it first"), "{answer}");
-    Ok(())
+    utl_until(&cluster, "replace-data --data-dir=n3.data", "stop it first")
 }
 
 #[test]
@@ -175,7 +179,7 @@ fn a_copy_from_the_time_as_the_only_member_stops_serving_at_the_first_contact() 
     cluster.restart(2)?;
     expect_page(&cluster, 0, "/metrics", "\ncoracle_member_differs 1\n")?;
     ctl_until(&cluster, 1, "put third 1", "OK")?;
-    utl(&cluster, "replace-data --data-dir=n1.data")?;
+    utl_until(&cluster, "replace-data --data-dir=n1.data", "Now the member fetches")?;
     let keys = ctl_until(&cluster, 0, "get --from-key a", "third")?;
     assert_eq!(keys, "first\n1\nsecond\n1\nthird\n1\n");
     Ok(())

@@ -68,6 +68,11 @@ impl Ledger {
         DIFFERENCES_FILES.into_iter().try_for_each(|name| record_file::store(disk, name, self))
     }
 
+    /// Whether this member differs from a voter, and no majority has agreed with it.
+    pub fn is_disputed(&self) -> bool {
+        self.differences.iter().any(|it| !it.is_outvoted && !it.member.is_learner)
+    }
+
     pub(in crate::node) fn of(&self, member: u64) -> Option<&Difference> {
         self.differences.iter().find(|it| it.member.id == member)
     }

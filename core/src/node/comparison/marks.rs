@@ -1,6 +1,7 @@
 //! Proposes the marks at which members begin their digests again, and hashes the data at each.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::{Comparison, Peer};
@@ -41,6 +42,7 @@ impl Marks {
     /// On the leader: proposes a mark whenever one is needed.
     pub(in crate::node) async fn propose<R: AsyncRuntime>(&self, proposer: &dyn Proposer) {
         let mut earlier = self.own();
+        let mut has_led = false;
         loop {
             R::sleep(self.election_timeout).await;
             let own = self.own();
@@ -49,8 +51,12 @@ impl Marks {
                 (own.origin, own.digest_start) == (earlier.origin, earlier.digest_start);
             let since = std::mem::replace(&mut earlier, own).applied;
             let role = self.leadership.role();
-            if let Some(mark) =
-                (role.is_leader && is_steady).then(|| self.due(own, since)).flatten()
+            let is_settled = std::mem::replace(&mut has_led, role.is_leader) && role.is_leader;
+            let is_postponed = self.comparison.postpones_marks.load(Ordering::Relaxed);
+            if is_settled
+                && is_steady
+                && !is_postponed
+                && let Some(mark) = self.due(own, since)
             {
                 // After a failure, a later round proposes it again.
                 let _ = proposer.propose_mark(role.term, mark).await;

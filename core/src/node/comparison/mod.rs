@@ -61,6 +61,9 @@ pub(super) struct Comparison {
     lost: BTreeSet<u64>,
     state: Mutex<State>,
     is_refusing: AtomicBool,
+    /// Set while another check compares the stored data, so that its result does not depend on
+    /// which of the two is faster.
+    pub(super) postpones_marks: AtomicBool,
     /// Notified when the ledger has changed.
     changed: Notify,
 }
@@ -158,6 +161,7 @@ impl Comparison {
             lost,
             state: Mutex::new(state),
             is_refusing,
+            postpones_marks: AtomicBool::new(false),
             changed: Notify::default(),
         }
     }
@@ -278,11 +282,20 @@ impl Comparison {
         self.change(&mut self.state.lock(), |ledger| ledger.add(member, &past, finding, now));
     }
 
-    /// Called before this member accepts a leader's message. It may publish its name from then on.
-    pub(super) fn note_leader(&self) {
+    /// Called before this member accepts the message of a leader with this `past`. It may publish
+    /// its name from then on.
+    pub(super) fn note_leader(&self, past: Option<&Past>) {
         let mut state = self.state.lock();
-        if state.newness == Newness::New {
-            state.newness = Newness::HasData;
+        if state.newness != Newness::New {
+            return;
+        }
+        state.newness = Newness::HasData;
+        drop(state);
+        // Older releases may have lost the origin of the first command, which this member is about
+        // to apply. The cluster then has another one.
+        let mut lineage = self.lineage.state();
+        if lineage.record.origin == 0 {
+            lineage.record.origin = past.map_or(0, |past| past.origin);
         }
     }
 

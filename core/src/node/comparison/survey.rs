@@ -99,7 +99,7 @@ impl<R: AsyncRuntime> Survey<R> {
             if unsaved.is_some_and(|ledger| ledger.store(&*disk).is_err()) {
                 comparison.state.lock().is_unsaved = true;
             }
-            if disk.open(REPLACE_FILE, false).is_ok() {
+            if comparison.has_stopped_serving() && disk.open(REPLACE_FILE, false).is_ok() {
                 // If this fails, the log that is set aside has the last entries.
                 let _ = backend.flush();
                 stop.stop(StopReason::Damaged(format!("the file {REPLACE_FILE} was created")));

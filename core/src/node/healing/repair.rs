@@ -387,8 +387,7 @@ impl Repair {
 /// has no peers, or must not be repaired because its data may be the only good copy.
 fn with_differing_peers(mut file: MemberFile, cause: Cause, disk: &dyn Disk) -> Option<MemberFile> {
     let ledger = Ledger::load(disk, file.owner.member_id);
-    let is_disputed = ledger.differences.iter().any(|it| !it.is_outvoted && !it.member.is_learner);
-    if is_disputed && cause != Cause::Requested {
+    if ledger.is_disputed() && cause != Cause::Requested {
         crate::log!(
             error,
             remedy = "if the other members have the right data, run `coracle utl replace-data`",

@@ -14,6 +14,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -161,6 +162,8 @@ impl<R: AsyncRuntime> Node<R> {
     /// Compares this member's data with its peers' after a takeover. etcd may have applied an entry
     /// on one member that Coracle has applied on another.
     pub async fn check_after_takeover(&self) {
+        let postpones_marks = &self.comparison.postpones_marks;
+        postpones_marks.store(!self.others().is_empty(), Ordering::Relaxed);
         let mut attempts = 0;
         while attempts < TAKEOVER_ATTEMPTS
             && self.stop.reason().is_none()
@@ -170,7 +173,9 @@ impl<R: AsyncRuntime> Node<R> {
             let revision = self.state.store.current_revision();
             // Meanwhile the peers reach this revision.
             R::sleep(self.config.election_timeout).await;
-            if is_current && self.check_compact_hash(revision).await == Ok(true) {
+            let is_complete = is_current && self.check_compact_hash(revision).await == Ok(true);
+            postpones_marks.store(false, Ordering::Relaxed);
+            if is_complete {
                 return crate::log!(
                     info,
                     revision,

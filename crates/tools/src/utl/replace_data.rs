@@ -31,8 +31,15 @@ pub(super) fn replace_data(parsed: &Parsed) -> Result<String, Failure> {
     for name in DIFFERENCES_FILES.into_iter().filter(|name| dir.snap.join(name).is_file()) {
         disk.add(name, &dir.snap.join(name))?;
     }
+    let ledger = Ledger::stored(&disk).next().unwrap_or_default();
+    if !ledger.differences.is_empty() && !ledger.is_disputed() {
+        return Err(Failure::error(format!(
+            "the member in {root} belongs to the majority, which may need it. Give the directory \
+             of the member that refuses clients; `coracle ctl diagnose` names it"
+        )));
+    }
     // Such a member would find the file only at its next start, perhaps months later.
-    if is_running && Ledger::stored(&disk).all(|ledger| ledger.differences.is_empty()) {
+    if is_running && !ledger.is_disputed() {
         return Err(Failure::error(format!(
             "the member in {root} runs, and knows of no difference to another member. To replace \
              its data nevertheless, stop it first"
@@ -40,12 +47,12 @@ pub(super) fn replace_data(parsed: &Parsed) -> Result<String, Failure> {
     }
     let request = dir.snap.join(REPLACE_FILE);
     write_file(&request, |_| Ok(()))?;
-    let undo = format!("To withdraw this before that start, delete {}.\n", request.display());
     Ok(format!(
         "{} the member fetches the cluster's data, which needs a majority of the other members.\n\
-         It keeps its present files as damaged-* in {} and in the log's folder.\n{}",
+         It keeps its present files as damaged-* in {} and in the log's folder.\n\
+         To withdraw this before it has done so, delete {}.\n",
         if is_running { "Now" } else { "At its next start," },
         dir.snap.display(),
-        if is_running { "" } else { &undo }
+        request.display()
     ))
 }
