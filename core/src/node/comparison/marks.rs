@@ -107,9 +107,15 @@ impl Marks {
                 matches!(it.finding.kind(), Kind::Changes | Kind::Stored)
                     && own.digest_start <= Some(it.finding.index)
             });
-        (gives_origin || is_lacking || is_old || is_undecided).then(|| ComparisonMark {
-            origin: known.or_else(|| invents.then(|| platform.random())).unwrap_or(0),
-            unix_millis: platform.unix_millis(),
+        // After a rollback, this leader may lack entries of its own term that a peer has applied.
+        // That looks like a lag until it has another entry in their place.
+        let is_overtaken =
+            own.applied == since && peers.iter().any(|peer| peer.applied > Some(own.applied));
+        (gives_origin || is_lacking || is_old || is_undecided || is_overtaken).then(|| {
+            ComparisonMark {
+                origin: known.or_else(|| invents.then(|| platform.random())).unwrap_or(0),
+                unix_millis: platform.unix_millis(),
+            }
         })
     }
 

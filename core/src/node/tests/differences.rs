@@ -382,6 +382,30 @@ fn a_member_that_is_alone_by_its_own_table_neither_serves_nor_blocks_the_others(
 }
 
 #[test]
+fn an_idle_majority_that_has_forgotten_the_end_of_its_term_is_found() {
+    let (mut cluster, [a, b, c]) = three(healing);
+    let copies = copy_all(&cluster, &[a, b]);
+    for tag in [a, b, c] {
+        cluster.kill(tag);
+    }
+    for tag in [a, b] {
+        cluster.start(tag);
+    }
+    cluster.run(SECOND * 2);
+    cluster.start(c);
+    fill(&cluster, a, "precious", 5);
+    cluster.kill(c);
+    roll_back(&mut cluster, &copies);
+    for tag in [a, b] {
+        cluster.start(tag);
+    }
+    cluster.run(SECOND * 2);
+    cluster.start(c);
+    cluster.run(SECOND * 2);
+    assert_refuses(&cluster, c, Kind::Entries);
+}
+
+#[test]
 fn removed_members_do_not_outvote_the_one_that_was_forced() {
     let (mut cluster, [a, b, c]) = with_only_copy(healing, 2);
     cluster.start(c);
