@@ -63,15 +63,17 @@ fn refusing(
         list(&others)
     );
     let advice = format!(
-        "{} Its data is that of {}, which is no majority. Start the members that are down: if a \
-         majority agrees, it serves again. Otherwise stop the members, compare their directories, \
-         and continue from the one with the right data with --force-new-cluster.",
+        "{} Only {} can confirm its data, which is no majority. Also run diagnose at the other \
+         members, and start those that are down. If the others serve and have the right data, the \
+         last command makes this member fetch it. If no side has a majority, stop the members, \
+         compare their directories, and continue from the right one with --force-new-cluster.",
         evidence(seen, first),
         side(seen, member, first)
     );
     let mut found = warning("differs", title, advice).critical();
     found.commands.push("etcdutl inspect DATA_DIR".to_owned());
     found.commands.push("etcdutl diff DATA_DIR OTHER_DATA_DIR".to_owned());
+    found.commands.push("etcdutl replace-data --data-dir=DATA_DIR".to_owned());
     found
 }
 

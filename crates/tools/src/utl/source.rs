@@ -94,7 +94,8 @@ impl StoppedMember {
             let cause =
                 cause.map_or_else(|it| it.to_string(), |_| "it has no folder member".into());
             return Err(Failure::error(format!(
-                "cannot read {root} as a data directory ({cause}): give the member's --data-dir"
+                "cannot read {root} as a data directory ({cause}): give the member's --data-dir. \
+                 `snapshot status` and `diff` also read files"
             )));
         }
         let disk: Arc<dyn Disk> = Arc::new(when_unlocked(parsed, || overlay(dir))?);
@@ -155,8 +156,9 @@ fn check_files(dir: &DataDir, disk: &dyn Disk) -> Result<(), Failure> {
     // A restored member that has not started yet has only the placeholder.
     if !coracle_core::wal::is_on(disk)? && !dir.log_placeholder().exists() {
         return Err(Failure::error(format!(
-            "there is no log in {}. Give the member's --wal-dir to `coracle utl inspect` or \
-             `diff`. If the log is lost, `snapshot status` and `diff` read {}/db-* alone",
+            "there is no log in {}. Give the member's --wal-dir to `coracle utl inspect`, or to \
+             `diff` as --first-wal-dir or --second-wal-dir. If the log is lost, `snapshot status` \
+             and `diff` read {}/db-* alone",
             dir.wal.display(),
             dir.snap.display()
         )));
