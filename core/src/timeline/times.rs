@@ -136,7 +136,10 @@ impl Times {
 fn no_time(revision: i64) -> Error {
     let cause = match revision {
         1 => "it is the empty store",
-        _ => "it comes from etcd, an older release of Coracle or a restore",
+        _ => {
+            "it comes from etcd, an older release of Coracle or a restore, or the clock had just \
+             jumped"
+        }
     };
     let text = format!("revision {revision} has no time, because {cause}; use revisions instead");
     Error::Other(Code::FailedPrecondition, text)

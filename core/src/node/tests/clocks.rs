@@ -6,6 +6,7 @@ use coracle_api::moment::MomentRequest;
 
 use super::cluster::{Cluster, On};
 use crate::auth::Caller;
+use crate::error::Error;
 
 const YEAR: u64 = 365 * 86_400_000;
 
@@ -19,21 +20,63 @@ fn a_leader_whose_clock_is_a_year_ahead_uses_the_time_of_its_peers() {
     assert!(time.abs_diff(cluster.executor.now().as_millis() as u64) < 1_000, "{time}");
 }
 
-#[test]
-fn a_time_is_refused_if_a_clock_was_ahead_then() {
+fn revision_at(cluster: &Cluster, unix_millis: u64) -> Result<i64, Error> {
+    let request = MomentRequest { revision: 0, unix_millis: Some(unix_millis), serializable: true };
+    cluster.nodes[&1].moment(&Caller::Internal, request).on(cluster).map(|it| it.revision)
+}
+
+/// Sets the clock of a single member, and lets a second pass around one write.
+fn write_with_clock(cluster: &Cluster, ahead_millis: u64) {
+    cluster.set_clock(1, ahead_millis);
+    cluster.put(1, "k", "v");
+    cluster.run(Duration::from_secs(1));
+}
+
+fn single_member() -> Cluster {
     let cluster = Cluster::with(1, |config| config.revision_times = true);
-    for ahead in [0, 0, YEAR, 0] {
-        cluster.run(Duration::from_secs(1));
-        cluster.set_clock(1, ahead);
-        cluster.put(1, "k", "v");
+    cluster.run(Duration::from_secs(1));
+    cluster
+}
+
+#[test]
+fn a_short_jump_costs_only_the_times_of_its_own_writes() {
+    let cluster = single_member();
+    for ahead in [0, YEAR, 0, 0] {
+        write_with_clock(&cluster, ahead);
     }
     let node = &cluster.nodes[&1];
-    assert_eq!(node.time_of(5), node.time_of(4));
-    let revision_at = |unix_millis| {
-        let request = MomentRequest { revision: 0, unix_millis, serializable: true };
-        node.moment(&Caller::Internal, request).on(&cluster).map(|moment| moment.revision)
-    };
-    assert_eq!(revision_at(node.time_of(2).ok()), Ok(2));
-    let error = revision_at(Some(node.cluster_time())).expect_err("the time is unknown");
-    assert!(error.message().contains("a clock was ahead"));
+    assert!(node.time_of(3).expect_err("no time").message().contains("had just jumped"));
+    let time = node.time_of(4).expect("a time");
+    assert!(time < YEAR);
+    assert_eq!(revision_at(&cluster, time + 500), Ok(4));
+    assert_eq!(revision_at(&cluster, node.cluster_time()), Ok(5));
+    revision_at(&cluster, time - 500).expect_err("revision 3 may be before or after it");
+}
+
+#[test]
+fn a_jump_that_lasts_is_accepted_and_times_are_refused_after_its_correction() {
+    let cluster = single_member();
+    write_with_clock(&cluster, 0);
+    for ahead in [YEAR, 0] {
+        write_with_clock(&cluster, ahead);
+        cluster.run(Duration::from_secs(300));
+        write_with_clock(&cluster, ahead);
+    }
+    let node = &cluster.nodes[&1];
+    assert!(node.time_of(3).is_err() && node.time_of(5).is_err());
+    assert!(node.time_of(4).expect("a time") > YEAR);
+    assert_eq!(node.time_of(6), node.time_of(4));
+    revision_at(&cluster, node.cluster_time()).expect_err("the time is unknown");
+}
+
+#[test]
+fn a_member_that_starts_a_year_ahead_doubts_its_clock() {
+    let mut cluster = single_member();
+    write_with_clock(&cluster, 0);
+    cluster.stop(1);
+    cluster.set_clock(1, YEAR);
+    cluster.start(1);
+    write_with_clock(&cluster, YEAR);
+    write_with_clock(&cluster, 0);
+    assert!(cluster.nodes[&1].time_of(4).expect("a time") < YEAR);
 }
