@@ -1,20 +1,20 @@
 //! Connects the writer of the continuous backup to the member.
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use bytes::Bytes;
+use coracle_api::console::Backup;
 use coracle_backup::destination::Destination;
 use coracle_backup::format::{End, Hash, Position};
-use coracle_backup::writer::{Source, Threads};
+use coracle_backup::writer::{Counts, Export, Onlooker, Source, Threads, Writer};
 use coracle_core::api::coraclepb::BackupMark;
 use coracle_core::api::etcdserverpb::HashKvRequest;
 use coracle_core::auth::Caller;
 use coracle_core::error::Error;
 use coracle_core::journal::{self, Action};
-use coracle_core::snapshot::Export;
 use coracle_gateway::metrics::Page;
 use futures_util::FutureExt;
 use tokio::runtime::Handle;
@@ -26,31 +26,58 @@ use crate::rpc::Member;
 
 /// How long a member that stops waits for the upload of its last writes.
 const STOP_LIMIT: Duration = Duration::from_secs(3);
+/// How often a member without `--backup-to` looks at the cluster's backup.
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
+
+/// Tells how the backup is doing. Both kinds own the member, so the member must not own them.
+pub(crate) enum Observer {
+    Writer(Weak<Writer>),
+    Onlooker(Weak<Onlooker>),
+}
 
 pub(crate) fn destination(config: &Config) -> Result<Option<Arc<dyn Destination>>> {
     let own = [&*config.data_dir, config.wal_dir.as_deref().unwrap_or(&config.data_dir)];
     config.backup_to.as_ref().map(|address| address.open(&own)).transpose()
 }
 
+/// Without a destination, the member only watches whether others continue the backup.
 pub(crate) fn start(
     config: &Config,
-    destination: Arc<dyn Destination>,
+    destination: Option<Arc<dyn Destination>>,
     member: &Arc<Member>,
     runtime: &Handle,
-) -> Result<Threads> {
-    let source = MemberSource {
+) -> Result<Option<Threads>> {
+    let source = Box::new(MemberSource {
         member: member.clone(),
         runtime: runtime.clone(),
         name: config.node.name.clone(),
+    });
+    let observer = Native::of(member).backup();
+    let Some(destination) = destination else {
+        let onlooker = Arc::new(Onlooker::new(source));
+        observer.get_or_init(|| Observer::Onlooker(Arc::downgrade(&onlooker)));
+        runtime.spawn(async move {
+            loop {
+                onlooker.observe();
+                tokio::time::sleep(LOOK_PAUSE).await;
+            }
+        });
+        return Ok(None);
     };
-    let threads = Threads::start(
-        Box::new(source),
-        destination,
-        config.backup,
-        config.data_dir.join("member"),
-    )?;
-    Native::of(member).set_backup(threads.writer());
-    Ok(threads)
+    let encoding = config.backup_encoding.clone();
+    let folder = config.data_dir.join("member");
+    let threads =
+        Threads::start(Writer::new(source, destination, config.backup, encoding, folder))?;
+    observer.get_or_init(|| Observer::Writer(Arc::downgrade(threads.writer())));
+    Ok(Some(threads))
+}
+
+/// `None` if the member has no `--backup-to`, and its cluster no backup.
+pub(crate) fn status(member: &Member) -> Option<(Backup, Counts)> {
+    match Native::of(member).backup().get()? {
+        Observer::Writer(writer) => Some(writer.upgrade()?.status()),
+        Observer::Onlooker(onlooker) => Some((onlooker.upgrade()?.observe()?, Counts::default())),
+    }
 }
 
 /// A thread that hangs in its destination is left behind.
@@ -62,7 +89,7 @@ pub(crate) async fn stop(threads: Threads) {
 }
 
 pub(crate) fn metrics(page: &mut Page, member: &Member) {
-    let Some((backup, counts)) = Native::of(member).backup().map(|it| it.status()) else { return };
+    let Some((backup, counts)) = status(member) else { return };
     let lag = backup.lag_ms as f64 / 1e3;
     page.gauge(
         "coracle_backup_lag_seconds",
@@ -112,12 +139,25 @@ impl Source for MemberSource {
         self.member.progress().leader == Some(self.member_id())
     }
 
-    fn cluster_time(&self) -> u64 {
-        self.member.cluster_time()
+    fn has_peers(&self) -> bool {
+        !self.member.others().is_empty()
     }
 
-    fn time_of(&self, revision: i64) -> Option<u64> {
-        self.member.time_of(revision).ok()
+    fn monotonic(&self) -> Duration {
+        self.member.platform().monotonic()
+    }
+
+    fn trusted_time(&self) -> Option<u64> {
+        self.member.trusted_time()
+    }
+
+    fn lag_by_times(&self) -> Duration {
+        let revision = self.position().map_or(0, |position| position.revision);
+        let saved = self.mark().and_then(|mark| mark.saved).filter(|it| it.revision < revision);
+        let made = saved.map(|it| self.member.time_of(it.revision + 1).unwrap_or(it.unix_millis));
+        let age =
+            made.filter(|made| *made != 0).map(|it| self.member.cluster_time().saturating_sub(it));
+        Duration::from_millis(age.unwrap_or(0))
     }
 
     fn position(&self) -> Option<Position> {
@@ -137,9 +177,9 @@ impl Source for MemberSource {
     }
 
     fn snapshot(&self) -> Result<(Position, Export)> {
-        let (position, export) =
+        let (position, mut export) =
             self.call(|member| async move { member.backup_snapshot().await })?;
-        Ok((position.into(), export))
+        Ok((position.into(), Box::new(move || Ok(export.step()?))))
     }
 
     fn hash(&self, revision: i64) -> Result<Hash> {

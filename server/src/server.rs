@@ -193,8 +193,8 @@ impl Server {
         let (node, member, outlook) = NodeThread::start(restart.clone(), secrets, peers).await?;
         let sampling = Sampling::start(&reporter, &member, &config, &node.handle).await?;
         served.announce_peers();
-        let backup = destination.map(|to| backup::start(&config, to, &member, &node.handle));
-        let backup = backup.transpose().map_err(ServeError::Backup)?;
+        let backup = backup::start(&config, destination, &member, &node.handle);
+        let backup = backup.map_err(ServeError::Backup)?;
         let (serving, is_serving) = watch::channel(true);
         let router = Arc::new(Router::new(
             member.clone(),

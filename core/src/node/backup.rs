@@ -4,13 +4,14 @@ use std::ops::Range;
 use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
+use coracle_api::backup::{EndBackupRequest, EndBackupResponse};
 use prost::Message;
 
 use super::Node;
 use crate::api::coraclepb::command::Request;
 use crate::api::coraclepb::{BackupMark, Command, Position};
-use crate::auth::Identity;
-use crate::error::Error;
+use crate::auth::{Caller, Identity};
+use crate::error::{Code, Error};
 use crate::platform::on_worker;
 use crate::raft::storage::snapshot::view_position;
 use crate::raft::types::AsyncRuntime;
@@ -18,6 +19,8 @@ use crate::snapshot::Export;
 
 /// The bytes of one read from the log, which is locked while it finds the entries.
 const READ_BYTES: usize = 256 << 10;
+/// How often the end of a backup is proposed. It fails if the writer's next mark comes first.
+const END_ATTEMPTS: usize = 8;
 
 impl<R: AsyncRuntime> Node<R> {
     /// The last applied command that a backup contains.
@@ -43,6 +46,34 @@ impl<R: AsyncRuntime> Node<R> {
         self.await_outcome(self.propose_until_accepted(id, encoded, None, &refused)).await.map(drop)
     }
 
+    /// Records that the operator has ended the backup. Members stop warning about it, and those
+    /// that still have a destination begin a new history.
+    pub async fn end_backup(
+        &self,
+        by: &Caller,
+        _: EndBackupRequest,
+    ) -> Result<EndBackupResponse, Error> {
+        self.require_admin(by).await?;
+        self.linearize().await?;
+        for _ in 0..END_ATTEMPTS {
+            let former = self.backup_mark();
+            // 0.3.0 does not know `is_ended`, and writes the history that the mark names.
+            let ended = BackupMark {
+                sequence: former.map_or(0, |it| it.sequence) + 1,
+                history: self.platform.random(),
+                is_ended: true,
+                ..BackupMark::default()
+            };
+            self.propose_backup_mark(ended).await?;
+            if self.backup_mark().map(|it| it.history) != former.map(|it| it.history) {
+                let history = former.filter(|it| !it.is_ended).map(|it| it.history);
+                return Ok(EndBackupResponse { history });
+            }
+        }
+        let text = "the backup's writer was faster each time; repeat the command";
+        Err(Error::Other(Code::Unavailable, text.to_owned()))
+    }
+
     /// The first entries in `range` that are applied: a command, or no bytes, for each. Empty if
     /// the log lacks the first one. Reads the disk on the calling thread.
     pub fn applied_commands(&self, range: Range<u64>) -> Vec<Bytes> {
@@ -61,7 +92,12 @@ impl<R: AsyncRuntime> Node<R> {
             Ok((view_position(&view)?, Export::new(view)?))
         };
         let (position, export) = self.or_stop(on_worker(&self.shared.worker, begin).await)?;
-        Ok((position.ok_or(Error::LeaderChanged)?, export))
+        let mut position = position.ok_or(Error::LeaderChanged)?;
+        // The snapshot may contain writes without a time, which are later than its last time.
+        if self.trusted_time().is_none() {
+            position.unix_millis = 0;
+        }
+        Ok((position, export))
     }
 
     /// The first entry that the backup needs, and the bytes that the log may take for it.

@@ -5,6 +5,7 @@ use std::io::Read;
 use anyhow::{Context, Result, ensure};
 
 use crate::destination::Destination;
+use crate::encoding::Layers;
 use crate::format::{End, FORKED, History, Position, Span};
 
 /// The limit for an end marker, which has about 250 bytes for each snapshot.
@@ -25,6 +26,14 @@ impl Ends {
         Ok(names.filter(|name| name == FORKED || History::parse(name).is_some()).collect())
     }
 
+    /// The content of the marker at `path`, unless it is missing.
+    pub(crate) fn bytes(destination: &dyn Destination, path: &str) -> Result<Option<Vec<u8>>> {
+        let Some(file) = destination.open(path)? else { return Ok(None) };
+        let mut bytes = Vec::new();
+        file.take(END_BYTES).read_to_end(&mut bytes)?;
+        Ok(Some(bytes))
+    }
+
     pub(crate) fn read(destination: &dyn Destination, history: History) -> Result<Ends> {
         let mut ends = Ends::default();
         // A member that takes over may delete the listed marker before it is read.
@@ -32,12 +41,8 @@ impl Ends {
             ends = Ends { names: Ends::names(destination, history)?, ..Ends::default() };
             ends.is_forked = ends.names.iter().any(|name| name == FORKED);
             for name in ends.names.iter().filter(|name| *name != FORKED).map(|it| history.end(it)) {
-                let read = || {
-                    let mut bytes = Vec::new();
-                    let Some(file) = destination.open(&name)? else { return Ok(None) };
-                    file.take(END_BYTES).read_to_end(&mut bytes)?;
-                    End::decode(&bytes).map(Some)
-                };
+                let read =
+                    || Ends::bytes(destination, &name)?.map(|it| End::decode(&it)).transpose();
                 match read().with_context(|| format!("cannot read {name}"))? {
                     Some(Some(end)) => ends.intact.push(end),
                     Some(None) => ends.damaged.push(name),
@@ -63,16 +68,23 @@ pub struct Catalog {
     pub snapshots: Vec<Position>,
     pub logs: Vec<Span>,
     pub bytes: u64,
+    pub layers: Layers,
+    /// Snapshots and logs with other layers, which no restore uses.
+    pub strays: Vec<String>,
+}
+
+/// The histories that have a folder in `destination`.
+pub(crate) fn histories(destination: &dyn Destination) -> Result<Vec<History>> {
+    Ok(destination.list("")?.iter().filter_map(|(name, _)| History::parse(name)).collect())
 }
 
 impl Catalog {
     /// All histories that have files, the one that has changed last at the end.
     pub fn all(destination: &dyn Destination) -> Result<Vec<Catalog>> {
-        let histories =
-            destination.list("")?.into_iter().filter_map(|(name, _)| History::parse(&name));
-        let mut all =
-            histories.map(|it| Catalog::read(destination, it)).collect::<Result<Vec<_>>>()?;
-        all.retain(|catalog| catalog.newest().is_some());
+        let all = histories(destination)?.into_iter().map(|it| Catalog::read(destination, it));
+        let mut all = all.collect::<Result<Vec<_>>>()?;
+        // In format 2, a member stores an empty marker before it knows that its history will count.
+        all.retain(|catalog| catalog.newest().is_some_and(|newest| newest.index > 0));
         ensure!(
             !all.is_empty(),
             "there is no backup in {destination}; give the value of --backup-to"
@@ -86,26 +98,56 @@ impl Catalog {
         let mut ends = Ends::read(destination, history)?;
         let snapshots = destination.list(&format!("{history}/snapshot"))?;
         let logs = destination.list(&format!("{history}/log"))?;
+        let end = ends.intact.pop();
+        let named = snapshots.iter().chain(&logs).map(|(name, _)| Layers::of_name(name).1).max();
         let mut catalog = Catalog {
             history,
-            end: ends.intact.pop(),
+            layers: end.as_ref().map(|end| end.encoding.layers()).or(named).unwrap_or_default(),
+            end,
             damaged_ends: ends.damaged,
             is_forked: ends.is_forked,
             bytes: snapshots.iter().chain(&logs).map(|(_, bytes)| bytes).sum(),
-            snapshots: snapshots
-                .iter()
-                .filter_map(|(name, _)| Position::of_snapshot(name))
-                .collect(),
-            logs: logs.iter().filter_map(|(name, _)| Span::of_log(name)).collect(),
+            snapshots: Vec::new(),
+            logs: Vec::new(),
+            strays: Vec::new(),
         };
+        catalog.snapshots = catalog.select(&snapshots, "snapshot", Position::of_snapshot);
+        catalog.logs = catalog.select(&logs, "log", Span::of_log);
         catalog.snapshots.sort_unstable();
         catalog.logs.sort_unstable();
         Ok(catalog)
     }
 
+    /// Reads the names of the files in `folder` that have the history's layers, and notes others.
+    fn select<T>(
+        &mut self,
+        files: &[(String, u64)],
+        folder: &str,
+        parse: fn(&str) -> Option<T>,
+    ) -> Vec<T> {
+        let mut selected = Vec::new();
+        for (name, _) in files {
+            let (plain, layers) = Layers::of_name(name);
+            match parse(plain) {
+                Some(parsed) if layers == self.layers => selected.push(parsed),
+                Some(_) => self.strays.push(format!("{}/{folder}/{name}", self.history)),
+                None => {}
+            }
+        }
+        selected
+    }
+
+    pub fn snapshot_name(&self, position: Position) -> String {
+        self.history.snapshot(position, self.layers)
+    }
+
+    pub fn log_name(&self, span: Span) -> String {
+        self.history.log(span, self.layers)
+    }
+
     /// Whether the snapshot or log at `path` is older than all that the retention keeps.
     pub fn has_expired(&self, path: &str) -> bool {
-        let name = path.rsplit('/').next().unwrap_or(path);
+        let (name, _) = Layers::of_name(path.rsplit('/').next().unwrap_or(path));
         self.end.iter().filter_map(|end| end.snapshots.first()).any(|oldest| {
             Position::of_snapshot(name).is_some_and(|it| it.index < oldest.position.index)
                 || Span::of_log(name).is_some_and(|it| it.to.index <= oldest.position.index)
@@ -148,8 +190,15 @@ impl Catalog {
         let damaged = self.damaged_ends.iter();
         let mut problems: Vec<_> =
             damaged.map(|name| format!("{name} is damaged; {}", before(u64::MAX))).collect();
+        if let Some(first) = self.strays.first() {
+            let layers = self.layers;
+            let count = self.strays.len();
+            problems.push(format!(
+                "{first} is not {layers} like its history (such files: {count}); move it away"
+            ));
+        }
         let Some(end) = &self.end else {
-            if problems.is_empty() {
+            if self.damaged_ends.is_empty() {
                 problems.push(format!(
                     "the end marker in {history}/end is missing, so newer files may be missing \
                      too; {}",
@@ -160,19 +209,25 @@ impl Catalog {
         };
         let listed = || end.snapshots.iter().map(|snapshot| snapshot.position);
         for lost in listed().filter(|position| self.snapshots.binary_search(position).is_err()) {
-            problems.push(format!("{} is missing; {}", history.snapshot(lost), before(lost.index)));
+            let name = self.snapshot_name(lost);
+            problems.push(format!("{name} is missing; {}", before(lost.index)));
         }
+        if periods.is_empty() && end.snapshots.is_empty() && end.position.index > 0 {
+            problems.push(format!("{history} has no snapshot; {}", last_moment(None)));
+        }
+        // The marker is behind the logs if the destination has refused to replace it.
+        let is_reached =
+            |newest: &Position| periods.last().is_some_and(|it| it.to.index >= newest.index);
+        let last = self.newest().filter(|it| !is_reached(it)).unwrap_or(end.position);
         for from in periods.iter().map(|period| period.to) {
             let mut gaps =
                 end.snapshots.iter().filter_map(|it| Some(it.gap_from?.index..it.position.index));
-            let continues =
-                from.index < end.position.index && !gaps.any(|gap| gap.contains(&from.index));
+            let continues = from.index < last.index && !gaps.any(|gap| gap.contains(&from.index));
             if continues && listed().any(|listed| listed.index <= from.index) {
                 let starts = self.logs.iter().map(|log| log.from);
                 let starts = starts.chain(end.snapshots.iter().filter_map(|it| it.gap_from));
-                let to =
-                    starts.filter(|start| start.index > from.index).min().unwrap_or(end.position);
-                let name = history.log(Span { from, to });
+                let to = starts.filter(|start| start.index > from.index).min().unwrap_or(last);
+                let name = self.log_name(Span { from, to });
                 problems.push(format!("{name} is missing; {}", last_moment(Some(from))));
             }
         }

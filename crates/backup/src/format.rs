@@ -7,10 +7,13 @@ use bytes::Bytes;
 use coracle_core::api::coraclepb;
 use serde::{Deserialize, Serialize};
 
+use crate::encoding::{Encoding, Layers};
 use crate::time;
 
-/// The first line of logs and end markers, with the number of the format.
+/// The first line of a log's plain content, and of an end marker in format 1.
 pub(crate) const HEADER: &str = "coracle backup 1\n";
+/// The first line of an end marker in format 2. It stops a writer of 0.3.0, which cannot encrypt.
+const HEADER_2: &str = "coracle backup 2\n";
 /// The file among the end markers that ends a history, because two clusters have continued it.
 pub(crate) const FORKED: &str = "forked";
 
@@ -96,12 +99,12 @@ impl History {
         u64::from_str_radix(name, 16).ok().map(History).filter(|it| it.to_string() == name)
     }
 
-    pub fn snapshot(self, position: Position) -> String {
-        format!("{self}/snapshot/{}.db", position.name())
+    pub(crate) fn snapshot(self, position: Position, layers: Layers) -> String {
+        format!("{self}/snapshot/{}.db{}", position.name(), layers.suffix())
     }
 
-    pub fn log(self, span: Span) -> String {
-        format!("{self}/log/{}", span.name())
+    pub(crate) fn log(self, span: Span, layers: Layers) -> String {
+        format!("{self}/log/{}{}", span.name(), layers.suffix())
     }
 
     pub(crate) fn end(self, name: &str) -> String {
@@ -122,13 +125,15 @@ pub struct End {
     pub snapshots: Vec<Snapshot>,
     /// A recent hash of the member's keys, with which a verification compares its result.
     pub hash: Option<Hash>,
+    #[serde(default, skip_serializing_if = "Encoding::is_plain")]
+    pub encoding: Encoding,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshot {
     pub position: Position,
     pub taken_millis: u64,
-    /// The checksum at the end of the file, in hexadecimal.
+    /// The checksum at the end of the plain file, in hexadecimal.
     pub sha256: String,
     /// Where the backup had ended, if the commands between there and this snapshot were lost.
     pub gap_from: Option<Position>,
@@ -144,7 +149,8 @@ pub struct Hash {
 
 impl End {
     pub(crate) fn encode(&self) -> Result<Bytes> {
-        let text = format!("{HEADER}{}\n", serde_json::to_string(self)?);
+        let header = if self.encoding.is_plain() { HEADER } else { HEADER_2 };
+        let text = format!("{header}{}\n", serde_json::to_string(self)?);
         Ok(format!("{text}{:08x}\n", crc32c::crc32c(text.as_bytes())).into())
     }
 
@@ -155,8 +161,9 @@ impl End {
             return Ok(None);
         }
         let newer = "a newer release of Coracle has written it; use that release";
-        let end: End =
-            serde_json::from_slice(text.strip_prefix(HEADER.as_bytes()).context(newer)?)?;
+        let json =
+            [HEADER, HEADER_2].iter().find_map(|header| text.strip_prefix(header.as_bytes()));
+        let end: End = serde_json::from_slice(json.context(newer)?)?;
         ensure!(end.protocol <= coracle_core::protocol::NEWEST, newer);
         Ok(Some(end))
     }

@@ -7,6 +7,7 @@
 
 pub mod catalog;
 pub mod destination;
+pub mod encoding;
 pub mod format;
 pub mod log_file;
 pub mod time;

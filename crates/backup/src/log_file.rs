@@ -11,6 +11,7 @@ use coracle_core::api::coraclepb::Command;
 use coracle_core::apply::decode;
 use crc32c::{crc32c, crc32c_append};
 
+use crate::destination::Reader;
 use crate::format::{HEADER, Span};
 
 pub(crate) struct Encoder {
@@ -39,7 +40,7 @@ impl Encoder {
 }
 
 pub struct Decoder {
-    file: BufReader<Box<dyn Read>>,
+    file: BufReader<Reader>,
     checksum: u32,
     /// The index of the last command that was read, and of the file's last one.
     index: u64,
@@ -47,7 +48,7 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    pub fn new(span: Span, file: Box<dyn Read>) -> Result<Decoder> {
+    pub fn new(span: Span, file: Reader) -> Result<Decoder> {
         let (file, checksum) =
             (BufReader::with_capacity(64 << 10, file), crc32c(span.name().as_bytes()));
         let mut decoder = Decoder { file, checksum, index: span.from.index, last: span.to.index };

@@ -12,6 +12,7 @@
 //! them and fails over as etcd's client does: it repeats reads after `Unavailable`, and writes only
 //! if the request was never sent.
 
+use coracle_api::backup::{EndBackupRequest, EndBackupResponse};
 use coracle_api::etcdserverpb::*;
 use coracle_api::moment::{Moment, MomentRequest};
 use futures_util::future::LocalBoxFuture;
@@ -121,8 +122,9 @@ pub trait Client {
     unary_calls!(declare);
     // The laboratory does not have this one.
     declare! { downgrade Downgrade Writes DowngradeRequest DowngradeResponse; }
-    // Only Coracle's server has this one.
+    // Only Coracle's server has these.
     declare! { moment Moment Reads MomentRequest Moment; }
+    declare! { end_backup EndBackup Writes EndBackupRequest EndBackupResponse; }
 
     /// Opens a watch stream that needs its member to have a leader (metadata `hasleader: true`). It
     /// returns at once, because a server may send its first header only with its first reply, which

@@ -70,6 +70,8 @@ pub struct Undo<'a> {
     pub range: (Vec<u8>, Vec<u8>),
     /// The earlier revision, if it is read from the cluster.
     pub revision: i64,
+    /// The value of `--time`, in milliseconds since 1970.
+    pub time: Option<u64>,
 }
 
 /// A file being written, from [`Environment::create_file`].
@@ -172,13 +174,19 @@ pub trait Environment {
         Ok(Vec::new())
     }
 
-    /// Reads a time as the user has typed it, in milliseconds since 1970.
+    /// Reads a time as the user has typed it, in milliseconds since 1970, and says on standard error
+    /// how it was understood.
     fn parse_time(&self, _text: &str) -> Result<u64, String> {
         Err("revisions have no times here; use --rev".into())
     }
 
     fn show_time(&self, unix_millis: u64) -> String {
         unix_millis.to_string()
+    }
+
+    /// Removes the plan of an earlier `undo`, unless that is partly applied.
+    fn discard_plan(&self, _path: &str) -> Result<(), String> {
+        Ok(())
     }
 
     /// Carries out the command `undo`, which reads plans and backups from files.

@@ -70,6 +70,10 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
             return 0;
         }
         Err(FlagError::Bad(message)) => {
+            #[cfg(feature = "native")]
+            if command.name == "undo" {
+                commands::undo::discard_plan_of(&words, environment);
+            }
             print_help(&path);
             environment.stderr(format!("Error: {message}\n\nError: {message}\n").as_bytes());
             return 1;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use coracle_backup::destination::Address;
+use coracle_backup::encoding::Encoding;
 use coracle_backup::writer::Options;
 
 use super::sources::Values;
@@ -23,6 +24,13 @@ pub(super) fn options(values: &Values) -> Result<Options, String> {
         snapshot_interval: seconds("backup-snapshot-interval", false)?,
         retention: seconds("backup-retention", true)?,
     })
+}
+
+pub(super) fn encoding(values: &Values) -> Result<Encoding, String> {
+    let keys = coracle_api::text::addresses(values.get("backup-encrypt-to"));
+    let encoding = Encoding::new(values.boolean("backup-compress"), keys);
+    encoding
+        .map_err(|error| format!("cannot use --backup-encrypt-to or --backup-compress: {error}"))
 }
 
 pub(super) fn log_bytes(values: &Values) -> u64 {

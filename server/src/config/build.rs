@@ -76,6 +76,7 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
         console_write: values.boolean("console-write"),
         backup_to: super::backup::address(&values)?,
         backup: super::backup::options(&values)?,
+        backup_encoding: super::backup::encoding(&values)?,
         activity_history: values.boolean("activity-history"),
         initial_cluster_fault,
         data_dir: data_dir.into(),

@@ -49,7 +49,7 @@ impl Flag {
                 let number = go::parse_u64(value, 0).map_err(parse_error)?;
                 u32::try_from(number).map(drop).map_err(|_| "value out of range".to_owned())
             }
-            Kind::Duration => parse_duration(value).map(drop).map_err(parse_error),
+            Kind::Duration => parse_duration(self.name, value).map(drop).map_err(parse_error),
             Kind::Urls if value.is_empty() => Ok(()),
             Kind::Urls => Url::parse_list(value).map(drop).map_err(|error| error.to_string()),
             Kind::Gates => gates::parse(value).map(drop),
@@ -60,9 +60,11 @@ impl Flag {
 }
 
 /// Parses a duration in Go's form. A negative one counts as zero: etcd accepts it, and only checks
-/// whether optional durations are above zero.
-pub(super) fn parse_duration(value: &str) -> Result<Duration, String> {
+/// whether optional durations are above zero. The backup's flags also take days and weeks.
+pub(super) fn parse_duration(name: &str, value: &str) -> Result<Duration, String> {
     match value.strip_prefix('-') {
+        None if name.starts_with("backup-") => go::parse_duration(value)
+            .or_else(|error| coracle_backup::time::parse_duration(value).ok_or(error)),
         Some(amount) => go::parse_duration(amount).map(|_| Duration::ZERO),
         None => go::parse_duration(value),
     }

@@ -65,7 +65,7 @@ impl Values {
     }
 
     pub(super) fn duration(&self, name: &str) -> Duration {
-        flags::parse_duration(self.get(name)).unwrap_or_default()
+        flags::parse_duration(name, self.get(name)).unwrap_or_default()
     }
 
     /// Whether the flag `name` has its default value.

@@ -572,6 +572,9 @@ fn another_value(flag: &row::Flag) -> &'static str {
         ("log-format", _) => "console",
         ("log-outputs", _) => "/tmp/coracle.log",
         ("log-rotation-config-json", _) => r#"{"maxsize":7}"#,
+        ("backup-encrypt-to", _) => {
+            "age1lcrlzujha7nylrzegsyhm7vxh7u4u5gvvypqszagwav7ftjukunq3dt2h2"
+        }
         ("discovery-token", _) => "token",
         ("initial-cluster", _) => "default=http://127.0.0.1:7",
         (_, Kind::Text | Kind::Ignored) => "7",

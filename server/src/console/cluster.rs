@@ -111,7 +111,7 @@ impl Reporter {
             slow_requests: self.slow.latest(),
             certificates: self.expiries.get(),
             self_healing: member.platform().journal().latest().into_iter().map(healed).collect(),
-            backup: Native::of(member).backup().map(|writer| writer.status().0),
+            backup: crate::backup::status(member).map(|(backup, _)| backup),
         }
     }
 

@@ -5,10 +5,9 @@ mod transport;
 mod worker;
 
 use std::any::Any;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use coracle_backup::writer::Writer;
 use coracle_core::journal::Journal;
 use coracle_core::platform::{Disk, Passwords, Platform, TokenSigner, Transport, Worker};
 use coracle_native::disk::NativeDisk;
@@ -18,6 +17,7 @@ pub(crate) use self::transport::{
     Handshakes, Identity, PeerListener, Reverse, TcpTransport, Traffic, read_hello,
 };
 use self::worker::ThreadWorker;
+use crate::backup::Observer;
 use crate::rpc::Member;
 use crate::secrets::Secrets;
 
@@ -28,8 +28,7 @@ pub(crate) struct Native {
     secrets: Secrets,
     journal: Arc<Journal>,
     started: Instant,
-    /// The writer owns the member, so the member must not own the writer.
-    backup: OnceLock<Weak<Writer>>,
+    backup: OnceLock<Observer>,
 }
 
 impl Native {
@@ -55,13 +54,8 @@ impl Native {
         platform.downcast_ref().expect("the server starts its node with `Native`")
     }
 
-    pub(crate) fn set_backup(&self, writer: &Arc<Writer>) {
-        self.backup.get_or_init(|| Arc::downgrade(writer));
-    }
-
-    /// `None` without `--backup-to`.
-    pub(crate) fn backup(&self) -> Option<Arc<Writer>> {
-        self.backup.get()?.upgrade()
+    pub(crate) fn backup(&self) -> &OnceLock<Observer> {
+        &self.backup
     }
 
     /// The traffic with other members.

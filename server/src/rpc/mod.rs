@@ -116,7 +116,10 @@ pub(crate) const SERVICES: [&[Method]; 4] =
     [coracle_core::rpcs!(methods), &health::METHODS, &reflection::V1, &reflection::V1_ALPHA];
 
 /// The methods that etcd lacks. Reflection and the metrics of calls leave them out.
-pub(crate) const OWN: &[Method] = &[method!("coraclepb.History" "Moment" unary moment)];
+pub(crate) const OWN: &[Method] = &[
+    method!("coraclepb.History" "Moment" unary moment),
+    method!("coraclepb.History" "EndBackup" unary end_backup),
+];
 
 /// The methods that a learner answers (W-07); of `Range`, only serializable requests.
 const LEARNERS_SERVE: [&str; 5] = [

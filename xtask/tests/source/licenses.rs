@@ -12,13 +12,14 @@ use spdx::{Expression, ParseMode};
 use crate::root;
 
 /// Permissive licences. A crate with several may be used if one choice has only these.
-const ALLOWED: [&str; 11] = [
+const ALLOWED: [&str; 12] = [
     "0BSD",
     "Apache-2.0",
     "BSD-2-Clause",
     "BSD-3-Clause",
     "BSL-1.0",
     "CC0-1.0",
+    "CDLA-Permissive-2.0",
     "ISC",
     "MIT",
     "MIT-0",

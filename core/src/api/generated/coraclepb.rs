@@ -93,6 +93,15 @@ pub struct BackupMark {
     /// The first entry that members keep in their logs for the backup.
     #[prost(uint64, tag = "5")]
     pub keep_from: u64,
+    /// An operator has ended the backup, and no member has begun another one.
+    #[prost(bool, tag = "6")]
+    pub is_ended: bool,
+    /// How the history's files are encoded. 0.3.0 drops these, but cannot continue such a history.
+    #[prost(bool, tag = "7")]
+    pub is_compressed: bool,
+    /// A checksum of the public keys; 0 without encryption.
+    #[prost(uint64, tag = "8")]
+    pub keys: u64,
 }
 /// The caller of a request, as identified by the member that received it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -92,7 +92,7 @@ pub struct Report {
     pub certificates: Vec<Certificate>,
     /// What the member has lately done by itself, the newest first.
     pub self_healing: Vec<SelfHealing>,
-    /// `None` without `--backup-to`.
+    /// `None` without `--backup-to`, unless the cluster has a backup that was not ended.
     pub backup: Option<Backup>,
 }
 
@@ -107,6 +107,8 @@ pub struct Backup {
     pub revision: i64,
     /// Whether this member writes the files.
     pub is_writer: bool,
+    /// Whether this member runs without `--backup-to`.
+    pub lacks_flag: bool,
     /// Why this member's last attempt has failed. Only administrators get the cause.
     pub error: Option<String>,
 }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use tempfile::NamedTempFile;
 
-use super::{Destination, Pieces, spare_bytes};
+use super::{Destination, Pieces, Reader, Root, spare_bytes};
 
 /// A file is synced after this many bytes, so that a log on the same disk never waits for more.
 const SYNC_BYTES: usize = 8 << 20;
@@ -32,6 +32,7 @@ impl Folder {
     fn write(&self, path: &Path, pieces: Pieces<'_>) -> Result<()> {
         let folder = path.parent().context("a file is in a folder")?;
         let partial = folder.with_file_name("partial");
+        // The history's folder is not made again: it is missing while a mount is absent.
         create_folder(folder)?;
         create_folder(&partial)?;
         for entry in fs::read_dir(&partial)?.flatten() {
@@ -61,15 +62,24 @@ impl Folder {
     }
 }
 
-/// Creates the missing folders of `path` durably.
+/// Creates a folder durably, unless it exists. Its parent must exist.
 fn create_folder(path: &Path) -> io::Result<()> {
+    match DirBuilder::new().mode(0o700).create(path) {
+        Err(_) if path.is_dir() => Ok(()),
+        created => created.and_then(|()| File::open(parent(path))?.sync_all()),
+    }
+}
+
+fn create_with_parents(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
-    let parent = path.parent().filter(|it| *it != Path::new("")).unwrap_or(Path::new("."));
-    create_folder(parent)?;
-    DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-    File::open(parent)?.sync_all()
+    create_with_parents(parent(path))?;
+    create_folder(path)
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().filter(|it| *it != Path::new("")).unwrap_or(Path::new("."))
 }
 
 fn found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
@@ -99,12 +109,21 @@ impl Destination for Folder {
         list().with_context(|| format!("cannot list {self}/{folder}"))
     }
 
+    fn create(&self, history: &str) -> Result<()> {
+        let created = create_with_parents(&self.root.join(history));
+        created.with_context(|| format!("cannot write to {self}"))
+    }
+
     fn put(&self, name: &str, pieces: Pieces<'_>) -> Result<()> {
         self.write(&self.root.join(name), pieces).with_context(|| format!("cannot write to {self}"))
     }
 
-    fn open(&self, name: &str) -> Result<Option<Box<dyn Read>>> {
-        Ok(found(File::open(self.root.join(name)))?.map(|file| Box::new(file) as _))
+    fn open_at(&self, name: &str, offset: u64) -> Result<Option<Reader>> {
+        let Some(mut file) = found(File::open(self.root.join(name)))? else { return Ok(None) };
+        if offset > 0 {
+            file.seek(SeekFrom::Start(offset))?;
+        }
+        Ok(Some(Box::new(file)))
     }
 
     fn remove(&self, name: &str) -> Result<()> {
@@ -114,5 +133,10 @@ impl Destination for Folder {
 
     fn path(&self, name: &str) -> Option<PathBuf> {
         Some(self.root.join(name))
+    }
+
+    fn root(&self) -> Root {
+        let found = fs::metadata(&self.root);
+        found.map_or(Root::Missing, |it| Root::Folder { device: it.dev(), inode: it.ino() })
     }
 }

@@ -1,6 +1,9 @@
 //! Where a backup's files are. A destination needs no locks and no conditional writes.
 
 mod folder;
+#[cfg(test)]
+pub(crate) mod memory;
+mod patient;
 #[cfg(feature = "s3")]
 mod s3;
 
@@ -11,20 +14,52 @@ use std::sync::Arc;
 
 use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+pub use self::patient::{Patient, Waiter};
 
 /// The content of a file, in pieces.
 pub type Pieces<'a> = &'a mut dyn Iterator<Item = Result<Bytes>>;
+
+pub type Reader = Box<dyn Read + Send>;
+
+/// An error after which the same request may succeed.
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
+pub struct Outage {
+    text: String,
+    /// Whether a server was reached.
+    has_connected: bool,
+}
+
+/// What is at the address of a destination. Another file system may be mounted there later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Root {
+    Bucket,
+    Missing,
+    Folder { device: u64, inode: u64 },
+}
 
 /// Names are relative, with `/` between folders. Errors contain no credentials.
 pub trait Destination: fmt::Display + Send + Sync {
     /// The files and folders directly in `folder`, with their sizes; none if it is missing.
     fn list(&self, folder: &str) -> Result<Vec<(String, u64)>>;
 
+    /// Prepares the folder of a history. Until then, and after it has vanished, uploads may fail.
+    fn create(&self, _history: &str) -> Result<()> {
+        Ok(())
+    }
+
     /// Creates or replaces a file durably, and either completely or not at all.
     fn put(&self, name: &str, pieces: Pieces<'_>) -> Result<()>;
 
     /// `None` if the file is missing.
-    fn open(&self, name: &str) -> Result<Option<Box<dyn Read>>>;
+    fn open(&self, name: &str) -> Result<Option<Reader>> {
+        self.open_at(name, 0)
+    }
+
+    /// As [`Destination::open`], without the first `offset` bytes.
+    fn open_at(&self, name: &str, offset: u64) -> Result<Option<Reader>>;
 
     /// Succeeds also if the file is missing.
     fn remove(&self, name: &str) -> Result<()>;
@@ -32,6 +67,10 @@ pub trait Destination: fmt::Display + Send + Sync {
     /// The file's path, if it can be read without a download.
     fn path(&self, _name: &str) -> Option<PathBuf> {
         None
+    }
+
+    fn root(&self) -> Root {
+        Root::Bucket
     }
 }
 

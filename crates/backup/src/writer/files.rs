@@ -2,16 +2,15 @@
 
 use std::io::{Read, Seek, Write};
 use std::iter::{from_fn, once};
-use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use coracle_api::humanize::humanize_bytes;
 use coracle_core::apply::decode;
-use coracle_core::snapshot::{Export, Piece};
+use coracle_core::snapshot::Piece;
 use coracle_core::timeline::is_backed_up;
 
-use super::Writer;
+use super::{Export, Writer};
 use crate::destination::{Pieces, spare_bytes};
 use crate::format::{History, Position, Snapshot, Span, hex};
 use crate::log_file::Encoder;
@@ -27,11 +26,16 @@ impl Writer {
         let mut bytes = 0;
         let mut counted = pieces.inspect(|piece| {
             bytes += piece.as_ref().map_or(0, Bytes::len) as u64;
-            self.state().progressed = Instant::now();
+            self.note_progress();
         });
         self.destination.put(name, &mut counted)?;
         self.state().counts.bytes += bytes;
         Ok(())
+    }
+
+    /// The destination never gets plain bytes of an encrypted file, not even to stage them.
+    fn put_encoded(&self, name: &str, pieces: Pieces<'_>) -> Result<()> {
+        self.put(name, &mut self.encoding.encode(pieces)?)
     }
 
     pub(super) fn put_log(&self, history: History, span: Span) -> Result<()> {
@@ -49,7 +53,8 @@ impl Writer {
             }
             Ok(Some(encoder.take()))
         };
-        self.put(&history.log(span), &mut from_fn(|| next().transpose()))
+        let name = history.log(span, self.encoding.layers());
+        self.put_encoded(&name, &mut from_fn(|| next().transpose()))
     }
 
     /// While an export lasts, the database cannot reuse its space. So the snapshot goes to a local
@@ -60,14 +65,16 @@ impl Writer {
         position: Position,
         export: Export,
     ) -> Result<Snapshot> {
-        let (name, taken_millis) = (history.snapshot(position), self.source.cluster_time());
+        let name = history.snapshot(position, self.encoding.layers());
+        // Without a time it counts as old, so another one follows when the clock is trusted.
+        let taken_millis = self.source.trusted_time().unwrap_or(0);
         let mut exported =
             Exported { writer: self, export: Some(export), bytes: 0, sha256: String::new() };
         let first = exported.piece()?.context("the snapshot is empty")?;
-        let fits = spare_bytes(&self.spool)? / 3 >= exported.bytes;
+        let fits = spare_bytes(&self.folder)? / 3 >= exported.bytes;
         let mut pieces = once(Ok(first)).chain(from_fn(|| exported.piece().transpose()));
         if fits {
-            let mut file = tempfile::tempfile_in(&self.spool)?;
+            let mut file = tempfile::tempfile_in(&self.folder)?;
             for (piece, number) in pieces.zip(1_usize..) {
                 file.write_all(&piece?)?;
                 if number.is_multiple_of(SYNC_PIECES) {
@@ -81,9 +88,9 @@ impl Writer {
                 let read = (&file).take(PIECE_BYTES).read_to_end(&mut piece)?;
                 Ok((read > 0).then(|| piece.into()))
             };
-            self.put(&name, &mut from_fn(|| next().transpose()))?;
+            self.put_encoded(&name, &mut from_fn(|| next().transpose()))?;
         } else {
-            self.put(&name, &mut pieces)?;
+            self.put_encoded(&name, &mut pieces)?;
         }
         self.state().counts.snapshots += 1;
         let (revision, size) = (position.revision, humanize_bytes(exported.bytes));
@@ -106,8 +113,8 @@ impl Exported<'_> {
     fn piece(&mut self) -> Result<Option<Bytes>> {
         while let Some(export) = &mut self.export {
             ensure!(!self.writer.is_stopping(), "the member stops");
-            self.writer.state().progressed = Instant::now();
-            match export.step().context("cannot read the state for a snapshot")? {
+            self.writer.note_progress();
+            match export().context("cannot read the state for a snapshot")? {
                 Piece::Measuring => {}
                 Piece::Bytes { bytes, remaining } => {
                     self.bytes = self.bytes.max(bytes.len() as u64 + remaining);

@@ -9,12 +9,22 @@
 //! | 0.5 *L* | A writer that is still uploading, without errors, renews its mark. |
 //! | 0.65 *L* | Without a new mark, the other members claim the backup; one claim succeeds. |
 //!
+//! A member whose log no longer has the next entries gives the others time to claim the backup.
+//! `schedule` has these rules, and `tests` runs the writers of a cluster in virtual time.
+//!
 //! The mark only avoids double work. Two writers upload only applied commands, so their files
 //! agree wherever they overlap.
 
+mod claim;
 mod files;
 mod lag;
+mod onlooker;
+mod place;
 mod retention;
+mod schedule;
+#[cfg(test)]
+mod tests;
+mod turn;
 mod upkeep;
 mod uploader;
 
@@ -23,34 +33,41 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
 use bytes::Bytes;
 use coracle_api::console::Backup;
 use coracle_core::api::coraclepb::BackupMark;
-use coracle_core::snapshot::Export;
+use coracle_core::snapshot::Piece;
 
-use self::lag::Lag;
+use self::lag::{Lag, Meter};
+pub use self::onlooker::Onlooker;
 use self::uploader::Uploader;
 use crate::destination::Destination;
+use crate::encoding::Encoding;
 use crate::format::{End, Hash, Position};
 
 /// How often the threads look for work.
 const TICK: Duration = Duration::from_millis(100);
-/// A writer that has made no progress for so long lets another member try.
-const STALL: Duration = Duration::from_secs(60);
 /// The pause between two equal warnings.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
 /// The ticks before a warning. A member that starts or resumes must first receive the newest mark.
 const WARNING_TICKS: u32 = 20;
 
+/// Returns the next piece of a snapshot.
+pub type Export = Box<dyn FnMut() -> Result<Piece>>;
+
 /// The member that is backed up. The methods are those of its node, and block.
 pub trait Source: Send + Sync {
     fn member_id(&self) -> u64;
     fn is_leader(&self) -> bool;
-    fn cluster_time(&self) -> u64;
-    fn time_of(&self, revision: i64) -> Option<u64>;
+    fn has_peers(&self) -> bool;
+    fn monotonic(&self) -> Duration;
+    /// Milliseconds since 1970; `None` for some minutes after the clock has jumped.
+    fn trusted_time(&self) -> Option<u64>;
+    /// The lag of the backup, judged by the times of revisions.
+    fn lag_by_times(&self) -> Duration;
     fn position(&self) -> Option<Position>;
     fn mark(&self) -> Option<BackupMark>;
     fn propose(&self, mark: BackupMark) -> Result<()>;
@@ -92,21 +109,38 @@ pub struct Writer {
     source: Box<dyn Source>,
     destination: Arc<dyn Destination>,
     options: Options,
-    /// The folder in which a snapshot waits for its upload.
-    spool: PathBuf,
+    encoding: Encoding,
+    /// A folder of the member, in which a snapshot waits for its upload.
+    folder: PathBuf,
     state: Mutex<State>,
     /// Locked while a mark is proposed, because two would get the same number.
     proposing: Mutex<()>,
     is_stopping: AtomicBool,
 }
 
+#[derive(Default)]
 struct State {
-    lag: Lag,
+    meter: Meter,
     counts: Counts,
-    upload_error: Option<String>,
-    upkeep_error: Option<String>,
-    progressed: Instant,
-    warned: Option<Instant>,
+    errors: Errors,
+    /// When an upload last began or advanced. `None` until then, and while the member gives way.
+    progressed: Option<Duration>,
+    warned: Option<Duration>,
+}
+
+/// Why the last attempt of each kind has failed. The success of another kind does not clear it.
+#[derive(Default)]
+struct Errors {
+    upload: Option<String>,
+    snapshot: Option<String>,
+    audit: Option<String>,
+}
+
+/// The state of the thread that [watches](Writer::watch) the lag.
+#[derive(Default)]
+struct Watch {
+    warned: Option<Duration>,
+    late_ticks: u32,
 }
 
 /// The threads of a [`Writer`]. They end after this is dropped or stopped.
@@ -116,23 +150,20 @@ pub struct Threads {
 }
 
 impl Threads {
-    pub fn start(
-        source: Box<dyn Source>,
-        destination: Arc<dyn Destination>,
-        options: Options,
-        spool: PathBuf,
-    ) -> Result<Threads> {
-        let (counts, upload_error, upkeep_error, warned) = Default::default();
-        let (lag, progressed) = (Lag::new(), Instant::now());
-        let state =
-            Mutex::new(State { lag, counts, upload_error, upkeep_error, progressed, warned });
-        let (proposing, is_stopping) = Default::default();
-        let writer =
-            Arc::new(Writer { source, destination, options, spool, state, proposing, is_stopping });
-        let (watched, uploader) = (writer.clone(), Uploader::new(writer.clone()));
+    pub fn start(writer: Writer) -> Result<Threads> {
+        let writer = Arc::new(writer);
+        let watched = writer.clone();
+        let uploader = Uploader::new(writer.clone());
+        let watch = move || {
+            let mut watch = Watch::default();
+            while !watched.is_stopping() {
+                watched.watch(&mut watch);
+                thread::sleep(TICK);
+            }
+        };
         let mut threads = Threads { writer, handles: Vec::new() };
         let named = |name: &str| thread::Builder::new().name(name.to_owned());
-        threads.handles.push(named("backup-lag").spawn(move || watched.watch())?);
+        threads.handles.push(named("backup-lag").spawn(watch)?);
         threads.handles.push(named("backup").spawn(move || uploader.run())?);
         Ok(threads)
     }
@@ -155,15 +186,38 @@ impl Drop for Threads {
 }
 
 impl Writer {
+    pub fn new(
+        source: Box<dyn Source>,
+        destination: Arc<dyn Destination>,
+        options: Options,
+        encoding: Encoding,
+        folder: PathBuf,
+    ) -> Writer {
+        Writer {
+            source,
+            destination,
+            options,
+            encoding,
+            folder,
+            state: Mutex::default(),
+            proposing: Mutex::default(),
+            is_stopping: AtomicBool::new(false),
+        }
+    }
+
     pub fn status(&self) -> (Backup, Counts) {
-        let (mark, is_writer) = (self.source.mark(), self.is_writer());
-        let state = self.observe();
+        let saved = self.source.mark().and_then(|mark| mark.saved);
+        let is_writer = self.is_writer();
+        let lag = self.observe();
+        let state = self.state();
+        let Errors { upload, snapshot, audit } = &state.errors;
         let backup = Backup {
-            lag_ms: state.lag.age().as_nanos().div_ceil(1_000_000) as u64,
+            lag_ms: lag.millis(),
             max_lag_ms: self.options.max_lag.as_millis() as u64,
-            revision: mark.and_then(|mark| mark.saved).map_or(0, |saved| saved.revision),
+            revision: saved.map_or(0, |saved| saved.revision),
             is_writer,
-            error: state.upload_error.clone().or_else(|| state.upkeep_error.clone()),
+            lacks_flag: false,
+            error: [upload, snapshot, audit].into_iter().find_map(Option::clone),
         };
         (backup, state.counts)
     }
@@ -172,18 +226,24 @@ impl Writer {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn observe(&self) -> MutexGuard<'_, State> {
-        let mut state = self.state();
-        state.lag.observe(&*self.source);
-        state
+    fn observe(&self) -> Lag {
+        self.state().meter.observe(&*self.source)
+    }
+
+    fn note_progress(&self) {
+        if let Some(progressed) = &mut self.state().progressed {
+            *progressed = self.source.monotonic();
+        }
     }
 
     fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::Relaxed)
     }
 
-    fn has_log_after(&self, index: u64) -> bool {
-        !self.source.commands(index + 1..index + 2).is_empty()
+    /// Whether this member has applied commands after `index`, but no longer has the first one.
+    fn lacks_log_after(&self, index: u64) -> bool {
+        self.source.position().is_some_and(|own| own.index > index)
+            && self.source.commands(index + 1..index + 2).is_empty()
     }
 
     fn is_writer(&self) -> bool {
@@ -207,41 +267,39 @@ impl Writer {
 
     /// Counts and logs a failure, and returns its text.
     fn failed(&self, error: &anyhow::Error) -> String {
-        let (mut state, error) = (self.state(), format!("{error:#}"));
+        let error = format!("{error:#}");
+        let mut state = self.state();
+        let now = self.source.monotonic();
         state.counts.failures += 1;
-        if state.warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) && !self.is_stopping() {
-            state.warned = Some(Instant::now());
+        if state.warned.is_none_or(|at| now - at >= WARNING_PAUSE) && !self.is_stopping() {
+            state.warned = Some(now);
             tracing::warn!(error, "the backup has failed; trying again");
         }
         error
     }
 
-    /// Measures the lag, warns about it, and renews the mark. Unlike the uploader, this thread
-    /// never waits for the destination.
-    fn watch(&self) {
-        let mut warned: Option<Instant> = None;
-        let mut late_ticks = 0;
-        while !self.is_stopping() {
-            let state = self.observe();
-            let (lag, silence) = (state.lag.age(), state.lag.silence());
-            let works = state.upload_error.is_none() && state.progressed.elapsed() < STALL;
-            drop(state);
-            if lag <= self.options.max_lag {
-                late_ticks = 0;
-                if warned.take().is_some() {
-                    tracing::info!("the backup has caught up");
-                }
-            } else if late_ticks < WARNING_TICKS {
-                late_ticks += 1;
-            } else if warned.is_none_or(|at| at.elapsed() >= WARNING_PAUSE) {
-                warned = Some(Instant::now());
-                let (lag_seconds, destination) = (lag.as_secs(), self.destination.to_string());
-                tracing::warn!(lag_seconds, destination, "the backup is behind");
+    /// Measures the lag, warns about it, and renews the mark. Unlike the uploader, this never
+    /// waits for the destination.
+    fn watch(&self, watch: &mut Watch) {
+        let lag = self.observe();
+        let state = self.state();
+        let progressed = state.progressed.filter(|_| state.errors.upload.is_none());
+        drop(state);
+        let now = self.source.monotonic();
+        if lag.age <= self.options.max_lag {
+            watch.late_ticks = 0;
+            if watch.warned.take().is_some() {
+                tracing::info!("the backup has caught up");
             }
-            if works && silence >= self.options.max_lag / 2 {
-                self.renew(|mark| mark);
-            }
-            thread::sleep(TICK);
+        } else if watch.late_ticks < WARNING_TICKS {
+            watch.late_ticks += 1;
+        } else if watch.warned.is_none_or(|at| now - at >= WARNING_PAUSE) {
+            watch.warned = Some(now);
+            let destination = self.destination.to_string();
+            tracing::warn!(lag_seconds = lag.age.as_secs(), destination, "the backup is behind");
+        }
+        if progressed.is_some_and(|at| schedule::renews(self.options, lag.silence, now - at)) {
+            self.renew(|mark| mark);
         }
     }
 }

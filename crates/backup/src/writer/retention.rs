@@ -1,25 +1,25 @@
 //! Decides which files of a history have expired, and deletes them.
 
-use std::time::Duration;
-
 use anyhow::Result;
 
+use super::Options;
 use crate::catalog::Catalog;
 use crate::destination::Destination;
 use crate::format::Snapshot;
 
-/// So many snapshots are kept whatever the clocks say, with all commands after them.
+/// At least so many snapshots are kept, with all commands after them.
 const KEPT_SNAPSHOTS: usize = 3;
 
 /// The place of the oldest snapshot that is needed; `None` if nothing before any has expired.
-pub(super) fn oldest_needed(
-    snapshots: &[Snapshot],
-    now: u64,
-    retention: Duration,
-) -> Option<usize> {
+pub(super) fn oldest_needed(snapshots: &[Snapshot], now: u64, options: Options) -> Option<usize> {
+    let retention = options.retention;
     let oldest_moment =
         now.checked_sub(retention.as_millis() as u64).filter(|_| !retention.is_zero())?;
-    let candidates = &snapshots[..=snapshots.len().checked_sub(KEPT_SNAPSHOTS)?];
+    // A clock that is far ahead makes all snapshots look expired. So as many stay as a busy cluster
+    // takes within the retention.
+    let intervals = retention.as_millis().div_ceil(options.snapshot_interval.as_millis().max(1));
+    let kept = usize::try_from(intervals + 1).ok()?.max(KEPT_SNAPSHOTS);
+    let candidates = &snapshots[..=snapshots.len().checked_sub(kept)?];
     // If the clocks were once behind, an old time may follow one that has not expired.
     let first_kept = |it: &Snapshot| (oldest_moment + 1..=now).contains(&it.taken_millis);
     let before = &candidates[..candidates.iter().position(first_kept).unwrap_or(candidates.len())];
@@ -37,26 +37,30 @@ pub(super) fn delete_before(
     let Some(kept) = kept.filter(|_| !catalog.is_forked) else { return Ok(()) };
     let snapshots = catalog.snapshots.iter().filter(|snapshot| snapshot.index < kept.index);
     let logs = catalog.logs.iter().filter(|log| log.to.index <= kept.index);
-    let names = snapshots.map(|snapshot| catalog.history.snapshot(*snapshot));
+    let names = snapshots.map(|snapshot| catalog.snapshot_name(*snapshot));
     names
-        .chain(logs.map(|log| catalog.history.log(*log)))
+        .chain(logs.map(|log| catalog.log_name(*log)))
         .try_for_each(|name| destination.remove(&name))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
     fn the_retention_keeps_what_its_moments_need_whatever_the_clocks_do() {
-        for (times, now, retention, needed) in [
-            (&[10, 20, 30, 40, 50, 60][..], 65, 40, Some(1)),
-            (&[10, 20, 30, 40, 50, 60], 65, 60, None),
-            (&[10, 20, 30, 40, 50, 60], 65, 0, None),
-            (&[10, 20, 30, 40, 50, 60], 9_999, 40, Some(3)),
-            (&[10, 30, 1, 40, 50, 60], 65, 40, Some(0)),
-            (&[10, 9_999, 20, 40, 50, 60], 65, 40, Some(2)),
-            (&[10, 20], 9_999, 40, None),
+        for (times, now, retention, interval, needed) in [
+            (&[10, 20, 30, 40, 50, 60][..], 65, 40, 10, Some(1)),
+            (&[10, 20, 30, 40, 50, 60], 65, 60, 10, None),
+            (&[10, 20, 30, 40, 50, 60], 65, 0, 10, None),
+            (&[10, 20, 30, 40, 50, 60], 9_999, 40, 10, Some(1)),
+            (&[10, 20, 30, 40, 50, 60], 9_999, 35, 10, Some(1)),
+            (&[10, 20, 30, 40, 50, 60], 9_999, 40, 40, Some(3)),
+            (&[10, 30, 1, 40, 50, 60], 65, 40, 40, Some(0)),
+            (&[10, 9_999, 20, 40, 50, 60], 65, 40, 40, Some(2)),
+            (&[10, 20], 9_999, 40, 40, None),
         ] {
             let (position, sha256) = (Default::default(), String::new);
             let snapshot = |&taken_millis| Snapshot {
@@ -66,7 +70,12 @@ mod tests {
                 gap_from: None,
             };
             let snapshots: Vec<_> = times.iter().map(snapshot).collect();
-            let found = oldest_needed(&snapshots, now, Duration::from_millis(retention));
+            let options = Options {
+                max_lag: Duration::ZERO,
+                snapshot_interval: Duration::from_millis(interval),
+                retention: Duration::from_millis(retention),
+            };
+            let found = oldest_needed(&snapshots, now, options);
             assert_eq!(found, needed, "{times:?} at {now}");
         }
     }

@@ -4,19 +4,18 @@
 
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, anyhow};
+use anyhow::{Context, Result, anyhow};
 
+use super::schedule::IDLE_PERIODS;
+use super::turn::Turn;
 use super::{Writer, retention};
 use crate::catalog::Catalog;
-use crate::format::{End, Hash, History, Snapshot};
+use crate::format::{Hash, History, Position, Snapshot};
 
-/// The following three are multiples of [`Options::period`](super::Options). An idle writer looks
-/// at the end markers this often.
-pub(super) const IDLE_PERIODS: u32 = 8;
-/// A new process deletes nothing for so long. If its disk is a copy, the original cluster has
-/// noticed that by then.
+/// A new process deletes nothing for so many [periods](super::Options::period). If its disk is a
+/// copy, the original cluster has noticed that by then.
 const PROBATION_PERIODS: u32 = 3 * IDLE_PERIODS;
 /// All files are listed this often, to notice missing ones.
 const AUDIT_PERIODS: u32 = 150;
@@ -24,42 +23,51 @@ const AUDIT_PERIODS: u32 = 150;
 const HASH_PAUSE: u32 = 200;
 
 enum Done {
-    Snapshot(Snapshot),
-    Hash(Option<Hash>, Duration),
-    Audit { is_restorable: bool },
+    Snapshot(Result<Snapshot>),
+    Hash { hash: Option<Hash>, took: Duration },
+    Audit(Result<Audit>),
+}
+
+struct Audit {
+    is_restorable: bool,
+    deletion: Result<()>,
+}
+
+struct Job {
+    thread: JoinHandle<Done>,
+    began: Duration,
 }
 
 pub(super) struct Upkeep {
     writer: Arc<Writer>,
-    job: Option<(JoinHandle<Result<Done>>, Instant)>,
+    job: Option<Job>,
     /// Whether another member has written the backup since the job began.
     is_outdated: bool,
-    needs_snapshot: bool,
     /// The index of the oldest snapshot that the retention keeps.
     oldest: u64,
-    deletes_from: Instant,
-    next_job: Instant,
-    next_audit: Instant,
-    next_hash: Instant,
+    deletes_from: Duration,
+    next_snapshot: Duration,
+    next_audit: Duration,
+    next_hash: Duration,
 }
 
-/// The pause after a failed attempt that began at `began`. A destination that refuses every
-/// snapshot must not keep the member's disk busy.
-pub(super) fn backoff(writer: &Writer, began: Instant) -> Duration {
-    (began.elapsed() * 5).min(Duration::from_secs(600)) + writer.options.period()
+/// The end of the pause after a failed attempt that began at `began`. A destination that refuses
+/// every snapshot must not keep the member's disk busy.
+pub(super) fn backoff(writer: &Writer, began: Duration) -> Duration {
+    let now = writer.source.monotonic();
+    now + ((now - began) * 5).min(Duration::from_secs(600)) + writer.options.period()
 }
 
 impl Upkeep {
     pub(super) fn new(writer: Arc<Writer>) -> Upkeep {
-        let now = Instant::now();
+        let now = writer.source.monotonic();
         Upkeep {
             deletes_from: now + writer.options.period() * PROBATION_PERIODS,
             writer,
             job: None,
             is_outdated: false,
-            needs_snapshot: false,
             oldest: 0,
-            next_job: now,
+            next_snapshot: now,
             next_audit: now,
             next_hash: now,
         }
@@ -67,96 +75,149 @@ impl Upkeep {
 
     /// This member no longer writes the history for which the current job works.
     pub(super) fn abandon(&mut self) {
-        (self.is_outdated, self.needs_snapshot, self.oldest) = (true, false, 0);
-        self.writer.state().upkeep_error = None;
+        self.is_outdated = true;
+        self.oldest = 0;
+        let errors = &mut self.writer.state().errors;
+        errors.snapshot = None;
+        errors.audit = None;
     }
 
-    /// Adds the result of a finished job to `end`, and removes expired snapshots from it.
-    pub(super) fn update(&mut self, end: &mut End) {
-        if let Some((job, began)) = self.job.take_if(|(job, _)| job.is_finished())
+    /// The destination is not as this member has left it, so its files are checked soon.
+    pub(super) fn distrust(&mut self) {
+        self.abandon();
+        self.next_audit = Duration::ZERO;
+    }
+
+    /// Adds the result of a finished job to the next marker, and removes expired snapshots from it.
+    pub(super) fn update(&mut self, turn: &mut Turn) {
+        if let Some(Job { thread, began }) = self.job.take_if(|job| job.thread.is_finished())
             && !self.is_outdated
         {
-            let done = job.join().unwrap_or_else(|_| Err(anyhow!("a job has panicked")));
-            let error = done.as_ref().err().map(|error| self.writer.failed(error));
-            self.writer.state().upkeep_error = error;
-            match done {
-                Ok(Done::Snapshot(snapshot)) => {
-                    end.snapshots.push(snapshot);
-                    end.snapshots.sort_by_key(|snapshot| snapshot.position);
-                    self.needs_snapshot = false;
-                }
-                Ok(Done::Hash(hash, took)) => {
-                    end.hash = hash.or(end.hash);
-                    self.next_hash = began + (took * HASH_PAUSE).max(self.writer.options.period());
-                }
-                Ok(Done::Audit { is_restorable }) => self.needs_snapshot = !is_restorable,
-                Err(_) => self.next_job = Instant::now() + backoff(&self.writer, began),
+            let panicked = |_| Done::Snapshot(Err(anyhow!("a job has panicked")));
+            self.finish(thread.join().unwrap_or_else(panicked), began, turn);
+        }
+        let source = &self.writer.source;
+        let snapshots = &mut turn.end.snapshots;
+        if source.monotonic() >= self.deletes_from
+            && let Some(now) = source.trusted_time()
+            && let Some(needed) = retention::oldest_needed(snapshots, now, self.writer.options)
+        {
+            snapshots.drain(..needed);
+            let oldest = snapshots[0].position.index;
+            if std::mem::replace(&mut self.oldest, oldest) != oldest {
+                self.next_audit = Duration::ZERO;
             }
         }
-        let (now, retention) = (self.writer.source.cluster_time(), self.writer.options.retention);
-        if Instant::now() >= self.deletes_from
-            && let Some(needed) = retention::oldest_needed(&end.snapshots, now, retention)
-        {
-            end.snapshots.drain(..needed);
-            let oldest = end.snapshots[0].position.index;
-            if std::mem::replace(&mut self.oldest, oldest) != oldest {
-                self.next_audit = Instant::now();
+    }
+
+    fn finish(&mut self, done: Done, began: Duration, turn: &mut Turn) {
+        let writer = self.writer.clone();
+        match done {
+            Done::Snapshot(Ok(snapshot)) => {
+                turn.end.snapshots.push(snapshot);
+                turn.end.snapshots.sort_by_key(|snapshot| snapshot.position);
+                turn.is_broken = false;
+                writer.state().errors.snapshot = None;
+            }
+            Done::Snapshot(Err(error)) => {
+                self.next_snapshot = backoff(&writer, began);
+                let error = writer.failed(&error.context("cannot save a snapshot"));
+                writer.state().errors.snapshot = Some(error);
+            }
+            Done::Hash { hash, took } => {
+                turn.end.hash = hash.or(turn.end.hash);
+                self.next_hash = began + (took * HASH_PAUSE).max(writer.options.period());
+            }
+            Done::Audit(Ok(Audit { is_restorable, deletion })) => {
+                let error = deletion.err().map(|error| writer.failed(&error));
+                writer.state().errors.audit = error;
+                if !is_restorable && !turn.is_broken {
+                    let lost = anyhow!("files are lost that the newest writes need");
+                    let error = writer.failed(&lost);
+                    writer.state().errors.snapshot = Some(error);
+                    turn.is_broken = true;
+                }
+            }
+            Done::Audit(Err(error)) => {
+                self.next_audit = backoff(&writer, began) + writer.options.period();
+                let error = writer.failed(&error);
+                writer.state().errors.audit = Some(error);
             }
         }
     }
 
     /// Starts the most urgent job, if one is due and none runs.
-    pub(super) fn start(&mut self, history: History, end: &End) {
-        let (now, options, position) = (Instant::now(), self.writer.options, end.position);
-        if self.job.is_some() || now < self.next_job {
+    pub(super) fn start(&mut self, turn: &Turn) {
+        if self.job.is_some() {
             return;
         }
+        let now = self.writer.source.monotonic();
+        let options = self.writer.options;
+        let history = turn.history;
+        let position = turn.end.position;
         let is_old = |last: &Snapshot| {
-            let age = self.writer.source.cluster_time().abs_diff(last.taken_millis);
+            let age = self.writer.source.trusted_time().map(|it| it.abs_diff(last.taken_millis));
             last.position.index < position.index
-                && Duration::from_millis(age) >= options.snapshot_interval
+                && age.is_some_and(|age| Duration::from_millis(age) >= options.snapshot_interval)
         };
+        let needs_snapshot = turn.is_broken || turn.end.snapshots.last().is_none_or(is_old);
         if now >= self.next_audit {
             self.next_audit = now + options.period() * AUDIT_PERIODS;
             let oldest = self.oldest;
+            self.spawn(move |writer| Done::Audit(audit(writer, history, position, oldest)));
+        } else if needs_snapshot && now >= self.next_snapshot {
             self.spawn(move |writer| {
-                let catalog = Catalog::read(&*writer.destination, history)?;
-                for problem in catalog.problems() {
-                    tracing::warn!(problem, "the backup has lost a file");
-                }
-                let is_restorable =
-                    catalog.periods().iter().any(|it| it.to.index >= position.index);
-                if is_restorable {
-                    retention::delete_before(&*writer.destination, &catalog, oldest)?;
-                }
-                Ok(Done::Audit { is_restorable })
+                let begun = writer.source.snapshot();
+                Done::Snapshot(
+                    begun.and_then(|(at, export)| writer.put_snapshot(history, at, export)),
+                )
             });
-        } else if self.needs_snapshot || end.snapshots.last().is_none_or(is_old) {
-            self.spawn(move |writer| {
-                let (position, export) = writer.source.snapshot()?;
-                writer.put_snapshot(history, position, export).map(Done::Snapshot)
-            });
-        } else if now >= self.next_hash && end.hash.is_none_or(|it| it.revision < position.revision)
+        } else if now >= self.next_hash
+            && turn.end.hash.is_none_or(|it| it.revision < position.revision)
         {
             // A compaction may have removed that revision; a later job hashes another one.
             self.spawn(move |writer| {
-                Ok(Done::Hash(writer.source.hash(position.revision).ok(), now.elapsed()))
+                let hash = writer.source.hash(position.revision).ok();
+                Done::Hash { hash, took: writer.source.monotonic() - now }
             });
         }
     }
 
-    fn spawn(&mut self, job: impl FnOnce(&Writer) -> Result<Done> + Send + 'static) {
-        let (writer, thread) =
-            (self.writer.clone(), thread::Builder::new().name("backup-upkeep".to_owned()));
-        match thread.spawn(move || job(&writer)) {
-            Ok(job) => (self.job, self.is_outdated) = (Some((job, Instant::now())), false),
+    fn spawn(&mut self, job: impl FnOnce(&Writer) -> Done + Send + 'static) {
+        let writer = self.writer.clone();
+        let began = writer.source.monotonic();
+        match thread::Builder::new().name("backup-upkeep".to_owned()).spawn(move || job(&writer)) {
+            Ok(thread) => {
+                self.job = Some(Job { thread, began });
+                self.is_outdated = false;
+            }
             Err(error) => _ = self.writer.failed(&error.into()),
         }
+    }
+
+    #[cfg(test)]
+    pub(super) fn is_working(&self) -> bool {
+        self.job.as_ref().is_some_and(|job| !job.thread.is_finished())
     }
 
     /// Waits for the current job.
     pub(super) fn join(self) {
         // The next writer repeats it.
-        _ = self.job.map(|(job, _)| job.join());
+        _ = self.job.map(|job| job.thread.join());
     }
+}
+
+/// Checks that `position` can be restored, and only then deletes what is before the entry `oldest`.
+fn audit(writer: &Writer, history: History, position: Position, oldest: u64) -> Result<Audit> {
+    let catalog = Catalog::read(&*writer.destination, history)?;
+    for problem in catalog.problems() {
+        tracing::warn!(problem, "the backup has lost a file");
+    }
+    let is_restorable = catalog.periods().iter().any(|it| it.to.index >= position.index);
+    let deletion = match is_restorable {
+        true => retention::delete_before(&*writer.destination, &catalog, oldest)
+            .context("expired files stay; permit deletions, or set --backup-retention=0"),
+        false => Ok(()),
+    };
+    Ok(Audit { is_restorable, deletion })
 }

@@ -1,48 +1,39 @@
-//! Claims the backup, finds where its files end, and continues them.
+//! Carries out the steps of the [`schedule`], on the one thread that waits for uploads of logs.
 
-use std::iter::once;
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Result;
-use coracle_core::api::coraclepb::BackupMark;
-use coracle_core::apply::decode;
 
-use super::upkeep::{IDLE_PERIODS, Upkeep, backoff};
+use super::claim::Claimant;
+use super::schedule::{self, Accord, Attempts, Role, Step, accord, layers_of};
+use super::turn::Turn;
+use super::upkeep::{Upkeep, backoff};
 use super::{TICK, Writer};
-use crate::catalog::Ends;
-use crate::format::{End, FORKED, History, Position, Snapshot, Span};
-
-/// The least time that a writer has to replicate a mark before other members claim the backup.
-const GRACE: Duration = Duration::from_millis(1_500);
+use crate::destination::Root;
+use crate::format::History;
 
 pub(super) struct Uploader {
     writer: Arc<Writer>,
-    /// The name of this process's end marker. It is random, because a copied disk has the same IDs.
-    name: String,
+    claimant: Claimant,
     turn: Option<Turn>,
-    upkeep: Upkeep,
-    /// No upload is tried before this, after a failure.
-    next_attempt: Instant,
-}
-
-/// The time during which this member writes the backup.
-struct Turn {
-    history: History,
-    /// The next end marker, and the last one that this member has stored.
-    end: End,
-    stored: Option<End>,
-    /// The names of the known end markers, and when they were last listed.
-    markers: Vec<String>,
-    listed: Instant,
+    pub(super) upkeep: Upkeep,
+    attempts: Attempts,
+    /// The history of the last mark that had a saved position.
+    saved_history: Option<History>,
 }
 
 impl Uploader {
     pub(super) fn new(writer: Arc<Writer>) -> Uploader {
-        let (name, upkeep) =
-            (format!("{:016x}", rand::random::<u64>()), Upkeep::new(writer.clone()));
-        Uploader { writer, name, turn: None, upkeep, next_attempt: Instant::now() }
+        Uploader {
+            claimant: Claimant::new(writer.clone()),
+            upkeep: Upkeep::new(writer.clone()),
+            writer,
+            turn: None,
+            attempts: Attempts::default(),
+            saved_history: None,
+        }
     }
 
     pub(super) fn run(mut self) {
@@ -58,177 +49,155 @@ impl Uploader {
         self.upkeep.join();
     }
 
-    fn tick(&mut self) {
-        if !self.writer.is_writer() {
+    pub(super) fn tick(&mut self) {
+        let writer = self.writer.clone();
+        let mark = writer.source.mark().unwrap_or_default();
+        let history = History(mark.history);
+        if !writer.is_writer() || self.turn.as_ref().is_some_and(|it| it.history != history) {
             self.turn = None;
             self.upkeep.abandon();
         }
-        if Instant::now() < self.next_attempt {
-            return;
-        }
         if let Some(turn) = &mut self.turn {
-            self.upkeep.update(&mut turn.end);
+            self.upkeep.update(turn);
         }
-        if self.is_due() {
-            self.writer.state().progressed = Instant::now();
-            let error = self.upload().err().map(|error| self.writer.failed(&error));
-            if error.is_some() {
-                self.next_attempt =
-                    self.next_attempt.max(Instant::now() + self.writer.options.period());
-            }
-            self.writer.state().upload_error = error;
+        // A member looks at a history as soon as that has files.
+        if mark.saved.is_some() && self.saved_history.replace(history) != Some(history) {
+            self.attempts.last = self.attempts.last.filter(|_| self.turn.is_some());
+        }
+        let now = writer.source.monotonic();
+        let state = self.state();
+        let step = schedule::next(writer.options, state, now, || self.would_leave_gap());
+        self.take(step, history);
+        if state.role == Role::Reserve && state.lag < writer.options.period() {
+            let is_refused = accord(writer.source.mark(), &writer.encoding) == Accord::Refuse;
+            writer.state().errors.upload.take_if(|_| !is_refused);
         }
         // Also after a failure, because a full destination needs the deletions.
         if let Some(turn) = self.turn.as_ref().filter(|turn| !turn.end.snapshots.is_empty()) {
-            self.upkeep.start(turn.history, &turn.end);
+            self.upkeep.start(turn);
         }
     }
 
-    fn is_due(&self) -> bool {
-        let (source, options) = (&self.writer.source, self.writer.options);
-        let mut state = self.writer.observe();
-        match &self.turn {
-            Some(turn) => {
-                // While clients write, a change of the marker waits for the next log.
-                let is_idle = state.lag.age().is_zero();
-                let is_changed = |stored: &End| {
-                    (is_idle && *stored != turn.end) || stored.snapshots != turn.end.snapshots
-                };
-                turn.stored.as_ref().is_none_or(is_changed)
-                    || state.lag.age() >= options.period()
-                    || turn.listed.elapsed() >= options.period() * IDLE_PERIODS
+    fn state(&self) -> schedule::State {
+        let writer = &self.writer;
+        let mark = writer.source.mark();
+        let lag = writer.observe();
+        let role = match (&self.turn, accord(mark, &writer.encoding)) {
+            (Some(turn), _) => {
+                let has_news = turn.has_news(mark.unwrap_or_default(), lag.age.is_zero());
+                Role::Writer { has_news }
             }
-            None if self.writer.is_writer() || (source.mark().is_none() && source.is_leader()) => {
-                true
+            (None, Accord::Replace) => Role::Starter,
+            (None, Accord::First) if writer.source.is_leader() => Role::Starter,
+            (None, _) if writer.is_writer() => Role::Starter,
+            (None, _) => Role::Reserve,
+        };
+        // Until a broken backup has its snapshot, nothing is saved and the lag only grows.
+        let age = match &self.turn {
+            Some(turn) if turn.is_broken => self.since_last_attempt(),
+            _ => lag.age,
+        };
+        schedule::State { role, lag: age, silence: lag.silence, attempts: self.attempts }
+    }
+
+    fn since_last_attempt(&self) -> Duration {
+        self.writer.source.monotonic().saturating_sub(self.attempts.last.unwrap_or_default())
+    }
+
+    fn would_leave_gap(&self) -> bool {
+        let writer = &self.writer;
+        let mark = writer.source.mark();
+        let end = match &self.turn {
+            Some(turn) => turn.end.snapshots.first().map(|_| turn.end.position.index),
+            None => mark.and_then(|mark| mark.saved).map(|saved| saved.index),
+        };
+        accord(mark, &writer.encoding) == Accord::Continue
+            && writer.source.has_peers()
+            && end.is_some_and(|index| writer.lacks_log_after(index))
+    }
+
+    fn take(&mut self, step: Step, history: History) {
+        let writer = self.writer.clone();
+        let now = writer.source.monotonic();
+        let former = writer.source.mark();
+        let since = self.attempts.gives_way_since.take();
+        let result = match step {
+            Step::Wait => return,
+            Step::KeepGivingWay => {
+                self.attempts.gives_way_since = since;
+                return;
             }
-            None => {
-                if state.lag.age() < options.period() {
-                    state.upload_error = None;
-                }
-                let silence = state.lag.silence();
-                drop(state);
-                let patience = options.max_lag / 2 + GRACE.max(options.max_lag * 3 / 20);
-                // A member whose log would leave a gap lets the others claim first.
-                let saved = source.mark().and_then(|mark| mark.saved);
-                silence >= patience + GRACE
-                    || (silence >= patience
-                        && saved.is_none_or(|it| self.writer.has_log_after(it.index)))
+            Step::Look => self.look(history),
+            Step::GiveWay => {
+                // The mark is no longer renewed.
+                writer.state().progressed = None;
+                let looked = self.claimant.look(history);
+                self.attempts.gives_way_since = since.or(Some(now)).filter(|_| looked.is_ok());
+                looked
             }
+            Step::Upload => {
+                writer.state().progressed = Some(now);
+                self.upload()
+            }
+        };
+        let now = writer.source.monotonic();
+        self.attempts.last = Some(now);
+        let error = result.err().map(|error| writer.failed(&error));
+        if error.is_some() {
+            let delays_others =
+                writer.source.has_peers() && writer.is_writer() && writer.source.mark() != former;
+            let pause = schedule::pause_after_failure(writer.options, delays_others);
+            self.attempts.not_before = self.attempts.not_before.max(now + pause);
         }
+        writer.state().errors.upload = error;
+    }
+
+    /// What a member in reserve does now and then.
+    fn look(&mut self, history: History) -> Result<()> {
+        let Some(mark) = self.writer.source.mark() else { return Ok(()) };
+        if accord(Some(mark), &self.writer.encoding) == Accord::Refuse {
+            return Err(self.claimant.refusal(history, layers_of(mark)));
+        }
+        let is_folder = self.writer.destination.root() != Root::Bucket;
+        if is_folder && mark.saved.is_some() && !self.claimant.knows(history) {
+            return self.claimant.look(history);
+        }
+        Ok(())
     }
 
     fn upload(&mut self) -> Result<()> {
         let writer = self.writer.clone();
-        if let Some(turn) = &mut self.turn {
-            let names = Ends::names(&*writer.destination, turn.history)?;
-            let is_lost = turn.stored.is_some() && !names.contains(&self.name);
-            turn.listed = Instant::now();
-            if is_lost || names.iter().any(|name| !turn.markers.contains(name)) {
-                self.turn = None;
+        if let Some(turn) = &self.turn
+            && !turn.is_undisturbed(&writer)?
+        {
+            if turn.has_stored() {
+                self.upkeep.distrust();
             }
+            self.turn = None;
         }
         if self.turn.is_none() {
-            self.turn = self.claim()?;
+            self.turn = self.claimant.claim()?;
         }
-        let (Some(turn), Some(to)) = (&mut self.turn, writer.source.position()) else {
+        let Some(turn) = self.turn.as_mut().filter(|_| writer.source.position().is_some()) else {
             return Ok(());
         };
-        let (history, from) = (turn.history, turn.end.position);
-        let is_first = turn.end.snapshots.is_empty();
-        if is_first || (to.index > from.index && !writer.has_log_after(from.index)) {
-            let (position, export) = writer.source.snapshot()?;
-            // Without this mark the upload still succeeds, but may be followed by another gap.
-            writer.renew(|mark| BackupMark { keep_from: position.index, ..mark });
-            let began = Instant::now();
-            let snapshot = writer.put_snapshot(history, position, export);
-            let snapshot = snapshot
-                .inspect_err(|_| self.next_attempt = Instant::now() + backoff(&writer, began))?;
-            if !is_first {
-                writer.state().counts.gaps += 1;
-                tracing::warn!(%from, to = %position, "the backup has a gap");
-            }
-            turn.end.snapshots.push(Snapshot { gap_from: (!is_first).then_some(from), ..snapshot });
-            turn.end.position = position;
-        } else if to.index > from.index {
-            writer.put_log(history, Span { from, to })?;
-            turn.end.position = to;
+        if turn.end.snapshots.is_empty() {
+            self.claimant.look(turn.history)?;
+            writer.destination.create(&turn.history.to_string())?;
         }
-        turn.store(&writer, &self.name)
-    }
-
-    /// Makes this member the writer; `None` if another one was faster, or there is no leader.
-    fn claim(&mut self) -> Result<Option<Turn>> {
-        let (writer, seen) = (&*self.writer, self.writer.source.mark());
-        let history = History(seen.map_or_else(rand::random, |mark| mark.history));
-        // The markers are read before the claim, so that afterwards this member has applied every
-        // entry that a marker of its own cluster names.
-        let Ends { mut intact, names: mut markers, is_forked, .. } =
-            Ends::read(&*writer.destination, history)?;
-        let claim = |mark: BackupMark| {
-            let is_own = mark.member == writer.source.member_id() && mark.history == history.0;
-            (is_own || mark == seen.unwrap_or_default())
-                .then_some(BackupMark { history: history.0, ..mark })
-        };
-        if !writer.propose(claim) {
-            return Ok(None);
+        if turn.needs_snapshot(&writer) {
+            let began = writer.source.monotonic();
+            turn.put_snapshot(&writer).inspect_err(|_| {
+                self.attempts.not_before = backoff(&writer, began);
+            })?;
+        } else {
+            turn.put_log(&writer)?;
         }
-        if is_forked || intact.iter().any(|end| self.is_foreign(end.position)) {
-            let text = "Two clusters have continued this history. Each now has a new one.\n";
-            writer.put(&history.end(FORKED), &mut once(Ok(text.into())))?;
-            tracing::warn!(%history,
-                "a copy of this cluster has written to its backup; beginning a new history");
-            writer.renew(|mark| BackupMark { history: rand::random(), saved: None, ..mark });
-            self.upkeep.abandon();
-            return Ok(None);
-        }
-        let mut end = intact.pop().unwrap_or_default();
-        // Another writer's later snapshots may follow a gap that only its marker knows.
-        let first = end.snapshots.first().map_or(0, |snapshot| snapshot.position.index);
-        let others = intact.into_iter().flat_map(|other| other.snapshots);
-        end.snapshots.extend(others.filter(|snapshot| snapshot.position.index > first));
-        end.snapshots.sort_by_key(|snapshot| snapshot.position);
-        end.snapshots.dedup_by_key(|snapshot| snapshot.position);
-        if end.snapshots.is_empty() && seen.is_some_and(|mark| mark.saved.is_some()) {
-            tracing::warn!(%history,
-                "this member sees no files of the backup; beginning with a new snapshot");
-        }
-        markers.push(self.name.clone());
-        Ok(Some(Turn { history, end, stored: None, markers, listed: Instant::now() }))
-    }
-
-    /// Whether this cluster's log certainly never had `position`. Of two clusters that continue one
-    /// history, the one that is behind always finds that.
-    fn is_foreign(&self, position: Position) -> bool {
-        let source = &self.writer.source;
-        match source.commands(position.index..position.index + 1).pop() {
-            Some(command) => !decode(command).is_ok_and(|command| command.id == position.command),
-            None => source.position().is_some_and(|own| own.index < position.index),
-        }
-    }
-}
-
-impl Turn {
-    /// Writes the end marker under `name`, tells the other members, and deletes older markers.
-    fn store(&mut self, writer: &Writer, name: &str) -> Result<()> {
-        writer.source.describe(&mut self.end);
-        if self.stored.as_ref() != Some(&self.end) {
-            writer.put(&self.history.end(name), &mut once(self.end.encode()))?;
-            if self.stored.replace(self.end.clone()).is_none() {
-                let (history, destination) =
-                    (self.history.to_string(), writer.destination.to_string());
-                tracing::info!(history, destination, "this member writes the backup");
-            }
-        }
-        let (saved, keep_from) = (Some(self.end.position.into()), self.end.position.index);
-        let is_told = writer.source.mark().is_some_and(|mark| mark.saved == saved);
-        if is_told
-            || (!writer.is_stopping()
-                && writer.renew(|mark| BackupMark { saved, keep_from, ..mark }))
-        {
-            for older in self.markers.iter().filter(|marker| *marker != name) {
-                writer.destination.remove(&self.history.end(older))?;
-            }
-            self.markers = vec![name.to_owned()];
+        let history = turn.history;
+        let is_first = !turn.has_stored();
+        turn.store(&writer)?;
+        if is_first && writer.destination.root() != Root::Bucket {
+            self.claimant.look(history)?;
         }
         Ok(())
     }

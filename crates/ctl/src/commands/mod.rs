@@ -22,6 +22,8 @@ macro_rules! command {
 mod alarm;
 mod auth;
 #[cfg(feature = "native")]
+mod backup;
+#[cfg(feature = "native")]
 mod check;
 mod compaction;
 #[cfg(feature = "native")]
@@ -53,7 +55,7 @@ mod snapshot;
 mod tests;
 mod txn;
 #[cfg(feature = "native")]
-mod undo;
+pub(crate) mod undo;
 mod user;
 mod version;
 mod watch;
@@ -84,6 +86,8 @@ pub(crate) static ROOT: Command = Command {
         #[cfg(feature = "native")]
         check::COMMAND,
         auth::COMMAND,
+        #[cfg(feature = "native")]
+        backup::COMMAND,
         compaction::COMMAND,
         #[cfg(feature = "native")]
         completion::COMMAND,

@@ -4,7 +4,9 @@ use coracle_api::error::Error;
 
 use super::{Context, Exit, Failure, range, revision};
 use crate::args::{Command, Flag, Kind};
-use crate::environment::Undo;
+use crate::environment::{Environment, Undo};
+
+const PLAN: &str = "undo.plan";
 
 pub(super) const COMMAND: Command = Command {
     name: "undo",
@@ -16,7 +18,8 @@ pub(super) const COMMAND: Command = Command {
         Flag::switch("apply", "Carry out the saved plan"),
         Flag::new("from-backup", Kind::Text, "", "Read the earlier keys from this backup"),
         Flag::new("history", Kind::Text, "", "Which history of that backup to read"),
-        Flag::new("plan", Kind::Text, "undo.plan", "The file of the plan"),
+        Flag::new("identity", Kind::Text, "", "The file with that backup's private key"),
+        Flag::new("plan", Kind::Text, PLAN, "The file of the plan"),
         Flag::switch("prefix", "Bring back all keys with this prefix"),
         Flag::new("rev", Kind::Int64, "0", "The revision to go back to"),
         revision::TIME,
@@ -25,8 +28,26 @@ pub(super) const COMMAND: Command = Command {
     run: Some(|context| Box::pin(undo(context))),
 };
 
+/// Discards the earlier plan for a preview whose `words` cannot even be parsed.
+pub(crate) fn discard_plan_of(words: &[Vec<u8>], environment: &dyn Environment) {
+    let words = Vec::from_iter(words.iter().map(|word| String::from_utf8_lossy(word)));
+    // A misspelt `--apply` should not cost the plan.
+    let is_preview = !words.iter().any(|word| word.starts_with("--ap") || word == "-apply");
+    let separate = words.windows(2).rfind(|pair| pair[0] == "--plan").map(|pair| &*pair[1]);
+    let path = words.iter().rev().find_map(|word| word.strip_prefix("--plan=")).or(separate);
+    if is_preview {
+        // The error about the flags is the one to show.
+        _ = environment.discard_plan(path.unwrap_or(PLAN));
+    }
+}
+
 async fn undo(context: &Context<'_>) -> Result<(), Failure> {
     let parsed = &context.parsed;
+    if !parsed.is_on("apply") {
+        // This comes first, so that no failure of this preview leaves a rejected plan to apply.
+        let discarded = context.environment.discard_plan(parsed.text("plan"));
+        discarded.map_err(|error| Failure::new(Exit::Error, error))?;
+    }
     let (range, time) = (range(parsed)?, revision::time(context, parsed)?);
     let has_moment = time.is_some() || parsed.int64("rev") > 0;
     if parsed.is_on("apply") {
@@ -46,7 +67,7 @@ async fn undo(context: &Context<'_>) -> Result<(), Failure> {
             Some(time) => revision::at(context, client, time).await?,
             None => parsed.int64("rev"),
         };
-        let undone = context.environment.undo(Undo { client, parsed, range, revision }).await;
+        let undone = context.environment.undo(Undo { client, parsed, range, revision, time }).await;
         undone.map_err(|error| Failure::new(Exit::Error, error))
     };
     undone.await.map_err(|mut failure| {

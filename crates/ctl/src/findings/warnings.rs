@@ -229,18 +229,28 @@ fn connections(seen: &Observation, member: &Member) -> Option<Warning> {
 /// backed-up revision counts.
 fn backup(seen: &Observation) -> Option<Warning> {
     let all = || seen.reports().filter_map(|(member, it)| Some((member, it.backup.as_ref()?)));
-    let (_, newest) = all().max_by_key(|(_, it)| (it.revision, it.is_writer))?;
+    let (_, newest) = all().max_by_key(|(_, it)| (it.revision, !it.lacks_flag, it.is_writer))?;
+    let unsaved = format!("Revisions after {} are not backed up.", newest.revision);
+    // A member that does not answer, or runs an older release, may be the one with the flag.
+    let lacking = all().filter(|(_, it)| it.lacks_flag).count();
+    let is_behind = newest.lag_ms > newest.max_lag_ms;
+    if lacking == all().count() && (is_behind || lacking == seen.members().count()) {
+        let advice = format!(
+            "{unsaved} Start the members with --backup-to again. If the backup has ended on \
+             purpose, run coracle ctl backup end."
+        );
+        return Some(warning("backup", "No member continues the backup".to_owned(), advice));
+    }
     let failed = all().filter(|(_, it)| it.error.is_some()).max_by_key(|(_, it)| it.is_writer);
-    let title = if newest.lag_ms > newest.max_lag_ms {
+    let title = if is_behind {
         format!("The backup is {} behind", duration(newest.lag_ms / 1_000))
     } else {
         format!("The backup fails on {}", name(failed.filter(|(_, it)| it.is_writer)?.0))
     };
-    let mut advice = format!(
-        "Revisions after {} are not backed up. Check that the destination of --backup-to answers \
-         and has room.",
-        newest.revision
-    );
+    let mut advice = "Check that the destination of --backup-to answers and has room.".to_owned();
+    if is_behind {
+        advice = format!("{unsaved} {advice}");
+    }
     if let Some((member, backup)) = failed {
         advice += &format!(" The error on {}: {}", name(member), backup.error.as_deref()?);
     }

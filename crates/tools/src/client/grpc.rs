@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use coracle_api::backup::{self, EndBackupRequest, EndBackupResponse};
 use coracle_api::console::CLUSTER_RPC;
 use coracle_api::error::{Code, Error};
 use coracle_api::etcdserverpb::*;
@@ -231,7 +232,7 @@ fn path_of(rpc: &str) -> Result<PathAndQuery, Status> {
     const PATHS: &[(&str, &str)] = coracle_api::rpcs!(paths);
     match PATHS
         .iter()
-        .chain(&[("Moment", moment::PATH)])
+        .chain(&[("Moment", moment::PATH), ("EndBackup", backup::END_PATH)])
         .find(|(name, _)| name.eq_ignore_ascii_case(rpc))
     {
         Some((_, path)) => Ok(PathAndQuery::from_static(path)),
@@ -282,6 +283,7 @@ impl Client for GrpcClient {
     coracle_ctl::unary_calls!(unary);
     unary! { downgrade Downgrade Writes DowngradeRequest DowngradeResponse; }
     unary! { moment Moment Reads MomentRequest Moment; }
+    unary! { end_backup EndBackup Writes EndBackupRequest EndBackupResponse; }
 
     fn watch(&self) -> Duplex<WatchRequest, WatchResponse> {
         duplex(|requests| self.replies("Watch", requests.boxed(), Leader::Required))

@@ -205,7 +205,13 @@ impl Environment for Native {
     }
 
     fn parse_time(&self, text: &str) -> Result<u64, String> {
-        coracle_backup::time::parse(text)
+        let understood = coracle_backup::time::parse(text)?;
+        self.stderr(format!("{}\n", understood.sentence).as_bytes());
+        Ok(understood.unix_millis)
+    }
+
+    fn discard_plan(&self, path: &str) -> Result<(), String> {
+        undo::discard(path.as_ref()).map_err(|error| format!("{error:#}"))
     }
 
     fn show_time(&self, unix_millis: u64) -> String {

@@ -150,6 +150,9 @@ const HISTORY: Flag = Flag::new(
     "Which cluster's backup to use, as `backup list` shows it",
 );
 
+const IDENTITY: Flag =
+    Flag::new("identity", Kind::Text, "", "The file with the private key of an encrypted backup");
+
 const BACKUP: Command = Command {
     name: "backup",
     short: "Lists, verifies and restores what --backup-to has written (not in etcd)",
@@ -169,6 +172,7 @@ const BACKUP: Command = Command {
             flags: &[
                 Flag::new("data-dir", Kind::Text, "", "Write a data directory to this path"),
                 HISTORY,
+                IDENTITY,
                 Flag::new("index", Kind::Uint64, "0", "Restore up to this entry of the log"),
                 PEER_URLS,
                 INITIAL_CLUSTER,
@@ -188,7 +192,7 @@ const BACKUP: Command = Command {
             name: "verify",
             arguments: "<folder or s3://bucket/prefix>",
             short: "Restores all files in $TMPDIR, and compares hashes",
-            flags: &[HISTORY],
+            flags: &[HISTORY, IDENTITY],
             run: Some(backup::verify),
             ..NONE
         },

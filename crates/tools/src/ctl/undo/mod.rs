@@ -4,6 +4,8 @@
 //! take the writes of that pause for a part of the accident, so the saved one is applied again.
 
 mod apply;
+mod kubernetes;
+mod order;
 mod plan;
 mod preview;
 
@@ -14,6 +16,7 @@ use coracle_core::error::Code;
 use coracle_ctl::client::{Reply, RpcError};
 use coracle_ctl::environment::{Environment, Undo};
 
+pub(super) use self::plan::discard;
 use crate::client::rpc_error;
 
 struct Session<'a> {

@@ -1,90 +1,292 @@
-//! The file of a plan: a line with its format, then records with their lengths and checksums. The
-//! first is the header of a response, the others are steps, and an empty one is the last.
+//! The file of a plan. It is text, with one line for each key:
+//!
+//! ```text
+//! coracle undo 2
+//! cluster=8e9e05c52164694d revision=27 sum=5f1c09a2
+//! create "app/colour" lease=0 seen=0 created=5 value=Ymx1ZQ== sum=0b7d3e41
+//! end
+//! ```
+//!
+//! The operator may delete lines of keys. A checksum finds every other change, and a line of
+//! another plan. In format 1, the first line was followed by records with their lengths and
+//! checksums: the header of a response, the steps, and an empty one.
 
-use std::fs::File;
-use std::io::{BufReader, BufWriter, Read, Write};
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 use std::path::{self, Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use coracle_api::etcdserverpb::ResponseHeader;
+use coracle_api::go::{quote, scan_quoted};
 use coracle_api::undo::Step;
+use crc32c::crc32c_append;
 use prost::Message;
 use tempfile::NamedTempFile;
 
-const FORMAT: &[u8; 15] = b"coracle undo 1\n";
+const FIRST_LINE: &str = "coracle undo 2";
+const FIRST_LINE_1: &str = "coracle undo 1";
+const LAST_LINE: &str = "end";
+const ADVICE: &str = "# To leave a key alone, delete its line or put # before it.";
+const DAMAGED: &str = "the plan is damaged; delete it and make a new one";
+
+/// A step, and the `create_revision` of the key that it brings back; 0 if that is unknown.
+pub(super) struct Planned {
+    pub(super) step: Step,
+    pub(super) created: i64,
+}
 
 /// The file that exists while the plan at `path` is partly applied.
 pub(super) fn begun(path: &Path) -> PathBuf {
     path.with_added_extension("begun")
 }
 
-pub(super) struct PlanWriter(BufWriter<File>, PathBuf);
+/// Removes an earlier plan, so that it cannot be applied in place of a preview that fails.
+pub(in crate::ctl) fn discard(path: &Path) -> Result<()> {
+    let shown = path.display();
+    let begun = begun(path);
+    if path.exists() {
+        ensure!(
+            !begun.exists(),
+            "the plan {shown} is only partly applied; finish it with `undo --apply`, or delete it"
+        );
+        open_file(path).context("choose another file with --plan")?;
+    }
+    let mut existing = [path, &begun].into_iter().filter(|it| it.exists());
+    existing.try_for_each(fs::remove_file).with_context(|| format!("cannot delete {shown}"))
+}
+
+pub(super) struct PlanWriter {
+    file: BufWriter<File>,
+    path: PathBuf,
+    /// The checksum of the line with the cluster, which all later ones continue.
+    seed: u32,
+}
 
 impl PlanWriter {
-    /// Removes an earlier plan, so that it cannot be applied in place of a preview that fails.
-    pub(super) fn create(path: &Path) -> Result<PlanWriter> {
-        let (shown, begun) = (path.display(), begun(path));
-        if path.exists() {
-            ensure!(
-                !begun.exists(),
-                "the plan {shown} is only partly applied; finish it with `undo --apply`, or delete \
-                 it"
-            );
-            PlanReader::open(path).context("choose another file with --plan")?;
-        }
-        [path, &begun].into_iter().filter(|it| it.exists()).try_for_each(std::fs::remove_file)?;
-        let folder = path::absolute(path)?.with_file_name("");
+    /// `made` is the header of a response at the time of the preview.
+    pub(super) fn create(path: &Path, made: &ResponseHeader) -> Result<PlanWriter> {
         // It has no name, so nothing remains if the preview is piped into `head`.
-        let file = tempfile::tempfile_in(&folder)
-            .with_context(|| format!("cannot write {shown}; choose another --plan"))?;
-        let mut plan = PlanWriter(BufWriter::new(file), folder);
-        plan.0.write_all(FORMAT)?;
+        let file = tempfile::tempfile_in(path::absolute(path)?.with_file_name(""))
+            .with_context(|| format!("cannot write {}; choose another --plan", path.display()))?;
+        let mut plan = PlanWriter { file: BufWriter::new(file), path: path.to_owned(), seed: 0 };
+        writeln!(plan.file, "{FIRST_LINE}\n{ADVICE}")?;
+        plan.seed =
+            plan.line(&format!("cluster={:x} revision={}", made.cluster_id, made.revision))?;
         Ok(plan)
     }
 
-    pub(super) fn push(&mut self, record: &impl Message) -> Result<()> {
-        let bytes = record.encode_to_vec();
-        self.0.write_all(&(bytes.len() as u32).to_le_bytes())?;
-        self.0.write_all(&crc32c::crc32c(&bytes).to_le_bytes())?;
-        Ok(self.0.write_all(&bytes)?)
+    pub(super) fn push(&mut self, Planned { step, created }: &Planned) -> Result<()> {
+        let Step { key, value, lease, seen } = step;
+        let value = value.as_ref().map_or("-".to_owned(), |value| STANDARD.encode(value));
+        let start = format!("{} {}", step.verb(), quote(key));
+        self.line(&format!("{start} lease={lease:x} seen={seen} created={created} value={value}"))?;
+        Ok(())
     }
 
-    pub(super) fn save(mut self, path: &Path) -> Result<()> {
-        self.push(&Step::default())?;
-        let (mut written, mut named) = (self.0.into_inner()?, NamedTempFile::new_in(self.1)?);
-        std::io::Seek::rewind(&mut written)?;
+    fn line(&mut self, text: &str) -> Result<u32> {
+        let sum = crc32c_append(self.seed, text.as_bytes());
+        writeln!(self.file, "{text} sum={sum:08x}")?;
+        Ok(sum)
+    }
+
+    pub(super) fn save(mut self) -> Result<()> {
+        writeln!(self.file, "{LAST_LINE}")?;
+        let mut written = self.file.into_inner()?;
+        let mut named = NamedTempFile::new_in(path::absolute(&self.path)?.with_file_name(""))?;
+        written.rewind()?;
         std::io::copy(&mut written, named.as_file_mut())?;
-        Ok(named.persist(path)?.sync_all()?)
+        Ok(named.persist(&self.path)?.sync_all()?)
     }
 }
 
-pub(super) struct PlanReader(BufReader<File>);
+#[derive(Clone, Copy)]
+enum Format {
+    Records,
+    Text,
+}
+
+/// Opens a plan, and reads its first line.
+fn open_file(path: &Path) -> Result<(BufReader<File>, Format)> {
+    let shown = path.display();
+    let missing = || format!("cannot open the plan {shown}, which `undo KEY --time=…` saves");
+    let mut file = BufReader::new(File::open(path).with_context(missing)?);
+    let mut first = Vec::new();
+    (&mut file).take(64).read_until(b'\n', &mut first).with_context(missing)?;
+    match String::from_utf8_lossy(&first).trim_start_matches('\u{feff}').trim() {
+        FIRST_LINE => Ok((file, Format::Text)),
+        FIRST_LINE_1 => Ok((file, Format::Records)),
+        _ => bail!("{shown} is no plan; a plan is UTF-8 and begins with {FIRST_LINE:?}"),
+    }
+}
+
+pub(super) struct PlanReader {
+    /// The cluster and its revision at the preview.
+    pub(super) made: ResponseHeader,
+    file: BufReader<File>,
+    format: Format,
+    seed: u32,
+    /// The number of the last line that was read, until a step is read again.
+    line: u64,
+}
 
 impl PlanReader {
-    pub(super) fn open(path: &Path) -> Result<(ResponseHeader, PlanReader)> {
-        let missing =
-            || format!("cannot open the plan {}, which `undo KEY --time=…` saves", path.display());
-        let (mut plan, mut format) =
-            (PlanReader(BufReader::new(File::open(path).with_context(missing)?)), [0; 15]);
-        ensure!(
-            plan.0.read_exact(&mut format).is_ok() && format == *FORMAT,
-            "{} is no plan",
-            path.display()
-        );
-        Ok((plan.record()?, plan))
+    pub(super) fn open(path: &Path) -> Result<PlanReader> {
+        let (file, format) = open_file(path)?;
+        let mut plan =
+            PlanReader { made: ResponseHeader::default(), file, format, seed: 0, line: 1 };
+        plan.made = match format {
+            Format::Records => plan.record()?,
+            Format::Text => {
+                let line = plan.next_line()?.context(DAMAGED)?;
+                let text = plan.checked(&line)?;
+                plan.seed = crc32c_append(0, text.as_bytes());
+                parse_header(text).context(DAMAGED)?
+            }
+        };
+        Ok(plan)
     }
 
-    pub(super) fn step(&mut self) -> Result<Option<Step>> {
-        Ok(Some(self.record::<Step>()?).filter(|step| !step.key.is_empty()))
+    /// The place from which the next step is read.
+    pub(super) fn offset(&mut self) -> Result<u64> {
+        Ok(self.file.stream_position()?)
+    }
+
+    pub(super) fn read_at(&mut self, offset: u64) -> Result<Planned> {
+        self.file.seek(SeekFrom::Start(offset))?;
+        self.next().ok().flatten().context("the plan has changed while it was carried out")
+    }
+
+    pub(super) fn next(&mut self) -> Result<Option<Planned>> {
+        if let Format::Records = self.format {
+            let step: Step = self.record()?;
+            return Ok((!step.key.is_empty()).then_some(Planned { step, created: 0 }));
+        }
+        let cut = || format!("the plan lacks its last line, {LAST_LINE:?}, so it may be cut short");
+        let line = self.next_line()?.with_context(cut)?;
+        if line == LAST_LINE {
+            ensure!(self.next_line()?.is_none(), "the plan continues after {LAST_LINE:?}");
+            return Ok(None);
+        }
+        parse_step(self.checked(&line)?).context(DAMAGED).map(Some)
+    }
+
+    /// The next line that is neither empty nor struck out.
+    fn next_line(&mut self) -> Result<Option<String>> {
+        loop {
+            let mut bytes = Vec::new();
+            if self.file.read_until(b'\n', &mut bytes)? == 0 {
+                return Ok(None);
+            }
+            self.line += 1;
+            let line = bytes.trim_ascii();
+            if !line.is_empty() && !line.starts_with(b"#") {
+                return Ok(Some(String::from_utf8_lossy(line).into_owned()));
+            }
+        }
+    }
+
+    /// `line` without its checksum.
+    fn checked<'a>(&self, line: &'a str) -> Result<&'a str> {
+        let (text, sum) = line.rsplit_once(" sum=").unwrap_or_default();
+        ensure!(
+            sum == format!("{:08x}", crc32c_append(self.seed, text.as_bytes())),
+            "line {} of the plan is not as the preview wrote it; only whole lines of keys may be \
+             deleted",
+            self.line
+        );
+        Ok(text)
     }
 
     fn record<T: Message + Default>(&mut self) -> Result<T> {
-        const DAMAGED: &str = "the plan is damaged; delete it and make a new one";
-        let (mut numbers, mut bytes) = ([[0; 4]; 2], Vec::new());
-        self.0.read_exact(numbers.as_flattened_mut()).ok().context(DAMAGED)?;
+        let mut numbers = [[0; 4]; 2];
+        let mut bytes = Vec::new();
+        self.file.read_exact(numbers.as_flattened_mut()).ok().context(DAMAGED)?;
         let [length, checksum] = numbers.map(u32::from_le_bytes);
-        (&mut self.0).take(length.into()).read_to_end(&mut bytes)?;
+        (&mut self.file).take(length.into()).read_to_end(&mut bytes)?;
         ensure!(crc32c::crc32c(&bytes) == checksum, DAMAGED);
         T::decode(bytes::Bytes::from(bytes)).context(DAMAGED)
+    }
+}
+
+/// The value after `name=` among the words of `text`.
+fn field<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    text.split(' ').find_map(|word| word.strip_prefix(name)?.strip_prefix('='))
+}
+
+fn parse_header(text: &str) -> Option<ResponseHeader> {
+    let cluster_id = u64::from_str_radix(field(text, "cluster")?, 16).ok()?;
+    let revision = field(text, "revision")?.parse().ok()?;
+    Some(ResponseHeader { cluster_id, revision, ..ResponseHeader::default() })
+}
+
+fn parse_step(text: &str) -> Option<Planned> {
+    let (key, rest) = scan_quoted(text.split_once(' ')?.1.as_bytes())?;
+    let rest = str::from_utf8(rest).ok()?;
+    let value = match field(rest, "value")? {
+        "-" => None,
+        encoded => Some(STANDARD.decode(encoded).ok()?.into()),
+    };
+    let lease = u64::from_str_radix(field(rest, "lease")?, 16).ok()?.cast_signed();
+    let step = Step { key: key.into(), value, lease, seen: field(rest, "seen")?.parse().ok()? };
+    Some(Planned { step, created: field(rest, "created")?.parse().ok()? })
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    fn steps() -> Vec<Step> {
+        let all_bytes = Bytes::from_iter(0..=255);
+        vec![
+            Step { key: all_bytes.clone(), value: Some(all_bytes), lease: -5, seen: 3 },
+            Step {
+                key: "ü\u{2028} \" value=x sum=0".into(),
+                value: Some("".into()),
+                lease: 7,
+                seen: 0,
+            },
+            Step { key: "end".into(), value: None, lease: 0, seen: 9 },
+        ]
+    }
+
+    /// Saves [`steps`], changes the text with `edit`, and reads it.
+    fn edited(edit: impl Fn(&str) -> String) -> Result<Vec<Step>> {
+        let folder = tempfile::tempdir()?;
+        let path = folder.path().join("plan");
+        let mut writer = PlanWriter::create(&path, &ResponseHeader::default())?;
+        steps().into_iter().try_for_each(|step| writer.push(&Planned { step, created: 2 }))?;
+        writer.save()?;
+        fs::write(&path, edit(&fs::read_to_string(&path)?))?;
+        let mut reader = PlanReader::open(&path)?;
+        std::iter::from_fn(|| reader.next().transpose()).map(|it| Ok(it?.step)).collect()
+    }
+
+    #[test]
+    fn every_key_and_value_survives_an_editor() {
+        assert_eq!(edited(str::to_owned).unwrap(), steps());
+        let windows =
+            |text: &str| format!("\u{feff}{}", text.replace('\n', " \r\n\r\n").trim_end());
+        assert_eq!(edited(windows).unwrap(), steps());
+        assert_eq!(edited(|it| it.replace("\nchange", "\n # change")).unwrap(), steps()[1..]);
+    }
+
+    #[test]
+    fn no_other_change_goes_unnoticed() {
+        for (from, to, error) in [
+            ("seen=9", "seen=8", "line 6 of the plan"),
+            ("value=AAEC", "value=", "line 4 of the plan"),
+            ("ü", "u", "line 5 of the plan"),
+            ("\nend\n", "\n", "lacks its last line"),
+            ("\ndelete", "\nend\ndelete", "continues after"),
+            ("cluster=", "#", "line 4 of the plan"),
+            ("coracle undo 2\n", "", "is no plan"),
+        ] {
+            let found = edited(|text| text.replace(from, to)).unwrap_err().to_string();
+            assert!(found.contains(error), "{from}: {found}");
+        }
     }
 }

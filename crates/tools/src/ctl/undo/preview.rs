@@ -10,7 +10,7 @@ use coracle_api::mvccpb::KeyValue;
 use coracle_api::undo::{Decision, decide};
 
 use super::Session;
-use super::plan::PlanWriter;
+use super::plan::{PlanWriter, Planned};
 use crate::utl::backup::{Backup, Progress, Restoration, Target};
 
 /// A page has at most this many keys, and fewer after one of more than `PAGE_BYTES`.
@@ -49,7 +49,6 @@ impl Keys {
 
 impl Session<'_> {
     pub(super) async fn preview(&self) -> Result<()> {
-        let mut plan = PlanWriter::create(self.plan)?;
         let (key, range_end) = self.undo.range.clone();
         let range = RangeRequest {
             key: key.into(),
@@ -66,7 +65,7 @@ impl Session<'_> {
         let earlier = backup.as_ref().map_or(self.undo.revision, |it| it.position.revision);
         // A restore may take so long that the first revision is compacted.
         let header = header().await?;
-        plan.push(&header)?;
+        let mut plan = PlanWriter::create(self.plan, &header)?;
         let keys = |backup, revision| Keys {
             backup,
             next: Some(RangeRequest { revision, ..range.clone() }),
@@ -83,7 +82,7 @@ impl Session<'_> {
             self.print(&format!("Nothing differs from revision {earlier}.{hint}"));
             return Ok(());
         }
-        plan.save(self.plan)?;
+        plan.save()?;
         let counts: Vec<_> =
             counts.iter().map(|(verb, count)| format!("{count} to {verb}")).collect();
         let empty = if earlier == 1 { ", before the cluster's first write" } else { "" };
@@ -95,6 +94,7 @@ impl Session<'_> {
         let flag =
             if self.undo.parsed.is_set("plan") { format!(" --plan={path}") } else { String::new() };
         self.print(&format!("The plan is in {path}; carry it out with `undo --apply{flag}`."));
+        self.print("To leave a key alone, delete its line from the plan first.");
         Ok(())
     }
 
@@ -103,10 +103,11 @@ impl Session<'_> {
         if !parsed.is_set("from-backup") {
             return Ok(None);
         }
-        let (target, [address, history]) =
-            (Target::of(parsed)?, ["from-backup", "history"].map(|it| parsed.text(it).to_owned()));
+        let target = self.undo.time.map_or(Target::Revision(self.undo.revision), Target::Time);
+        let [address, history, identity] =
+            ["from-backup", "history", "identity"].map(|it| parsed.text(it).to_owned());
         tokio::task::spawn_blocking(move || {
-            let mut backup = Backup::open(&address, &history)?;
+            let mut backup = Backup::open(&address, &history, &identity)?;
             if history.is_empty() {
                 backup.keep_cluster(cluster_id)?;
             }
@@ -147,11 +148,10 @@ impl Session<'_> {
                     Decision::Unchanged => continue,
                     Decision::Skip(reason) => ("skip", format!(": {reason}")),
                     Decision::Change(step) => {
-                        plan.push(&step)?;
-                        (
-                            step.verb(),
-                            if id == 0 { String::new() } else { format!(" with lease {id:x}") },
-                        )
+                        let verb = step.verb();
+                        let created = then.as_ref().map_or(0, |kv| kv.create_revision);
+                        plan.push(&Planned { step, created })?;
+                        (verb, if id == 0 { String::new() } else { format!(" with lease {id:x}") })
                     }
                 };
             *counts.entry(verb).or_default() += 1;

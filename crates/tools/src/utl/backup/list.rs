@@ -30,6 +30,10 @@ fn gaps(periods: &[Span]) -> impl Iterator<Item = Span> {
     periods.windows(2).map(|pair| Span { from: pair[0].to, to: pair[1].from })
 }
 
+pub(super) fn public_keys(catalog: &Catalog) -> &[String] {
+    catalog.end.as_ref().map_or(&[], |end| &end.encoding.public_keys)
+}
+
 fn as_json(catalog: &Catalog) -> serde_json::Value {
     json!({
         "history": catalog.history.to_string(),
@@ -38,6 +42,9 @@ fn as_json(catalog: &Catalog) -> serde_json::Value {
         "gaps": Vec::from_iter(gaps(&catalog.periods())),
         "snapshots": catalog.snapshots,
         "bytes": catalog.bytes,
+        "is_compressed": catalog.layers.is_compressed,
+        "is_encrypted": catalog.layers.is_encrypted,
+        "public_keys": public_keys(catalog),
         "is_forked": catalog.is_forked,
         "problems": catalog.problems(),
     })
@@ -56,8 +63,9 @@ fn describe(catalog: &Catalog) -> String {
         (catalog.snapshots.len(), catalog.logs.len(), humanize_bytes(catalog.bytes));
     let mut lines = vec![
         format!("history {}{}", catalog.history, origin.unwrap_or_default()),
-        format!("files:      {size} (snapshots: {snapshots}, logs: {logs})"),
+        format!("files:      {size} (snapshots: {snapshots}, logs: {logs}), {}", catalog.layers),
     ];
+    lines.extend(public_keys(catalog).iter().map(|key| format!("public key: {key}")));
     let periods = catalog.periods();
     let mut gaps = gaps(&periods);
     for Span { from, to } in &periods {

@@ -1,5 +1,6 @@
 //! `backup list`, `verify` and `restore`: reads the files of a continuous backup.
 
+mod ahead;
 mod list;
 mod progress;
 mod restoration;
@@ -9,13 +10,15 @@ mod verify;
 
 use std::sync::Arc;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use coracle_backup::catalog::Catalog;
-use coracle_backup::destination::{Address, Destination};
+use coracle_backup::destination::{Address, Patient};
+use coracle_backup::encoding::Identity;
 use coracle_ctl::args::Parsed;
 
 pub(super) use self::list::list;
 pub(crate) use self::progress::Progress;
+use self::progress::Terminal;
 pub(crate) use self::restoration::Restoration;
 use self::restoration::Restorer;
 pub(super) use self::restore::restore;
@@ -25,7 +28,8 @@ use super::{Failure, only_argument};
 use crate::utl::print_error;
 
 pub(crate) struct Backup {
-    destination: Arc<dyn Destination>,
+    destination: Patient,
+    identity: Option<Identity>,
     /// The histories that `--history` selects; at least one.
     catalogs: Vec<Catalog>,
     /// The highest revision of all histories.
@@ -35,18 +39,20 @@ pub(crate) struct Backup {
 impl Backup {
     fn of(parsed: &Parsed) -> Result<Backup, Failure> {
         let address = only_argument(parsed, "give the backup's folder or s3://BUCKET/PREFIX")?;
-        Ok(Backup::open(&address, parsed.text("history"))?)
+        Ok(Backup::open(&address, parsed.text("history"), parsed.text("identity"))?)
     }
 
-    pub(crate) fn open(address: &str, history: &str) -> Result<Backup> {
-        let destination = Address::parse(address)?.open(&[])?;
-        let mut catalogs = Catalog::all(&*destination)?;
+    /// `history` and `identity` are the values of these flags, and may be empty.
+    pub(crate) fn open(address: &str, history: &str, identity: &str) -> Result<Backup> {
+        let identity = (!identity.is_empty()).then(|| Identity::read(identity)).transpose()?;
+        let destination = Patient::new(Address::parse(address)?.open(&[])?, Arc::new(Terminal));
+        let mut catalogs = Catalog::all(&destination)?;
         let highest_revision =
             catalogs.iter().filter_map(Catalog::newest).map(|it| it.revision).max().unwrap_or(0);
         let all = list::describe_all(&catalogs);
         catalogs.retain(|catalog| catalog.history.to_string().starts_with(history));
         ensure!(!catalogs.is_empty(), "{destination} has no history {history:?}, but:\n{all}");
-        Ok(Backup { destination, catalogs, highest_revision })
+        Ok(Backup { destination, identity, catalogs, highest_revision })
     }
 
     /// Leaves out the histories of other clusters.
@@ -70,7 +76,7 @@ impl Backup {
     fn choose(&self, target: Target) -> Result<&Catalog> {
         let listed = list::describe_all(&self.catalogs);
         let [only] = &self.catalogs[..] else {
-            bail!("several clusters have backups here; choose one with --history:\n{listed}");
+            bail!("there are several histories; choose one with --history:\n{listed}");
         };
         match (target, only.newest()) {
             _ if target.period(only).is_some() => Ok(only),
@@ -81,6 +87,16 @@ impl Backup {
             ),
             _ => bail!("cannot restore {target}. The backup has:\n{listed}"),
         }
+    }
+
+    /// Fails unless the files of `catalog` can be decoded.
+    fn check_key(&self, catalog: &Catalog) -> Result<()> {
+        let history = catalog.history;
+        if self.identity.is_some() && !catalog.layers.is_encrypted {
+            print_error(&format!("Warning: the history {history} is not encrypted"));
+        }
+        let checked = catalog.layers.check(self.identity.as_ref(), list::public_keys(catalog));
+        checked.with_context(|| format!("cannot read the history {history}"))
     }
 
     /// Restores `target` in a temporary folder, to read its keys.

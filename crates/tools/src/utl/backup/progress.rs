@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use coracle_api::humanize::humanize_bytes;
+use coracle_backup::destination::Waiter;
 
 use crate::utl::print_error;
 
@@ -28,6 +29,25 @@ pub(super) fn catch_signals() {
 
 pub(super) fn is_interrupted() -> bool {
     IS_INTERRUPTED.load(Ordering::Relaxed)
+}
+
+/// Waits out an outage of the destination for a user at the command line.
+pub(super) struct Terminal;
+
+impl Waiter for Terminal {
+    fn now(&self) -> Instant {
+        Instant::now()
+    }
+
+    fn sleep(&self, pause: Duration) -> Result<()> {
+        std::thread::sleep(pause);
+        ensure!(!is_interrupted(), "interrupted");
+        Ok(())
+    }
+
+    fn warn(&self, text: &str) {
+        print_error(&format!("Warning: {text}"));
+    }
 }
 
 pub(crate) struct Progress {

@@ -1,5 +1,6 @@
 //! Imports a snapshot of a backup into a temporary folder, and applies the logs after it.
 
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -7,7 +8,8 @@ use std::sync::Arc;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use coracle_api::moment::check_next_write;
 use coracle_backup::catalog::{Catalog, last_moment};
-use coracle_backup::destination::Destination;
+use coracle_backup::destination::{Destination, Reader};
+use coracle_backup::encoding::Layers;
 use coracle_backup::format::{Position, Span, hex};
 use coracle_backup::log_file::Decoder;
 use coracle_backup::time;
@@ -15,6 +17,7 @@ use coracle_core::snapshot::{NewCluster, Replay, Sha256};
 use coracle_native::disk::NativeDisk;
 use tempfile::TempDir;
 
+use super::ahead::Ahead;
 use super::progress::{Progress, catch_signals, is_interrupted};
 use super::{Backup, Target};
 use crate::utl::data_dir::restore_folder;
@@ -26,16 +29,6 @@ const HASH_BYTES: usize = 32;
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct BadFile(pub(super) String);
-
-fn unreadable(name: &str, cause: impl Into<anyhow::Error>) -> anyhow::Error {
-    let cause = cause.into();
-    let kind = if cause.is::<std::io::Error>() { "cannot be read" } else { "is damaged" };
-    if is_interrupted() {
-        anyhow!("interrupted")
-    } else {
-        BadFile(format!("{name} {kind} ({cause:#})")).into()
-    }
-}
 
 /// The state at one position.
 pub(crate) struct Restoration {
@@ -51,11 +44,14 @@ pub(crate) struct Restoration {
 pub(super) type Inspect<'a> = &'a mut dyn FnMut(&Restoration) -> Result<()>;
 
 pub(super) struct Restorer<'a> {
-    destination: &'a dyn Destination,
+    backup: &'a Backup,
     catalog: &'a Catalog,
     cluster: &'a NewCluster,
     scratch: &'a Path,
     progress: Progress,
+    ahead: Ahead,
+    /// The logs that were read to their end, and so are intact.
+    pub(super) intact_logs: BTreeSet<Span>,
 }
 
 impl<'a> Restorer<'a> {
@@ -67,16 +63,33 @@ impl<'a> Restorer<'a> {
     ) -> Self {
         catch_signals();
         Restorer {
-            destination: &*backup.destination,
+            backup,
             catalog,
             cluster,
             scratch,
             progress: Progress::new(),
+            ahead: Ahead::new(Arc::new(backup.destination.clone())),
+            intact_logs: BTreeSet::new(),
         }
+    }
+
+    /// Blames the file `name` for `cause`, unless the user or an outage has ended its download.
+    fn unreadable(&self, name: &str, cause: impl Into<anyhow::Error>) -> anyhow::Error {
+        if is_interrupted() {
+            return anyhow!("interrupted");
+        }
+        if let Err(outage) = self.backup.destination.check() {
+            return outage.context(format!("cannot read {name}"));
+        }
+        let cause = cause.into();
+        let from_system = cause.downcast_ref().and_then(std::io::Error::raw_os_error).is_some();
+        let kind = if from_system { "cannot be read" } else { "is damaged" };
+        BadFile(format!("{name} {kind} ({cause:#})")).into()
     }
 
     pub(super) fn restore(&mut self, target: Target) -> Result<Restoration> {
         let catalog = self.catalog;
+        self.backup.check_key(catalog)?;
         let period = target.period(catalog).context("the backup does not have that moment")?;
         let forked = catalog.is_forked.then(|| super::list::FORKED.to_owned());
         for problem in catalog.problems().into_iter().chain(forked) {
@@ -86,8 +99,8 @@ impl<'a> Restorer<'a> {
         self.advance(&mut restoration, target.resolve(catalog), period.to, &mut |_| Ok(()))?;
         ensure!(
             restoration.is_timed || !matches!(target, Target::Time(_)),
-            "the writes around {target} have no times, because the leader ran an older release; \
-             use --rev"
+            "the writes around {target} have no times, because the clock had just jumped or the \
+             leader ran an older release; use --rev"
         );
         Ok(restoration)
     }
@@ -120,23 +133,26 @@ impl<'a> Restorer<'a> {
         }
         let replay = Replay::open(disk)?;
         if replay.store().current_revision() != position.revision {
-            let name = self.catalog.history.snapshot(position);
-            return Err(unreadable(&name, anyhow!("it has another revision than its name")));
+            let name = self.catalog.snapshot_name(position);
+            return Err(self.unreadable(&name, anyhow!("it has another revision than its name")));
         }
         Ok(Restoration { replay, position, is_timed: position.unix_millis != 0, folder })
     }
 
-    /// Checks a snapshot, and returns its path. A remote one is downloaded to `folder`.
+    /// Checks a snapshot, and returns its path. One that is remote or encoded goes to `folder`,
+    /// which only this user can read.
     fn fetch(&mut self, position: Position, folder: &Path) -> Result<PathBuf> {
-        let name = &self.catalog.history.snapshot(position);
-        let (mut file, local, download) =
-            (self.open(name)?, self.destination.path(name), folder.join("download"));
+        let name = &self.catalog.snapshot_name(position);
+        let mut file = self.decode(name, self.backup.destination.open(name))?;
+        let is_plain = self.catalog.layers == Layers::default();
+        let local = self.backup.destination.path(name).filter(|_| is_plain);
+        let download = folder.join("download");
         let mut copy = local.is_none().then(|| std::fs::File::create(&download)).transpose()?;
         let (mut hash, mut buffer, mut bytes) = (Sha256::default(), Vec::new(), 0);
         while (&mut file)
             .take(1 << 20)
             .read_to_end(&mut buffer)
-            .map_err(|it| unreadable(name, it))?
+            .map_err(|it| self.unreadable(name, it))?
             > 0
         {
             // The last bytes that were read may be the checksum.
@@ -152,14 +168,25 @@ impl<'a> Restorer<'a> {
         if hash.finish() != buffer
             || listed.any(|it| it.position == position && it.sha256 != hex(&buffer))
         {
-            return Err(unreadable(name, anyhow!("its checksum is wrong")));
+            return Err(self.unreadable(name, anyhow!("its checksum is wrong")));
         }
         Ok(local.unwrap_or(download))
     }
 
-    fn open(&self, name: &str) -> Result<Box<dyn Read>> {
-        let file = self.destination.open(name).with_context(|| format!("cannot read {name}"))?;
-        Ok(file.ok_or_else(|| BadFile(format!("{name} is missing")))?)
+    /// The plain content of the file `name`, after it was `opened`.
+    fn decode(&self, name: &str, opened: Result<Option<Reader>>) -> Result<Reader> {
+        let file = opened.with_context(|| format!("cannot read {name}"))?;
+        let file = file.ok_or_else(|| BadFile(format!("{name} is missing")))?;
+        let decoded = self.catalog.layers.decode(file, self.backup.identity.as_ref());
+        decoded.map_err(|it| self.unreadable(name, it))
+    }
+
+    /// Opens `log`, and begins to download those that will probably follow.
+    fn open_log(&mut self, log: Span, following: &[Span]) -> Result<Decoder> {
+        let catalog = self.catalog;
+        let name = &catalog.log_name(log);
+        let opened = self.ahead.open(name, following.iter().map(|it| catalog.log_name(*it)));
+        Decoder::new(log, self.decode(name, opened)?).map_err(|it| self.unreadable(name, it))
     }
 
     /// Applies commands until `target`, but not beyond `last`, up to which there are logs.
@@ -170,7 +197,9 @@ impl<'a> Restorer<'a> {
         last: Position,
         inspect: Inspect<'_>,
     ) -> Result<()> {
-        let (mut failure, mut logs) = (None, self.catalog.logs.iter());
+        let mut failure = None;
+        let all = &self.catalog.logs;
+        let mut logs = all[..all.partition_point(|log| log.from.index < last.index)].iter();
         while !target.is_reached(state.position) && state.position.index < last.index {
             let at = state.position;
             // An overlapping file may replace a damaged one.
@@ -178,7 +207,8 @@ impl<'a> Restorer<'a> {
             else {
                 return Err(with_last_moment(failure.context("the logs end too early")?, Some(at)));
             };
-            match self.apply(state, *log, target, last, inspect) {
+            let opened = self.open_log(*log, logs.as_slice());
+            match opened.and_then(|it| self.apply(state, *log, it, (target, last), inspect)) {
                 Ok(true) => break,
                 Ok(false) => {}
                 Err(error) if error.is::<BadFile>() => failure = Some(error),
@@ -193,14 +223,15 @@ impl<'a> Restorer<'a> {
         &mut self,
         state: &mut Restoration,
         log: Span,
-        target: Target,
-        last: Position,
+        mut decoder: Decoder,
+        (target, last): (Target, Position),
         inspect: Inspect<'_>,
     ) -> Result<bool> {
-        let name = &self.catalog.history.log(log);
-        let mut decoder = Decoder::new(log, self.open(name)?).map_err(|it| unreadable(name, it))?;
+        let name = &self.catalog.log_name(log);
         let mut previous = (log.from.index, log.from.command);
-        while let Some((index, command)) = decoder.command().map_err(|it| unreadable(name, it))? {
+        while let Some((index, command)) =
+            decoder.command().map_err(|it| self.unreadable(name, it))?
+        {
             let (at, before) =
                 (state.position, std::mem::replace(&mut previous, (index, command.id)));
             if index <= at.index {
@@ -231,14 +262,15 @@ impl<'a> Restorer<'a> {
             self.progress
                 .report(|| format!("applying the log: revision {revision} of {}", last.revision))?;
         }
+        self.intact_logs.insert(log);
         Ok(false)
     }
 
     /// Reads a whole log without applying it.
-    pub(super) fn check_log(&mut self, log: Span) -> Result<()> {
-        let name = &self.catalog.history.log(log);
-        let mut decoder = Decoder::new(log, self.open(name)?).map_err(|it| unreadable(name, it))?;
-        while decoder.command().map_err(|it| unreadable(name, it))?.is_some() {
+    pub(super) fn check_log(&mut self, log: Span, following: &[Span]) -> Result<()> {
+        let name = &self.catalog.log_name(log);
+        let mut decoder = self.open_log(log, following)?;
+        while decoder.command().map_err(|it| self.unreadable(name, it))?.is_some() {
             self.progress.report(|| format!("checking the log: revision {}", log.from.revision))?;
         }
         Ok(())

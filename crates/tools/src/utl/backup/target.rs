@@ -8,6 +8,8 @@ use coracle_backup::format::{Position, Span};
 use coracle_backup::time;
 use coracle_ctl::args::Parsed;
 
+use crate::utl::print_error;
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Target {
     End,
@@ -27,7 +29,11 @@ impl Target {
                 ensure!(parsed.int64("rev") > 0, "--rev must be 1 or more");
                 Target::Revision(parsed.int64("rev"))
             }
-            ["time"] => Target::Time(time::parse(parsed.text("time")).map_err(|it| anyhow!(it))?),
+            ["time"] => {
+                let understood = time::parse(parsed.text("time")).map_err(|it| anyhow!(it))?;
+                print_error(&understood.sentence);
+                Target::Time(understood.unix_millis)
+            }
             ["index"] => Target::Index(parsed.uint64("index")),
             _ => Target::End,
         })
@@ -43,11 +49,14 @@ impl Target {
         })
     }
 
-    /// Replaces the end by its index, unless the marker that tells it may be lost.
+    /// Replaces the end by its index, unless the marker that tells it may be lost. Files after the
+    /// marker count, because the writer may have failed to replace it. After a fork they do not:
+    /// they may be from either cluster.
     pub(super) fn resolve(self, catalog: &Catalog) -> Target {
         match (self, &catalog.end) {
             (Target::End, Some(end)) if catalog.damaged_ends.is_empty() => {
-                Target::Index(end.position.index)
+                let newest = catalog.newest().filter(|_| !catalog.is_forked);
+                Target::Index(newest.unwrap_or(end.position).index)
             }
             _ => self,
         }

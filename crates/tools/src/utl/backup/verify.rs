@@ -1,9 +1,13 @@
 //! `backup verify`: replays each snapshot's logs, and compares the result with the next snapshot.
 //! The last logs are compared with a hash that the cluster has recorded.
 
+use std::time::Duration;
+
 use anyhow::{Result, bail};
+use coracle_api::go::format_duration;
 use coracle_backup::catalog::Catalog;
 use coracle_backup::format::{Hash, Position, Span};
+use coracle_backup::time;
 use coracle_core::mvcc::HashKvSteps;
 use coracle_ctl::args::Parsed;
 
@@ -17,6 +21,10 @@ pub(in crate::utl) fn verify(parsed: &Parsed) -> Result<String, Failure> {
     let mut problems = Vec::new();
     for catalog in &backup.catalogs {
         print(&format!("history {}\n", catalog.history));
+        if let Err(error) = backup.check_key(catalog) {
+            problems.push(format!("{error:#}"));
+            continue;
+        }
         let restorer = Restorer::new(&backup, catalog, &cluster, &scratch);
         let hash = catalog.end.as_ref().and_then(|end| end.hash);
         let mut verification =
@@ -26,14 +34,17 @@ pub(in crate::utl) fn verify(parsed: &Parsed) -> Result<String, Failure> {
             verification.period(period, before.replace(period.to))?;
         }
         // A replay leaves out overlapping files, and those after a damaged one.
-        for log in &catalog.logs {
-            let checked = verification.restorer.check_log(*log);
-            let name = catalog.history.log(*log);
+        let is_unread = |log: &&Span| !verification.restorer.intact_logs.contains(log);
+        let unread = Vec::from_iter(catalog.logs.iter().filter(is_unread).copied());
+        for (place, log) in unread.iter().enumerate() {
+            let checked = verification.restorer.check_log(*log, &unread[place + 1..]);
+            let name = catalog.log_name(*log);
             if checked.is_err() && !verification.problems.iter().any(|it| it.starts_with(&name)) {
                 verification.note(checked)?;
             }
         }
-        let current = Catalog::read(&*backup.destination, catalog.history)?;
+        verification.print_limits();
+        let current = Catalog::read(&backup.destination, catalog.history)?;
         for problem in verification.problems {
             match problem.split_once(" is missing").filter(|(name, _)| current.has_expired(name)) {
                 Some((name, _)) => _ = print(&format!("  {name} has expired during the check\n")),
@@ -56,6 +67,20 @@ struct Verification<'a> {
 }
 
 impl Verification<'_> {
+    /// Says what an intact history does not prove.
+    fn print_limits(&self) {
+        if self.hash.is_some() || self.catalog.end.as_ref().is_none_or(|end| end.hash.is_none()) {
+            print("  no hash of the cluster could be compared with the newest keys\n");
+        }
+        if self.catalog.is_forked {
+            print(&format!("  {}\n", super::list::FORKED));
+        }
+        if let Some(last) = self.catalog.newest().filter(|last| last.unix_millis != 0) {
+            let age = Duration::from_secs(time::now().saturating_sub(last.unix_millis) / 1_000);
+            print(&format!("  the last write in this history is {} old\n", format_duration(age)));
+        }
+    }
+
     /// Collects an error about the backup, and returns any other one.
     fn note<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
         result.map(Some).or_else(|error| {
@@ -74,7 +99,7 @@ impl Verification<'_> {
             let Some(imported) = self.note(imported)? else { continue };
             match &state {
                 Some(replayed) if hashes(replayed)? != hashes(&imported)? => {
-                    let name = self.catalog.history.snapshot(snapshot);
+                    let name = self.catalog.snapshot_name(snapshot);
                     self.problems
                         .push(format!("{name} differs from the result of the logs before it"));
                 }

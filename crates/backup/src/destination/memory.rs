@@ -1,0 +1,105 @@
+//! A destination in memory, with faults, for tests in virtual time.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::{self, Cursor, Read};
+use std::sync::{Arc, Mutex};
+
+use anyhow::{Result, ensure};
+
+use super::{Destination, Outage, Pieces, Reader};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    Down,
+    Full,
+    /// An upload takes effect, but reports an error.
+    LosesAnswers,
+    WriteOnce,
+    NoDeletions,
+}
+
+pub(crate) type Files = BTreeMap<String, Vec<u8>>;
+
+#[derive(Clone, Default)]
+pub(crate) struct Memory {
+    pub(crate) files: Arc<Mutex<Files>>,
+    fault: Arc<Mutex<Option<Fault>>>,
+}
+
+impl Memory {
+    pub(crate) fn set_fault(&self, fault: Option<Fault>) {
+        *self.fault.lock().unwrap() = fault;
+    }
+
+    /// The same files, without faults.
+    pub(crate) fn working(&self) -> Memory {
+        Memory { files: self.files.clone(), fault: Arc::default() }
+    }
+
+    fn has(&self, fault: Fault) -> bool {
+        *self.fault.lock().unwrap() == Some(fault)
+    }
+
+    fn answer(&self) -> Result<(), Outage> {
+        match self.has(Fault::Down) {
+            true => Err(Outage { text: "down".to_owned(), has_connected: true }),
+            false => Ok(()),
+        }
+    }
+}
+
+impl fmt::Display for Memory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("memory")
+    }
+}
+
+impl Destination for Memory {
+    fn list(&self, folder: &str) -> Result<Vec<(String, u64)>> {
+        self.answer()?;
+        let files = self.files.lock().unwrap();
+        let below = files.keys().filter_map(|name| name.strip_prefix(folder));
+        let names = below.filter_map(|rest| rest.trim_start_matches('/').split('/').next());
+        let mut listed = Vec::from_iter(names.map(|name| (name.to_owned(), 0)));
+        listed.dedup();
+        Ok(listed)
+    }
+
+    fn put(&self, name: &str, pieces: Pieces<'_>) -> Result<()> {
+        self.answer()?;
+        ensure!(!self.has(Fault::Full), "full");
+        let content = pieces.collect::<Result<Vec<_>>>()?.concat();
+        let mut files = self.files.lock().unwrap();
+        ensure!(!self.has(Fault::WriteOnce) || !files.contains_key(name), "it exists");
+        files.insert(name.to_owned(), content);
+        ensure!(!self.has(Fault::LosesAnswers), "no answer");
+        Ok(())
+    }
+
+    fn open_at(&self, name: &str, offset: u64) -> Result<Option<Reader>> {
+        self.answer()?;
+        let files = self.files.lock().unwrap();
+        let rest = files.get(name).map(|content| Cursor::new(content[offset as usize..].to_vec()));
+        Ok(rest.map(|rest| Box::new(Download { memory: self.clone(), rest }) as _))
+    }
+
+    fn remove(&self, name: &str) -> Result<()> {
+        self.answer()?;
+        ensure!(!self.has(Fault::NoDeletions), "denied");
+        self.files.lock().unwrap().remove(name);
+        Ok(())
+    }
+}
+
+struct Download {
+    memory: Memory,
+    rest: Cursor<Vec<u8>>,
+}
+
+impl Read for Download {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.memory.answer().map_err(io::Error::other)?;
+        self.rest.read(buffer)
+    }
+}

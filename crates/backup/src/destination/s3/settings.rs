@@ -1,0 +1,232 @@
+//! Finds the address, the credentials and the certificate authorities for S3.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::{env, fs};
+
+use anyhow::{Context, Result, bail, ensure};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key};
+use object_store::{Certificate, ClientOptions};
+
+/// The settings of a profile that are no part of its identity, and their variables.
+const GENERAL: [(&str, &str); 3] =
+    [("region", "AWS_REGION"), ("endpoint_url", "AWS_ENDPOINT_URL"), ("ca_bundle", CA_BUNDLE)];
+const KEYS: [(&str, &str); 3] = [
+    ("aws_access_key_id", KEY_ID),
+    ("aws_secret_access_key", "AWS_SECRET_ACCESS_KEY"),
+    ("aws_session_token", "AWS_SESSION_TOKEN"),
+];
+/// With one of these, a profile has an identity that the library cannot assume.
+const UNSUPPORTED: [&str; 6] = [
+    "role_arn",
+    "sso_session",
+    "sso_start_url",
+    "credential_process",
+    "credential_source",
+    "login_session",
+];
+const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
+const CA_BUNDLE: &str = "AWS_CA_BUNDLE";
+const WEB_IDENTITY: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
+/// With only the first of these variables, the library would use the role of the instance.
+const PAIRS: [(&str, &str); 2] = [
+    (WEB_IDENTITY, "AWS_ROLE_ARN"),
+    ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
+];
+
+/// Names and values, of variables or of a profile.
+pub(super) type Values = BTreeMap<String, String>;
+
+/// All that a client depends on. Other programs renew the files from which it is read.
+#[derive(PartialEq, Eq)]
+pub(super) struct Settings {
+    /// The variables, and the profile's settings under the names of variables.
+    values: Values,
+    /// The content of the file in `AWS_CA_BUNDLE`.
+    authorities: Option<Vec<u8>>,
+}
+
+/// The variables that are set, with `HOME`.
+pub(super) fn variables() -> Values {
+    let all = env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
+    let home = env::home_dir().map(|path| ("HOME".to_owned(), path.display().to_string()));
+    all.filter(|(name, value)| name.starts_with("AWS_") && !value.is_empty()).chain(home).collect()
+}
+
+impl Settings {
+    /// Adds the files of AWS's tools, which the library does not read. `values` take precedence.
+    pub(super) fn read(mut values: Values) -> Result<Settings> {
+        let has_identity = values.contains_key(KEY_ID) || values.contains_key(WEB_IDENTITY);
+        let profile = profile(&values, has_identity)?;
+        let keys = if has_identity { &[][..] } else { &KEYS };
+        for (name, variable) in GENERAL.iter().chain(keys) {
+            // The library knows several variables for some settings.
+            let set = name.parse().ok().and_then(|key| builder(&values).get_config_value(&key));
+            if let Some(value) = profile.get(*name).filter(|_| set.is_none()) {
+                values.entry((*variable).to_owned()).or_insert_with(|| value.clone());
+            }
+        }
+        let has = |name: &str| values.contains_key(name);
+        if !has(KEY_ID) && !has("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
+            let first = PAIRS.iter().find(|(first, _)| has(first));
+            if let Some((first, second)) = first.filter(|(_, second)| !has(second)) {
+                bail!("{first} is set, but not {second}");
+            }
+        }
+        let read = |path| fs::read(path).with_context(|| format!("cannot read {CA_BUNDLE} {path}"));
+        let authorities = values.get(CA_BUNDLE).map(read).transpose()?;
+        Ok(Settings { values, authorities })
+    }
+
+    pub(super) fn has_keys(&self) -> bool {
+        self.values.contains_key(KEY_ID)
+    }
+
+    pub(super) fn secrets(&self) -> Vec<String> {
+        let builder = builder(&self.values);
+        let keys = [Key::AccessKeyId, Key::SecretAccessKey, Key::Token];
+        keys.iter().filter_map(|key| builder.get_config_value(key)).collect()
+    }
+
+    pub(super) fn builder(&self) -> Result<AmazonS3Builder> {
+        let mut builder =
+            configure(AmazonS3Builder::new().with_client_options(self.trust()?), &self.values);
+        let endpoint =
+            [Key::S3Endpoint, Key::Endpoint].iter().find_map(|key| builder.get_config_value(key));
+        if let Some(endpoint) = endpoint {
+            let is_plain = endpoint.starts_with("http://");
+            ensure!(
+                (is_plain || endpoint.starts_with("https://")) && !endpoint.contains(['@', ' ']),
+                "AWS_ENDPOINT_URL must be http://HOST:PORT or https://HOST:PORT"
+            );
+            builder = builder.with_allow_http(is_plain);
+        }
+        // The library panics if it cannot put them into a header.
+        let region = builder.get_config_value(&Key::Region);
+        ensure!(
+            !self.secrets().iter().chain(&region).any(|text| text.contains(char::is_control)),
+            "the credentials or the region for S3 contain a line break"
+        );
+        Ok(builder)
+    }
+
+    /// Trusts the authorities of `AWS_CA_BUNDLE`, or else the machine's, or else Mozilla's.
+    fn trust(&self) -> Result<ClientOptions> {
+        let authorities = match &self.authorities {
+            Some(pem) => Certificate::from_pem_bundle(&coracle_api::text::decode(pem))
+                .ok()
+                .filter(|all| !all.is_empty())
+                .with_context(|| format!("{CA_BUNDLE} must be a file of certificates in PEM"))?,
+            None if rustls_native_certs::load_native_certs().certs.is_empty() => {
+                let known = webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter();
+                known.map(|der| Certificate::from_der(der)).collect::<Result<_, _>>()?
+            }
+            None => return Ok(ClientOptions::new()),
+        };
+        let options = ClientOptions::new().with_no_system_certificates(true);
+        Ok(authorities.into_iter().fold(options, ClientOptions::with_root_certificate))
+    }
+}
+
+fn builder(values: &Values) -> AmazonS3Builder {
+    configure(AmazonS3Builder::new(), values)
+}
+
+fn configure(builder: AmazonS3Builder, values: &Values) -> AmazonS3Builder {
+    values.iter().fold(builder, |builder, (name, value)| match name.to_ascii_lowercase().parse() {
+        Ok(key) => builder.with_config(key, value),
+        Err(_) => builder,
+    })
+}
+
+/// The settings of the chosen profile. Unless the variables name an identity, it fails if that of
+/// the profile cannot be used, because the library would then try the role of the instance.
+fn profile(values: &Values, has_identity: bool) -> Result<Values> {
+    let name = values.get("AWS_PROFILE").map_or("default", String::as_str);
+    let mut profile = None;
+    for (variable, usual) in
+        [("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials"), ("AWS_CONFIG_FILE", ".aws/config")]
+    {
+        let given = values.get(variable).map(PathBuf::from);
+        let needs_keys = given.is_some() && variable.contains("CREDENTIALS");
+        let Some(path) = given.or_else(|| Some(PathBuf::from(values.get("HOME")?).join(usual)))
+        else {
+            continue;
+        };
+        match fs::read(&path) {
+            Ok(bytes) => read_section(&bytes, name, &mut profile),
+            // A service may have no access to its home folder.
+            Err(_) if has_identity || (!needs_keys && !path.exists()) => {}
+            Err(error) => bail!("cannot read {}: {error}", path.display()),
+        }
+    }
+    if has_identity {
+        return Ok(profile.unwrap_or_default());
+    }
+    let missing = || format!("the files in ~/.aws have no profile {name:?}; check AWS_PROFILE");
+    let profile = profile.or((name == "default").then(Values::new)).with_context(missing)?;
+    if let Some(setting) = UNSUPPORTED.iter().find(|it| profile.contains_key(**it)) {
+        bail!(
+            "the profile {name:?} has {setting}, which Coracle does not support; use a profile \
+             with keys, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+        );
+    }
+    Ok(profile)
+}
+
+/// Adds the settings in the section `wanted` of an INI file to `profile`, which keeps its own.
+fn read_section(bytes: &[u8], wanted: &str, profile: &mut Option<Values>) {
+    let mut is_chosen = false;
+    for line in String::from_utf8_lossy(&coracle_api::text::decode(bytes)).lines() {
+        if let Some((section, _)) = line.trim().strip_prefix('[').and_then(|it| it.split_once(']'))
+        {
+            is_chosen = section.trim_start_matches("profile ").trim() == wanted;
+            if is_chosen {
+                profile.get_or_insert_default();
+            }
+        } else if is_chosen && let Some((name, value)) = line.split_once('=') {
+            let setting = profile.get_or_insert_default().entry(name.trim().to_ascii_lowercase());
+            setting.or_insert_with(|| value.trim().to_owned());
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(config: &str, variables: &[(&str, &str)]) -> Result<Settings> {
+        let home = tempfile::tempdir()?;
+        fs::create_dir(home.path().join(".aws"))?;
+        fs::write(home.path().join(".aws/config"), config)?;
+        let home = [("HOME", home.path().to_str().unwrap())];
+        let all = variables.iter().chain(&home);
+        Settings::read(all.map(|(name, value)| (name.to_string(), value.to_string())).collect())
+    }
+
+    #[test]
+    fn an_identity_that_cannot_be_used_is_not_replaced_by_another() {
+        let role = "[default]\naws_access_key_id=A\naws_secret_access_key=B\nrole_arn=R";
+        for (config, variables, cause) in [
+            (role, &[][..], "has role_arn"),
+            ("[profile p]\nsso_session = s", &[("AWS_PROFILE", "p")], "has sso_session"),
+            ("[default]\r\ncredential_process = x\r\n", &[], "has credential_process"),
+            ("", &[("AWS_PROFILE", "p")], "no profile \"p\""),
+            ("", &[("AWS_SHARED_CREDENTIALS_FILE", "missing")], "cannot read missing"),
+            ("", &[(WEB_IDENTITY, "token")], "but not AWS_ROLE_ARN"),
+            ("[default]\nca_bundle = missing", &[], "cannot read AWS_CA_BUNDLE"),
+        ] {
+            let error = read(config, variables).err().expect(cause).to_string();
+            assert!(error.contains(cause), "{error}");
+        }
+        let own = read(role, &[(KEY_ID, "C"), ("AWS_SECRET_ACCESS_KEY", "D")]).unwrap();
+        assert_eq!(own.secrets(), ["C", "D"]);
+    }
+
+    #[test]
+    fn variables_take_precedence_under_each_of_their_names() {
+        let settings = read("[default]\nregion=a", &[("AWS_DEFAULT_REGION", "b")]).unwrap();
+        assert_eq!(builder(&settings.values).get_config_value(&Key::Region).unwrap(), "b");
+    }
+}

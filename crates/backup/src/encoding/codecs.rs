@@ -1,0 +1,162 @@
+//! Passes the pieces of a file through the libraries for zstd and age.
+
+use std::cell::RefCell;
+use std::fs::File;
+use std::io::{self, BufReader, Read, Write};
+use std::iter::from_fn;
+use std::path::Path;
+use std::rc::Rc;
+
+use age::{Decryptor, Encryptor, IdentityFile};
+use anyhow::{Result, anyhow, bail, ensure};
+use bytes::Bytes;
+
+use super::Stream;
+use crate::destination::Reader;
+
+/// The limit for a file of private keys.
+const IDENTITY_BYTES: u64 = 1 << 20;
+
+/// Collects what a library writes, until it is taken as the next piece.
+#[derive(Clone, Default)]
+struct Output(Rc<RefCell<Vec<u8>>>);
+
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.borrow_mut().write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Writes each piece to `filter`, and yields what that has written to `output` meanwhile.
+fn filtered<'a, W: Write + 'a>(
+    mut pieces: Stream<'a>,
+    filter: W,
+    finish: fn(W) -> io::Result<Output>,
+    output: Output,
+) -> Stream<'a> {
+    let mut filter = Some(filter);
+    let mut next = move || {
+        let Some(mut open) = filter.take() else { return Ok(None) };
+        match pieces.next() {
+            Some(piece) => {
+                open.write_all(&piece?)?;
+                filter = Some(open);
+            }
+            None => drop(finish(open)?),
+        }
+        Ok(Some(Bytes::from(output.0.take())))
+    };
+    Box::new(from_fn(move || next().transpose()))
+}
+
+pub(super) fn compress(pieces: Stream<'_>) -> Result<Stream<'_>> {
+    let output = Output::default();
+    let mut encoder = zstd::Encoder::new(output.clone(), zstd::DEFAULT_COMPRESSION_LEVEL)?;
+    encoder.include_checksum(true)?;
+    Ok(filtered(pieces, encoder, zstd::Encoder::finish, output))
+}
+
+pub(super) fn decompress(file: Reader) -> Result<Reader> {
+    Ok(Box::new(zstd::Decoder::new(file)?))
+}
+
+pub(super) fn encrypt<'a>(pieces: Stream<'a>, public_keys: &[String]) -> Result<Stream<'a>> {
+    let recipients = public_keys.iter().map(|key| recipient(key)).collect::<Result<Vec<_>>>()?;
+    let encryptor = Encryptor::with_recipients(recipients.iter().map(|it| &**it))?;
+    let output = Output::default();
+    let writer = encryptor.wrap_output(output.clone())?;
+    Ok(filtered(pieces, writer, age::stream::StreamWriter::finish, output))
+}
+
+#[expect(deprecated, reason = "X25519 is the kind of key that `age-keygen` makes by default")]
+fn recipient(key: &str) -> Result<Box<dyn age::Recipient>> {
+    if let Ok(classic) = key.parse::<age::x25519::Recipient>() {
+        Ok(Box::new(classic))
+    } else if let Ok(post_quantum) = key.parse::<age::pq::Recipient>() {
+        Ok(Box::new(post_quantum))
+    } else {
+        bail!("give the whole public key that `age-keygen` prints, which begins with age1")
+    }
+}
+
+pub(super) struct PrivateKeys {
+    private: Vec<Box<dyn age::Identity + Send + Sync>>,
+    public: Vec<String>,
+}
+
+impl PrivateKeys {
+    pub(super) fn read(path: &Path) -> Result<PrivateKeys> {
+        let mut bytes = Vec::new();
+        File::open(path)?.take(IDENTITY_BYTES).read_to_end(&mut bytes)?;
+        let text = coracle_api::text::decode(&bytes);
+        let file = IdentityFile::from_buffer(text.trim_ascii())
+            .map_err(|error| anyhow!("{error}; give the file that `age-keygen -o` has written"))?;
+        let mut public = Vec::new();
+        ensure!(file.write_recipients_file(&mut public).is_ok(), "it contains no private key");
+        let public = String::from_utf8(public)?.lines().map(str::to_owned).collect();
+        Ok(PrivateKeys { private: file.into_identities()?, public })
+    }
+
+    pub(super) fn public(&self) -> std::slice::Iter<'_, String> {
+        self.public.iter()
+    }
+
+    pub(super) fn decrypt(&self, file: Reader) -> Result<Reader> {
+        let keys = self.private.iter().map(|key| &**key as &dyn age::Identity);
+        Ok(Box::new(Decryptor::new_buffered(BufReader::new(file))?.decrypt(keys)?))
+    }
+}
+
+#[cfg(test)]
+#[expect(deprecated, reason = "these tests use the usual kind of key")]
+mod tests {
+    use age::secrecy::ExposeSecret;
+
+    use super::super::{Encoding, Identity};
+    use super::*;
+
+    /// A new private key in a file as Windows saves it, and its public key.
+    fn key() -> (Identity, String) {
+        let key = age::x25519::Identity::generate();
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        write!(file, "\u{feff}# created\r\n{}\r\n", key.to_string().expose_secret()).unwrap();
+        (Identity::read(file.path().to_str().unwrap()).unwrap(), key.to_public().to_string())
+    }
+
+    #[test]
+    fn each_of_the_keys_reads_a_file_and_notices_a_cut() {
+        let keys = [key(), key()];
+        let plain = Bytes::from("a secret ".repeat(8_000));
+        for is_compressed in [false, true] {
+            let encoding = Encoding::new(is_compressed, keys.iter().map(|it| &*it.1)).unwrap();
+            let mut pieces = [plain.slice(..9), Bytes::new(), plain.slice(9..)].into_iter().map(Ok);
+            let stored = encoding.encode(&mut pieces).unwrap().map(Result::unwrap);
+            let stored = Vec::from_iter(stored).concat();
+            assert!(!String::from_utf8_lossy(&stored).contains("secret"));
+            assert_eq!(stored.len() < 1_000, is_compressed);
+            let read = |identity: &Identity, length: usize| {
+                let file = Box::new(io::Cursor::new(stored[..length].to_vec()));
+                anyhow::Ok(io::read_to_string(encoding.layers().decode(file, Some(identity))?)?)
+            };
+            for (identity, _) in &keys {
+                assert_eq!(read(identity, stored.len()).unwrap(), plain);
+                read(identity, stored.len() - 1).unwrap_err();
+            }
+            read(&key().0, stored.len()).unwrap_err();
+        }
+    }
+
+    #[test]
+    fn a_wrong_key_is_refused_without_being_repeated() {
+        let private = age::x25519::Identity::generate().to_string();
+        let public = key().1;
+        for text in [private.expose_secret(), &public[..40], "key.txt"] {
+            let error = Encoding::new(false, [text].into_iter()).unwrap_err().to_string();
+            assert!(error.contains("age-keygen") && !error.contains(text), "{error}");
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Times as operators type and read them. They are milliseconds since 1970 everywhere else.
+//!
+//! People paste times from many programs. A text is read if it has one meaning; otherwise the error
+//! says how to write the intended one.
+
+mod age;
+mod fields;
+#[cfg(test)]
+mod tests;
+mod zone;
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
+pub use self::age::parse_duration;
+use self::fields::Fields;
+
+const EXAMPLES: &str =
+    "use 2027-01-31T14:05:00Z, a local time such as 14:05, or an age such as 10m";
+
+/// A time that a user has typed.
+pub struct Understood {
+    pub unix_millis: u64,
+    /// A sentence that shows the user how it was read.
+    pub sentence: String,
+}
+
+pub fn now() -> u64 {
+    Timestamp::now().as_millisecond() as u64
+}
+
+pub fn parse(text: &str) -> Result<Understood, String> {
+    let local = zone::local();
+    let time = read(text, Timestamp::now(), &local).map_err(|error| format!("{error:#}"))?;
+    let unix_millis = time.as_millisecond().try_into().unwrap_or(0);
+    let shown = time.to_zoned_datetime(local.unwrap_or(TimeZone::UTC));
+    let shown = shown.strftime("%a %F %T%.3f %Z (%:z)");
+    Ok(Understood { unix_millis, sentence: format!("The time {text:?} is read as {shown}.") })
+}
+
+/// `local` is needed only for a time without a zone.
+fn read(text: &str, now: Timestamp, local: &Result<TimeZone, String>) -> Result<Timestamp> {
+    let is_wrapping = |letter: char| letter.is_whitespace() || "\"'`“”‘’".contains(letter);
+    let bare = text.trim_matches(is_wrapping);
+    let no_time = || format!("{text:?} is no time; {EXAMPLES}");
+    if let Some(age) = age::parse(bare).with_context(|| format!("{text:?} is unclear"))? {
+        let oldest = Duration::from_millis(now.as_millisecond() as u64);
+        return Ok(now.checked_sub(age.min(oldest))?);
+    }
+    if let Some(time) = unix_time(bare)? {
+        return Ok(time);
+    }
+    let fields = Fields::parse(bare).with_context(|| format!("{text:?} is unclear"))?;
+    let time = fields.with_context(no_time)?.resolve(now, local);
+    time.with_context(|| format!("cannot use the time {text:?}"))
+}
+
+/// Reads seconds, milliseconds, microseconds or nanoseconds since 1970. From 2001 to 2286, the
+/// number of digits tells them apart.
+fn unix_time(text: &str) -> Result<Option<Timestamp>> {
+    let marked = text.strip_prefix('@');
+    let number = marked.unwrap_or(text);
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    if whole.is_empty() || !whole.bytes().chain(fraction.bytes()).all(|it| it.is_ascii_digit()) {
+        return Ok(None);
+    }
+    let missing_digits = match whole.len() {
+        10 | 13 | 16 | 19 => 19 - whole.len(),
+        ..10 if marked.is_some() => 9,
+        // A date without separators.
+        8 | 12 | 14 if whole.starts_with("20") => return Ok(None),
+        _ => bail!(
+            "{text:?} is unclear: add a unit for an age, such as {whole}s or {whole}m; a revision \
+             goes into --rev"
+        ),
+    };
+    let nanos = format!("{whole}{fraction:0<missing_digits$.missing_digits$}");
+    Ok(Some(Timestamp::from_nanosecond(nanos.parse()?)?))
+}
+
+/// The time in UTC, as [`parse`] reads it.
+pub fn show(unix_millis: u64) -> String {
+    let millis = i64::try_from(unix_millis).ok().filter(|millis| *millis != 0);
+    match millis.and_then(|millis| Timestamp::from_millisecond(millis).ok()) {
+        Some(time) => format!("{time:.3}"),
+        None => "time unknown".to_owned(),
+    }
+}

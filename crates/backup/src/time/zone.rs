@@ -1,0 +1,119 @@
+//! Finds the zone of a time, and the moment that a clock in that zone has shown.
+
+use anyhow::{Result, anyhow, bail, ensure};
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
+
+/// Abbreviations that have one meaning in practice, by their minutes ahead of UTC. Others, such as
+/// CST, IST and BST, are read only where the local zone uses them.
+const ABBREVIATIONS: [(&str, i32); 16] = [
+    ("Z UT UTC GMT WET", 0),
+    ("CET MEZ WEST", 60),
+    ("CEST MESZ EET SAST", 120),
+    ("EEST MSK", 180),
+    ("HKT SGT AWST", 480),
+    ("JST KST", 540),
+    ("AEST", 600),
+    ("AEDT", 660),
+    ("NZST", 720),
+    ("NZDT", 780),
+    ("EDT", -240),
+    ("EST CDT", -300),
+    ("MDT", -360),
+    ("MST PDT", -420),
+    ("PST AKDT", -480),
+    ("HST", -600),
+];
+
+/// What a text says about its zone. It may have several of these.
+#[derive(Default)]
+pub(super) struct Zone {
+    pub(super) offset: Option<Offset>,
+    /// A name such as `Europe/Berlin`.
+    pub(super) place: Option<TimeZone>,
+    pub(super) abbreviation: Option<String>,
+}
+
+/// The zone of `TZ`, or else that of the machine. A machine without one uses UTC.
+pub(super) fn local() -> Result<TimeZone, String> {
+    TimeZone::try_system().or_else(|_| match std::env::var_os("TZ") {
+        Some(name) => Err(format!(
+            "TZ={} is no known time zone; correct it, or add the zone, such as +02:00 or UTC",
+            name.display()
+        )),
+        None => Ok(TimeZone::UTC),
+    })
+}
+
+/// Reads `+02`, `+2`, `+0200` and `+02:00`.
+pub(super) fn offset(text: &str) -> Option<Offset> {
+    let digits = text.strip_prefix(['+', '-'])?;
+    let joined = || digits.split_at_checked(2).filter(|_| digits.len() == 4);
+    let (hours, minutes) = digits.split_once(':').or_else(joined).unwrap_or((digits, "0"));
+    let hours = hours.parse::<u8>().ok().filter(|it| *it < 24)?;
+    let minutes = minutes.parse::<u8>().ok().filter(|it| *it < 60)?;
+    let seconds = i32::from(hours) * 3_600 + i32::from(minutes) * 60;
+    Offset::from_seconds(if text.starts_with('-') { -seconds } else { seconds }).ok()
+}
+
+fn abbreviated(name: &str) -> Option<TimeZone> {
+    let (_, minutes) =
+        ABBREVIATIONS.iter().find(|(names, _)| names.split(' ').any(|it| it == name))?;
+    Offset::from_seconds(minutes * 60).ok().map(TimeZone::fixed)
+}
+
+impl Zone {
+    /// The zone whose calendar completes a time without its day or year.
+    pub(super) fn calendar(&self, local: &Result<TimeZone, String>) -> Result<TimeZone> {
+        let named = || self.abbreviation.as_deref().and_then(abbreviated);
+        match self.offset.map(TimeZone::fixed).or_else(|| self.place.clone()).or_else(named) {
+            Some(zone) => Ok(zone),
+            None => local.clone().map_err(|error| anyhow!(error)),
+        }
+    }
+
+    pub(super) fn moment(
+        &self,
+        clock: DateTime,
+        local: &Result<TimeZone, String>,
+    ) -> Result<Timestamp> {
+        if let (None, None, Some(name)) = (self.offset, &self.place, &self.abbreviation) {
+            if let Some(time) = local.as_ref().ok().and_then(|it| named_in(it, clock, name)) {
+                return Ok(time);
+            }
+            ensure!(
+                abbreviated(name).is_some(),
+                "{name} is no zone, or stands for several; write an offset such as +02:00, or a \
+                 name such as Europe/Berlin"
+            );
+        }
+        let found = self.calendar(local)?.to_ambiguous_timestamp(clock);
+        let with = |offset: Offset| {
+            let minutes = offset.seconds().abs() / 60;
+            let sign = if offset.is_negative() { '-' } else { '+' };
+            format!("{}{sign}{:02}:{:02}", clock.strftime("%FT%T"), minutes / 60, minutes % 60)
+        };
+        match found.offset() {
+            AmbiguousOffset::Unambiguous { .. } => Ok(found.unambiguous()?),
+            AmbiguousOffset::Fold { before, after } => bail!(
+                "the clocks were set back, and showed it twice; write {} for the first time, or {}",
+                with(before),
+                with(after)
+            ),
+            AmbiguousOffset::Gap { before, after } => bail!(
+                "the clocks were set forward, and never showed it; write {} or {}",
+                with(before),
+                with(after)
+            ),
+        }
+    }
+}
+
+/// The moment at which the clocks of `zone` showed `clock`, if the zone was then called `name`.
+fn named_in(zone: &TimeZone, clock: DateTime, name: &str) -> Option<Timestamp> {
+    let found = || zone.to_ambiguous_timestamp(clock);
+    [found().earlier(), found().later()].into_iter().flatten().find(|time| {
+        zone.to_datetime(*time) == clock && zone.to_offset_info(*time).abbreviation() == name
+    })
+}

@@ -1,0 +1,200 @@
+//! Makes this member the writer, of the cluster's history or of a new one.
+
+use std::iter::once;
+use std::sync::Arc;
+
+use anyhow::{Result, anyhow, bail, ensure};
+use coracle_core::api::coraclepb::BackupMark;
+use coracle_core::apply::decode;
+
+use super::Writer;
+use super::place::Place;
+use super::schedule::{Accord, accord, layers_of};
+use super::turn::Turn;
+use crate::catalog::{Ends, histories};
+use crate::encoding::Layers;
+use crate::format::{End, FORKED, History, Position};
+
+const OTHER_FLAGS: &str = "give all members the same --backup-encrypt-to and --backup-compress; \
+                           to change them, run `coracle ctl backup end` afterwards";
+
+pub(super) struct Claimant {
+    writer: Arc<Writer>,
+    /// The name of this process's end marker. It is random, because a copied disk has the same IDs.
+    name: String,
+    /// The ID of the next history that this member begins. Failed attempts use the same one.
+    next_history: History,
+    place: Place,
+}
+
+impl Claimant {
+    pub(super) fn new(writer: Arc<Writer>) -> Claimant {
+        Claimant {
+            place: Place::load(writer.folder.clone()),
+            writer,
+            name: format!("{:016x}", rand::random::<u64>()),
+            next_history: History(rand::random()),
+        }
+    }
+
+    /// Whether this member has seen the files of `history`, and would notice an absent mount.
+    pub(super) fn knows(&self, history: History) -> bool {
+        self.place.knows(&*self.writer.destination, history)
+    }
+
+    /// Fails if the destination does not answer, or is not the one that had `history`.
+    pub(super) fn look(&mut self, history: History) -> Result<()> {
+        let destination = &*self.writer.destination;
+        let find = || Ok(!Ends::names(destination, history)?.is_empty());
+        self.place.check(destination, history, find)
+    }
+
+    /// `None` if another member was faster, or there is no leader.
+    pub(super) fn claim(&mut self) -> Result<Option<Turn>> {
+        let seen = self.writer.source.mark();
+        let mark = seen.unwrap_or_default();
+        let history = History(mark.history);
+        match accord(seen, &self.writer.encoding) {
+            Accord::First if seen.is_none() => {
+                self.refuse_plain_text().and_then(|()| self.begin(mark))
+            }
+            Accord::First => self.begin(mark),
+            Accord::Continue => self.resume(mark),
+            Accord::Replace => {
+                self.look(history)?;
+                let turn = self.begin(mark)?;
+                if turn.is_some() {
+                    tracing::warn!(%history, files = %layers_of(mark),
+                        "the backup begins a new history for its new flags; the earlier one is \
+                         never deleted, so delete it when you no longer need it");
+                }
+                Ok(turn)
+            }
+            Accord::Refuse => Err(self.refusal(history, layers_of(mark))),
+        }
+    }
+
+    pub(super) fn refusal(&self, history: History, layers: Layers) -> anyhow::Error {
+        match self.writer.encoding.layers() {
+            own if own == layers => anyhow!("the history {history} has other keys; {OTHER_FLAGS}"),
+            own => anyhow!(
+                "the history {history} is {layers}, but this member's files would be {own}; \
+                 {OTHER_FLAGS}"
+            ),
+        }
+    }
+
+    /// A restored cluster has no mark that would tell it of the encryption.
+    fn refuse_plain_text(&self) -> Result<()> {
+        let destination = &*self.writer.destination;
+        if self.writer.encoding.layers().is_encrypted {
+            return Ok(());
+        }
+        for history in histories(destination)? {
+            // The folder of another cluster may belong to another user.
+            let ends = Ends::read(destination, history).unwrap_or_default();
+            ensure!(
+                !ends.intact.iter().any(|end| end.encoding.layers().is_encrypted),
+                "{destination} has the encrypted history {history}, but this member has no \
+                 --backup-encrypt-to; add it, or permit plain files with `coracle ctl backup end`"
+            );
+        }
+        Ok(())
+    }
+
+    /// Begins a new history in place of that of the mark `former`.
+    fn begin(&mut self, former: BackupMark) -> Result<Option<Turn>> {
+        let writer = &*self.writer;
+        let history = self.next_history;
+        let end = End { encoding: writer.encoding.clone(), ..End::default() };
+        let markers = Vec::from_iter((!end.encoding.is_plain()).then(|| history.to_string()));
+        for name in &markers {
+            // A member of 0.3.0 ignores the encoding in the mark, but stops at this marker.
+            writer.destination.create(&history.to_string())?;
+            writer.put(&history.end(name), &mut once(end.encode()))?;
+        }
+        let begun = |mark: BackupMark| BackupMark {
+            sequence: mark.sequence,
+            history: history.0,
+            is_compressed: end.encoding.is_compressed,
+            keys: end.encoding.keys_checksum(),
+            ..BackupMark::default()
+        };
+        if !writer.propose(|mark| (mark.history == former.history).then(|| begun(mark))) {
+            return Ok(None);
+        }
+        self.next_history = History(rand::random());
+        Ok(Some(Turn::new(history, &self.name, end, markers)))
+    }
+
+    /// Continues the history of the mark `seen` where its files end.
+    fn resume(&mut self, seen: BackupMark) -> Result<Option<Turn>> {
+        let writer = self.writer.clone();
+        let history = History(seen.history);
+        // A proposal that seemed to have failed may have taken effect.
+        if self.next_history == history {
+            self.next_history = History(rand::random());
+        }
+        // The markers are read before the claim, so that afterwards this member has applied every
+        // entry that a marker of its own cluster names.
+        let mut ends = Ends::default();
+        self.place.check(&*writer.destination, history, || {
+            ends = Ends::read(&*writer.destination, history)?;
+            Ok(!ends.names.is_empty())
+        })?;
+        if let Some(other) = ends.intact.iter().find(|end| end.encoding != writer.encoding) {
+            bail!(self.refusal(history, other.encoding.layers()));
+        }
+        let end = End { encoding: writer.encoding.clone(), ..merge(&ends.intact) };
+        let reach = end.snapshots.first().map(|_| end.position);
+        let claim = |mark: BackupMark| {
+            let is_own = mark.member == writer.source.member_id() && mark.history == history.0;
+            // The mark must not promise more than this destination has.
+            let saved = mark.saved.map(Position::from).min(reach).map(Into::into);
+            (is_own || mark == seen).then_some(BackupMark { saved, ..mark })
+        };
+        if !writer.propose(claim) {
+            return Ok(None);
+        }
+        if ends.is_forked || ends.intact.iter().any(|end| self.is_foreign(end.position)) {
+            let text = "Two clusters have continued this history. Each now has a new one.\n";
+            writer.put(&history.end(FORKED), &mut once(Ok(text.into())))?;
+            tracing::warn!(%history,
+                "a copy of this cluster has written to its backup; beginning a new history");
+            return self.begin(seen);
+        }
+        if reach.is_none() && seen.saved.is_some() {
+            writer.state().counts.failures += 1;
+            tracing::warn!(%history,
+                "this member sees no files of the backup; beginning with a new snapshot");
+        }
+        let mut turn = Turn::new(history, &self.name, end, ends.names);
+        // The former writer may have found that files are lost.
+        turn.is_broken = reach.is_some() && seen.saved.is_none();
+        Ok(Some(turn))
+    }
+
+    /// Whether this cluster's log certainly never had `position`. Of two clusters that continue one
+    /// history, the one that is behind always finds that.
+    fn is_foreign(&self, position: Position) -> bool {
+        let source = &self.writer.source;
+        match source.commands(position.index..position.index + 1).pop() {
+            _ if position == Position::default() => false,
+            Some(command) => !decode(command).is_ok_and(|command| command.id == position.command),
+            None => source.position().is_some_and(|own| own.index < position.index),
+        }
+    }
+}
+
+/// The last of the sorted `markers`, with the later snapshots of the others. Those may follow a
+/// gap that only their own marker knows.
+fn merge(markers: &[End]) -> End {
+    let Some((last, others)) = markers.split_last() else { return End::default() };
+    let mut end = last.clone();
+    let first = end.snapshots.first().map_or(0, |snapshot| snapshot.position.index);
+    let others = others.iter().flat_map(|other| &other.snapshots);
+    end.snapshots.extend(others.filter(|snapshot| snapshot.position.index > first).cloned());
+    end.snapshots.sort_by_key(|snapshot| snapshot.position);
+    end.snapshots.dedup_by_key(|snapshot| snapshot.position);
+    end
+}

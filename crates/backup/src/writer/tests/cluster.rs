@@ -1,0 +1,247 @@
+//! Members whose real writers run in virtual time. Raft is a list of commands that all can append.
+
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use bytes::Bytes;
+use coracle_api::console::Backup;
+use coracle_core::api::coraclepb::command::Request;
+use coracle_core::api::coraclepb::{BackupMark, Command};
+use coracle_core::snapshot::Piece;
+use prost::Message;
+use tempfile::TempDir;
+
+use crate::destination::Destination;
+use crate::encoding::Encoding;
+use crate::format::{End, Hash, Position};
+use crate::writer::uploader::Uploader;
+use crate::writer::{Counts, Export, Options, Source, TICK, Watch, Writer};
+
+pub(super) const OPTIONS: Options = Options {
+    max_lag: Duration::from_secs(10),
+    snapshot_interval: Duration::from_secs(60),
+    retention: Duration::ZERO,
+};
+
+/// What a member has applied.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Applied {
+    pub(super) position: Position,
+    pub(super) mark: Option<BackupMark>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Machine {
+    /// The state of a member that is cut off from the others.
+    pub(super) stale: Option<Applied>,
+    /// The member's log lacks the entries up to this one.
+    pub(super) purged: u64,
+    pub(super) clock_ahead: Duration,
+}
+
+#[derive(Default)]
+pub(super) struct Shared {
+    pub(super) now: Duration,
+    pub(super) applied: Applied,
+    /// The entry with the index 1 is the first.
+    log: Vec<Bytes>,
+    pub(super) machines: Vec<Machine>,
+}
+
+impl Shared {
+    fn write(&mut self) {
+        let index = self.log.len() as u64 + 1;
+        let request = Some(Request::Put(Default::default()));
+        self.log.push(Command { id: index, request, ..Command::default() }.encode_to_vec().into());
+        let unix_millis = self.now.as_millis() as u64 + 1;
+        self.applied.position =
+            Position { index, command: index, revision: index as i64, unix_millis };
+    }
+}
+
+struct Node {
+    shared: Arc<Mutex<Shared>>,
+    number: usize,
+}
+
+impl Node {
+    fn applied(&self) -> Applied {
+        let shared = self.shared.lock().unwrap();
+        shared.machines[self.number].stale.unwrap_or(shared.applied)
+    }
+
+    fn connected(&self) -> Result<MutexGuard<'_, Shared>> {
+        let shared = self.shared.lock().unwrap();
+        ensure!(shared.machines[self.number].stale.is_none(), "no leader");
+        Ok(shared)
+    }
+}
+
+impl Source for Node {
+    fn member_id(&self) -> u64 {
+        self.number as u64 + 1
+    }
+
+    fn is_leader(&self) -> bool {
+        self.number == 0
+    }
+
+    fn has_peers(&self) -> bool {
+        self.shared.lock().unwrap().machines.len() > 1
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.shared.lock().unwrap().now
+    }
+
+    /// Unlike a real node, it trusts every jump at once.
+    fn trusted_time(&self) -> Option<u64> {
+        let shared = self.shared.lock().unwrap();
+        Some((shared.now + shared.machines[self.number].clock_ahead).as_millis() as u64)
+    }
+
+    fn lag_by_times(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn position(&self) -> Option<Position> {
+        Some(self.applied().position)
+    }
+
+    fn mark(&self) -> Option<BackupMark> {
+        self.applied().mark
+    }
+
+    fn propose(&self, mark: BackupMark) -> Result<()> {
+        let current = &mut self.connected()?.applied.mark;
+        if mark.sequence > current.map_or(0, |it| it.sequence) {
+            *current = Some(mark);
+        }
+        Ok(())
+    }
+
+    fn commands(&self, range: Range<u64>) -> Vec<Bytes> {
+        let end = range.end.min(self.applied().position.index + 1);
+        let shared = self.shared.lock().unwrap();
+        let is_kept = range.start > shared.machines[self.number].purged;
+        (range.start..end)
+            .filter(|_| is_kept)
+            .map(|it| shared.log[it as usize - 1].clone())
+            .collect()
+    }
+
+    fn snapshot(&self) -> Result<(Position, Export)> {
+        let position = self.connected()?.applied.position;
+        let content = Piece::Bytes { bytes: "a secret".into(), remaining: 0 };
+        let mut pieces = [content, Piece::Checksum("sum".into())].into_iter();
+        Ok((position, Box::new(move || Ok(pieces.next().unwrap()))))
+    }
+
+    fn hash(&self, revision: i64) -> Result<Hash> {
+        Ok(Hash { value: 0, revision, compact_revision: 0 })
+    }
+
+    fn describe(&self, _: &mut End) {}
+
+    fn record(&self, _: String) {}
+}
+
+struct Process {
+    writer: Arc<Writer>,
+    uploader: Uploader,
+    watch: Watch,
+}
+
+pub(super) struct Member {
+    /// These three take effect at the next start.
+    pub(super) destination: Arc<dyn Destination>,
+    pub(super) options: Options,
+    pub(super) encoding: Encoding,
+    pub(super) is_paused: bool,
+    process: Option<Process>,
+    folder: TempDir,
+}
+
+pub(super) struct Cluster {
+    shared: Arc<Mutex<Shared>>,
+    pub(super) members: Vec<Member>,
+}
+
+impl Cluster {
+    /// Starts one member for each destination, and writes until the backup has begun.
+    pub(super) fn new(destinations: Vec<Arc<dyn Destination>>, options: Options) -> Cluster {
+        let machines = vec![Machine::default(); destinations.len()];
+        let mut shared = Shared { machines, ..Shared::default() };
+        shared.write();
+        let member = |destination| Member {
+            destination,
+            options,
+            encoding: Encoding::default(),
+            is_paused: false,
+            process: None,
+            folder: TempDir::new().unwrap(),
+        };
+        let members = Vec::from_iter(destinations.into_iter().map(member));
+        let mut cluster = Cluster { shared: Arc::new(Mutex::new(shared)), members };
+        (0..cluster.members.len()).for_each(|number| cluster.start(number));
+        cluster.write_for(10);
+        cluster
+    }
+
+    pub(super) fn shared(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().unwrap()
+    }
+
+    /// Starts a member, or kills it and starts it again.
+    pub(super) fn start(&mut self, number: usize) {
+        let source = Box::new(Node { shared: self.shared.clone(), number });
+        let Member { destination, options, encoding, folder, process, .. } =
+            &mut self.members[number];
+        let folder = folder.path().to_owned();
+        let writer =
+            Arc::new(Writer::new(source, destination.clone(), *options, encoding.clone(), folder));
+        let uploader = Uploader::new(writer.clone());
+        *process = Some(Process { writer, uploader, watch: Watch::default() });
+    }
+
+    pub(super) fn kill(&mut self, number: usize) {
+        self.members[number].process = None;
+    }
+
+    pub(super) fn mark(&self) -> BackupMark {
+        self.shared().applied.mark.unwrap_or_default()
+    }
+
+    /// The number of the member that the mark names.
+    pub(super) fn writer(&self) -> usize {
+        self.mark().member as usize - 1
+    }
+
+    pub(super) fn status(&self, number: usize) -> (Backup, Counts) {
+        self.members[number].process.as_ref().unwrap().writer.status()
+    }
+
+    /// Lets `seconds` pass, with one write in each.
+    pub(super) fn write_for(&mut self, seconds: u64) {
+        for _ in 0..seconds {
+            self.shared().write();
+            self.idle_for(1);
+        }
+    }
+
+    pub(super) fn idle_for(&mut self, seconds: u64) {
+        for _ in 0..u128::from(seconds) * 1_000 / TICK.as_millis() {
+            self.shared().now += TICK;
+            let running = self.members.iter_mut().filter(|member| !member.is_paused);
+            for process in running.filter_map(|member| member.process.as_mut()) {
+                process.uploader.tick();
+                while process.uploader.upkeep.is_working() {
+                    std::thread::yield_now();
+                }
+                process.writer.watch(&mut process.watch);
+            }
+        }
+    }
+}

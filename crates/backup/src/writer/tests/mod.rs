@@ -1,0 +1,327 @@
+//! Tests who writes the backup and what it reports, in virtual time and with faults.
+
+mod cluster;
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use coracle_core::api::coraclepb::BackupMark;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use self::cluster::{Cluster, OPTIONS};
+use super::Options;
+use crate::catalog::Catalog;
+use crate::destination::memory::{Fault, Memory};
+use crate::destination::{Address, Destination};
+use crate::format::History;
+
+const YEAR: Duration = Duration::from_secs(365 * 86_400);
+const SHORT_RETENTION: Options = Options { retention: Duration::from_secs(300), ..OPTIONS };
+
+/// Members that share one destination. Each has a connection of its own, which can fail.
+fn start(size: usize, options: Options) -> (Cluster, Vec<Memory>) {
+    let shared = Memory::default();
+    let links = Vec::from_iter((0..size).map(|_| shared.working()));
+    let destinations = links.iter().map(|link| Arc::new(link.clone()) as _).collect();
+    (Cluster::new(destinations, options), links)
+}
+
+fn catalog(cluster: &Cluster, destination: &dyn Destination) -> Catalog {
+    Catalog::read(destination, History(cluster.mark().history)).unwrap()
+}
+
+/// Checks that the files reach at least as far as the members report.
+fn assert_honest(cluster: &Cluster, destination: &dyn Destination) {
+    let reach = catalog(cluster, destination).periods().last().map(|period| period.to.index);
+    let saved = cluster.mark().saved.map(|saved| saved.index);
+    assert!(saved <= reach, "{saved:?} is reported, {reach:?} can be restored");
+}
+
+/// Lets the writer finish, and checks that all writes are backed up. Returns the number of gaps.
+fn complete(cluster: &mut Cluster, destination: &dyn Destination) -> usize {
+    cluster.idle_for(45);
+    let catalog = catalog(cluster, destination);
+    let last = cluster.shared().applied.position;
+    assert_eq!(catalog.periods().last().map(|period| period.to), Some(last));
+    assert_eq!(catalog.problems(), [""; 0]);
+    let (status, _) = cluster.status(cluster.writer());
+    assert_eq!((status.lag_ms, status.error), (0, None));
+    catalog.periods().len() - 1
+}
+
+fn error_of(cluster: &Cluster, member: usize) -> String {
+    cluster.status(member).0.error.unwrap_or_default()
+}
+
+#[test]
+fn random_faults_leave_no_gap_and_no_false_report() {
+    const FAULTS: [Fault; 5] =
+        [Fault::Down, Fault::Full, Fault::LosesAnswers, Fault::WriteOnce, Fault::NoDeletions];
+    for seed in 0..12 {
+        println!("seed {seed}");
+        let mut random = StdRng::seed_from_u64(seed);
+        let (mut cluster, links) = start(3, SHORT_RETENTION);
+        let files = links[0].working();
+        for _ in 0..25 {
+            let member = if random.random() { cluster.writer() } else { random.random_range(0..3) };
+            let fault = Some(FAULTS[random.random_range(0..FAULTS.len())]);
+            let applied = cluster.shared().applied;
+            match random.random_range(0..12) {
+                0 => cluster.kill(member),
+                1 | 2 => cluster.start(member),
+                3 => cluster.members[member].is_paused ^= true,
+                4 => cluster.shared().machines[member].stale = Some(applied),
+                5 => {
+                    cluster.shared().machines[member].clock_ahead = YEAR * random.random_range(0..2)
+                }
+                6 => links[member].set_fault(fault),
+                7 => links.iter().for_each(|link| link.set_fault(fault)),
+                8 | 9 => links.iter().for_each(|link| link.set_fault(None)),
+                _ => cluster.shared().machines[member].stale = None,
+            }
+            for _ in 0..random.random_range(1..6) {
+                cluster.write_for(random.random_range(0..8));
+                assert_honest(&cluster, &files);
+            }
+        }
+        for (member, link) in links.iter().enumerate() {
+            link.set_fault(None);
+            cluster.shared().machines[member].stale = None;
+            if !std::mem::take(&mut cluster.members[member].is_paused) {
+                cluster.start(member);
+            }
+        }
+        cluster.write_for(5);
+        assert_eq!(complete(&mut cluster, &files), 0);
+        assert_eq!(Catalog::all(&files).unwrap().len(), 1);
+    }
+}
+
+#[test]
+fn the_lag_stays_within_its_limit_whatever_stops_the_writer() {
+    let stops: [fn(&mut Cluster, &Memory); 5] = [
+        |cluster, _| cluster.kill(0),
+        |cluster, _| cluster.members[0].is_paused = true,
+        |cluster, _| {
+            let mut shared = cluster.shared();
+            shared.machines[0].stale = Some(shared.applied);
+        },
+        |_, link| link.set_fault(Some(Fault::Down)),
+        |_, link| link.set_fault(Some(Fault::Full)),
+    ];
+    for stop in stops {
+        let (mut cluster, links) = start(3, OPTIONS);
+        stop(&mut cluster, &links[0]);
+        for _ in 0..30 {
+            cluster.write_for(1);
+            assert!(cluster.status(2).0.lag_ms <= 10_000);
+        }
+        assert_eq!(complete(&mut cluster, &links[1]), 0);
+    }
+}
+
+#[test]
+fn a_member_that_cannot_upload_its_first_snapshot_does_not_keep_the_backup() {
+    let full = Memory::default();
+    full.set_fault(Some(Fault::Full));
+    let working = full.working();
+    let mut cluster = Cluster::new(vec![Arc::new(full), Arc::new(working.clone())], OPTIONS);
+    complete(&mut cluster, &working);
+}
+
+#[test]
+fn a_repaired_writer_lets_a_member_with_the_entries_continue() {
+    for outage in [0, 100] {
+        let (mut cluster, links) = start(3, OPTIONS);
+        links.iter().for_each(|link| link.set_fault(Some(Fault::Down)));
+        cluster.write_for(3);
+        let last = cluster.shared().applied.position.index;
+        cluster.shared().machines[0].purged = last;
+        cluster.start(0);
+        cluster.write_for(outage);
+        links.iter().for_each(|link| link.set_fault(None));
+        assert_eq!(complete(&mut cluster, &links[0]), 0);
+        assert_ne!(cluster.writer(), 0);
+    }
+}
+
+#[test]
+fn if_no_member_has_the_entries_the_backup_continues_after_a_gap() {
+    let (mut cluster, links) = start(3, OPTIONS);
+    links.iter().for_each(|link| link.set_fault(Some(Fault::Down)));
+    cluster.write_for(30);
+    let last = cluster.shared().applied.position.index;
+    cluster.shared().machines.iter_mut().for_each(|machine| machine.purged = last);
+    links.iter().for_each(|link| link.set_fault(None));
+    assert_eq!(complete(&mut cluster, &links[0]), 1);
+}
+
+#[test]
+fn a_clock_that_is_a_year_ahead_deletes_no_snapshot_of_the_retention() {
+    let (mut cluster, links) = start(1, SHORT_RETENTION);
+    cluster.write_for(500);
+    let before = catalog(&cluster, &links[0]).snapshots;
+    assert!(before[0].index > 1, "the retention has not begun");
+    cluster.shared().machines[0].clock_ahead = YEAR;
+    cluster.write_for(12);
+    let after = catalog(&cluster, &links[0]).snapshots;
+    assert!(before[before.len() - 5..].iter().all(|it| after.contains(it)), "{after:?}");
+}
+
+#[test]
+fn keys_that_may_not_delete_fail_only_the_retention() {
+    for options in [OPTIONS, SHORT_RETENTION] {
+        let (mut cluster, links) = start(1, options);
+        links[0].set_fault(Some(Fault::NoDeletions));
+        cluster.start(0);
+        cluster.write_for(500);
+        cluster.idle_for(10);
+        let (status, counts) = cluster.status(0);
+        assert_eq!((status.lag_ms, catalog(&cluster, &links[0]).snapshots.len()), (0, 9));
+        match options.retention.is_zero() {
+            true => assert_eq!((status.error, counts.failures), (None, 0)),
+            false => assert!(error_of(&cluster, 0).contains("--backup-retention=0")),
+        }
+    }
+}
+
+#[test]
+fn a_destination_that_was_emptied_or_set_back_gets_the_writes_again() {
+    for is_emptied in [false, true] {
+        let (mut cluster, links) = start(1, OPTIONS);
+        let earlier = links[0].files.lock().unwrap().clone();
+        cluster.write_for(20);
+        *links[0].files.lock().unwrap() = if is_emptied { Default::default() } else { earlier };
+        cluster.write_for(5);
+        assert_honest(&cluster, &links[0]);
+        assert_eq!(complete(&mut cluster, &links[0]), 0);
+    }
+}
+
+#[test]
+fn a_lost_snapshot_counts_as_lag_until_it_is_replaced() {
+    let (mut cluster, links) = start(1, OPTIONS);
+    cluster.idle_for(10);
+    links[0].files.lock().unwrap().retain(|name, _| !name.ends_with(".db"));
+    links[0].set_fault(Some(Fault::Full));
+    cluster.idle_for(700);
+    assert!(cluster.status(0).0.lag_ms > 60_000);
+    links[0].set_fault(None);
+    cluster.idle_for(45);
+    assert_eq!(cluster.status(0).0.lag_ms, 0);
+    assert_honest(&cluster, &links[0]);
+}
+
+/// What `coracle ctl backup end` replicates.
+fn end_backup(cluster: &Cluster) {
+    let sequence = cluster.mark().sequence + 1;
+    let ended = BackupMark { sequence, history: 1, is_ended: true, ..BackupMark::default() };
+    cluster.shared().applied.mark = Some(ended);
+}
+
+fn in_folder(path: &Path) -> (Cluster, Arc<dyn Destination>) {
+    let folder = || Address::Folder(path.to_owned()).open(&[]).unwrap();
+    (Cluster::new(vec![folder(), folder(), folder()], OPTIONS), folder())
+}
+
+#[test]
+fn no_member_writes_beneath_an_absent_mount_even_after_a_restart() {
+    for below in ["mount", "mount/backups"] {
+        let home = tempfile::tempdir().unwrap();
+        let [mount, away] = ["mount", "away"].map(|name| home.path().join(name));
+        let (mut cluster, folder) = in_folder(&home.path().join(below));
+        fs::rename(&mount, &away).and_then(|()| fs::create_dir(&mount)).unwrap();
+        cluster.write_for(30);
+        (0..3).for_each(|member| cluster.start(member));
+        cluster.write_for(70);
+        for (status, counts) in (0..3).map(|member| cluster.status(member)) {
+            assert!(status.lag_ms > 60_000 && counts.failures > 0);
+            assert!(status.error.unwrap().contains("mount that again"));
+        }
+        // This fails unless the mount point is still empty.
+        fs::rename(&away, &mount).unwrap();
+        assert_eq!(complete(&mut cluster, &*folder), 0);
+    }
+}
+
+#[test]
+fn the_operator_gives_up_a_lost_folder_by_ending_the_backup() {
+    let home = tempfile::tempdir().unwrap();
+    let (mut cluster, folder) = in_folder(&home.path().join("backups"));
+    fs::remove_dir_all(home.path().join("backups")).unwrap();
+    cluster.write_for(10);
+    assert!(error_of(&cluster, 0).contains("coracle ctl backup end"));
+    end_backup(&cluster);
+    complete(&mut cluster, &*folder);
+}
+
+#[cfg(feature = "encodings")]
+mod encodings {
+    use super::*;
+    use crate::encoding::Encoding;
+
+    fn new_key() -> Encoding {
+        let key = age::pq::Identity::generate().to_public().to_string();
+        Encoding::new(true, [&*key].into_iter()).unwrap()
+    }
+
+    fn restart_with(cluster: &mut Cluster, member: usize, encoding: &Encoding) {
+        cluster.members[member].encoding = encoding.clone();
+        cluster.start(member);
+        cluster.write_for(12);
+    }
+
+    fn plain_files(link: &Memory) -> usize {
+        let files = link.files.lock().unwrap();
+        files.keys().filter(|name| !name.contains("/end/") && !name.ends_with(".age")).count()
+    }
+
+    #[test]
+    fn after_one_member_has_a_key_no_other_writes_plain_text() {
+        let (mut cluster, links) = start(3, OPTIONS);
+        let key = new_key();
+        restart_with(&mut cluster, 2, &key);
+        let plain = plain_files(&links[0]);
+        cluster.kill(2);
+        cluster.write_for(20);
+        assert!(error_of(&cluster, 0).contains("is compressed and encrypted, but"));
+        // A member of 0.3.0 replicates marks without the encoding.
+        let mark = BackupMark { is_compressed: false, keys: 0, ..cluster.mark() };
+        let former = cluster.shared().applied.mark.replace(mark);
+        cluster.write_for(20);
+        assert!(cluster.status(0).0.lag_ms > 30_000);
+        cluster.shared().applied.mark = former;
+        restart_with(&mut cluster, 1, &key);
+        assert_eq!(complete(&mut cluster, &links[0]), 0);
+        assert_eq!(plain_files(&links[0]), plain);
+        assert_eq!(Catalog::all(&links[0]).unwrap().len(), 2);
+    }
+
+    #[test]
+    fn another_key_or_none_needs_the_end_of_the_backup() {
+        for other in [new_key(), Encoding::default()] {
+            let (mut cluster, links) = start(1, OPTIONS);
+            restart_with(&mut cluster, 0, &new_key());
+            restart_with(&mut cluster, 0, &other);
+            assert!(error_of(&cluster, 0).contains("coracle ctl backup end"));
+            end_backup(&cluster);
+            complete(&mut cluster, &links[0]);
+            assert_eq!(catalog(&cluster, &links[0]).end.unwrap().encoding, other);
+        }
+    }
+
+    #[test]
+    fn a_restored_cluster_writes_no_plain_text_beside_an_encrypted_history() {
+        let (mut original, links) = start(1, OPTIONS);
+        restart_with(&mut original, 0, &new_key());
+        let plain = plain_files(&links[0]);
+        let mut restored = Cluster::new(vec![Arc::new(links[0].clone())], OPTIONS);
+        assert!(error_of(&restored, 0).contains("has the encrypted history"));
+        assert_eq!(plain_files(&links[0]), plain);
+        end_backup(&restored);
+        complete(&mut restored, &links[0]);
+    }
+}

@@ -1,0 +1,120 @@
+//! The time during which this member writes the backup: continues its files and its end marker.
+
+use std::iter::once;
+
+use anyhow::Result;
+use coracle_core::api::coraclepb::BackupMark;
+
+use super::Writer;
+use crate::catalog::Ends;
+use crate::format::{End, History, Snapshot, Span};
+
+pub(super) struct Turn {
+    pub(super) history: History,
+    /// The name of this process's end marker.
+    name: String,
+    /// The next end marker, and the last one that this member has stored.
+    pub(super) end: End,
+    stored: Option<End>,
+    /// The names of the end markers that the claim has found, sorted, unless they were deleted.
+    markers: Vec<String>,
+    /// Whether this member has tried to delete those.
+    has_tidied: bool,
+    /// Whether files are lost that the end of the backup needs, until there is a new snapshot.
+    pub(super) is_broken: bool,
+}
+
+impl Turn {
+    pub(super) fn new(history: History, name: &str, end: End, mut markers: Vec<String>) -> Turn {
+        markers.sort();
+        let name = name.to_owned();
+        Turn { history, name, end, stored: None, markers, has_tidied: false, is_broken: false }
+    }
+
+    pub(super) fn has_stored(&self) -> bool {
+        self.stored.is_some()
+    }
+
+    /// Whether the marker or the mark must be replaced before the next log is due.
+    pub(super) fn has_news(&self, mark: BackupMark, is_idle: bool) -> bool {
+        // While clients write, a change of the marker waits for the next log.
+        let is_changed = |stored: &End| {
+            (is_idle && *stored != self.end) || stored.snapshots != self.end.snapshots
+        };
+        self.stored.as_ref().is_none_or(is_changed) || (self.is_broken && mark.saved.is_some())
+    }
+
+    /// Whether the destination has this member's last marker, and no unknown one. Otherwise another
+    /// member has written, or the destination was emptied, exchanged or set back.
+    pub(super) fn is_undisturbed(&self, writer: &Writer) -> Result<bool> {
+        let mut names = Ends::names(&*writer.destination, self.history)?;
+        let Some(stored) = &self.stored else {
+            names.sort();
+            return Ok(names == self.markers);
+        };
+        if names.iter().any(|name| *name != self.name && !self.markers.contains(name)) {
+            return Ok(false);
+        }
+        let found = Ends::bytes(&*writer.destination, &self.history.end(&self.name))?;
+        Ok(found.as_deref() == Some(&stored.encode()?))
+    }
+
+    /// Whether the next upload is a snapshot, because there is none or the log lacks entries.
+    pub(super) fn needs_snapshot(&self, writer: &Writer) -> bool {
+        self.end.snapshots.is_empty() || writer.lacks_log_after(self.end.position.index)
+    }
+
+    pub(super) fn put_snapshot(&mut self, writer: &Writer) -> Result<()> {
+        let gap_from = self.end.snapshots.first().map(|_| self.end.position);
+        let (position, export) = writer.source.snapshot()?;
+        // Without this mark the upload still succeeds, but may be followed by another gap.
+        writer.renew(|mark| BackupMark { keep_from: position.index, ..mark });
+        let snapshot = writer.put_snapshot(self.history, position, export)?;
+        if let Some(from) = gap_from {
+            writer.state().counts.gaps += 1;
+            tracing::warn!(%from, to = %position, "the backup has a gap");
+        }
+        self.end.snapshots.push(Snapshot { gap_from, ..snapshot });
+        self.end.position = position;
+        self.is_broken = false;
+        Ok(())
+    }
+
+    pub(super) fn put_log(&mut self, writer: &Writer) -> Result<()> {
+        let from = self.end.position;
+        if let Some(to) = writer.source.position().filter(|to| to.index > from.index) {
+            writer.put_log(self.history, Span { from, to })?;
+            self.end.position = to;
+        }
+        Ok(())
+    }
+
+    /// Writes the end marker, tells the other members, and deletes older markers.
+    pub(super) fn store(&mut self, writer: &Writer) -> Result<()> {
+        writer.source.describe(&mut self.end);
+        if self.stored.as_ref() != Some(&self.end) {
+            writer.put(&self.history.end(&self.name), &mut once(self.end.encode()))?;
+            if self.stored.replace(self.end.clone()).is_none() {
+                let history = self.history.to_string();
+                let destination = writer.destination.to_string();
+                let files = writer.encoding.layers().to_string();
+                tracing::info!(history, destination, files, "this member writes the backup");
+            }
+        }
+        let saved = (!self.is_broken).then(|| self.end.position.into());
+        let keep_from = self.end.position.index;
+        let is_told = writer.source.mark().is_some_and(|mark| mark.saved == saved);
+        let tell = || writer.renew(|mark| BackupMark { saved, keep_from, ..mark });
+        if (is_told || (!writer.is_stopping() && tell())) && !self.has_tidied {
+            self.has_tidied = true;
+            // An older marker does no harm, so keys that may not delete are sufficient.
+            self.markers.retain(|other| *other != self.name);
+            self.markers.retain(|other| {
+                let removed = writer.destination.remove(&self.history.end(other));
+                let error = removed.err().map(|error| format!("{error:#}"));
+                error.inspect(|error| tracing::debug!(error, "an older end marker stays")).is_some()
+            });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,59 @@
+//! Downloads the next logs while one is applied. A backup has a small log for every few seconds,
+//! so the delay of each request would otherwise be nearly the whole time of a restore.
+
+use std::collections::BTreeMap;
+use std::io::{Cursor, Read};
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+
+use anyhow::{Result, anyhow};
+use coracle_backup::destination::{Destination, Reader};
+
+/// So many files are downloaded at once, and of each at most so many bytes before it is opened.
+const FILES: usize = 32;
+const BYTES: u64 = 1 << 20;
+
+pub(super) struct Ahead {
+    destination: Arc<dyn Destination>,
+    downloads: BTreeMap<String, JoinHandle<Result<Option<Reader>>>>,
+}
+
+impl Ahead {
+    pub(super) fn new(destination: Arc<dyn Destination>) -> Ahead {
+        Ahead { destination, downloads: BTreeMap::new() }
+    }
+
+    /// As [`Destination::open`]. `following` are the files that will probably be opened next.
+    pub(super) fn open(
+        &mut self,
+        name: &str,
+        following: impl Iterator<Item = String>,
+    ) -> Result<Option<Reader>> {
+        let mut former = std::mem::take(&mut self.downloads);
+        let wanted = former.remove(name);
+        for next in following.take(FILES) {
+            // Without a thread, the file is downloaded when it is opened.
+            if let Some(download) = former.remove(&next).or_else(|| self.begin(next.clone())) {
+                self.downloads.insert(next, download);
+            }
+        }
+        match wanted {
+            Some(download) => download.join().map_err(|_| anyhow!("a download has panicked"))?,
+            None => self.destination.open(name),
+        }
+    }
+
+    fn begin(&self, name: String) -> Option<JoinHandle<Result<Option<Reader>>>> {
+        let destination = self.destination.clone();
+        let download = move || {
+            let Some(mut file) = destination.open(&name)? else { return Ok(None) };
+            let mut first = Vec::new();
+            match (&mut file).take(BYTES).read_to_end(&mut first) {
+                Ok(_) => Ok(Some(Box::new(Cursor::new(first).chain(file)) as Reader)),
+                // The caller reads it again, and then learns where it fails.
+                Err(_) => destination.open(&name),
+            }
+        };
+        thread::Builder::new().name("download".to_owned()).spawn(download).ok()
+    }
+}
