@@ -36,8 +36,8 @@ pub(crate) struct Options {
     /// Measure what reading all files in the background costs instead.
     #[arg(long, group = "part")]
     scrub: bool,
-    /// Measure what a backup costs, and restores of 1 GB and 10 GB, instead. It takes 30 GB of
-    /// disk.
+    /// Measure a backup's cost and size, and restores of up to 10 GB and from S3, instead. It takes
+    /// 30 GB of disk.
     #[arg(long, group = "part")]
     backup: bool,
     /// Compare only the server CPU per operation under h2load, and write nothing.
@@ -108,6 +108,11 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
     command.arg("--folder").arg(scratch());
     if let Some(program) = h2load {
         command.arg("--h2load").arg(program);
+    }
+    if options.backup {
+        let seaweedfs = steps.step("s3", "an S3 server", setup::seaweedfs)?;
+        let kubernetes = steps.step("kubernetes", "its API server", setup::kubernetes)?;
+        command.arg("--seaweedfs").arg(seaweedfs).arg("--kubernetes").arg(kubernetes);
     }
     if options.fairness {
         command.arg("--only=fairness");

@@ -100,7 +100,7 @@ enum Part {
 /// The parts after this one run only by name or with `--long`.
 const LAST_DEFAULT: Part = Part::Sim;
 /// The part of a test in Rust, by the first prefix that its name has. All others are in `unit`.
-const PREFIXES: [(&str, Part); 15] = [
+const PREFIXES: [(&str, Part); 17] = [
     ("source::", Part::Source),
     ("processes::rolling::", Part::Upgrade),
     ("processes::conformance::long::sequences_1", Part::Conformance1),
@@ -109,6 +109,8 @@ const PREFIXES: [(&str, Part); 15] = [
     ("processes::conformance::long::sequences_4", Part::Conformance4),
     ("processes::long::lasting_faults::", Part::Lasting),
     ("processes::healing::long::", Part::Healing),
+    ("processes::backup::long::image::", Part::Dist),
+    ("processes::backup::long::kubernetes::", Part::Applications),
     ("processes::backup::long::", Part::Backups),
     ("processes::long::largest_requests::", Part::Limits),
     ("processes::long::applications::", Part::Applications),
@@ -282,7 +284,12 @@ impl Plan<'_> {
         });
         tests.iter_mut().for_each(|test| test.name += "::packaged");
         let binary = paths::target().join("dist/root/usr/local/bin/coracle");
-        self.queue(self.with_programs(self.selected(tests))?, &[("CORACLE_BIN", binary.into())]);
+        let variables = [
+            ("CORACLE_BIN", binary.into()),
+            ("CORACLE_SEAWEEDFS", setup::seaweedfs()?.into()),
+            ("CORACLE_DECODERS", setup::decoders()?.into()),
+        ];
+        self.queue(self.with_programs(self.selected(tests))?, &variables);
         Ok(())
     }
 

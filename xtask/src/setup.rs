@@ -52,6 +52,8 @@ const CONDA_APPLICATIONS: [&str; 3] =
 const PATRONI: &str = "patroni[etcd3,psycopg2-binary]==4.1.5";
 /// An S3 server, from conda-forge.
 const SEAWEEDFS: &str = "seaweedfs=4.18";
+/// The common tools for the formats of encrypted and compressed backups, from conda-forge.
+const DECODERS: [&str; 2] = ["age=1.3", "zstd=1.5"];
 
 /// Programs of the distribution and their Debian packages.
 const TEST_PROGRAMS: [(&str, &str); 4] =
@@ -120,13 +122,23 @@ pub(crate) fn protoc() -> Result<PathBuf> {
 pub(crate) fn applications() -> Result<PathBuf> {
     python_packages()?;
     pip_install(&[PATRONI])?;
-    conda("conda", &CONDA_APPLICATIONS, &["kube-apiserver", "kubectl", "postgres"])
+    kubernetes()
 }
 
 /// Installs an S3 server; returns its path.
 pub(crate) fn seaweedfs() -> Result<PathBuf> {
     programs(&[("curl", "curl")])?;
     Ok(conda("seaweedfs", &[SEAWEEDFS], &["weed"])?.join("weed"))
+}
+
+/// Installs `age` and `zstd`; returns their folder.
+pub(crate) fn decoders() -> Result<PathBuf> {
+    conda("decoders", &DECODERS, &["age", "age-keygen", "zstd"])
+}
+
+/// Installs Kubernetes' programs and PostgreSQL; returns their folder.
+pub(crate) fn kubernetes() -> Result<PathBuf> {
+    conda("conda", &CONDA_APPLICATIONS, &["kube-apiserver", "kubectl", "postgres"])
 }
 
 /// Installs `packages` into `.cache/NAME`, unless their `programs` are there; returns their folder.

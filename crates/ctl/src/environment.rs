@@ -174,8 +174,8 @@ pub trait Environment {
         Ok(Vec::new())
     }
 
-    /// Reads a time as the user has typed it, in milliseconds since 1970, and says on standard error
-    /// how it was understood.
+    /// Reads a time as the user has typed it, in milliseconds since 1970, and says on standard
+    /// error how it was understood.
     fn parse_time(&self, _text: &str) -> Result<u64, String> {
         Err("revisions have no times here; use --rev".into())
     }

@@ -25,6 +25,8 @@ pub(crate) type Files = BTreeMap<String, Vec<u8>>;
 pub(crate) struct Memory {
     pub(crate) files: Arc<Mutex<Files>>,
     fault: Arc<Mutex<Option<Fault>>>,
+    /// The kind of each request, as S3 would call it.
+    pub(crate) requests: Arc<Mutex<Vec<&'static str>>>,
 }
 
 impl Memory {
@@ -34,11 +36,16 @@ impl Memory {
 
     /// The same files, without faults.
     pub(crate) fn working(&self) -> Memory {
-        Memory { files: self.files.clone(), fault: Arc::default() }
+        Memory { files: self.files.clone(), ..Memory::default() }
     }
 
     fn has(&self, fault: Fault) -> bool {
         *self.fault.lock().unwrap() == Some(fault)
+    }
+
+    fn request(&self, kind: &'static str) -> Result<(), Outage> {
+        self.requests.lock().unwrap().push(kind);
+        self.answer()
     }
 
     fn answer(&self) -> Result<(), Outage> {
@@ -57,7 +64,7 @@ impl fmt::Display for Memory {
 
 impl Destination for Memory {
     fn list(&self, folder: &str) -> Result<Vec<(String, u64)>> {
-        self.answer()?;
+        self.request("LIST")?;
         let files = self.files.lock().unwrap();
         let below = files.keys().filter_map(|name| name.strip_prefix(folder));
         let names = below.filter_map(|rest| rest.trim_start_matches('/').split('/').next());
@@ -67,7 +74,7 @@ impl Destination for Memory {
     }
 
     fn put(&self, name: &str, pieces: Pieces<'_>) -> Result<()> {
-        self.answer()?;
+        self.request("PUT")?;
         ensure!(!self.has(Fault::Full), "full");
         let content = pieces.collect::<Result<Vec<_>>>()?.concat();
         let mut files = self.files.lock().unwrap();
@@ -78,14 +85,14 @@ impl Destination for Memory {
     }
 
     fn open_at(&self, name: &str, offset: u64) -> Result<Option<Reader>> {
-        self.answer()?;
+        self.request("GET")?;
         let files = self.files.lock().unwrap();
         let rest = files.get(name).map(|content| Cursor::new(content[offset as usize..].to_vec()));
         Ok(rest.map(|rest| Box::new(Download { memory: self.clone(), rest }) as _))
     }
 
     fn remove(&self, name: &str) -> Result<()> {
-        self.answer()?;
+        self.request("DELETE")?;
         ensure!(!self.has(Fault::NoDeletions), "denied");
         self.files.lock().unwrap().remove(name);
         Ok(())

@@ -39,8 +39,7 @@ impl Onlooker {
         };
         let lag = state.meter.observe(&*self.source);
         let now = self.source.monotonic();
-        let was_writer = mark.member == self.source.member_id();
-        if (was_writer || lag.silence > MAX_LAG)
+        if (!self.source.has_peers() || lag.silence > MAX_LAG)
             && state.warned.is_none_or(|at| now - at >= WARNING_PAUSE)
         {
             state.warned = Some(now);

@@ -142,3 +142,27 @@ fn the_retention_deletes_old_files_and_keeps_three_snapshots() -> Result<()> {
     assert!(backup.utl("verify")?.matches("have equal hashes").count() >= 2);
     Ok(())
 }
+
+#[test]
+fn a_cluster_that_has_lost_the_flag_warns_until_the_backup_is_ended() -> Result<()> {
+    const LAG: &str = "coracle_backup_lag_seconds";
+    let backup = Backup::new()?;
+    let mut cluster = backup.start(1, &[])?;
+    cluster.stop(0)?;
+    cluster.wrap(&[]);
+    let mut cluster = cluster.started()?;
+    ctl(&cluster, "put k v; user add root:r; user grant-role root root; user add ann:a")?;
+    eventually("the lag", || Ok(metric(&cluster, 0, LAG)? > 0.0))?;
+    assert!(diagnose(&cluster)?.contains("No member continues the backup"));
+    assert!(cluster.log(0).contains("no member continues the backup"));
+    refused(ctl(&cluster, "auth enable; --user=ann:a backup end"), "permission denied")?;
+    assert!(ctl(&cluster, "--user=root:r backup end")?.contains("has ended"));
+    ctl(&cluster, "--user=root:r auth disable")?;
+    cluster.stop(0)?;
+    let mut cluster = cluster.started()?;
+    assert!(metric(&cluster, 0, LAG).is_err() && !diagnose(&cluster)?.contains("the backup"));
+    cluster.stop(0)?;
+    let _cluster = backup.run(cluster)?;
+    assert_eq!(backup.histories()?.len(), 2);
+    Ok(())
+}

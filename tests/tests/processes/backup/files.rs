@@ -1,4 +1,4 @@
-//! Reads the stored backup of format 1, intact and with each file missing or damaged.
+//! Reads the stored backups, intact and with each file missing or damaged.
 
 use coracle_tests::released::archive::unpack;
 
@@ -9,9 +9,9 @@ const QUESTIONS: &str = "get --prefix app/; user get ann; role get reader";
 const ANSWERS: &str = "app/a\n3\napp/lock\nheld\nUser: ann\nRoles: reader\nRole reader\nKV \
                        Read:\n\tapp/a\nKV Write:\n";
 
-fn stored() -> Result<Backup> {
+pub(super) fn stored(name: &str) -> Result<Backup> {
     let backup = Backup::new()?;
-    unpack(Path::new("data/backups/format-1"), &backup.files()).map(|()| backup)
+    unpack(&Path::new("data/backups").join(name), &backup.files()).map(|()| backup)
 }
 
 /// Restores a snapshot; returns its hash and revisions.
@@ -27,17 +27,34 @@ fn restored_hash(backup: &Backup, flags: &str) -> Result<String> {
 #[test]
 #[ignore = "needs etcd"]
 fn coracle_and_etcd_serve_a_backup_of_format_1() -> Result<()> {
-    let backup = stored()?;
-    let verified = backup.utl("verify")?;
+    expect_stored_content(&stored("format-1")?, "")
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn coracle_and_etcd_serve_a_backup_of_4d8cd792() -> Result<()> {
+    expect_stored_content(&stored("4d8cd792")?, "")
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn coracle_and_etcd_serve_a_backup_of_format_2() -> Result<()> {
+    expect_stored_content(&stored("format-2")?, &encrypted::identity()?)
+}
+
+fn expect_stored_content(backup: &Backup, flags: &str) -> Result<()> {
+    let verified = backup.utl(&format!("verify {flags}"))?;
     assert!(verified.contains("have equal hashes") && verified.contains("equals the cluster's"));
     for kind in [Kind::Coracle, Kind::Etcd] {
-        let restored = backup.restore(kind, 1, "")?.started()?;
+        let restored = backup.restore(kind, 1, flags)?.started()?;
         assert_eq!(ctl(&restored, QUESTIONS)?, ANSWERS, "{kind:?}");
         assert!(ctl(&restored, "lease list")?.starts_with("found 1 leases"));
         assert_eq!(revision(&restored)?, 2_000_000_000);
         refused(ctl(&restored, "get app/a --rev=7"), "compacted")?;
     }
-    let earlier = backup.restore(Kind::Coracle, 1, "--rev=6 --keep-revisions")?.started()?;
+    let earlier = backup
+        .restore(Kind::Coracle, 1, &format!("--rev=6 --keep-revisions {flags}"))?
+        .started()?;
     let time = undo::time_of(&earlier, 3)?;
     assert_eq!(
         ctl(&earlier, &format!("get app/a; get app/a --time={time}"))?,
@@ -48,7 +65,7 @@ fn coracle_and_etcd_serve_a_backup_of_format_1() -> Result<()> {
 
 #[test]
 fn each_missing_or_damaged_file_is_named_and_gives_no_wrong_data() -> Result<()> {
-    let backup = stored()?;
+    let backup = stored("format-1")?;
     let (files, intact) = (files_in(&backup.files())?, restored_hash(&backup, "")?);
     assert!(files.len() >= 6, "{files:?}");
     for (file, other) in files.iter().zip(files.iter().cycle().skip(1)) {
@@ -79,7 +96,7 @@ fn each_missing_or_damaged_file_is_named_and_gives_no_wrong_data() -> Result<()>
 
 #[test]
 fn a_member_does_not_start_empty_after_a_killed_restore() -> Result<()> {
-    let backup = stored()?;
+    let backup = stored("format-1")?;
     // The restore hangs when it opens a snapshot.
     for file in files_in(&backup.files())?.iter().filter(|it| it.extension() == Some("db".as_ref()))
     {

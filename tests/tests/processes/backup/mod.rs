@@ -1,9 +1,12 @@
 //! Tests continuous backups, restores, times and `undo` with real members.
 
+mod bucket;
+mod encrypted;
 mod failover;
 mod files;
 mod histories;
 mod long;
+mod s3;
 mod undo;
 
 use std::fs;
@@ -61,6 +64,13 @@ fn metric(cluster: &Cluster, member: usize, name: &str) -> Result<f64> {
     let page = http_get(&cluster.client_address(member), "/metrics")?;
     let value = page.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     Ok(value.with_context(|| format!("no metric {name}"))?.parse()?)
+}
+
+/// What `diagnose` prints, whether or not it finds anything.
+fn diagnose(cluster: &Cluster) -> Result<String> {
+    let mut command = commands::coracle_ctl()?;
+    let found = command.args(["diagnose", "--endpoints", &cluster.endpoints()]).output()?;
+    Ok(String::from_utf8(found.stdout)?)
 }
 
 /// A running member whose metric `name` is 1.

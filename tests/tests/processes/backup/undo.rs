@@ -1,6 +1,8 @@
 //! Reads from a time, and `coracle ctl undo`.
 
+use std::fs::File;
 use std::io::{BufRead, BufReader};
+use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
 use coracle_tests::running::Running;
@@ -105,4 +107,76 @@ fn an_interrupted_undo_from_the_backup_is_finished_with_its_plan() -> Result<()>
     ctl(&cluster, "undo --apply")?;
     assert_eq!(ctl(&cluster, "get --prefix a")?, "a1\nv\na2\nlater\n");
     Ok(())
+}
+
+#[test]
+fn no_failure_of_a_preview_leaves_the_plan_before_it() -> Result<()> {
+    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    ctl(&cluster, "put k 1; put k 2; compaction 3; put new v")?;
+    for failing in ["k --rev=2", "k --time=1h", "k --time=soon", "k --rev=x", "k --tmie=1h", "k"] {
+        ctl(&cluster, "undo new --rev=3")?;
+        refused(ctl(&cluster, &format!("undo {failing}")), "Error")?;
+        refused(ctl(&cluster, "undo --apply"), "cannot open the plan").context(failing)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn neither_a_struck_line_nor_a_large_value_keeps_the_other_keys_away() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    for (key, bytes) in [("a", 1), ("b", 20_000), ("c", 1_000_000), ("d", 1), ("e", 1)] {
+        let value = cluster.folder().join("value");
+        fs::write(&value, "v".repeat(bytes))?;
+        let mut put = commands::coracle_ctl()?;
+        run(put.args(["--endpoints", &cluster.endpoints(), "put", key]).stdin(File::open(value)?))?;
+    }
+    ctl(&cluster, "del a z; undo a z --rev=6")?;
+    // The first large value exceeds this limit, and the second that of gRPC too.
+    cluster.stop(0)?;
+    cluster.add_flags(&["--max-request-bytes=10000"]);
+    let cluster = cluster.started()?;
+    let plan = cluster.folder().join("undo.plan");
+    assert_eq!(plan.metadata()?.permissions().mode() & 0o777, 0o600);
+    let edit = |from, to| fs::write(&plan, fs::read_to_string(&plan)?.replace(from, to));
+    edit("create \"e\"", "create \"f\"")?;
+    refused(ctl(&cluster, "undo --apply"), "line 8 of the plan")?;
+    assert_eq!(revision(&cluster)?, 7);
+    edit("create \"f\"", "# ")?;
+    refused(ctl(&cluster, "undo --apply"), "values too large: 2")?;
+    assert_eq!(ctl(&cluster, "get a z")?, "a\nv\nd\nv\n");
+    Ok(())
+}
+
+#[test]
+fn a_key_that_is_deleted_again_is_named_and_the_plan_stays() -> Result<()> {
+    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    // The line about this key fills a pipe, so the undo waits until its output is read.
+    let long = "z".repeat(100_000);
+    ctl(&cluster, &format!("put a 1; put {long} 1; del --from-key a"))?;
+    ctl(&cluster, &format!("undo a {{ --rev=3; put {long} 2"))?;
+    let mut apply = commands::coracle_ctl()?;
+    apply.current_dir(cluster.folder()).args([
+        "--endpoints",
+        &cluster.endpoints(),
+        "undo",
+        "--apply",
+    ]);
+    let mut apply = Running(apply.stdout(Stdio::piped()).spawn()?);
+    eventually("the key", || Ok(ctl(&cluster, "del a")? == "1\n"))?;
+    let report = std::io::read_to_string(apply.0.stdout.take().context("the output")?)?;
+    assert!(report.contains("gone   \"a\": it was deleted again") && !apply.0.wait()?.success());
+    ctl(&cluster, "undo --apply")?;
+    assert_eq!(ctl(&cluster, "get a")?, "a\n1\n");
+    Ok(())
+}
+
+#[test]
+fn a_local_time_is_shown_in_its_zone_and_refused_if_that_is_unknown() -> Result<()> {
+    let in_zone = |zone: &str| {
+        let mut command = commands::isolated(programs::coracle()?);
+        command.env("TZ", zone).args(["utl", "backup", "restore", "none", "--snapshot=none"]);
+        run(command.arg("--time=2026-07-01 12:00"))
+    };
+    refused(in_zone("Europe/Berlin"), "is read as Wed 2026-07-01 12:00:00.000 CEST (+02:00)")?;
+    refused(in_zone("Europe/Nowhere"), "TZ=Europe/Nowhere is no known time zone").map(drop)
 }

@@ -215,6 +215,26 @@ fn a_lost_snapshot_counts_as_lag_until_it_is_replaced() {
     assert_honest(&cluster, &links[0]);
 }
 
+/// `docs/backups.md` computes the price from these numbers.
+#[test]
+fn three_members_make_four_requests_for_each_log_and_few_while_idle() {
+    let options = Options { snapshot_interval: YEAR, ..OPTIONS };
+    let (mut cluster, links) = start(3, options);
+    let take = || {
+        let all =
+            Vec::from_iter(links.iter().flat_map(|it| it.requests.lock().unwrap().split_off(0)));
+        ["PUT", "LIST", "GET"].map(|kind| all.iter().filter(|it| **it == kind).count())
+    };
+    take();
+    cluster.write_for(500);
+    // With one write a second, a log begins every 5 s.
+    assert_eq!(take(), [200, 100, 100]);
+    cluster.idle_for(100);
+    take();
+    cluster.idle_for(320);
+    assert_eq!(take(), [0, 10, 10]);
+}
+
 /// What `coracle ctl backup end` replicates.
 fn end_backup(cluster: &Cluster) {
     let sequence = cluster.mark().sequence + 1;

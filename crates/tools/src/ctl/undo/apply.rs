@@ -96,6 +96,7 @@ impl Session<'_> {
             let has_objects = entries.iter().any(Entry::is_object);
             tokio::time::sleep(if has_objects { KUBERNETES_REACTION } else { REACTION }).await;
         }
+        progress = Progress::new();
         for batch in batches.iter().filter(|batch| !batch.is_empty()) {
             tally.reverted += self.look_again(&read(plan, batch)?).await?;
             progress.report(|| "reading the keys again".to_owned())?;

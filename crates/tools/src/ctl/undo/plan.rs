@@ -275,6 +275,26 @@ mod tests {
     }
 
     #[test]
+    fn a_plan_that_4d8cd792_has_saved_is_read() {
+        let saved = "Y29yYWNsZSB1bmRvIDEKGgAAABzrdwIIspjq8ZSDhvzNARDN0pGL0riBz44BGAcg\
+                     AQwAAABEXgmECgVhcHAvYRIBMSAHCgAAAD37e4kKBWFwcC9iEgExAAAAAAAAAAA=";
+        let file = NamedTempFile::new().unwrap();
+        fs::write(&file, STANDARD.decode(saved).unwrap()).unwrap();
+        let mut plan = PlanReader::open(file.path()).unwrap();
+        assert_eq!((plan.made.cluster_id, plan.made.revision), (0xcdf8_1819_4e3a_8c32, 7));
+        let first = plan.offset().unwrap();
+        let step = |key: &'static str, seen| Step {
+            key: key.into(),
+            value: Some("1".into()),
+            lease: 0,
+            seen,
+        };
+        let steps = std::iter::from_fn(|| plan.next().unwrap()).map(|it| it.step);
+        assert_eq!(Vec::from_iter(steps), [step("app/a", 7), step("app/b", 0)]);
+        assert_eq!(plan.read_at(first).unwrap().step, step("app/a", 7));
+    }
+
+    #[test]
     fn no_other_change_goes_unnoticed() {
         for (from, to, error) in [
             ("seen=9", "seen=8", "line 6 of the plan"),

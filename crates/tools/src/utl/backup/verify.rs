@@ -44,6 +44,9 @@ pub(in crate::utl) fn verify(parsed: &Parsed) -> Result<String, Failure> {
             }
         }
         verification.print_limits();
+        if verification.problems.is_empty() {
+            continue;
+        }
         let current = Catalog::read(&backup.destination, catalog.history)?;
         for problem in verification.problems {
             match problem.split_once(" is missing").filter(|(name, _)| current.has_expired(name)) {

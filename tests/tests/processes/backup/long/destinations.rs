@@ -66,7 +66,7 @@ impl Destination {
                 format!("AWS_ENDPOINT_URL={ENDPOINT}"),
             ];
         }
-        Ok(Destination { server: is_s3.then(|| start_server(&backup)).transpose()?, backup })
+        Ok(Destination { server: is_s3.then(|| start_server(&backup, &[])).transpose()?, backup })
     }
 
     /// Runs `work` while the destination has `fault`.
@@ -86,7 +86,7 @@ impl Destination {
                 signal(server, Signal::TERM)?;
                 server.0.wait()?;
                 work()?;
-                start_server(backup).map(|started| *server = started)
+                start_server(backup, &[]).map(|started| *server = started)
             }
             (Fault::Slow, server) => thread::scope(|scope| {
                 let work = scope.spawn(work);
@@ -121,7 +121,7 @@ fn fill(ballast: &Path) -> Result<()> {
     Ok(())
 }
 
-fn start_server(backup: &Backup) -> Result<Running> {
+pub(super) fn start_server(backup: &Backup, flags: &[&str]) -> Result<Running> {
     let log = File::create(backup.folder.path().join("seaweedfs.log"))?;
     let mut command = Command::new("env");
     command
@@ -136,6 +136,7 @@ fn start_server(backup: &Backup) -> Result<Running> {
         "-volume.max=50",
         "-volume.preStopSeconds=0",
     ]);
+    command.args(flags);
     let server =
         Running(command.current_dir(&backup.folder).stdout(log.try_clone()?).stderr(log).spawn()?);
     let put = |path: &str| {

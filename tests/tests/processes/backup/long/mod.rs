@@ -2,6 +2,8 @@
 //! revisions must equal what the cluster had there.
 
 mod destinations;
+mod image;
+mod kubernetes;
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};

@@ -1,0 +1,109 @@
+//! The times of a restore and of a verification from a real S3 server that is 50 ms away.
+
+use std::fs::{self, File};
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use super::super::maintenance::run_utility;
+use super::{Helper, KEY_FILE, Options, encoded_flags, run, setup, wait_for_backup, wait_until};
+use crate::cluster::{Cluster, Setup, System, free_addresses};
+use crate::console;
+use crate::load::{self, Load};
+use crate::relay::Relay;
+use crate::report::Unit;
+
+const ROUND_TRIP: Duration = Duration::from_millis(50);
+/// With the default flags, a cluster writes at most so many logs in six hours, and in a week.
+const SIX_HOURS: f64 = 5_400.0;
+const WEEK: f64 = 151_200.0;
+const KEYS: [(&str, &str); 2] =
+    [("AWS_ACCESS_KEY_ID", "bench"), ("AWS_SECRET_ACCESS_KEY", "bench")];
+
+pub(super) fn table(options: &Options) -> Result<String> {
+    let folder = options.programs.prepare()?;
+    write_logs(options, &folder.join("backup"))?;
+    let (_server, address) = start_server(options)?;
+    let logs = upload(&folder.join("backup"), address)?;
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let far = listener.local_addr()?;
+    let _relay = Relay::start(listener, address, ROUND_TRIP)?;
+    let mut text = format!(
+        "| command | {logs} logs | for each log | at that rate | memory |\n|---|--:|--:|--:|--:|\n"
+    );
+    let snapshot = format!("--snapshot={}", folder.join("restored.db").display());
+    for (words, count, period) in
+        [(vec!["restore", &snapshot], SIX_HOURS, "six hours"), (vec!["verify"], WEEK, "a week")]
+    {
+        let mut command = options.programs.utility(System::Coracle);
+        command.arg("backup").args(&words).args(["s3://backups", "--identity", KEY_FILE]);
+        command.envs(KEYS).env("AWS_ENDPOINT_URL", format!("http://{far}")).env("NO_PROXY", "*");
+        let usage = run_utility(&mut command, &folder.join("utility.log"))?;
+        let each = usage.mean_time() / logs as f64;
+        let [all, each, projected] =
+            [usage.mean_time(), each, each * count].map(|seconds| Unit::Time.show(seconds));
+        let memory = Unit::Bytes.show(usage.memory as f64);
+        text +=
+            &format!("| `{}` | {all} | {each} | {projected} for {period} | {memory} |\n", words[0]);
+    }
+    Ok(text)
+}
+
+/// With the smallest `--backup-max-lag`, a member writes about two logs a second.
+fn write_logs(options: &Options, backup: &Path) -> Result<()> {
+    let mut flags = encoded_flags()?;
+    flags.extend([format!("--backup-to={}", backup.display()), "--backup-max-lag=1s".to_owned()]);
+    let cluster =
+        Cluster::start_with(&options.programs, System::Coracle, 1, Setup { flags, ..setup() })?;
+    let length = Duration::from_millis(options.logs * 500);
+    let load = Load { rate: Some(50.0), clients: 1, connections: 1, length, ..console::LOAD };
+    load::run(&load, &cluster.endpoints(), &[])?;
+    wait_for_backup(&cluster)
+}
+
+fn start_server(options: &Options) -> Result<(Helper, SocketAddr)> {
+    let folder = options.programs.folder().join("s3");
+    fs::create_dir(&folder)?;
+    let mut command = Command::new(&options.seaweedfs);
+    command.current_dir(&folder).envs(KEYS).env("NO_PROXY", "*");
+    command.args([
+        "server",
+        "-s3",
+        "-ip=127.0.0.1",
+        "-dir=.",
+        "-volume.max=50",
+        "-s3.port.iceberg=0",
+    ]);
+    let addresses = free_addresses(8)?;
+    for (service, pair) in ["s3", "master", "volume", "filer"].iter().zip(addresses.chunks(2)) {
+        command.arg(format!("-{service}.port={}", pair[0].port()));
+        command.arg(format!("-{service}.port.grpc={}", pair[1].port()));
+    }
+    let log = File::create(folder.with_extension("log"))?;
+    let server = Helper(command.stdout(log.try_clone()?).stderr(log).spawn()?);
+    let bucket = format!("http://{}/backups", addresses[0]);
+    wait_until("the S3 server", || run(curl().args(["-X", "PUT", &bucket])).is_ok())?;
+    Ok((server, addresses[0]))
+}
+
+fn curl() -> Command {
+    let mut command = Command::new("curl");
+    command.args(["-sSf", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3"]);
+    command.args(["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--user", "bench:bench"]);
+    command
+}
+
+/// Copies the folder `backup` to the bucket. Returns the number of logs.
+fn upload(backup: &Path, server: SocketAddr) -> Result<usize> {
+    let names = run(Command::new("find").arg(backup).args(["-type", "f", "-printf", "%P\n"]))?;
+    for name in names.lines() {
+        run(curl()
+            .arg("-T")
+            .arg(backup.join(name))
+            .arg(format!("http://{server}/backups/{name}")))?;
+    }
+    Ok(names.matches("/log/").count())
+}

@@ -1,0 +1,230 @@
+//! The command `backup`: what a continuous backup costs three members, how large it is, and how
+//! long restores take.
+
+mod distance;
+mod size;
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::{Child, Command};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use anyhow::{Context, Result, ensure};
+use rustix::process::Signal;
+
+use super::growth::evict;
+use super::maintenance::run_utility;
+use super::objects::count_for;
+use super::store::{Store, Updates, setup};
+use crate::cluster::{self, Cluster, Programs, Setup, System};
+use crate::console::{self, SETTLE, mean, standard_error};
+use crate::load::{self, Load};
+use crate::report::{self, Unit};
+use crate::{machine, meter, process};
+
+/// A turn has two uploads, of which the second follows the load.
+const LOAD: Load = Load { rate: None, length: Duration::from_millis(7_500), ..console::LOAD };
+const DEFAULT: [f64; 2] = [1.0, 10.0];
+const KEY_FILE: &str = "tests/data/backups/format-2.key";
+
+#[derive(Clone, Copy, clap::ValueEnum)]
+enum Part {
+    Cost,
+    Size,
+    Restores,
+    Distance,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    programs: Programs,
+    /// The S3 server `weed`.
+    #[arg(long)]
+    seaweedfs: PathBuf,
+    /// The folder with Kubernetes' programs.
+    #[arg(long)]
+    kubernetes: PathBuf,
+    /// The tables to measure.
+    #[arg(long, value_delimiter = ',', default_value = "cost,size,restores,distance")]
+    only: Vec<Part>,
+    /// How often a new cluster of each kind gets the load.
+    #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u8).range(2..))]
+    rounds: u8,
+    /// The size of all values of each restored store.
+    #[arg(long, value_delimiter = ',', default_values_t = DEFAULT)]
+    gigabytes: Vec<f64>,
+    /// About how many logs are restored from a distance. Writing each takes half a second.
+    #[arg(long, default_value_t = 600)]
+    logs: u64,
+    /// The file that receives the report if the sizes are the default.
+    #[arg(long, default_value = "docs/results/benchmarks.md")]
+    output: PathBuf,
+}
+
+pub(crate) fn main(options: &Options) -> Result<()> {
+    for part in &options.only {
+        let (name, table) = match part {
+            Part::Cost => ("cost", cost(options)?),
+            Part::Size => ("size", size::table(options)?),
+            Part::Restores => ("restores", restores(options)?),
+            Part::Distance => ("distance", distance::table(options)?),
+        };
+        let text = format!("- Machine: {}.\n\n{table}", machine::description());
+        println!("\n{text}");
+        if options.gigabytes == DEFAULT {
+            report::write(&options.output, &format!("{}-{name}", report::BACKUP), &text)?;
+        }
+    }
+    options.programs.prepare().map(drop)
+}
+
+/// A program that is killed when this is dropped.
+struct Helper(Child);
+
+impl Drop for Helper {
+    fn drop(&mut self) {
+        // It may have ended by itself.
+        _ = self.0.kill();
+        _ = self.0.wait();
+    }
+}
+
+fn run(command: &mut Command) -> Result<String> {
+    let output = command.output()?;
+    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+fn wait_until(what: &str, condition: impl Fn() -> bool) -> Result<()> {
+    let began = Instant::now();
+    while !condition() {
+        ensure!(began.elapsed() < Duration::from_secs(600), "waited in vain for {what}");
+        thread::sleep(Duration::from_secs(1));
+    }
+    Ok(())
+}
+
+/// The flags for a compressed and encrypted backup.
+fn encoded_flags() -> Result<Vec<String>> {
+    let text = fs::read_to_string(KEY_FILE).context(KEY_FILE)?;
+    let key =
+        text.lines().find_map(|line| line.strip_prefix("# public key: ")).context(KEY_FILE)?;
+    Ok(vec!["--backup-compress".to_owned(), format!("--backup-encrypt-to={key}")])
+}
+
+/// The results of one kind of cluster, one for each round.
+#[derive(Default)]
+struct Rounds {
+    puts: Vec<f64>,
+    cpu: Vec<f64>,
+}
+
+fn cost(options: &Options) -> Result<String> {
+    let to = format!("--backup-to={}/backup", options.programs.folder().display());
+    let kinds = [Vec::new(), vec![to.clone()], [vec![to], encoded_flags()?].concat()];
+    let mut results = [Rounds::default(), Rounds::default(), Rounds::default()];
+    let rounds = 0..usize::from(options.rounds);
+    for place in rounds.flat_map(|round| [round, round + 1, round + 2].map(|it| it % 3)) {
+        options.programs.prepare()?;
+        let flags = kinds[place].clone();
+        let cluster =
+            Cluster::start_with(&options.programs, System::Coracle, 3, Setup { flags, ..setup() })?;
+        load::run(&console::LOAD, &cluster.endpoints(), &[])?;
+        // The first writes are backed up by then, and all clusters have had the same pause.
+        thread::sleep(Duration::from_millis(3_500));
+        let before = process::cpu(&cluster.processes())?;
+        let outcome = load::run(&LOAD, &cluster.endpoints(), &[])?;
+        thread::sleep(SETTLE * 5);
+        wait_for_backup(&cluster)?;
+        let used = process::cpu(&cluster.processes())? - before;
+        results[place].puts.push(outcome.per_second());
+        results[place].cpu.push(used.as_secs_f64() * 1e6 / outcome.operations as f64);
+    }
+    let [none, plain, encoded] = &results;
+    let mut text = "| backup | puts a second | difference | µs of CPU per put | difference |\n\
+                    |---|--:|--:|--:|--:|\n"
+        .to_owned();
+    text += &format!("| none | {:.0} | | {:.1} | |\n", mean(&none.puts), mean(&none.cpu));
+    for (name, Rounds { puts, cpu }) in [("plain", plain), ("compressed and encrypted", encoded)] {
+        text += &format!(
+            "| {name} | {:.0} | {} | {:.1} | {} |\n",
+            mean(puts),
+            difference(&none.puts, puts),
+            mean(cpu),
+            difference(&none.cpu, cpu)
+        );
+    }
+    Ok(text)
+}
+
+/// The mean difference within a round, with its 95 % confidence interval.
+fn difference(without: &[f64], with: &[f64]) -> String {
+    let base = mean(without);
+    let more = Vec::from_iter(without.iter().zip(with).map(|(off, on)| (on - off) / base * 100.0));
+    format!("{:+.1} ± {:.1} %", mean(&more), 2.0 * standard_error(&more))
+}
+
+fn restores(options: &Options) -> Result<String> {
+    let mut text = "| store | restore | per GB | CPU per GB | memory | memory of the member |\n\
+                    |--:|--:|--:|--:|--:|--:|\n"
+        .to_owned();
+    for gigabytes in &options.gigabytes {
+        text += &restore(&options.programs, *gigabytes)?;
+    }
+    Ok(text)
+}
+
+/// Restores a snapshot and a log that updates a tenth of its objects, and checks each object.
+fn restore(programs: &Programs, gigabytes: f64) -> Result<String> {
+    let (backup, objects) = (programs.prepare()?.join("backup"), count_for(gigabytes * 1e9));
+    // A file in place of the folder delays the first snapshot until the store is filled.
+    fs::write(&backup, "")?;
+    let flags = vec![
+        format!("--backup-to={}", backup.display()),
+        format!("--backup-log-bytes={}", cluster::QUOTA),
+    ];
+    let quota = cluster::QUOTA.max((gigabytes * 3e9) as u64);
+    let mut store = Store::start(programs, System::Coracle, 1, Setup { flags, quota, ..setup() })?;
+    let member = meter::measure(&store.cluster.roster(), SETTLE, || store.fill(objects))?;
+    fs::remove_file(&backup)?;
+    wait_for_backup(&store.cluster)?;
+    store.update(objects.div_ceil(10), Updates::FAST)?;
+    wait_for_backup(&store.cluster)?;
+    store.cluster.end(Signal::KILL)?;
+    fs::remove_dir_all(store.cluster.data_dir())?;
+    evict(&backup)?;
+    let mut command = programs.utility(System::Coracle);
+    command.args(["backup", "restore", "--name=m0", "--initial-cluster=m0=http://localhost:2380"]);
+    command.arg(&backup).arg("--data-dir").arg(store.cluster.data_dir());
+    let usage = run_utility(&mut command, &programs.folder().join("restore.log"))?;
+    // The restored member needs no backup of its own.
+    fs::remove_dir_all(&backup).and_then(|()| fs::write(&backup, ""))?;
+    store.cluster.resume()?;
+    store.list(500)?;
+    let times = [usage.mean_time(), usage.mean_time() / gigabytes, usage.mean_cpu() / gigabytes];
+    let times = times.map(|seconds| Unit::Time.show(seconds)).join(" | ");
+    let memory =
+        [usage.memory, member.memory].map(|bytes| Unit::Bytes.show(bytes as f64)).join(" | ");
+    Ok(format!("| {gigabytes} GB | {times} | {memory} |\n"))
+}
+
+fn wait_for_backup(cluster: &Cluster) -> Result<()> {
+    let began = Instant::now();
+    loop {
+        let (mut stream, mut page) = (TcpStream::connect(cluster.endpoints()[0])?, String::new());
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
+        stream.read_to_string(&mut page)?;
+        if page
+            .lines()
+            .filter_map(|it| it.strip_prefix("coracle_backup_lag_seconds "))
+            .all(|lag| lag == "0")
+        {
+            return Ok(());
+        }
+        ensure!(began.elapsed() < Duration::from_secs(3_600), "the backup does not catch up");
+        thread::sleep(SETTLE);
+    }
+}

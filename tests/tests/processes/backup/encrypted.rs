@@ -1,0 +1,71 @@
+//! Compressed and encrypted backups.
+
+use super::*;
+
+/// The key of the stored backup in format 2.
+pub(super) const KEY_FILE: &str = "data/backups/format-2.key";
+const OTHER_KEY: &str =
+    "AGE-SECRET-KEY-1RAQ5R70HYV5U967ZVF75PFECUUV9VK84K8SYCNA54HDFMX0CNDTSV6FLNF";
+
+pub(super) fn public_key() -> Result<String> {
+    let text = fs::read_to_string(KEY_FILE)?;
+    let key = text.lines().find_map(|line| line.strip_prefix("# public key: "));
+    Ok(key.context("a public key")?.to_owned())
+}
+
+pub(super) fn identity() -> Result<String> {
+    Ok(format!("--identity={}", fs::canonicalize(KEY_FILE)?.display()))
+}
+
+#[test]
+fn only_the_private_key_reads_what_members_write_with_the_public_one() -> Result<()> {
+    let backup = Backup::new()?;
+    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    ctl(&cluster, "put early open-sesame")?;
+    cluster.stop(0)?;
+    cluster
+        .add_flags(&[&format!("--backup-encrypt-to={}", public_key()?), "--backup-retention=7d"]);
+    let cluster = backup.run(cluster)?;
+    ctl(&cluster, "put late open-sesame; del late; compaction 4")?;
+    backed_up(&cluster, 0)?;
+    let identity = identity()?;
+    let undo = format!("undo late --rev=3 --from-backup={}", backup.address);
+    refused(ctl(&cluster, &undo), "--identity=FILE")?;
+    assert!(ctl(&cluster, &format!("{undo} {identity}"))?.contains("1 to create"));
+    drop(cluster);
+
+    assert!(backup.utl("list")?.contains(&public_key()?));
+    refused(backup.utl("verify"), "--identity=FILE")?;
+    fs::write(backup.folder.path().join("other"), OTHER_KEY)?;
+    refused(backup.utl("verify --identity=other"), "--identity has another key")?;
+    backup.utl(&format!("verify {identity}"))?;
+    let restored = backup.restore(Kind::Coracle, 1, &format!("--rev=3 {identity}"))?.started()?;
+    assert_eq!(ctl(&restored, "get --from-key a")?, "early\nopen-sesame\nlate\nopen-sesame\n");
+    for file in files_in(&backup.files())? {
+        assert!(!String::from_utf8_lossy(&fs::read(&file)?).contains("sesame"), "{file:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_damaged_or_plain_file_in_an_encrypted_history_is_named() -> Result<()> {
+    let backup = files::stored("format-2")?;
+    let verify = format!("verify {}", identity()?);
+    let all = files_in(&backup.files())?;
+    for kind in [".log.zst.age", ".db.zst.age"] {
+        let file = all.iter().rfind(|it| it.to_string_lossy().ends_with(kind)).context(kind)?;
+        let name = file.strip_prefix(backup.files())?.display().to_string();
+        let bytes = fs::read(file)?;
+        // The first is within the header, where it looks like a wrong key.
+        for place in [50, bytes.len() - 1] {
+            let mut flipped = bytes.clone();
+            flipped[place] ^= 1;
+            fs::write(file, flipped)?;
+            refused(backup.utl(&verify), &format!("{name} is damaged"))?;
+        }
+        fs::write(file, bytes)?;
+    }
+    let log = all.iter().find(|it| it.to_string_lossy().contains("/log/")).context("a log")?;
+    fs::write(log.with_extension("").with_extension(""), "")?;
+    refused(backup.utl(&verify), "is not compressed and encrypted like its history").map(drop)
+}

@@ -1,0 +1,148 @@
+//! A deleted namespace comes back with `undo`, under a real API server and controller manager.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+
+use coracle_tests::running::{Running, free_port};
+
+use crate::backup::*;
+
+const KINDS: &str =
+    "deployments,replicasets,statefulsets,controllerrevisions,pods,pvc,secrets,services";
+
+struct Kubernetes {
+    cluster: Cluster,
+    programs: PathBuf,
+}
+
+impl Kubernetes {
+    fn command(&self, line: &str) -> Command {
+        let mut command = commands::isolated("bash");
+        let path = std::env::var("PATH").unwrap_or_default();
+        let folder = self.cluster.folder();
+        command.env("PATH", format!("{}:{}:{path}", folder.display(), self.programs.display()));
+        command.env("HOME", folder).env("KUBECONFIG", "config").env("NO_PROXY", "*");
+        command.env("ETCDCTL_ENDPOINTS", self.cluster.endpoints());
+        command.current_dir(folder).args(["-ec", line]);
+        command
+    }
+
+    fn run(&self, line: &str) -> Result<String> {
+        run(&mut self.command(line))
+    }
+
+    fn spawn(&self, line: &str) -> Result<Running> {
+        let log = File::create(self.cluster.folder().join(&line[..10]))?;
+        Ok(Running(self.command(&format!("exec {line}")).stderr(log).spawn()?))
+    }
+
+    fn start_api_server(&self) -> Result<Running> {
+        let port = free_port()?;
+        std::os::unix::fs::symlink(programs::coracle()?, self.cluster.folder().join("coracle"))?;
+        self.run(&format!(
+            "openssl genrsa -out key; echo example,admin,1,system:masters > tokens
+             kubectl config set-cluster c --server=https://127.0.0.1:{port} \
+               --insecure-skip-tls-verify
+             kubectl config set-credentials u --token=example
+             kubectl config set-context c --cluster=c --user=u; kubectl config use-context c"
+        ))?;
+        let server = self.spawn(&format!(
+            "kube-apiserver --etcd-servers={} --secure-port={port} --bind-address=127.0.0.1 \
+             --advertise-address=127.0.0.1 --endpoint-reconciler-type=none --cert-dir=certificates \
+             --token-auth-file=tokens --service-account-issuer=example \
+             --service-account-key-file=key --service-account-signing-key-file=key",
+            self.cluster.endpoints()
+        ))?;
+        eventually("the API server", || Ok(self.run("kubectl get --raw /readyz"))).map(|_| server)
+    }
+
+    fn start_controllers(&self) -> Result<Running> {
+        self.spawn(
+            "kube-controller-manager --kubeconfig=config --secure-port=0 --leader-elect=false \
+             --flex-volume-plugin-dir=plugins --kube-api-qps=500 --kube-api-burst=500",
+        )
+    }
+
+    /// The UID of each object in the namespace that is not being deleted.
+    fn objects(&self) -> Result<BTreeMap<String, Value>> {
+        let list = self.run(&format!("kubectl -n shop get {KINDS} -o json"))?;
+        let list: Value = serde_json::from_str(&list)?;
+        let items = list["items"].as_array().context("a list")?.iter();
+        let living = items.filter(|it| it["metadata"]["deletionTimestamp"].is_null());
+        let name = |it: &Value| format!("{} {}", it["kind"], it["metadata"]["name"]);
+        Ok(living.map(|it| (name(it), it["metadata"]["uid"].clone())).collect())
+    }
+
+    fn delete_namespace(&self) -> Result<()> {
+        self.run("kubectl delete namespace shop --wait=false")?;
+        let find = "kubectl get namespace shop --ignore-not-found";
+        eventually("the deletion", || Ok(self.run(find)?.is_empty()))
+    }
+
+    /// Waits until the garbage collector has removed an orphan, and so has seen the objects before.
+    fn wait_for_collector(&self) -> Result<()> {
+        self.run(
+            r#"echo '{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "orphan",
+                "ownerReferences": [{"apiVersion": "v1", "kind": "Pod", "name": "n", "uid": "n"}]
+            }}' | kubectl -n shop create -f -"#,
+        )?;
+        let find = "kubectl -n shop get configmap orphan --ignore-not-found";
+        eventually("the collector", || Ok(self.run(find)?.is_empty()))?;
+        // The other controllers give no such sign.
+        std::thread::sleep(std::time::Duration::from_secs(10));
+        Ok(())
+    }
+}
+
+/// The commands of the manual's section.
+fn steps_of_the_manual() -> Result<String> {
+    let page = fs::read_to_string("../docs/backups.md")?;
+    let (_, section) = page.split_once("### A namespace of Kubernetes").context("the section")?;
+    let block = section.split_once("```bash\n").and_then(|(_, rest)| rest.split_once("```"));
+    Ok(block.context("its commands")?.0.to_owned())
+}
+
+#[test]
+#[ignore = "needs --long and Kubernetes"]
+fn a_deleted_namespace_comes_back_whole() -> Result<()> {
+    let programs = programs::from_environment("CORACLE_APPLICATIONS", "a folder with Kubernetes")?;
+    let kubernetes = Kubernetes { cluster: Cluster::start(Kind::Coracle, 1)?, programs };
+    let _server = kubernetes.start_api_server()?;
+    let mut controllers = Some(kubernetes.start_controllers()?);
+    let manifest = fs::canonicalize("data/backups/shop.yaml")?;
+    kubernetes.run("kubectl create namespace shop; kubectl create namespace other")?;
+    kubernetes.run(&format!("kubectl -n shop create -f {}", manifest.display()))?;
+    // These fill several transactions between the claims and their owner, by the order of keys.
+    kubernetes.run(
+        r#"for n in $(seq 150); do
+             echo '{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s'$n'"}}'
+           done | kubectl -n shop create -f -"#,
+    )?;
+    let count = |kind: &str| {
+        anyhow::Ok(kubernetes.objects()?.keys().filter(|name| name.contains(kind)).count())
+    };
+    eventually("the pods", || Ok(count("\"Pod\"")? == 10 && count("PersistentVolumeClaim")? == 8))?;
+    kubernetes.wait_for_collector()?;
+    let expected = kubernetes.objects()?;
+    let before = undo::time_of(&kubernetes.cluster, 0)?;
+    let steps = format!("before={before}\n{}", steps_of_the_manual()?);
+
+    kubernetes.delete_namespace()?;
+    kubernetes.run("kubectl -n other create configmap later")?;
+    controllers.take();
+    println!("{}", kubernetes.run(&steps)?.lines().last().unwrap_or_default());
+    let _controllers = kubernetes.start_controllers()?;
+    kubernetes.wait_for_collector()?;
+    assert_eq!(kubernetes.objects()?, expected);
+    kubernetes.run("kubectl -n other get configmap later")?;
+
+    // If the controllers keep running, the order alone saves the claims. A pod may be replaced.
+    kubernetes.delete_namespace()?;
+    println!("{:?}", kubernetes.run(&steps).map(|it| it.lines().last().map(str::to_owned)));
+    kubernetes.wait_for_collector()?;
+    let found = kubernetes.objects()?;
+    for (name, uid) in expected.iter().filter(|(name, _)| !name.contains("\"Pod\"")) {
+        assert_eq!(found.get(name), Some(uid), "{name}");
+    }
+    Ok(())
+}

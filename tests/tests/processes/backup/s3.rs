@@ -1,0 +1,143 @@
+//! Backups to buckets with the rules and faults of real providers.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+
+use super::bucket::{Bucket, Request, Verdict};
+use super::*;
+
+const DENIED: Verdict = Verdict::Refuse { status: 403, message: "denied" };
+
+fn save_profile(backup: &Backup, settings: &str) -> Result<()> {
+    let folder = backup.folder.path().join(".aws");
+    fs::create_dir_all(&folder)?;
+    fs::write(folder.join("new"), format!("[default]\n{settings}\n"))?;
+    Ok(fs::rename(folder.join("new"), folder.join("credentials"))?)
+}
+
+fn save_keys(backup: &Backup, id: &str) -> Result<()> {
+    save_profile(backup, &format!("aws_access_key_id={id}\naws_secret_access_key=made-up"))
+}
+
+fn start() -> Result<(Bucket, Backup)> {
+    let (bucket, backup) = Bucket::start()?;
+    save_keys(&backup, "made-up-id").map(|()| (bucket, backup))
+}
+
+fn save(cluster: &Cluster, value: &str) -> Result<()> {
+    ctl(cluster, &format!("put k {value}")).and_then(|_| backed_up(cluster, 0))
+}
+
+fn restored_value(backup: &Backup) -> Result<String> {
+    ctl(&backup.restore(Kind::Coracle, 1, "")?.started()?, "get k --print-value-only")
+}
+
+#[test]
+fn a_machine_without_authorities_backs_up_to_a_bucket_with_object_lock() -> Result<()> {
+    let (bucket, mut backup) = start()?;
+    let none = backup.files().display().to_string();
+    backup.variables.extend([format!("SSL_CERT_DIR={none}"), "SSL_CERT_FILE=/dev/null".to_owned()]);
+    bucket.set_rule(|request| match &*request.method {
+        "PUT" if !request.head.contains("\nx-amz-checksum-") => Verdict::Refuse {
+            status: 400,
+            message: "Object Lock requires Content-MD5 or x-amz-checksum-",
+        },
+        _ => Verdict::Serve,
+    });
+    let mut cluster = backup.start(1, &[])?;
+    let first = bucket.keys("/end/");
+    cluster.stop(0)?;
+    let cluster = backup.run(cluster)?;
+    save(&cluster, "v")?;
+    eventually("the deletion of a single key", || Ok(!bucket.keys("/end/").contains(&first[0])))?;
+    assert!(!cluster.logs().contains("Object Lock"));
+    assert_eq!(restored_value(&backup)?, "v\n");
+    Ok(())
+}
+
+#[test]
+fn the_end_includes_the_logs_after_a_marker_that_cannot_be_replaced() -> Result<()> {
+    let (bucket, backup) = start()?;
+    // This server knows no checksums.
+    bucket.set_rule(|it| if it.head.contains("checksum") { DENIED } else { Verdict::Serve });
+    let cluster = backup.start(1, &[])?;
+    bucket.set_rule(|it| if it.method == "PUT" && it.exists { DENIED } else { Verdict::Serve });
+    for revision in 2..=4 {
+        ctl(&cluster, &format!("put k {revision}"))?;
+        eventually("the log", || Ok(backup.periods()? == [[1, revision]]))?;
+    }
+    assert!(metric(&cluster, 0, "coracle_backup_lag_seconds")? > 0.0);
+    drop(cluster);
+    assert_eq!(restored_value(&backup)?, "4\n");
+    // Without a log between the marker and the last one, the restore does not end early.
+    let lost = bucket.keys("/log/").into_iter().nth_back(1).context("a log")?;
+    let missing = lost.clone();
+    bucket.set_rule(move |request| match request.key == missing {
+        true => Verdict::Refuse { status: 404, message: "" },
+        false => Verdict::Serve,
+    });
+    refused(backup.utl("restore --snapshot=s"), lost.trim_start_matches("of/"))?;
+    bucket.delete(&lost);
+    refused(backup.utl("restore --snapshot=s"), lost.trim_start_matches("of/")).map(drop)
+}
+
+#[test]
+fn a_member_follows_its_profile_and_uses_no_other_identity() -> Result<()> {
+    let (bucket, backup) = Bucket::start()?;
+    let valid = Arc::new(Mutex::new("first"));
+    let has_strayed = Arc::new(AtomicBool::new(false));
+    let accepted = valid.clone();
+    let strayed = has_strayed.clone();
+    bucket.set_rule(move |request| {
+        let is_stray = request.key.starts_with("latest/") || request.head.contains("=source/");
+        strayed.fetch_or(is_stray, Ordering::Relaxed);
+        let credential = format!("credential={}/", accepted.lock().expect("no panic"));
+        if request.head.contains(&credential) { Verdict::Serve } else { DENIED }
+    });
+    save_profile(&backup, "aws_access_key_id=source\naws_secret_access_key=s\nrole_arn=other")?;
+    let mut cluster = Cluster::new(Kind::Coracle, 1, "http", &[])?;
+    backup.attach(&mut cluster);
+    let cluster = cluster.started()?;
+    eventually("the cause", || Ok(diagnose(&cluster)?.contains("has role_arn")))?;
+    for id in ["first", "renewed"] {
+        *valid.lock().expect("no panic") = id;
+        save_keys(&backup, id)?;
+        save(&cluster, id)?;
+    }
+    save_profile(&backup, "")?;
+    eventually("the cause", || Ok(diagnose(&cluster)?.contains("no longer has keys")))?;
+    assert!(!has_strayed.load(Ordering::Relaxed));
+    Ok(())
+}
+
+#[test]
+fn a_restore_fetches_ahead_waits_out_an_outage_and_resumes_downloads() -> Result<()> {
+    let (bucket, backup) = start()?;
+    let cluster = backup.start(1, &[])?;
+    ["1", "2", "3"].into_iter().try_for_each(|value| save(&cluster, value))?;
+    drop(cluster);
+    let logs = Arc::new(AtomicUsize::new(0));
+    let asked = logs.clone();
+    let refusals = AtomicUsize::new(0);
+    bucket.set_rule(move |Request { key, head, .. }| {
+        if key.ends_with(".log") {
+            asked.fetch_add(1, Ordering::Relaxed);
+            // No log arrives before three are asked for.
+            let together = eventually("more requests", || Ok(asked.load(Ordering::Relaxed) >= 3));
+            together.map_or(DENIED, |()| Verdict::Serve)
+        } else if !key.ends_with(".db") {
+            Verdict::Serve
+        } else if head.contains("\nrange: ") && refusals.fetch_add(1, Ordering::Relaxed) < 6 {
+            // The library gives up after four.
+            Verdict::Refuse { status: 503, message: "slow down" }
+        } else {
+            // A download that began again would never end.
+            Verdict::Cut(5_000)
+        }
+    });
+    assert_eq!(restored_value(&backup)?, "3\n");
+    logs.store(0, Ordering::Relaxed);
+    backup.utl("verify")?;
+    assert!(logs.load(Ordering::Relaxed) <= bucket.keys("/log/").len() + 1, "logs were read twice");
+    Ok(())
+}
