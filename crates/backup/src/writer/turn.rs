@@ -35,12 +35,10 @@ impl Turn {
         self.stored.is_some()
     }
 
-    /// Whether the marker or the mark must be replaced before the next log is due.
-    pub(super) fn has_news(&self, mark: BackupMark, is_idle: bool) -> bool {
-        // While clients write, a change of the marker waits for the next log.
-        let is_changed = |stored: &End| {
-            (is_idle && *stored != self.end) || stored.snapshots != self.end.snapshots
-        };
+    /// Whether the marker or the mark must be replaced at once. A new hash waits for the next log,
+    /// or for the next look of an idle writer, which saves three requests.
+    pub(super) fn has_news(&self, mark: BackupMark) -> bool {
+        let is_changed = |stored: &End| stored.snapshots != self.end.snapshots;
         self.stored.as_ref().is_none_or(is_changed) || (self.is_broken && mark.saved.is_some())
     }
 

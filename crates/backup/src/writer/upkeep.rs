@@ -24,7 +24,7 @@ const HASH_PAUSE: u32 = 200;
 
 enum Done {
     Snapshot(Result<Snapshot>),
-    Hash { hash: Option<Hash>, took: Duration },
+    Hash(Option<Hash>),
     Audit(Result<Audit>),
 }
 
@@ -33,14 +33,15 @@ struct Audit {
     deletion: Result<()>,
 }
 
-struct Job {
-    thread: JoinHandle<Done>,
-    began: Duration,
+/// A job measures its own time, because the uploader may collect its result much later.
+struct Finished {
+    done: Done,
+    took: Duration,
 }
 
 pub(super) struct Upkeep {
     writer: Arc<Writer>,
-    job: Option<Job>,
+    job: Option<JoinHandle<Finished>>,
     /// Whether another member has written the backup since the job began.
     is_outdated: bool,
     /// The index of the oldest snapshot that the retention keeps.
@@ -51,11 +52,10 @@ pub(super) struct Upkeep {
     next_hash: Duration,
 }
 
-/// The end of the pause after a failed attempt that began at `began`. A destination that refuses
+/// The end of the pause after a failed attempt that `took` so long. A destination that refuses
 /// every snapshot must not keep the member's disk busy.
-pub(super) fn backoff(writer: &Writer, began: Duration) -> Duration {
-    let now = writer.source.monotonic();
-    now + ((now - began) * 5).min(Duration::from_secs(600)) + writer.options.period()
+pub(super) fn backoff(writer: &Writer, took: Duration) -> Duration {
+    writer.source.monotonic() + (took * 5).min(Duration::from_secs(600)) + writer.options.period()
 }
 
 impl Upkeep {
@@ -90,11 +90,11 @@ impl Upkeep {
 
     /// Adds the result of a finished job to the next marker, and removes expired snapshots from it.
     pub(super) fn update(&mut self, turn: &mut Turn) {
-        if let Some(Job { thread, began }) = self.job.take_if(|job| job.thread.is_finished())
+        if let Some(job) = self.job.take_if(|job| job.is_finished())
             && !self.is_outdated
         {
-            let panicked = |_| Done::Snapshot(Err(anyhow!("a job has panicked")));
-            self.finish(thread.join().unwrap_or_else(panicked), began, turn);
+            let done = Done::Snapshot(Err(anyhow!("a job has panicked")));
+            self.finish(job.join().unwrap_or(Finished { done, took: Duration::ZERO }), turn);
         }
         let source = &self.writer.source;
         let snapshots = &mut turn.end.snapshots;
@@ -110,7 +110,7 @@ impl Upkeep {
         }
     }
 
-    fn finish(&mut self, done: Done, began: Duration, turn: &mut Turn) {
+    fn finish(&mut self, Finished { done, took }: Finished, turn: &mut Turn) {
         let writer = self.writer.clone();
         match done {
             Done::Snapshot(Ok(snapshot)) => {
@@ -120,13 +120,14 @@ impl Upkeep {
                 writer.state().errors.snapshot = None;
             }
             Done::Snapshot(Err(error)) => {
-                self.next_snapshot = backoff(&writer, began);
+                self.next_snapshot = backoff(&writer, took);
                 let error = writer.failed(&error.context("cannot save a snapshot"));
                 writer.state().errors.snapshot = Some(error);
             }
-            Done::Hash { hash, took } => {
+            Done::Hash(hash) => {
                 turn.end.hash = hash.or(turn.end.hash);
-                self.next_hash = began + (took * HASH_PAUSE).max(writer.options.period());
+                let pause = (took * HASH_PAUSE).max(writer.options.period());
+                self.next_hash = writer.source.monotonic() + pause;
             }
             Done::Audit(Ok(Audit { is_restorable, deletion })) => {
                 let error = deletion.err().map(|error| writer.failed(&error));
@@ -139,7 +140,7 @@ impl Upkeep {
                 }
             }
             Done::Audit(Err(error)) => {
-                self.next_audit = backoff(&writer, began) + writer.options.period();
+                self.next_audit = backoff(&writer, took) + writer.options.period();
                 let error = writer.failed(&error);
                 writer.state().errors.audit = Some(error);
             }
@@ -161,6 +162,9 @@ impl Upkeep {
                 && age.is_some_and(|age| Duration::from_millis(age) >= options.snapshot_interval)
         };
         let needs_snapshot = turn.is_broken || turn.end.snapshots.last().is_none_or(is_old);
+        if !needs_snapshot {
+            self.writer.state().errors.snapshot = None;
+        }
         if now >= self.next_audit {
             self.next_audit = now + options.period() * AUDIT_PERIODS;
             let oldest = self.oldest;
@@ -176,19 +180,19 @@ impl Upkeep {
             && turn.end.hash.is_none_or(|it| it.revision < position.revision)
         {
             // A compaction may have removed that revision; a later job hashes another one.
-            self.spawn(move |writer| {
-                let hash = writer.source.hash(position.revision).ok();
-                Done::Hash { hash, took: writer.source.monotonic() - now }
-            });
+            self.spawn(move |writer| Done::Hash(writer.source.hash(position.revision).ok()));
         }
     }
 
     fn spawn(&mut self, job: impl FnOnce(&Writer) -> Done + Send + 'static) {
         let writer = self.writer.clone();
-        let began = writer.source.monotonic();
-        match thread::Builder::new().name("backup-upkeep".to_owned()).spawn(move || job(&writer)) {
-            Ok(thread) => {
-                self.job = Some(Job { thread, began });
+        let timed = move || {
+            let began = writer.source.monotonic();
+            Finished { done: job(&writer), took: writer.source.monotonic() - began }
+        };
+        match thread::Builder::new().name("backup-upkeep".to_owned()).spawn(timed) {
+            Ok(job) => {
+                self.job = Some(job);
                 self.is_outdated = false;
             }
             Err(error) => _ = self.writer.failed(&error.into()),
@@ -197,13 +201,13 @@ impl Upkeep {
 
     #[cfg(test)]
     pub(super) fn is_working(&self) -> bool {
-        self.job.as_ref().is_some_and(|job| !job.thread.is_finished())
+        self.job.as_ref().is_some_and(|job| !job.is_finished())
     }
 
     /// Waits for the current job.
     pub(super) fn join(self) {
         // The next writer repeats it.
-        _ = self.job.map(|job| job.thread.join());
+        _ = self.job.map(JoinHandle::join);
     }
 }
 

@@ -5,6 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
+use coracle_core::api::coraclepb::BackupMark;
 
 use super::claim::Claimant;
 use super::schedule::{self, Accord, Attempts, Role, Step, accord, layers_of};
@@ -83,10 +84,7 @@ impl Uploader {
         let mark = writer.source.mark();
         let lag = writer.observe();
         let role = match (&self.turn, accord(mark, &writer.encoding)) {
-            (Some(turn), _) => {
-                let has_news = turn.has_news(mark.unwrap_or_default(), lag.age.is_zero());
-                Role::Writer { has_news }
-            }
+            (Some(turn), _) => Role::Writer { has_news: turn.has_news(mark.unwrap_or_default()) },
             (None, Accord::Replace) => Role::Starter,
             (None, Accord::First) if writer.source.is_leader() => Role::Starter,
             (None, _) if writer.is_writer() => Role::Starter,
@@ -167,6 +165,11 @@ impl Uploader {
 
     fn upload(&mut self) -> Result<()> {
         let writer = self.writer.clone();
+        // This comes first, because the lag must show the loss also while all uploads fail.
+        let is_saved = writer.source.mark().is_some_and(|mark| mark.saved.is_some());
+        if is_saved && self.turn.as_ref().is_some_and(|turn| turn.is_broken) {
+            writer.renew(|mark| BackupMark { saved: None, ..mark });
+        }
         if let Some(turn) = &self.turn
             && !turn.is_undisturbed(&writer)?
         {
@@ -188,7 +191,7 @@ impl Uploader {
         if turn.needs_snapshot(&writer) {
             let began = writer.source.monotonic();
             turn.put_snapshot(&writer).inspect_err(|_| {
-                self.attempts.not_before = backoff(&writer, began);
+                self.attempts.not_before = backoff(&writer, writer.source.monotonic() - began);
             })?;
         } else {
             turn.put_log(&writer)?;

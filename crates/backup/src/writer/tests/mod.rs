@@ -60,7 +60,8 @@ fn error_of(cluster: &Cluster, member: usize) -> String {
 fn random_faults_leave_no_gap_and_no_false_report() {
     const FAULTS: [Fault; 5] =
         [Fault::Down, Fault::Full, Fault::LosesAnswers, Fault::WriteOnce, Fault::NoDeletions];
-    for seed in 0..12 {
+    let seeds = if std::env::var_os("CORACLE_LONG").is_some() { 400 } else { 12 };
+    for seed in 0..seeds {
         println!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);
         let (mut cluster, links) = start(3, SHORT_RETENTION);
@@ -94,7 +95,12 @@ fn random_faults_leave_no_gap_and_no_false_report() {
                 cluster.start(member);
             }
         }
-        cluster.write_for(5);
+        cluster.write_for(45);
+        assert!(cluster.status(cluster.writer()).0.lag_ms <= 10_000);
+        assert_eq!(catalog(&cluster, &files).periods().len(), 1);
+        // A writer that cannot replace its marker still deletes expired files, to make room. They
+        // count as missing until the next writer's retention has passed them too.
+        cluster.write_for(SHORT_RETENTION.retention.as_secs());
         assert_eq!(complete(&mut cluster, &files), 0);
         assert_eq!(Catalog::all(&files).unwrap().len(), 1);
     }
