@@ -60,7 +60,9 @@ impl<R: AsyncRuntime> Survey<R> {
             if !has_job.swap(true, Ordering::AcqRel) {
                 self.use_disk(has_job.clone());
             }
-            let _ = R::timeout(self.election_timeout / 4, comparison.changed.notified()).await;
+            // Each answer may change the ledger, which must not lead to questions without a pause.
+            R::sleep(self.election_timeout / 20).await;
+            let _ = R::timeout(self.election_timeout / 5, comparison.changed.notified()).await;
         }
     }
 
