@@ -7,6 +7,11 @@ use coracle_tests::tls::pki::Pki;
 use super::destinations::{CREDENTIALS, in_namespace, start_server};
 use crate::backup::*;
 
+/// Adds the devices for random numbers, which every container has, and enters the root `$0`.
+const ENTER: &str = r#"mkdir -p "$0/dev"
+for device in /dev/random /dev/urandom; do : >> "$0$device"; mount --bind $device "$0$device"; done
+exec unshare --root "$0" "$@""#;
+
 struct Image {
     root: TempDir,
     variables: Vec<String>,
@@ -18,7 +23,7 @@ impl Image {
         let mut command = Command::new("unshare");
         command.env_clear().env("PATH", "/usr/local/bin:/usr/bin:/bin");
         command.envs(self.variables.iter().filter_map(|it| it.split_once('=')));
-        command.arg("--root").arg(self.root.path()).args(line.split(' '));
+        command.args(["--mount", "sh", "-ec", ENTER]).arg(self.root.path()).args(line.split(' '));
         command
     }
 
