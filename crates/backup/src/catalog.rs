@@ -197,7 +197,8 @@ impl Catalog {
                 "{first} is not {layers} like its history (such files: {count}); move it away"
             ));
         }
-        let Some(end) = &self.end else {
+        // The empty first marker of format 2 lists no files.
+        let Some(end) = self.end.as_ref().filter(|end| end.position.index > 0) else {
             if self.damaged_ends.is_empty() {
                 problems.push(format!(
                     "the end marker in {history}/end is missing, so newer files may be missing \
@@ -212,7 +213,7 @@ impl Catalog {
             let name = self.snapshot_name(lost);
             problems.push(format!("{name} is missing; {}", before(lost.index)));
         }
-        if periods.is_empty() && end.snapshots.is_empty() && end.position.index > 0 {
+        if periods.is_empty() && end.snapshots.is_empty() {
             problems.push(format!("{history} has no snapshot; {}", last_moment(None)));
         }
         // The marker is behind the logs if the destination has refused to replace it.

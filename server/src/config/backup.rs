@@ -27,6 +27,11 @@ pub(super) fn options(values: &Values) -> Result<Options, String> {
 }
 
 pub(super) fn encoding(values: &Values) -> Result<Encoding, String> {
+    if values.is_given("backup-encrypt-to") && values.get("backup-encrypt-to").trim().is_empty() {
+        let text = "--backup-encrypt-to is empty; give a public key, or leave the flag out for a \
+                    backup in plain text";
+        return Err(text.to_owned());
+    }
     let keys = coracle_api::text::addresses(values.get("backup-encrypt-to"));
     let encoding = Encoding::new(values.boolean("backup-compress"), keys);
     encoding

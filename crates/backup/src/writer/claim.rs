@@ -93,8 +93,17 @@ impl Claimant {
         for history in histories(destination)? {
             // The folder of another cluster may belong to another user.
             let ends = Ends::read(destination, history).unwrap_or_default();
+            let mut layers: Vec<Layers> =
+                ends.intact.iter().map(|end| end.encoding.layers()).collect();
+            if layers.is_empty() {
+                let snapshots = match destination.list(&format!("{history}/snapshot")) {
+                    Err(error) if is_denied(&error) => continue,
+                    listed => listed?,
+                };
+                layers.extend(snapshots.iter().map(|(name, _)| Layers::of_name(name).1));
+            }
             ensure!(
-                !ends.intact.iter().any(|end| end.encoding.layers().is_encrypted),
+                !layers.iter().any(|layers| layers.is_encrypted),
                 "{destination} has the encrypted history {history}, but this member has no \
                  --backup-encrypt-to; add it, or permit plain files with `coracle ctl backup end`"
             );
@@ -197,4 +206,9 @@ fn merge(markers: &[End]) -> End {
     end.snapshots.sort_by_key(|snapshot| snapshot.position);
     end.snapshots.dedup_by_key(|snapshot| snapshot.position);
     end
+}
+
+fn is_denied(error: &anyhow::Error) -> bool {
+    let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<std::io::Error>());
+    causes.any(|cause| cause.kind() == std::io::ErrorKind::PermissionDenied)
 }

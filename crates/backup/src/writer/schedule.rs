@@ -37,7 +37,8 @@ pub(super) fn layers_of(mark: BackupMark) -> Layers {
 /// turns while the members are restarted one at a time.
 pub(super) fn accord(mark: Option<BackupMark>, own: &Encoding) -> Accord {
     let Some(mark) = mark.filter(|mark| !mark.is_ended) else { return Accord::First };
-    if own.layers() > layers_of(mark) {
+    let keeps_keys = mark.keys == 0 || mark.keys == own.keys_checksum();
+    if own.layers() > layers_of(mark) && keeps_keys {
         Accord::Replace
     } else if own.layers() == layers_of(mark) && own.keys_checksum() == mark.keys {
         Accord::Continue

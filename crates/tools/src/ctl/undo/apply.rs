@@ -74,7 +74,8 @@ impl Session<'_> {
         ensure!(
             reverted == 0,
             "another program has reverted a part of the undo (keys: {reverted}); stop it, such as \
-             Kubernetes' controller manager, and repeat this command"
+             Kubernetes' controller manager, and repeat this command. That covers only the lines \
+             `create` of the plan; for the other keys, make a new preview"
         );
         // A finished plan would bring back a key that is deleted again later.
         PlanWriter::create(self.plan, &made)?.save()?;

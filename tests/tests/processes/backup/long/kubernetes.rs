@@ -98,8 +98,8 @@ impl Kubernetes {
 fn steps_of_the_manual() -> Result<String> {
     let page = fs::read_to_string("../docs/backups.md")?;
     let (_, section) = page.split_once("### A namespace of Kubernetes").context("the section")?;
-    let block = section.split_once("```bash\n").and_then(|(_, rest)| rest.split_once("```"));
-    Ok(block.context("its commands")?.0.to_owned())
+    let blocks = section.split("```bash\n").skip(1).take(2).filter_map(|it| it.split_once("\n```"));
+    Ok(blocks.map(|(commands, _)| commands).collect::<Vec<_>>().join(" &&\n"))
 }
 
 #[test]
