@@ -141,7 +141,7 @@ kinds! {
     RollBack "and some others get the last copies of their disks"
     /// They start with `--initial-cluster-state=existing`, unless the amount is odd.
     Wipe "and some others start with empty disks"
-    /// With an odd amount, it is the name of a key.
+    /// With an odd amount, the value is removed.
     AlterValue "is killed, and a stored value changes without any damage"
     /// As `Damage` at a stop, but whatever the other members have lost.
     LateDamage "is killed, and a file is damaged"

@@ -282,7 +282,7 @@ impl Conductor {
             Fault::FlipBit(bit) => self.tamper(node, Tamper::FlipBit(bit)),
             Fault::CutFile(place) => self.tamper(node, Tamper::CutFile(place)),
             Fault::AlterValue => self.tamper(node, Tamper::AlterValue),
-            Fault::AlterKey => self.tamper(node, Tamper::AlterKey),
+            Fault::DropRevision => self.tamper(node, Tamper::DropRevision),
             Fault::ReplaceData => self.tamper(node, Tamper::ReplaceData),
             Fault::Wipe(joins) => {
                 self.crash(node, Condition::Down);

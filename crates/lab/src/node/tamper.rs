@@ -34,7 +34,7 @@ pub(super) fn tamper(shared: &Arc<dyn Disk>, kind: Tamper) -> io::Result<()> {
         }
         Tamper::CutFile(place) => return at_place(disk, place, |file, at| file.set_len(at)),
         Tamper::ReplaceData => return disk.open(REPLACE_FILE, true).map(drop),
-        Tamper::AlterValue | Tamper::AlterKey => {
+        Tamper::AlterValue | Tamper::DropRevision => {
             // A database that cannot be opened stays as it is.
             let _ = alter(shared.clone(), kind);
             return Ok(());
@@ -56,7 +56,7 @@ pub(super) fn tamper(shared: &Arc<dyn Disk>, kind: Tamper) -> io::Result<()> {
     log.sync()
 }
 
-/// Changes the newest stored key or its value.
+/// Changes or removes the newest stored value.
 fn alter(disk: Arc<dyn Disk>, kind: Tamper) -> Result<(), Fatal> {
     if !Backend::is_on(&*disk)? {
         return Ok(());
@@ -66,11 +66,11 @@ fn alter(disk: Arc<dyn Disk>, kind: Tamper) -> Result<(), Fatal> {
     let decode = |(key, stored): (Bytes, Bytes)| Some((key, KeyValue::decode(stored).ok()?));
     if let Some((key, kv)) = newest_first.find_map(|it| decode(it).filter(|(_, kv)| kv.version > 0))
     {
-        let altered = match kind {
-            Tamper::AlterKey => KeyValue { key: "altered".into(), ..kv },
-            _ => KeyValue { value: "altered".into(), ..kv },
-        };
-        backend.put(Bucket::Key, key, altered.encode_to_vec().into());
+        let altered = KeyValue { value: "altered".into(), ..kv };
+        match kind {
+            Tamper::DropRevision => backend.delete(Bucket::Key, key),
+            _ => backend.put(Bucket::Key, key, altered.encode_to_vec().into()),
+        }
     }
     backend.flush()
 }

@@ -296,8 +296,8 @@ pub enum Fault {
     Wipe(bool),
     /// Crashes the node, and changes a stored value so that its checksums still fit.
     AlterValue,
-    /// The same for the name of a key, so that later entries have other effects.
-    AlterKey,
+    /// The same, but it removes the last revision, so that later entries have other effects.
+    DropRevision,
     /// Crashes the node, and asks it to set its files aside and fetch the cluster's data.
     ReplaceData,
 }

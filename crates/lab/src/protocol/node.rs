@@ -46,7 +46,7 @@ pub enum Tamper {
     FlipBit(u32),
     CutFile(u32),
     AlterValue,
-    AlterKey,
+    DropRevision,
     ReplaceData,
 }
 

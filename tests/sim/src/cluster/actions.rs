@@ -94,7 +94,7 @@ fn loss(fault: Fault, node: NodeNumber) -> Action {
         Kind::RollBack => DiskFault::PutBack,
         Kind::Wipe => DiskFault::Wipe(is_even),
         Kind::AlterValue if is_even => DiskFault::AlterValue,
-        Kind::AlterValue => DiskFault::AlterKey,
+        Kind::AlterValue => DiskFault::DropRevision,
         _ if is_even => return Action::CorruptLog(node),
         _ => DiskFault::CutFile(fault.amount / 2),
     };

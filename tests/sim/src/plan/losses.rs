@@ -113,7 +113,8 @@ fn wiped_voter(plan: &mut Plan) {
         &[
             fault(Kind::HalfIsolate, C, 10_000..38_000, 0),
             fault(Kind::HalfIsolate, B, 10_000..12_000, 1),
-            fault(Kind::Wipe, B, 12_000..12_100, 0),
+            // A has resigned when B returns, and so does not tell it what it has acknowledged.
+            fault(Kind::Wipe, B, 12_000..19_000, 0),
         ],
     );
 }
@@ -139,9 +140,14 @@ fn old_first_member(plan: &mut Plan, random: &mut SplitMix64) {
 /// One member's stored data changes. In half of these runs, only the running digest can show that.
 fn altered_value(plan: &mut Plan, random: &mut SplitMix64) {
     let begin = plan.millis - logarithmic(random, 100, 20_000);
-    let is_key = random.chance(50);
-    if is_key {
+    let is_dropped = random.chance(50);
+    if is_dropped {
         plan.settings.tuning.compare_seconds = None;
     }
-    plan.faults.push(fault(Kind::AlterValue, draw_victim(40, random), begin..begin, is_key.into()));
+    plan.faults.push(fault(
+        Kind::AlterValue,
+        draw_victim(40, random),
+        begin..begin,
+        is_dropped.into(),
+    ));
 }
