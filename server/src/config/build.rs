@@ -87,11 +87,7 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
         listen_peer_urls,
         listen_metrics_urls,
         max_concurrent_streams: u32::try_from(max_streams).unwrap_or(u32::MAX),
-        keepalive: KeepaliveConfig {
-            min_time: values.duration("grpc-keepalive-min-time"),
-            interval: values.duration("grpc-keepalive-interval"),
-            timeout: values.duration("grpc-keepalive-timeout"),
-        },
+        keepalive: keepalive_config(&values),
         socket_reuse_port: values.boolean("socket-reuse-port"),
         tls: tls_config(&values)?,
         http: HttpConfig {
@@ -117,6 +113,14 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
         warnings: std::mem::take(&mut values.warnings),
         node,
     })
+}
+
+fn keepalive_config(values: &Values) -> KeepaliveConfig {
+    KeepaliveConfig {
+        min_time: values.duration("grpc-keepalive-min-time"),
+        interval: values.duration("grpc-keepalive-interval"),
+        timeout: values.duration("grpc-keepalive-timeout"),
+    }
 }
 
 /// The console's URLs. Where clients need TLS, the console must not be a way around it.
