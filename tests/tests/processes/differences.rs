@@ -47,7 +47,9 @@ fn expect_page(cluster: &Cluster, member: usize, path: &str, text: &str) -> Resu
 fn with_only_copy() -> Result<Cluster> {
     let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
     ctl_until(&cluster, 2, "put old 1", "OK")?;
-    for member in [2, 1, 0] {
+    // A killed member may not have stored that the write is committed.
+    cluster.stop(2)?;
+    for member in [1, 0] {
         cluster.kill(member)?;
     }
     for member in [0, 1] {
