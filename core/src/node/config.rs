@@ -97,6 +97,9 @@ pub struct NodeConfig {
     pub scrub_interval: Duration,
     /// `--compare-interval`: how often the members compare their stored data; zero: never.
     pub compare_interval: Duration,
+    /// Whether the member assumes, as Raft does, that no disk forgets. It then sends no past, and
+    /// acknowledges entries right after its start. The laboratory shows what that leads to.
+    pub trusts_disks: bool,
     /// Whether the member, as leader, gives each command the time of the cluster's clocks.
     pub revision_times: bool,
     /// `--backup-log-bytes`; 0 without a continuous backup.
@@ -232,6 +235,7 @@ impl NodeConfig {
             self_healing: false,
             scrub_interval: Duration::ZERO,
             compare_interval: Duration::from_hours(24),
+            trusts_disks: false,
             revision_times: false,
             backup_log_bytes: 0,
             newest_protocol: protocol::NEWEST,

@@ -69,7 +69,10 @@ impl<R: AsyncRuntime> Node<R> {
         let comparison = Arc::new(opened.comparison(&config, &platform, forced));
         let seeds = if forced { seed_alone(&config, start.identity, members) } else { Vec::new() };
         let below = platform.transport();
-        let transport = Arc::new(ComparingTransport { comparison: comparison.clone(), below });
+        let transport: Arc<dyn Transport> = match config.trusts_disks {
+            true => below,
+            false => Arc::new(ComparingTransport { comparison: comparison.clone(), below }),
+        };
         let reported = healing.clone();
         let host = ConsensusHost {
             members: members.clone(),
@@ -427,6 +430,7 @@ fn consensus_options(config: &NodeConfig, former_promise: Option<Duration>) -> C
         snapshot_catchup_entries: config.snapshot_catchup_entries,
         pre_vote: config.pre_vote,
         may_be_wiped: !config.bootstrap_patience.is_zero(),
+        trusts_disks: config.trusts_disks,
         former_promise,
         window_bytes: config.limits.replication_window_bytes,
         payload_entries: config.limits.payload_entries,

@@ -18,6 +18,8 @@ pub struct ConsensusOptions {
     pub pre_vote: bool,
     /// Whether a new log may have replaced a lost one, so that rule 8 applies to it too.
     pub may_be_wiped: bool,
+    /// Whether the member has certainly forgotten no vote, so that it need not ask for terms.
+    pub trusts_disks: bool,
     /// If this member promises leases: the longest promise that it may have made before its start.
     pub former_promise: Option<Duration>,
     /// Unanswered entries for one member, in bytes.

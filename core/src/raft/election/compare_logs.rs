@@ -34,6 +34,9 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// answers, and enters the highest term among them.
     pub(in crate::raft) async fn recall_term(&self, sender: &pb::Vote) {
         let context = &self.context;
+        if context.options.trusts_disks {
+            return;
+        }
         let mut answered = context.answered.lock().subscribe();
         while !context.knows_other_logs() {
             // The loop finds out which of the two has ended the wait.

@@ -560,6 +560,8 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         self_healing: setup.self_healing,
         // Only the simulator damages the files of a running node.
         scrub_interval: Duration::from_secs(if tuning.loses_unsynced { 3 } else { 0 }),
+        // Lessons show which of Raft's rules a forgetful disk breaks.
+        trusts_disks: !tuning.loses_unsynced,
         compare_interval: Duration::from_secs(tuning.compare_seconds.unwrap_or(0).into()),
         backend_batch_interval: Duration::from_millis(tuning.batch_interval_ms.into()),
         limits: match (tuning.low_limits, tuning.loses_unsynced) {
