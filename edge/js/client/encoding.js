@@ -1,6 +1,6 @@
 // Converts keys, values and ranges to and from the gateway's JSON.
 
-import { checked } from "./options.js";
+import { checked, described, isRecord } from "./options.js";
 
 /** @typedef {string | Uint8Array} Data text, which is stored as UTF-8, or bytes */
 /** @typedef {{ prefix: Data } | { from: Data, to?: Data }} Range `to` is not included */
@@ -31,7 +31,7 @@ function bytesOf(data) {
   if (ArrayBuffer.isView(data)) {
     return new Uint8Array(data.buffer, data.byteOffset, data.byteLength);
   }
-  throw new TypeError(`a key or value must be a string or a Uint8Array, not ${typeof data}`);
+  throw new TypeError(`a key or value must be a string or a Uint8Array, not ${described(data)}`);
 }
 
 /** @param {Data} data */
@@ -52,13 +52,14 @@ export function decode(base64 = "") {
 }
 
 /** @param {Keys} keys @returns {keys is Range} */
-export const isRange = (keys) => typeof keys === "object" && !ArrayBuffer.isView(keys);
+export const isRange = (keys) => isRecord(keys);
 
 /** @param {Keys} keys @returns {{ key: string, range_end?: string }} */
 export function encodeKeys(keys) {
   if (!isRange(keys)) return { key: encode(keys) };
   if (!("prefix" in keys)) {
     checked(keys, "a range", "from", "to");
+    if (keys.from === undefined) throw new TypeError("a range needs prefix or from");
     const key = encode(keys.from) || ZERO;
     if (keys.to === undefined) return { key, range_end: ZERO };
     const end = encode(keys.to);
@@ -73,6 +74,15 @@ export function encodeKeys(keys) {
   const end = prefix.slice(0, length);
   if (length > 0) end[length - 1]++;
   return { key: encode(prefix) || ZERO, range_end: encode(end) || ZERO };
+}
+
+/** The keys of a deletion. An end that is undefined by mistake would delete all further keys.
+ * @param {Keys} keys */
+export function encodeDeleted(keys) {
+  if (isRange(keys) && !("prefix" in keys) && "to" in keys && keys.to === undefined) {
+    throw new TypeError("the to of a deletion is undefined: omit it to delete all further keys");
+  }
+  return encodeKeys(keys);
 }
 
 /** The first key after this one. @param {Uint8Array} key */

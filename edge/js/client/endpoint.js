@@ -28,7 +28,7 @@ export const SEND = Symbol("send");
 /** @param {Address} address @returns {Fetcher | undefined} */
 function fetcherOf(address) {
   if (typeof address === "function") return { fetch: (request) => address().fetch(request) };
-  if (typeof address !== "object" || !("fetch" in address)) return undefined;
+  if (typeof address !== "object" || address === null || !("fetch" in address)) return undefined;
   return isStub(address) ? renewing(address) : address;
 }
 

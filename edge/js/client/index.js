@@ -1,12 +1,19 @@
 // A client for etcd's JSON gateway, for Workers, browsers and Node (docs/javascript.md).
 /// <reference lib="esnext.disposable" preserve="true" />
-import { encode, encodeKeys, entriesOf, isRange, revisionOf } from "./encoding.js";
+import { encode, encodeDeleted, entriesOf, isRange, revisionOf } from "./encoding.js";
 import { Code, EtcdError } from "./errors.js";
 import { Gateway } from "./gateway.js";
 import { idOf, list, putRequest, range, txn } from "./kv.js";
 import { grant, leaseOf, revoke, Session } from "./lease.js";
 import { acquire, leadershipOf, lockOf, observe, queueOf, readLeader } from "./lock.js";
-import { checked, signalOf } from "./options.js";
+import {
+  checked,
+  described,
+  isRecord,
+  revisionIn,
+  signalOf,
+  withCountedArguments,
+} from "./options.js";
 import { transact } from "./transact.js";
 import { Transport } from "./transport.js";
 import { watch } from "./watch.js";
@@ -44,13 +51,34 @@ export { Code, CompactedError, EtcdError, LostError } from "./errors.js";
 
 /**
  * Makes a client. It sends nothing until it is used.
- * @param {Target} target a URL, an object with `fetch`, a function that makes such an object, or
- *   a list with one of these for each member
- * @param {Options} [options]
+ * `target` is a URL, an object with `fetch`, a function that makes such an object, or a list with
+ * one of these for each member.
+ * @type {(target: Target, options?: Options) => Client}
  */
-export function connect(target, options = {}) {
+export const connect = withCountedArguments(function connect(target, options) {
   return new Client(target, options);
-}
+}, 1);
+
+/** The number of each method's arguments before its options. */
+const REQUIRED = {
+  call: 2,
+  compact: 1,
+  delete: 1,
+  elect: 2,
+  get: 1,
+  grant: 1,
+  leader: 1,
+  lease: 0,
+  list: 1,
+  lock: 1,
+  namespace: 1,
+  observe: 1,
+  put: 2,
+  revoke: 1,
+  transact: 1,
+  txn: 1,
+  watch: 1,
+};
 
 export class Client {
   #transport;
@@ -58,6 +86,14 @@ export class Client {
   #sessions = new Set();
   /** @type {Promise<void> | undefined} */
   #closing;
+
+  static {
+    /** @type {any} */
+    const methods = Client.prototype;
+    for (const [name, count] of Object.entries(REQUIRED)) {
+      methods[name] = withCountedArguments(methods[name], count);
+    }
+  }
 
   /** @param {Target} target @param {Options} [options] */
   constructor(target, options = {}) {
@@ -68,9 +104,11 @@ export class Client {
   /**
    * A client whose keys, locks and elections are below a prefix, which it adds and removes. It
    * shares this client's connections, and is closed with it.
-   * @param {Data} prefix @returns {Client}
+   * @overload @param {Data} prefix @returns {Client}
    */
-  namespace(prefix) {
+  /** @param {Data} prefix @param {unknown} [further] */
+  namespace(prefix, further) {
+    if (further !== undefined) throw new TypeError("a namespace has one prefix: join its parts");
     const client = new Client(/** @type {any} */ (this.#transport.below(prefix)));
     client.#sessions = this.#sessions;
     return client;
@@ -82,7 +120,8 @@ export class Client {
    */
   async get(key, options = {}) {
     const { revision, signal } = checked(options, "get", "revision", "signal");
-    return entriesOf(await range(this.#transport, { key: encode(key), revision }, signal))[0];
+    const request = { key: encode(key), revision: revisionIn(revision ?? 0) };
+    return entriesOf(await range(this.#transport, request, signal))[0];
   }
 
   /**
@@ -106,12 +145,21 @@ export class Client {
   }
 
   /**
-   * @param {Keys} keys @param {Abortable} [options]
+   * @overload
+   * @param {Data | { prefix: Data } | { from: Data, to: Data }} keys @param {Abortable} [options]
    * @returns {Promise<{ deleted: number, revision: number }>}
    */
+  /**
+   * A range without `to` has no end. A `to` that is undefined is an error.
+   * @overload
+   * @param {Data | { prefix: Data } | { from: Data }} keys @param {Abortable} [options]
+   * @returns {Promise<{ deleted: number, revision: number }>}
+   */
+  /** @param {Keys} keys @param {Abortable} [options] */
   async delete(keys, options = {}) {
     const signal = signalOf(options, "delete");
-    const answer = await this.#transport.call("/v3/kv/deleterange", encodeKeys(keys), { signal });
+    const request = encodeDeleted(keys);
+    const answer = await this.#transport.call("/v3/kv/deleterange", request, { signal });
     return { deleted: Number(answer.deleted ?? 0), revision: revisionOf(answer) };
   }
 
@@ -124,10 +172,21 @@ export class Client {
   /**
    * Runs `work`, and commits its writes together unless a key that it has read has changed. In that
    * case it runs `work` again. Returns the result of the last run.
-   * @template T @param {(draft: Draft) => T | Promise<T>} work @param {TransactOptions} [options]
+   * @template T
+   * @overload
+   * @param {(draft: Draft) => T | Promise<T>} work @param {Omit<TransactOptions, "guard">} [options]
    * @returns {Promise<T>}
    */
-  transact(work, options = {}) {
+  /**
+   * Commits only while the guard holds. A guard that is undefined is an error.
+   * @template T
+   * @overload
+   * @param {(draft: Draft) => T | Promise<T>} work
+   * @param {TransactOptions & { guard: Comparison }} options
+   * @returns {Promise<T>}
+   */
+  /** @param {(draft: Draft) => unknown} work @param {TransactOptions} [options] */
+  async transact(work, options = {}) {
     return transact(this.#transport, work, options);
   }
 
@@ -136,7 +195,7 @@ export class Client {
   async compact(revision, options = {}) {
     const signal = signalOf(options, "compact");
     this.#requireWholeStore("compact");
-    await this.call("/v3/kv/compaction", { revision }, { signal });
+    await this.call("/v3/kv/compaction", { revision: revisionIn(revision) }, { signal });
   }
 
   /** @param {Keys} keys @param {WatchOptions} [options] @returns {Watch} */
@@ -180,6 +239,7 @@ export class Client {
    */
   async elect(name, value, options = {}) {
     queueOf(name);
+    encode(value);
     const session = await this.#session(options, "elect");
     const claim = await acquire(this.#transport, session, name, value, options.signal);
     return leadershipOf(this.#transport, session, claim);
@@ -198,6 +258,7 @@ export class Client {
    */
   observe(name, options = {}) {
     const signal = signalOf(options, "observe");
+    queueOf(name);
     const scope = this.#transport.scope.child(signal);
     const leaders = observe(this.#transport, name, scope.signal);
     const finish = leaders.return.bind(leaders);
@@ -217,7 +278,11 @@ export class Client {
   async call(path, request = {}, options = {}) {
     const signal = signalOf(options, "call");
     this.#requireWholeStore("call");
+    if (typeof path !== "string") throw new TypeError(`a path is a string, not ${described(path)}`);
     if (!path.startsWith("/")) throw new TypeError(`the path must begin with a slash: /${path}`);
+    if (!isRecord(request)) throw new TypeError(`a request is an object, not ${described(request)}`);
+    // Throws for a bigint or a cycle, which would later count as a failed connection.
+    JSON.stringify(request);
     return this.#transport.call(path, request, { signal });
   }
 

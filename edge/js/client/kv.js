@@ -1,7 +1,7 @@
 // Reads of many keys, and transactions.
-import { encode, encodeKeys, entriesOf, revisionOf, successor } from "./encoding.js";
+import { encode, encodeDeleted, encodeKeys, entriesOf, revisionOf, successor } from "./encoding.js";
 import { Code, hasCode } from "./errors.js";
-import { checked } from "./options.js";
+import { checked, described, isRecord, revisionIn } from "./options.js";
 
 /** @import { Data, Entry, Keys, Range } from "./encoding.js" */
 /** @import { Transport } from "./transport.js" */
@@ -48,9 +48,10 @@ const [SMALL_PAGE_BYTES, ENTRY_BYTES] = [2 * 1024 * 1024, 100];
 
 /** @param {LeaseId} lease */
 export function idOf(lease) {
-  const id = typeof lease === "object" ? lease.id : lease;
+  const id = typeof lease === "object" ? lease?.id : lease;
   if (typeof id === "bigint" || (typeof id === "string" && /^-?\d+$/.test(id))) return String(id);
-  throw new TypeError(`the ID of a lease must be a bigint or a string of digits: ${id}`);
+  const expected = "the ID of a lease must be a bigint or a string of digits";
+  throw new TypeError(`${expected}, not ${described(lease)}`);
 }
 
 /** @param {Data} key @param {Data} value @param {LeaseId} [lease] @returns {object} */
@@ -71,7 +72,8 @@ export const range = (transport, request, signal) =>
 export async function list(transport, keys, options) {
   checked(options, "list", "revision", "limit", "keysOnly", "pageSize", "signal");
   const { limit = Infinity, keysOnly, signal } = options;
-  let { revision, pageSize = 1000 } = options;
+  let { pageSize = 1000 } = options;
+  let revision = revisionIn(options.revision ?? 0);
   // For etcd, a limit of 0 is no limit.
   if (!(limit >= 1 && pageSize >= 1)) throw new RangeError("limit and pageSize must be positive");
   let mayGrow = options.pageSize === undefined;
@@ -106,7 +108,7 @@ const RESULTS = { "=": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER" }
 
 /** @param {unknown} given */
 function digits(given) {
-  if (/^-?\d+$/.test(String(given))) return String(given);
+  if (typeof given !== "object" && /^-?\d+$/.test(String(given))) return String(given);
   throw new TypeError(`a version or revision is a whole number, 0 for a missing key: ${given}`);
 }
 
@@ -121,27 +123,43 @@ const TARGETS = {
 };
 
 /** @param {Comparison} comparison */
-function encodeComparison({ key, is = "=", ...rest }) {
+export function encodeComparison(comparison) {
+  if (!isRecord(comparison)) {
+    throw new TypeError(`a comparison or guard must be an object, not ${described(comparison)}`);
+  }
+  const { key, is = "=", ...rest } = comparison;
   const given = Object.entries(rest);
   const known = given.length === 1 && TARGETS[given[0][0]];
   if (!known) throw new TypeError(`a comparison needs one of ${Object.keys(TARGETS).join(", ")}`);
-  if (!RESULTS[is]) throw new TypeError(`a comparison is "=", "!=", "<" or ">", not "${is}"`);
+  if (!Object.hasOwn(RESULTS, is)) {
+    throw new TypeError(`a comparison is "=", "!=", "<" or ">", not "${is}"`);
+  }
   const [target, field, convert] = known;
   return { ...encodeKeys(key), result: RESULTS[is], target, [field]: convert(given[0][1]) };
 }
 
 /** @param {Operation} operation */
 function encodeOperation(operation) {
+  if (!isRecord(operation)) {
+    throw new TypeError(`an operation must be an object, not ${described(operation)}`);
+  }
   if ("get" in operation) {
     return { request_range: encodeKeys(checked(operation, "a get in a transaction", "get").get) };
   }
   if ("delete" in operation) {
     checked(operation, "a delete in a transaction", "delete");
-    return { request_delete_range: encodeKeys(operation.delete) };
+    return { request_delete_range: encodeDeleted(operation.delete) };
   }
   if (!("put" in operation)) throw new TypeError("an operation needs get, put or delete");
   checked(operation, "a put in a transaction", "put", "value", "lease");
   return { request_put: putRequest(operation.put, operation.value, operation.lease) };
+}
+
+/** @template T @param {string} name @param {T[]} items @param {(item: T) => object} encodeItem */
+function encodeAll(name, items, encodeItem) {
+  // `map` would skip the holes of an array.
+  if (Array.isArray(items)) return Array.from(items, encodeItem);
+  throw new TypeError(`${name} of a transaction must be an array, not ${described(items)}`);
 }
 
 /**
@@ -150,14 +168,21 @@ function encodeOperation(operation) {
  * @returns {Promise<Outcome>}
  */
 export async function txn(transport, transaction, { signal, repeatable }) {
+  if (typeof transaction === "function") throw new TypeError("pass a function to transact, not txn");
+  if (!isRecord(transaction)) {
+    throw new TypeError(`a transaction must be an object, not ${described(transaction)}`);
+  }
   const { compare = [], success = [], failure = [], ...rest } = transaction;
   // Ignoring a misspelt `compare` would make the writes unconditional.
   const [unknown] = Object.keys(rest);
   if (unknown) throw new TypeError(`a transaction has compare, success and failure: ${unknown}`);
+  if (!(transaction.compare || transaction.success || transaction.failure)) {
+    throw new TypeError("a transaction needs compare, success or failure");
+  }
   const request = {
-    compare: compare.map(encodeComparison),
-    success: success.map(encodeOperation),
-    failure: failure.map(encodeOperation),
+    compare: encodeAll("compare", compare, encodeComparison),
+    success: encodeAll("success", success, encodeOperation),
+    failure: encodeAll("failure", failure, encodeOperation),
   };
   repeatable ||= [...success, ...failure].every((operation) => "get" in operation);
   const answer = await transport.call("/v3/kv/txn", request, { signal, repeatable });

@@ -1,17 +1,22 @@
 // Leases that renew themselves, and that report when they may have ended.
 import { Code, hasCode, isTransient, LostError } from "./errors.js";
-import { signalOf } from "./options.js";
+import { signalIn } from "./options.js";
 import { backoffMs } from "./scope.js";
 
 /** @import { Scope } from "./scope.js" */
 /** @import { Transport } from "./transport.js" */
 
 /**
+ * @typedef {(options?: { signal?: AbortSignal } | {} | null | void) => Promise<void>} Release
+ * It ignores other arguments, so that it can be the handler of an event or a promise.
+ */
+
+/**
  * @typedef {object} Lease
  * @property {string} id in decimal
  * @property {number} ttl the seconds that the store has granted
  * @property {AbortSignal} signal aborts when the lease has ended, or may have ended
- * @property {(options?: { signal?: AbortSignal }) => Promise<void>} revoke
+ * @property {Release} revoke
  */
 
 /** How long an abort or `close` waits for the revocation of a lease. It is enough to reach a
@@ -167,6 +172,6 @@ export const leaseOf = (session) => ({
   id: session.id,
   ttl: session.ttl,
   signal: session.scope.signal,
-  revoke: async (options = {}) => session.revoke(signalOf(options, "revoke")),
+  revoke: (options) => session.revoke(signalIn(options)),
   [Symbol.asyncDispose]: () => session.release(),
 });

@@ -3,13 +3,13 @@
 import { encode, encodeKeys, entriesOf, revisionOf } from "./encoding.js";
 import { Code, EtcdError, hasCode, isTransient, LostError } from "./errors.js";
 import { range, txn } from "./kv.js";
-import { signalOf } from "./options.js";
+import { signalIn, signalOf } from "./options.js";
 import { backoffMs } from "./scope.js";
 import { watch } from "./watch.js";
 
 /** @import { Data, Entry, Keys } from "./encoding.js" */
 /** @import { Comparison } from "./kv.js" */
-/** @import { Session } from "./lease.js" */
+/** @import { Release, Session } from "./lease.js" */
 /** @import { Scope } from "./scope.js" */
 /** @import { Transport } from "./transport.js" */
 /** @import { WatchEvent, WatchOptions } from "./watch.js" */
@@ -23,7 +23,6 @@ import { watch } from "./watch.js";
  * @property {Comparison} guard holds in a transaction until the claim ends
  */
 
-/** @typedef {(options?: { signal?: AbortSignal }) => Promise<void>} Release */
 /** @typedef {Claim & AsyncDisposable & { release: Release }} Lock */
 /**
  * @typedef {Claim & AsyncDisposable & { resign: Release,
@@ -152,7 +151,7 @@ export async function acquire(transport, session, name, value, signal) {
 /** @param {Session} session @param {Claim} claim @returns {Lock} */
 export const lockOf = (session, claim) => ({
   ...claim,
-  release: async (options = {}) => session.release(signalOf(options, "release")),
+  release: (options) => session.release(signalIn(options)),
   [Symbol.asyncDispose]: () => session.release(),
 });
 
@@ -170,7 +169,7 @@ export const leadershipOf = (transport, session, claim) => ({
     await session.abandon(error);
     throw error;
   },
-  resign: async (options = {}) => session.release(signalOf(options, "resign")),
+  resign: (options) => session.release(signalIn(options)),
   [Symbol.asyncDispose]: () => session.release(),
 });
 

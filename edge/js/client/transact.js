@@ -1,8 +1,8 @@
 // Optimistic transactions: a function reads and writes keys, and runs again after a conflict.
 import { decode, encode, entriesOf, entryOf, revisionOf } from "./encoding.js";
 import { Code, CompactedError, EtcdError, LostError } from "./errors.js";
-import { putRequest, range, txn } from "./kv.js";
-import { checked } from "./options.js";
+import { encodeComparison, putRequest, range, txn } from "./kv.js";
+import { checked, described, signalOf, withCountedArguments } from "./options.js";
 
 /** @import { Data, Entry } from "./encoding.js" */
 /** @import { Comparison, LeaseId, Operation } from "./kv.js" */
@@ -41,20 +41,37 @@ class Attempt {
 
   /** @type {Draft} */
   draft = {
-    get: async (given) => {
-      const key = this.#keyOf(given);
-      if (this.#writes.has(key)) return this.#writes.get(key)?.entry;
-      if (!this.#reads.has(key)) this.#reads.set(key, this.#read(key));
-      return this.#reads.get(key);
-    },
-    put: (key, value, options = {}) => {
-      const { lease } = checked(options, "put", "lease");
-      const entry = entryOf(putRequest(key, value, lease));
-      const operation = { put: entry.keyBytes, value: entry.valueBytes, lease };
-      this.#writes.set(this.#keyOf(key), { operation, entry });
-    },
-    delete: (key) => void this.#writes.set(this.#keyOf(key), { operation: { delete: key } }),
+    get: withCountedArguments(this.get, 1).bind(this),
+    put: withCountedArguments(this.put, 2).bind(this),
+    delete: withCountedArguments(this.delete, 1).bind(this),
   };
+
+  /** @param {Data} given */
+  async get(given, options = {}) {
+    const signal = signalOf(options, "tx.get");
+    signal?.throwIfAborted();
+    const key = this.#keyOf(given);
+    if (this.#writes.has(key)) return this.#writes.get(key)?.entry;
+    const read = this.#reads.get(key) ?? this.#read(key);
+    this.#reads.set(key, read);
+    const wait = this.transport.scope.child(signal);
+    return wait.race(read).finally(() => wait.end());
+  }
+
+  /** @param {Data} key @param {Data} value @param {{ lease?: LeaseId }} options */
+  put(key, value, options = {}) {
+    const { lease } = checked(options, "tx.put", "lease");
+    const entry = entryOf(putRequest(key, value, lease));
+    const operation = { put: entry.keyBytes, value: entry.valueBytes, lease };
+    this.#writes.set(this.#keyOf(key), { operation, entry });
+  }
+
+  /** @param {Data} given */
+  delete(given, options = {}) {
+    signalOf(options, "tx.delete")?.throwIfAborted();
+    const key = this.#keyOf(given);
+    this.#writes.set(key, { operation: { delete: decode(key) } });
+  }
 
   /** @param {Data} key */
   #keyOf(key) {
@@ -101,6 +118,14 @@ export async function transact(transport, work, options) {
   checked(options, "transact", "attempts", "guard", "signal");
   const { attempts = 1000, guard, signal } = options;
   if (!(attempts >= 1)) throw new RangeError("attempts must be positive");
+  // A call of a generator function runs none of its code.
+  if (typeof work !== "function" || /Generator/.test(Object(work)[Symbol.toStringTag])) {
+    throw new TypeError(`transact needs a plain or async function, not ${described(work)}`);
+  }
+  if (guard) encodeComparison(guard);
+  else if ("guard" in options) {
+    throw new TypeError(`the guard is ${described(guard)}: omit it to write without a lock`);
+  }
   for (let runs = 0; runs < attempts; runs++) {
     signal?.throwIfAborted();
     const attempt = new Attempt(transport, signal);

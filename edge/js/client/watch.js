@@ -271,9 +271,12 @@ export function watch(transport, keys, options, rereads = false) {
     throw new RangeError(`a revision is a whole number that is not negative: ${revision}`);
   }
   const filters = only && FILTERS[only];
-  if (only && !filters) throw new TypeError(`only is "put" or "delete", not "${only}"`);
+  if (only && !Array.isArray(filters)) {
+    throw new TypeError(`only is "put" or "delete", not "${only}"`);
+  }
   const { gateway, prefix } = transport;
   const plain = { ...encodeKeys(keys), prev_kv: previous, filters, fragment: true };
+  if (plain.key === "") throw new RangeError('no key is empty: watch { prefix: "" } for all keys');
   const request = prefix?.range(plain) ?? plain;
   transport.scope.throwIfEnded();
   const scope = transport.scope.child(signal);
