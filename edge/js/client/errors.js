@@ -95,6 +95,7 @@ const CODE_OF_STATUS = {
   401: Code.Unauthenticated,
   403: Code.PermissionDenied,
   404: Code.NotFound,
+  408: Code.Unavailable,
   413: Code.ResourceExhausted,
   429: Code.ResourceExhausted,
 };
@@ -106,7 +107,8 @@ const CODE_OF_STATUS = {
 export function errorOfResponse(status, body) {
   try {
     const error = errorIn(JSON.parse(body));
-    if (error) return error;
+    // A proxy's JSON may have its own codes, such as the status.
+    if (error && error.code >= Code.Canceled && error.code <= Code.Unauthenticated) return error;
   } catch {
     // The body is not JSON, so the status decides.
   }
@@ -158,15 +160,22 @@ export function unavailable(cause) {
 export const hasCode = (error, ...codes) =>
   error instanceof EtcdError && codes.includes(error.code);
 
+/** Whether a proxy or the store asks for fewer requests. A full quota has the same code and status.
+ * @param {unknown} error */
+const isRateLimit = (error) =>
+  hasCode(error, Code.ResourceExhausted) &&
+  /^HTTP 429:|too many requests|rate.?limit/i.test(Object(error).message);
+
 /** Whether another attempt may succeed. A member that stops cancels its calls.
  * @param {unknown} error */
 export const isTransient = (error) =>
-  hasCode(error, Code.Unavailable, Code.DeadlineExceeded, Code.Canceled);
+  hasCode(error, Code.Unavailable, Code.DeadlineExceeded, Code.Canceled) || isRateLimit(error);
 
 /** Whether a request has certainly not left, or was refused before it entered the log.
  * @param {EtcdError} error */
 export const hadNoEffect = ({ cause, message }) =>
   /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$/.test(systemCode(cause)) ||
+  /^HTTP 429:|^etcdserver: too many requests$/.test(message) ||
   /^(etcdserver: no leader|raft proposal dropped)$|^other stores take the memory/.test(message);
 
 /** Whether the store did nothing because the token is missing or too old. @param {unknown} error */

@@ -1,6 +1,6 @@
 // Reads of many keys, and transactions.
 import { encode, encodeDeleted, encodeKeys, entriesOf, revisionOf, successor } from "./encoding.js";
-import { Code, hasCode } from "./errors.js";
+import { Code, hasCode, isTransient } from "./errors.js";
 import { checked, described, isRecord, revisionIn } from "./options.js";
 
 /** @import { Data, Entry, Keys, Range } from "./encoding.js" */
@@ -87,7 +87,7 @@ export async function list(transport, keys, options) {
       const request = { ...rest, revision, limit: size, keys_only: keysOnly };
       page = await range(transport, request, signal);
     } catch (error) {
-      if (size === 1 || !hasCode(error, Code.ResourceExhausted)) throw error;
+      if (size === 1 || !hasCode(error, Code.ResourceExhausted) || isTransient(error)) throw error;
       [pageSize, mayGrow] = [Math.ceil(size / 4), false];
       continue;
     }
