@@ -3,6 +3,7 @@ import { decode, encode, entriesOf, entryOf, revisionOf } from "./encoding.js";
 import { Code, CompactedError, EtcdError, LostError } from "./errors.js";
 import { encodeComparison, putRequest, range, txn } from "./kv.js";
 import { checked, described, signalOf, withCountedArguments } from "./options.js";
+import { Turn } from "./turns.js";
 
 /** @import { Data, Entry } from "./encoding.js" */
 /** @import { Comparison, LeaseId, Operation } from "./kv.js" */
@@ -21,6 +22,10 @@ import { checked, described, signalOf, withCountedArguments } from "./options.js
  * @property {Comparison} [guard] that of a lock, which must still be held at the commit
  * @property {AbortSignal} [signal]
  */
+
+/** The longest pause between two attempts: in durations of the last commit, and in milliseconds. */
+const PAUSE_COMMITS = 64;
+const PAUSE_MS = 1000;
 
 /** One run of the function. Its maps have encoded keys. */
 class Attempt {
@@ -92,6 +97,12 @@ class Attempt {
     }
   }
 
+  /** The keys that were both read and written, with the prefix of their namespace. */
+  get updatedKeys() {
+    const keys = [...this.#writes.keys()].filter((key) => this.#reads.has(key));
+    return keys.map((key) => this.transport.prefix?.range({ key }).key ?? key);
+  }
+
   /** Returns false after a conflict. @param {Comparison} [guard] */
   async commit(guard) {
     this.isOver = true;
@@ -109,7 +120,16 @@ class Attempt {
 }
 
 /**
- * There is no pause between attempts: each conflict means that another writer has succeeded.
+ * The random pause that separates different clients. It is measured in commits, so there is none
+ * while a test's clock stands still.
+ * @param {number} conflicts @param {number} commitMs
+ */
+function pauseMs(conflicts, commitMs) {
+  const commits = Math.min(4 ** (conflicts - 1) - 1, PAUSE_COMMITS);
+  return Math.floor(Math.random() * Math.min(commits * commitMs, PAUSE_MS));
+}
+
+/**
  * @template T
  * @param {Transport} transport @param {(draft: Draft) => T | Promise<T>} work
  * @param {TransactOptions} options @returns {Promise<T>}
@@ -126,17 +146,29 @@ export async function transact(transport, work, options) {
   else if ("guard" in options) {
     throw new TypeError(`the guard is ${described(guard)}: omit it to write without a lock`);
   }
-  for (let runs = 0; runs < attempts; runs++) {
-    signal?.throwIfAborted();
-    const attempt = new Attempt(transport, signal);
-    try {
-      const result = await work(attempt.draft);
-      if (await attempt.commit(guard)) return result;
-    } catch (error) {
-      if (!attempt.isCompacted) throw error;
-    } finally {
-      attempt.isOver = true;
+  const { clock, gateway, timeoutMs } = transport;
+  const scope = transport.scope.child(signal);
+  const turn = new Turn(gateway.queues, scope);
+  try {
+    for (let runs = 1; runs <= attempts; runs++) {
+      scope.throwIfEnded();
+      const attempt = new Attempt(transport, signal);
+      try {
+        const result = await turn.run(() => work(attempt.draft));
+        const sent = clock.now();
+        if (await attempt.commit(guard)) return result;
+        if (runs >= attempts) break;
+        const pause = pauseMs(runs, clock.now() - sent);
+        if (pause > 0) await scope.sleep(pause);
+        await turn.wait(attempt.updatedKeys, timeoutMs);
+      } catch (error) {
+        if (!attempt.isCompacted) throw error;
+      } finally {
+        attempt.isOver = true;
+      }
     }
+  } finally {
+    scope.end();
   }
   const text = `other writers changed the transaction's keys in all ${attempts} attempts`;
   throw new EtcdError(Code.Aborted, `${text}: raise attempts, or take a lock first`);
