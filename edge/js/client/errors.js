@@ -55,6 +55,10 @@ export class LostError extends EtcdError {
   }
 }
 
+/** The error for a store that has another cluster ID than before. */
+export const replaced = () =>
+  new EtcdError(Code.OutOfRange, "the store was replaced: list the keys again");
+
 /** A TLS handshake has failed for a reason that a repetition does not change. */
 export class CertificateError extends EtcdError {}
 

@@ -6,6 +6,7 @@ import { Gateway } from "./gateway.js";
 import { idOf, list, putRequest, range, txn } from "./kv.js";
 import { grant, leaseOf, revoke, Session } from "./lease.js";
 import { acquire, leadershipOf, lockOf, observe, queueOf, readLeader } from "./lock.js";
+import { mirror } from "./mirror.js";
 import {
   checked,
   described,
@@ -20,6 +21,7 @@ import { watch } from "./watch.js";
 
 export { Code, CompactedError, EtcdError, LostError } from "./errors.js";
 
+/** @typedef {import("./mirror.js").Change} Change */
 /** @typedef {import("./scope.js").Clock} Clock */
 /** @typedef {import("./kv.js").Comparison} Comparison */
 /** @typedef {import("./encoding.js").Data} Data */
@@ -31,6 +33,8 @@ export { Code, CompactedError, EtcdError, LostError } from "./errors.js";
 /** @typedef {import("./kv.js").LeaseId} LeaseId */
 /** @typedef {import("./kv.js").ListOptions} ListOptions */
 /** @typedef {import("./lock.js").Lock} Lock */
+/** @typedef {import("./mirror.js").Mirror} Mirror */
+/** @typedef {import("./mirror.js").MirrorOptions} MirrorOptions */
 /** @typedef {import("./kv.js").Operation} Operation */
 /** @typedef {import("./gateway.js").Options} Options */
 /** @typedef {import("./kv.js").Outcome} Outcome */
@@ -71,6 +75,7 @@ const REQUIRED = {
   lease: 0,
   list: 1,
   lock: 1,
+  mirror: 1,
   namespace: 1,
   observe: 1,
   put: 2,
@@ -130,7 +135,16 @@ export class Client {
    * @returns {Promise<{ entries: Entry[], revision: number }>}
    */
   async list(prefix, options = {}) {
-    return list(this.#transport, isRange(prefix) ? prefix : { prefix }, options);
+    const { entries, revision } = await list(this.#transport, rangeOf(prefix), options);
+    return { entries, revision };
+  }
+
+  /**
+   * Reads a prefix or a range into a local copy, which then follows the store.
+   * @param {Data | Range} prefix @param {MirrorOptions} [options] @returns {Promise<Mirror>}
+   */
+  async mirror(prefix, options = {}) {
+    return mirror(this.#transport, rangeOf(prefix), options);
   }
 
   /**
@@ -198,7 +212,8 @@ export class Client {
     await this.call("/v3/kv/compaction", { revision: revisionIn(revision) }, { signal });
   }
 
-  /** @param {Keys} keys @param {WatchOptions} [options] @returns {Watch} */
+  /** Reports the changes of one key, or of a range such as `{ prefix }`.
+   * @param {Keys} keys @param {WatchOptions} [options] @returns {Watch} */
   watch(keys, options = {}) {
     return watch(this.#transport, keys, options);
   }
@@ -339,5 +354,8 @@ export class Client {
     return new Session(this.#transport, granted, this.#sessions);
   }
 }
+
+/** @param {Data | Range} prefix */
+const rangeOf = (prefix) => (isRange(prefix) ? prefix : { prefix });
 
 const closed = () => new EtcdError(Code.Canceled, "the client is closed");

@@ -1,6 +1,6 @@
 // Reads of many keys, and transactions.
 import { encode, encodeDeleted, encodeKeys, entriesOf, revisionOf, successor } from "./encoding.js";
-import { Code, hasCode, isTransient } from "./errors.js";
+import { Code, hasCode, isTransient, replaced } from "./errors.js";
 import { checked, described, isRecord, revisionIn } from "./options.js";
 
 /** @import { Data, Entry, Keys, Range } from "./encoding.js" */
@@ -43,6 +43,8 @@ import { checked, described, isRecord, revisionIn } from "./options.js";
  * @property {{ entries: Entry[], deleted: number }[]} results one for each operation
  */
 
+/** @typedef {{ entries: Entry[], revision: number, cluster: string | undefined }} Listing */
+
 /** After a smaller page, the next one has twice the entries. Each counts with some overhead. */
 const [SMALL_PAGE_BYTES, ENTRY_BYTES] = [2 * 1024 * 1024, 100];
 
@@ -67,7 +69,7 @@ export const range = (transport, request, signal) =>
 
 /**
  * @param {Transport} transport @param {Range} keys @param {ListOptions} options
- * @returns {Promise<{ entries: Entry[], revision: number }>}
+ * @returns {Promise<Listing>}
  */
 export async function list(transport, keys, options) {
   checked(options, "list", "revision", "limit", "keysOnly", "pageSize", "signal");
@@ -80,6 +82,8 @@ export async function list(transport, keys, options) {
   const rest = encodeKeys(keys);
   /** @type {Entry[]} */
   const entries = [];
+  /** @type {string | undefined} */
+  let cluster;
   for (;;) {
     const size = Math.min(pageSize, limit - entries.length);
     let page;
@@ -92,6 +96,8 @@ export async function list(transport, keys, options) {
       continue;
     }
     revision ||= revisionOf(page);
+    cluster ??= page.header?.cluster_id;
+    if (cluster !== page.header?.cluster_id) throw replaced();
     let bytes = 0;
     for (const entry of entriesOf(page)) {
       entries.push(entry);
@@ -99,7 +105,7 @@ export async function list(transport, keys, options) {
     }
     // For each page, the store counts all remaining keys.
     if (mayGrow && bytes < SMALL_PAGE_BYTES) pageSize *= 2;
-    if (!page.more || entries.length >= limit) return { entries, revision };
+    if (!page.more || entries.length >= limit) return { entries, revision, cluster };
     rest.key = encode(successor(entries[entries.length - 1].keyBytes));
   }
 }

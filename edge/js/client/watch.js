@@ -9,6 +9,7 @@ import {
   hasCode,
   isTransient,
   needsLogin,
+  replaced,
   unavailable,
 } from "./errors.js";
 import { Liveness } from "./liveness.js";
@@ -87,16 +88,28 @@ class Watcher {
 
   /**
    * @param {import("./second-stream.js").Watched} watched @param {Scope} scope
-   * @param {() => void} onCreated
+   * @param {() => void} onCreated @param {string} [cluster] the ID that the store must have
    */
-  constructor(watched, scope, onCreated) {
+  constructor(watched, scope, onCreated, cluster) {
+    this.#cluster = cluster;
     this.#watched = watched;
     this.#scope = scope;
     this.#onCreated = onCreated;
   }
 
-  /** The events of one connection after the other. @returns {AsyncGenerator<any, void>} */
+  /** @returns {AsyncGenerator<any, void>} */
   async *events() {
+    for await (const batch of this.batches()) {
+      for (const event of batch) {
+        this.#scope.throwIfEnded();
+        yield event;
+      }
+    }
+  }
+
+  /** The events of one connection after the other. Each batch has whole revisions.
+   * @returns {AsyncGenerator<any[], void>} */
+  async *batches() {
     for (;;) {
       const connection = this.#scope.child();
       /** @type {Route | undefined} */
@@ -130,11 +143,11 @@ class Watcher {
   /** Prepares the next connection, or throws if the watch cannot continue.
    * @param {EtcdError} error @param {Route} [route] */
   async #recover(error, route) {
-    const { gateway, position } = this.#watched;
+    const { gateway, position, rereads } = this.#watched;
     const createdAt = this.#createdAt;
     this.#createdAt = undefined;
     if (error instanceof CompactedError) {
-      if (position.skip(error.compactRevision ?? Infinity)) return;
+      if (!rereads && position.skip(error.compactRevision ?? Infinity)) return;
       throw error;
     }
     if (route && hasCode(error, Code.DeadlineExceeded)) this.#timeouts += 1;
@@ -189,9 +202,7 @@ class Watcher {
     const { gateway, request, position } = this.#watched;
     this.#createdAt = gateway.clock.now();
     this.#cluster ??= cluster;
-    if (cluster !== this.#cluster) {
-      throw new EtcdError(Code.OutOfRange, "the store was replaced: list the keys again");
-    }
+    if (cluster !== this.#cluster) throw replaced();
     if (revision < this.#probed) {
       throw new EtcdError(Code.Unavailable, "a load balancer has chosen a member that lags");
     }
@@ -227,10 +238,7 @@ class Watcher {
         const fresh = batch.filter(({ kv }) => Number(kv.mod_revision) >= position.next);
         position.advance(Number(batch[batch.length - 1].kv.mod_revision));
         batch = [];
-        for (const event of fresh) {
-          this.#scope.throwIfEnded();
-          yield event;
-        }
+        if (fresh.length > 0) yield fresh;
       } else if (result.created) {
         // A store that has created the watch again begins with a whole revision.
         batch = [];
@@ -255,6 +263,25 @@ class Watcher {
       if (result || pong) this.#timeouts = 0;
       if (result && !liveness.isKnock(result)) return result;
     }
+  }
+}
+
+/**
+ * The changes after a list, in batches of whole revisions. It ends only with an error.
+ * @param {Transport} transport @param {Scope} scope @param {Keys} keys
+ * @param {{ revision: number, cluster: string | undefined }} listed
+ * @returns {AsyncGenerator<{ type: WatchEvent["type"], entry: Entry }[], void>}
+ */
+export async function* batchesAfter({ gateway, prefix }, scope, keys, { revision, cluster }) {
+  const plain = { ...encodeKeys(keys), fragment: true };
+  const position = new Position(revision);
+  position.advance(revision);
+  const watched = { gateway, request: prefix?.range(plain) ?? plain, position, rereads: true };
+  for await (const batch of new Watcher(watched, scope, () => {}, cluster).batches()) {
+    yield batch.map(({ type, kv }) => ({
+      type: type === "DELETE" ? "delete" : "put",
+      entry: entryOf(prefix?.strip(kv) ?? kv),
+    }));
   }
 }
 
