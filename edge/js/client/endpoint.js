@@ -15,7 +15,7 @@ import { isStub, renewing } from "./stub.js";
 /**
  * @typedef {object} Message a request
  * @property {string} path
- * @property {object} request
+ * @property {object} request or a list of them for a stream
  * @property {string} [token]
  * @property {string} [method] (default: POST)
  * @property {boolean} [needsLeader] makes a member without a leader refuse the request
@@ -75,7 +75,8 @@ export class Endpoint {
       ...(needsLeader && !isBrowser && { "grpc-metadata-hasleader": "true" }),
     };
     const controller = new AbortController();
-    const init = { method, headers, body: JSON.stringify(request), signal: controller.signal };
+    const body = [request].flat().map((each) => JSON.stringify(each)).join("\n");
+    const init = { method, headers, body, signal: controller.signal };
     // A scope that ends without a reason has read its response, and has nothing to abort.
     scope.onEnd(() => scope.reason === undefined || controller.abort());
     const response = this.#fetch(this.url(path), init);

@@ -1,8 +1,9 @@
 // Tests the silent stream of a watch: a short second watch asks for the recent revisions again.
 // The first stream stays open, because only it is immune to compactions.
-import { messageOf, open } from "./channel.js";
+import { messageOf } from "./channel.js";
 import { revisionOf } from "./encoding.js";
 import { CompactedError } from "./errors.js";
+import { connectWatch } from "./shared-streams.js";
 
 /** @import { Scope } from "./scope.js" */
 
@@ -64,7 +65,11 @@ export class SecondStream {
     const { covered } = position;
     const last = Math.max(this.#tested, covered);
     const route = { endpoint: this.endpoint, token: await gateway.token(scope), asSocket: false };
-    const channel = await open(scope, route, { ...request, start_revision: Math.max(last, 1) });
+    const channel = await connectWatch(scope, route, {
+      purpose: "test",
+      user: gateway.user,
+      request: () => ({ ...request, start_revision: Math.max(last, 1) }),
+    });
     /** @type {Promise<void> | undefined} */
     let over;
     for (let revision = 0; ; ) {

@@ -1,5 +1,5 @@
 // Watches that continue without a gap or a repetition when their connection ends.
-import { mayHaveSockets, messageOf, open } from "./channel.js";
+import { mayHaveSockets, messageOf } from "./channel.js";
 import { encodeKeys, entryOf, revisionOf } from "./encoding.js";
 import {
   Code,
@@ -17,6 +17,7 @@ import { checked } from "./options.js";
 import { Position } from "./position.js";
 import { backoffMs } from "./scope.js";
 import { SecondStream } from "./second-stream.js";
+import { connectWatch } from "./shared-streams.js";
 
 /** @import { Channel, Route } from "./channel.js" */
 /** @import { Entry, Keys } from "./encoding.js" */
@@ -180,11 +181,17 @@ class Watcher {
 
   /** Creates the watch on a new connection. @param {Scope} connection @param {Route} route */
   async #create(connection, route) {
-    const { gateway, request, position } = this.#watched;
+    const { gateway, request, position, rereads } = this.#watched;
     const [{ start }, { endpoint }, patienceMs] = [position, route, this.#patienceMs];
-    position.reconnect();
     const cancelLimit = connection.limit(patienceMs);
-    const channel = await open(connection, route, { ...request, start_revision: start });
+    const channel = await connectWatch(connection, route, {
+      purpose: rereads ? "rereading" : "watch",
+      user: gateway.user,
+      request() {
+        position.reconnect();
+        return { ...request, start_revision: position.start };
+      },
+    });
     let result;
     while (!result?.created) {
       ({ result } = messageOf(await channel.read()));
@@ -242,6 +249,7 @@ class Watcher {
       } else if (result.created) {
         // A store that has created the watch again begins with a whole revision.
         batch = [];
+        await this.#created(connection, revisionOf(result), result.header?.cluster_id);
       } else if (batch.length === 0) {
         // Coracle's reports do not overtake events.
         if (liveness.isAlone) position.advance(revisionOf(result));
