@@ -34,6 +34,7 @@ mod access;
 mod body;
 mod budget;
 mod calls;
+mod cluster_token;
 mod compaction;
 pub mod disk;
 mod http;

@@ -21,7 +21,6 @@ use prost::Message;
 
 use crate::body::{Body, Flow};
 use crate::calls::Calls;
-use crate::compaction;
 pub use crate::compaction::Retention;
 use crate::disk::{PageDisk, Rows};
 use crate::http::{self, Head};
@@ -34,6 +33,7 @@ use crate::platform::{Edge, random};
 use crate::restore::Present;
 use crate::sleep::Sleep;
 use crate::streams::{self, SharedStream};
+use crate::{cluster_token, compaction};
 
 /// The node of a member at the edge.
 pub(crate) type EdgeNode = coracle_step_node::StepNode;
@@ -153,7 +153,7 @@ impl Context {
         self.node.clone().await.map_err(|_| Error::Stopped)
     }
 
-    fn start(&self) {
+    pub(crate) fn start(&self) {
         if let Some((start, _)) = lock(&self.unstarted).take() {
             // Fails if the member is being dropped.
             let _ = start.send(());
@@ -480,9 +480,10 @@ async fn run(
         peers: context.peers.clone(),
         began_millis: context.began_millis,
     };
-    let node = coracle_step_node::start(config(&context.settings), Arc::new(edge))
-        .await
-        .map_err(|it| it.to_string())?;
+    let initial_cluster_token = cluster_token::agree(&context).await;
+    let config = NodeConfig { initial_cluster_token, ..config(&context.settings) };
+    let node =
+        coracle_step_node::start(config, Arc::new(edge)).await.map_err(|it| it.to_string())?;
     let identity = MemberIdentity { member_id: node.member_id(), cluster_id: node.cluster_id() };
     // Sending fails if the object has just been replaced.
     let _ = own.send(identity);

@@ -9,6 +9,7 @@
 //! | `tokens-N` | the tokens of users |
 //! | `index-N` | a checkpoint of the index, written before the member sleeps |
 //! | `memory` | about how much memory the member needs when it starts |
+//! | `cluster-token` | the token from which a store with a name has got its IDs |
 //! | `compaction` | the schedule of automatic compaction |
 //!
 //! A member opens its files without any note, and earlier releases ignore them.

@@ -23,7 +23,7 @@ use prost::Message;
 use crate::isolate::NOTICE_TTL;
 use crate::member::{Context, TAG};
 use crate::outbox::{Outbox, Output};
-use crate::restore;
+use crate::{cluster_token, restore};
 
 /// The peer URL of member `number`. It is only a name; nothing listens there.
 pub(crate) fn peer_url(number: u32) -> String {
@@ -42,7 +42,7 @@ pub(crate) struct Letter {
     member_id: u64,
     #[prost(fixed64, tag = "2")]
     cluster_id: u64,
-    #[prost(oneof = "Content", tags = "3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "Content", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
     pub(crate) content: Option<Content>,
 }
 
@@ -67,6 +67,9 @@ pub(crate) enum Content {
     /// and so cannot join the new cluster with another revision.
     #[prost(message, tag = "9")]
     PrepareBumped(Bump),
+    /// The question of an empty member ([`cluster_token`]).
+    #[prost(message, tag = "10")]
+    ClusterToken(()),
 }
 
 /// By how much a restoration raises the snapshot's revision.
@@ -145,8 +148,9 @@ impl Peers {
     ) -> Result<Vec<u8>, TransportError> {
         let ended = || TransportError::Broken("the member's object ended".to_owned());
         let answer = async {
-            // A member that does not know its cluster yet may only request the member table.
+            // A member that does not know its cluster yet may only ask for its token or members.
             let own = match &content {
+                Content::ClusterToken(()) => None,
                 Content::Request(request) if is_open(request) => {
                     self.0.own.peek().and_then(|own| own.as_ref().ok()).copied()
                 }
@@ -220,6 +224,11 @@ pub(crate) async fn hear(context: &Context, message: u64, data: Bytes) -> Vec<u8
         Content::Crowded(()) => {
             context.memory.isolate.receive_notice(context.now());
             return Vec::new();
+        }
+        Content::ClusterToken(()) => {
+            // The first member chooses the token only once it has started.
+            context.start();
+            return cluster_token::answer(context);
         }
         part => return restore::take_part(context, message, part).err().unwrap_or_default().into(),
     };

@@ -310,7 +310,7 @@ pub(crate) fn take_part(context: &Context, message: u64, part: Content) -> Resul
             .map_err(told)
     };
     match part {
-        Content::Request(_) | Content::Crowded(()) => {}
+        Content::Request(_) | Content::Crowded(()) | Content::ClusterToken(()) => {}
         Content::Piece(Piece { restoration, offset, data }) => {
             if offset > 0 && !is_present(restoration) {
                 return Err("another snapshot came between".to_owned());
