@@ -24,6 +24,12 @@ export async function refusalOfDeletion(runner, { url, headers }) {
     const text = "only a store with a name can be deleted: use /store/NAME, or delete all keys";
     return errorResponse(400, 3, text);
   }
+  // `deleteStore()` of a client with a member's URL adds a slash, and means the whole store.
+  const address = new URL(url);
+  if (parsePath(address).member !== undefined && !address.pathname.endsWith("/")) {
+    const text = "a single member cannot be deleted; DELETE /store/NAME deletes the whole store";
+    return errorResponse(400, 3, text);
+  }
   // Listing users needs the same rights: the secret, or with authentication the role root.
   const listing = new Request(new URL("/v3/auth/user/list", url), { method: "POST", headers });
   const response = await serve(runner, listing);

@@ -21,6 +21,8 @@ const CROSSING_MILLIS = 2_000;
 const MOST_REQUESTS = 4_096;
 const MOST_QUEUED_BYTES = 4 * 1024 * 1024;
 
+export const unknownTicket = () => new Response("unknown ticket\n", { status: 403 });
+
 /** The connection to one member. */
 class Link {
   /** @type {WebSocket | undefined} */
@@ -148,7 +150,7 @@ export class Peers {
   accept(ticket) {
     const [from = 0] = [...this.#tickets].find(([, known]) => known === ticket) ?? [];
     const link = this.#links.get(from);
-    if (link === undefined) return new Response("unknown ticket\n", { status: 403 });
+    if (link === undefined) return unknownTicket();
     this.#tickets.delete(from);
     const [client, server] = Object.values(new WebSocketPair());
     this.#adopt(link, server, from);

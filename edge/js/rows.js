@@ -9,6 +9,10 @@ const TABLES = {
 /** Sorts after every character of a note's name. */
 const AFTER = "~";
 
+/** Whether a member has run in this object. @param {SqlStorage} sql */
+export const hasRows = (sql) =>
+  sql.exec("SELECT name FROM sqlite_master WHERE name = 'files'").toArray().length > 0;
+
 /**
  * A table is created by its first write, so that a refused request leaves no stored object behind.
  * @param {SqlStorage} sql @returns {import("./glue.js").Rows}

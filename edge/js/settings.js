@@ -6,6 +6,7 @@
  * @property {string | number} [CORACLE_MEMBERS]
  * @property {string} [CORACLE_URL]
  * @property {string} [CORACLE_LOCATIONS]
+ * @property {string} [CORACLE_JURISDICTION]
  * @property {string} [CORACLE_AUTO_COMPACTION_MODE]
  * @property {string | number} [CORACLE_AUTO_COMPACTION_RETENTION]
  */
@@ -16,6 +17,7 @@
  * @property {string} secret
  * @property {string} url
  * @property {string[]} locations one for each member, or none
+ * @property {string | undefined} jurisdiction the platform checks its name
  * @property {{ millis: number } | { revisions: number } | null} retention
  */
 
@@ -51,6 +53,7 @@ export function settingsOf(env) {
     secret: String(env.CORACLE_SECRET ?? ""),
     url: String(env.CORACLE_URL ?? "http://localhost:8787"),
     locations,
+    jurisdiction: String(env.CORACLE_JURISDICTION ?? "") || undefined,
     retention: retentionOf(env),
   };
 }

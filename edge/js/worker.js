@@ -4,8 +4,9 @@ import module from "./coracle.wasm";
 import { Deletion, isDeletion, refusalOfDeletion } from "./deletion.js";
 import { CORS, UNAVAILABLE, errorResponse, isSocket, serve } from "./http.js";
 import { Tenant } from "./isolate.js";
-import { Peers, TICKET } from "./peers.js";
-import { sqlRows } from "./rows.js";
+import { Peers, TICKET, unknownTicket } from "./peers.js";
+import { forward, namespaceOf, refusalOfName, stubOf } from "./routing.js";
+import { hasRows, sqlRows } from "./rows.js";
 import { Runner } from "./runner.js";
 import {
   DEFAULT_STORE,
@@ -25,32 +26,6 @@ import { Sockets } from "./sockets.js";
 const AWAKE_ALARM_MILLIS = 30_000;
 /** gRPC's code. */
 const NOT_FOUND = 5;
-
-/** @param {Env} env @param {string} store @param {number} number */
-function stubOf(env, store, number) {
-  const { members, locations } = settingsOf(env);
-  if (env.MEMBER === undefined) {
-    throw new SettingsError("MEMBER", env.MEMBER, "the name of the binding for the class Member");
-  }
-  const locationHint = /** @type {DurableObjectLocationHint} */ (locations[number - 1]);
-  return env.MEMBER.get(env.MEMBER.idFromName(objectName(store, number, members)), { locationHint });
-}
-
-/**
- * Passes a request to the member of `store` that it names, or to a random one. Metrics differ
- * between members, so the first one answers for these.
- * @param {Request} request @param {Env} env @param {string} store
- */
-async function forward(request, env, store) {
-  const numbers = ["1", "2", "3"].slice(0, settingsOf(env).members);
-  const { member, path } = parsePath(new URL(request.url));
-  const any = path === "/metrics" ? "1" : numbers[Math.floor(Math.random() * numbers.length)];
-  if (!numbers.includes(member ?? any)) {
-    const text = `this store has the members ${numbers.join(", ")}\n`;
-    return new Response(text, { status: 404, headers: CORS });
-  }
-  return await stubOf(env, store, isDeletion(request) ? 1 : Number(member ?? any)).fetch(request);
-}
 
 /** Answers with what `answer` returns, or with the reason why it fails.
  * @param {Request} request @param {() => Response | Promise<Response>} answer */
@@ -95,6 +70,7 @@ export class Member extends DurableObject {
   #alarmAt;
   /** @type {ReturnType<typeof setTimeout> | undefined} Keeps the object from sleeping. */
   #keepAwake;
+  #hasWarned = false;
   #deletion = new Deletion(this.ctx.storage, {
     stop: () => this.#stop(),
     others: () => {
@@ -103,9 +79,25 @@ export class Member extends DurableObject {
     },
   });
 
-  /** @param {string} store @param {number} number @returns {import("./deletion.js").Other} */
+  /**
+   * Another member that is being deleted. A deployment may have changed the jurisdiction since the
+   * deletion began, so the object's own one counts.
+   * @param {string} store @param {number} number @returns {import("./deletion.js").Other}
+   */
   #stubOfThree(store, number) {
-    return this.#env.MEMBER.getByName(objectName(store, number, 3));
+    const own = { ...this.#env, CORACLE_JURISDICTION: this.ctx.id.jurisdiction };
+    return namespaceOf(this.#isMisplaced ? own : this.#env).getByName(objectName(store, number, 3));
+  }
+
+  /** Whether this object is not where the deployment keeps the member with its name. */
+  get #isMisplaced() {
+    const { id } = this.ctx;
+    const { jurisdiction } = settingsOf(this.#env);
+    const ofThree = memberOf(this.#name);
+    // A single member reaches no other object, so without the setting it may be anywhere.
+    if (!ofThree && (jurisdiction === undefined || jurisdiction === id.jurisdiction)) return false;
+    const name = ofThree ? objectName(ofThree.store, ofThree.number, 3) : this.#name;
+    return !namespaceOf(this.#env).idFromName(name).equals(id);
   }
 
   /** The object's name. An alarm of an earlier release does not tell it. */
@@ -113,7 +105,7 @@ export class Member extends DurableObject {
     const { id } = this.ctx;
     const known = [DEFAULT_STORE, ...[1, 2, 3].map((it) => objectName(DEFAULT_STORE, it, 3))];
     /** @param {string} name */
-    const isOwn = (name) => this.#env.MEMBER?.idFromName(name).equals(id);
+    const isOwn = (name) => this.#env.MEMBER && namespaceOf(this.#env).idFromName(name).equals(id);
     return id.name ?? known.find(isOwn) ?? id.toString();
   }
 
@@ -126,13 +118,13 @@ export class Member extends DurableObject {
     return this.#parts?.runner.memory ?? 0;
   }
 
-  /** The running member; undefined if another number of members is deployed now, or while the
-   * store is being deleted. */
+  /** The running member; undefined if another number of members or another jurisdiction is deployed
+   * now, or while the store is being deleted. */
   get #member() {
     if (this.#parts) return this.#parts;
     if (this.#deletion.isBegun) return undefined;
     const [settings, ofThree] = [settingsOf(this.#env), memberOf(this.#name)];
-    if (settings.members !== (ofThree ? 3 : 1)) return undefined;
+    if (settings.members !== (ofThree ? 3 : 1) || this.#isMisplaced) return undefined;
     const { store, number } = ofThree ?? { store: this.#name, number: 1 };
     const { storage } = this.ctx;
     const peers = new Peers(number, {
@@ -208,8 +200,6 @@ export class Member extends DurableObject {
 
   /** @param {Request} request @param {Runner} runner */
   async #delete(request, runner) {
-    const { store, number } = memberOf(this.#name) ?? { store: this.#name, number: 1 };
-    if (number !== 1) return forward(request, this.#env, store);
     return (await refusalOfDeletion(runner, request)) ?? this.#deletion.run();
   }
 
@@ -239,25 +229,46 @@ export class Member extends DurableObject {
   /** @param {Request} request */
   fetch(request) {
     return respond(request, () => {
+      const ticket = request.headers.get(TICKET);
+      if (ticket !== null) return this.#parts?.peers.accept(ticket) ?? unknownTicket();
+      const ofThree = memberOf(this.#name);
+      const refusal = ofThree && refusalOfName(request, this.#env, ofThree);
+      if (refusal) return refusal;
       if (this.#leadsDeletion && isDeletion(request)) return this.#deletion.run();
       if (this.#deletion.isBegun) {
         return errorResponse(503, UNAVAILABLE, "the store is being deleted: try again later");
       }
       const member = this.#member;
-      if (member === undefined) {
-        return forward(request, this.#env, memberOf(this.#name)?.store ?? this.#name);
-      }
+      if (member === undefined) return this.#passOn(request);
       if (isDeletion(request)) return this.#delete(request, member.runner);
-      const ticket = request.headers.get(TICKET);
-      if (ticket !== null) return member.peers.accept(ticket);
       return isSocket(request) ? member.sockets.accept(request) : serve(member.runner, request);
     });
+  }
+
+  /** Forwards a request, because the store's members are other objects. @param {Request} request */
+  #passOn(request) {
+    const { members, jurisdiction } = settingsOf(this.#env);
+    const own = this.ctx.id.jurisdiction;
+    if (jurisdiction && own && own !== jurisdiction) {
+      const expected = `${own} for a store that is opened through that jurisdiction`;
+      throw new SettingsError("CORACLE_JURISDICTION", jurisdiction, expected);
+    }
+    if (members === 1 && hasRows(this.ctx.storage.sql)) {
+      const expected = "empty for this store, whose data is outside that jurisdiction";
+      throw new SettingsError("CORACLE_JURISDICTION", jurisdiction, expected);
+    }
+    // A refusal would lock the users of an existing store out.
+    if (own && !jurisdiction && !this.#hasWarned) {
+      this.#hasWarned = true;
+      console.warn(`this store's three members may be outside ${own}: see CORACLE_JURISDICTION`);
+    }
+    return forward(request, this.#env, memberOf(this.#name)?.store ?? this.#name);
   }
 
   /** Called by another member before it opens a socket. @param {number} from */
   invite(from) {
     if (this.#deletion.isBegun) throw new Error("the store is being deleted");
-    if (this.#member === undefined) throw new Error("this deployment has one member");
+    if (this.#member === undefined) throw new Error("this deployment does not use this object");
     return this.#member.peers.invite(from);
   }
 

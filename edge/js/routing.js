@@ -1,0 +1,74 @@
+// Finds the objects of a store, and passes requests on to them.
+import { isDeletion } from "./deletion.js";
+import { CORS, UNAVAILABLE, errorResponse } from "./http.js";
+import { DEFAULT_STORE, SettingsError, objectName, parsePath, settingsOf } from "./settings.js";
+
+/** @import { Env } from "./worker.js" */
+
+/** A forwarded request has the ID of its object in this header. Only code with the binding can
+ * compute an ID, so a client cannot forge it. */
+const FORWARDED_TO = "x-coracle-object";
+/** gRPC's code. */
+const INVALID_ARGUMENT = 3;
+
+/** The objects within the deployment's jurisdiction, if it has one. @param {Env} env */
+export function namespaceOf(env) {
+  const { jurisdiction } = settingsOf(env);
+  if (env.MEMBER === undefined) {
+    throw new SettingsError("MEMBER", env.MEMBER, "the name of the binding for the class Member");
+  }
+  if (jurisdiction === undefined) return env.MEMBER;
+  try {
+    return env.MEMBER.jurisdiction(/** @type {DurableObjectJurisdiction} */ (jurisdiction));
+  } catch (error) {
+    const expected = `one that this runtime has, such as eu on the platform (${error})`;
+    throw new SettingsError("CORACLE_JURISDICTION", jurisdiction, expected);
+  }
+}
+
+/** @param {Env} env @param {string} store @param {number} number */
+const idOf = (env, store, number) =>
+  namespaceOf(env).idFromName(objectName(store, number, settingsOf(env).members));
+
+/** @param {Env} env @param {string} store @param {number} number */
+export function stubOf(env, store, number) {
+  const { locations } = settingsOf(env);
+  const locationHint = /** @type {DurableObjectLocationHint} */ (locations[number - 1]);
+  return namespaceOf(env).get(idOf(env, store, number), { locationHint });
+}
+
+/**
+ * Passes a request to the member of `store` that it names, or to a random one. Metrics differ
+ * between members, so the first one answers for these.
+ * @param {Request} request @param {Env} env @param {string} store
+ */
+export async function forward(request, env, store) {
+  const numbers = ["1", "2", "3"].slice(0, settingsOf(env).members);
+  const { member, path } = parsePath(new URL(request.url));
+  const any = path === "/metrics" ? "1" : numbers[Math.floor(Math.random() * numbers.length)];
+  if (!numbers.includes(member ?? any)) {
+    const text = `this store has the members ${numbers.join(", ")}\n`;
+    return new Response(text, { status: 404, headers: CORS });
+  }
+  if (store === "") return errorResponse(400, INVALID_ARGUMENT, "a store's name must not be empty");
+  const number = isDeletion(request) ? 1 : Number(member ?? any);
+  const headers = new Headers(request.headers);
+  headers.set(FORWARDED_TO, idOf(env, store, number).toString());
+  return await stubOf(env, store, number).fetch(request, { headers });
+}
+
+/**
+ * Refuses a request that has reached one of three members by the name of its object. The caller
+ * takes that name for a store's, and would otherwise read and write another store.
+ * @param {Request} request @param {Env} env @param {{ store: string, number: number }} member
+ */
+export function refusalOfName(request, env, { store, number }) {
+  if (request.headers.get(FORWARDED_TO) === idOf(env, store, number).toString()) return undefined;
+  const text = `a store's name must not end with member-${number}-of-3: choose another name`;
+  // While a deployment spreads, a Worker of an earlier release forwards without the header. Its
+  // clients must try again. The client's own requests to a stub have the host localhost.
+  const url = new URL(request.url);
+  const isAddressed = (parsePath(url).store ?? DEFAULT_STORE) === encodeURIComponent(store);
+  if (isAddressed && url.host !== "localhost") return errorResponse(503, UNAVAILABLE, text);
+  return errorResponse(400, INVALID_ARGUMENT, text);
+}
