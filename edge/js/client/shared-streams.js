@@ -25,10 +25,10 @@ import { Scope, systemClock } from "./scope.js";
 
 /** @typedef {{ inbox: Inbox, request: () => object }} Subscriber */
 
-/** The most streams of one user at one address. */
-const STREAMS = { watch: 2, rereading: 1, test: 1 };
+/** While a server has fewer streams, a watch gets its own, and so interrupts no other watch. */
+const SEPARATE_MAX = 2;
 /** The most streams to one server over HTTP/1.1, besides one for tests. */
-const LASTING_MAX = 4;
+const LASTING_MAX = 5;
 /** A stream is not replaced earlier after its answer. etcd sends past events every 100 ms. */
 const SETTLE_MS = 250;
 /** The time in which the store must create all watches of a stream. */
@@ -132,18 +132,17 @@ export async function connectWatch(scope, route, { purpose, user, request }) {
     const rivals = [...streams].filter(
       ({ place }) => place.origin === origin && (place.purpose === "test") === isTest,
     );
-    const own = rivals.filter(({ place }) => place.group === group);
-    const newest = own.at(-1);
+    const newest = rivals.filter(({ place }) => place.group === group).at(-1);
     if (newest?.nextRoute) return newest.add(scope, route, request);
     // A test lasts a second, and a replacement would hide the event that it looks for.
     if (isTest && rivals.length > 0) {
       await scope.race(rivals[0].ended);
       continue;
     }
-    const isFull = rivals.length >= LASTING_MAX;
-    if (newest && (isFull || own.length >= STREAMS[purpose])) return newest.add(scope, route, request);
+    const isSeparate = purpose === "watch" && rivals.length < SEPARATE_MAX;
+    if (newest && !isSeparate) return newest.add(scope, route, request);
     // With TLS the browser may use HTTP/2, which has no such limit.
-    if (isFull && origin.startsWith("http:")) {
+    if (rivals.length >= LASTING_MAX && origin.startsWith("http:")) {
       const text = `other users or stores take this page's ${LASTING_MAX} streams to ${origin}`;
       const advice = "use WebSockets, HTTP/2, or one user and one store with namespaces";
       throw new EtcdError(Code.ResourceExhausted, `${text}: ${advice}`);
