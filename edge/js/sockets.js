@@ -2,7 +2,8 @@
 //
 // The platform keeps them open while it ends an idle object. Before the member sleeps, each socket
 // therefore gets the state of its stream as an attachment, from which the next object continues.
-import { PING } from "./client/ping.js";
+import { CONFIRMED, PING, PROGRESS_REQUEST } from "./client/ping.js";
+import { Confirmations } from "./confirmations.js";
 import { UNAVAILABLE, headOf } from "./http.js";
 import { socketBytes } from "./isolate.js";
 
@@ -28,6 +29,7 @@ const LINE_BREAK = 10;
  * @property {object} head
  * @property {Promise<void>} fed the end of the requests that wait
  * @property {Line} line
+ * @property {number} [reported] once the client has pinged: the revision of its last progress
  */
 
 /**
@@ -42,8 +44,9 @@ export class Sockets {
   /** The bytes of waiting requests. */
   #waiting = 0;
   #areSaved = true;
-  /** @type {number | undefined} The revision in the runtime's answer to a ping. */
-  #announced;
+  /** @type {number | undefined} The member's revision, which also answers pings. */
+  #revision;
+  #confirmations;
 
   /** @param {DurableObjectState} ctx @param {import("./runner.js").Runner} runner */
   constructor(ctx, runner) {
@@ -51,6 +54,10 @@ export class Sockets {
     this.runner = runner;
     /** The sockets of an earlier object, which continue when the member starts. */
     this.dormant = new Set(ctx.getWebSockets());
+    this.#confirmations = new Confirmations(runner, {
+      exist: () => [...this.#sessions.values()].some(({ reported }) => reported !== undefined),
+      confirm: () => this.#confirm(),
+    });
   }
 
   /** @param {Request} request */
@@ -68,12 +75,24 @@ export class Sockets {
   /** Lets the runtime answer the pings of clients, so that they do not wake a single member.
    * @param {import("./glue.js").Program} member */
   answerPings(member) {
-    if (this.runner.settings.members > 1 || this.#sessions.size === 0) return;
+    if (this.#sessions.size === 0) return;
     const revision = member.revision();
-    if (revision === undefined || revision === this.#announced) return;
-    this.#announced = revision;
+    if (revision === undefined || revision === this.#revision) return;
+    this.#revision = revision;
+    if (this.runner.settings.members > 1) return;
     const pong = JSON.stringify({ pong: revision });
     this.ctx.setWebSocketAutoResponse(new WebSocketRequestResponsePair(PING, pong));
+  }
+
+  /** Also reports progress, which keeps an idle watch ahead of compactions. */
+  #confirm() {
+    for (const [socket, session] of this.#sessions) {
+      if (session.reported === undefined) continue;
+      send(socket, CONFIRMED);
+      if (session.reported === this.#revision) continue;
+      session.reported = this.#revision ?? 0;
+      this.receive(socket, PROGRESS_REQUEST);
+    }
   }
 
   /** Continues the streams of an earlier object. */
@@ -177,6 +196,10 @@ export class Sockets {
     this.resume();
     const session = this.#sessions.get(socket);
     if (session === undefined) return;
+    if (data === PING && this.runner.settings.members > 1) {
+      session.reported ??= 0;
+      void this.#confirmations.run();
+    }
     const bytes = typeof data === "string" ? new TextEncoder().encode(data) : new Uint8Array(data);
     if (this.#waiting + bytes.length > WAITING_BYTES / this.runner.settings.members) {
       return this.#refuse(socket, "too many requests wait on the store's WebSockets: try again");

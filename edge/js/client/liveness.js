@@ -6,6 +6,8 @@
 // | a WebSocket's connection | pings get no answer |
 // | a WebSocket's member behind a load balancer | its revision stays below that of a probe |
 // | the same two for a stream, which cannot ping | a second stream has events that it lacks |
+//
+// While one of three members at the edge sends confirmations, they replace pings and probes.
 import { revisionOf } from "./encoding.js";
 import { Code, EtcdError } from "./errors.js";
 import { PING } from "./ping.js";
@@ -91,6 +93,10 @@ export class Liveness {
   #revision;
   /** Whether the store is a single member at the edge. A probe would only keep it from sleeping. */
   isAlone = false;
+  /** Whether the store is at the edge, where reports of progress do not overtake events. */
+  isAtEdge = false;
+  /** Whether a confirmation has arrived since the last check. */
+  #isConfirmed = false;
   /** Whether the watch waits for the store, and not for its own reader. */
   isWaiting = false;
 
@@ -103,10 +109,13 @@ export class Liveness {
     subject.connection.onEnd(gateway.monitor.add(this));
   }
 
-  /** Notes that data has arrived. @param {any} [result] @param {number} [pong] */
-  heard(result, pong) {
+  /** Notes that data has arrived.
+   * @param {{ result?: any, pong?: number, confirmed?: boolean }} message */
+  heard({ result, pong, confirmed = false }) {
     this.#silent = 0;
     this.isAlone ||= pong !== undefined;
+    this.isAtEdge ||= this.isAlone || confirmed;
+    this.#isConfirmed ||= confirmed;
     if (!result || !this.#subject.channel.send) return;
     this.#revision = revisionOf(result);
     // The answer to an earlier ping may have waited behind the events.
@@ -125,6 +134,10 @@ export class Liveness {
     const silentMs = CHECK_MS * this.#silent++;
     if (silentMs >= (channel.send ? patienceMs : STREAM_SILENCE_MS)) {
       return this.#fail("the connection of the watch is silent", Code.DeadlineExceeded);
+    }
+    if (this.#isConfirmed) {
+      this.#isConfirmed = false;
+      return;
     }
     // An answer to an earlier ping may rightly have an earlier revision.
     if (silentMs === 0) this.#expected = this.#probed;

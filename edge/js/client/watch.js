@@ -14,6 +14,7 @@ import {
 } from "./errors.js";
 import { Liveness } from "./liveness.js";
 import { checked } from "./options.js";
+import { PROGRESS_REQUEST } from "./ping.js";
 import { Position } from "./position.js";
 import { backoffMs } from "./scope.js";
 import { SecondStream } from "./second-stream.js";
@@ -251,8 +252,7 @@ class Watcher {
         batch = [];
         await this.#created(connection, revisionOf(result), result.header?.cluster_id);
       } else if (batch.length === 0) {
-        // Coracle's reports do not overtake events.
-        if (liveness.isAlone) position.advance(revisionOf(result));
+        if (liveness.isAtEdge) position.advance(revisionOf(result));
         else position.report(revisionOf(result), gateway.clock.now());
       }
     }
@@ -263,11 +263,12 @@ class Watcher {
   async #receive(channel, liveness) {
     for (;;) {
       liveness.isWaiting = true;
-      const { result, pong } = messageOf(await channel.read());
+      const message = messageOf(await channel.read());
+      const { result, pong } = message;
       liveness.isWaiting = false;
-      liveness.heard(result, pong);
+      liveness.heard(message);
       // The revision has changed since the last ping, so the store is awake anyway.
-      if (pong >= this.#watched.position.next) channel.send?.('{"progress_request":{}}');
+      if (pong >= this.#watched.position.next) channel.send?.(PROGRESS_REQUEST);
       if (result || pong) this.#timeouts = 0;
       if (result && !liveness.isKnock(result)) return result;
     }
