@@ -43,7 +43,7 @@ export async function open(scope, { endpoint, token, asSocket }, request) {
   const message = JSON.stringify({ create_request: request });
   if (asSocket && !endpoint.fetcher) {
     const protocols = token ? ["Bearer", asProtocol(token)] : [];
-    if (endpoint.tls || typeof WebSocket !== "function") {
+    if (isNode) {
       const channel = await openNodeSocket(scope, endpoint.url(PATH), protocols, endpoint.tls);
       channel.send(message);
       return channel;
