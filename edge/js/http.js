@@ -12,7 +12,23 @@ export const UNAVAILABLE = 14;
 /** The bytes of a response that wait for a slow client. */
 const BUFFER_BYTES = 32 * 1024;
 
-/** @param {Request} request */
+/**
+ * @typedef {object} Asked the parts of a `Request` that a member reads
+ * @property {string} url
+ * @property {string} method
+ * @property {{ get(name: string): string | null | undefined }} headers
+ * @property {ReadableStream<Uint8Array> | null} body
+ * @property {AbortSignal} [signal]
+ */
+
+/**
+ * @typedef {object} Answer
+ * @property {Uint8Array | ReadableStream<Uint8Array>} body
+ * @property {number} status
+ * @property {Record<string, string>} headers
+ */
+
+/** @param {Asked} request */
 export const isSocket = (request) => request.headers.get("upgrade")?.toLowerCase() === "websocket";
 
 /** @param {number} status @param {number} code @param {string} message */
@@ -22,7 +38,7 @@ export const errorResponse = (status, code, message) =>
 /**
  * The token in a WebSocket's protocols, which are the only header that a page can set. They cannot
  * contain signs such as `/` and `=`, so the token is percent-encoded.
- * @param {Headers} headers @param {string} secret
+ * @param {Asked["headers"]} headers @param {string} secret
  */
 function socketToken(headers, secret) {
   const [bearer, token] = (headers.get("sec-websocket-protocol") ?? "").split(/\s*,\s*/);
@@ -35,7 +51,7 @@ function socketToken(headers, secret) {
   }
 }
 
-/** The head of a request (edge/src/http.rs). @param {Request} request @param {string} secret */
+/** The head of a request (edge/src/http.rs). @param {Asked} request @param {string} secret */
 export function headOf(request, secret) {
   const { headers } = request;
   const url = new URL(request.url);
@@ -59,10 +75,18 @@ export function headOf(request, secret) {
 /**
  * Answers a plain request.
  * @param {import("./runner.js").Runner} runner @param {Request} request
- * @param {(bytes: Uint8Array<ArrayBuffer>) => BodyInit} bodyOf converts a complete answer
- * @returns {Promise<Response>}
  */
-export function serve(runner, request, bodyOf = (bytes) => bytes) {
+export async function serve(runner, request) {
+  const { body, ...head } = await answer(runner, request);
+  return new Response(/** @type {BodyInit} */ (body), head);
+}
+
+/**
+ * The same without the classes of `fetch`, which test environments such as happy-dom replace.
+ * @param {import("./runner.js").Runner} runner @param {Asked} request
+ * @returns {Promise<Answer>}
+ */
+export function answer(runner, request) {
   return new Promise((resolve) => {
     /** @type {ReadableStreamDefaultController<Uint8Array> | undefined} */
     let pieces;
@@ -80,16 +104,18 @@ export function serve(runner, request, bodyOf = (bytes) => bytes) {
       );
     const headers = { "content-type": "application/json", ...CORS };
     const call = runner.ask(headOf(request, runner.settings.secret), {
-      answer: (bytes, status, own) =>
-        resolve(new Response(bodyOf(bytes), { status, headers: { ...own, ...CORS } })),
-      begin: () => resolve(new Response(body(), { headers })),
+      answer: (body, status, own) => resolve({ body, status, headers: { ...own, ...CORS } }),
+      begin: () => resolve({ body: body(), status: 200, headers }),
       piece: (bytes) => {
         isWithinLine = bytes.at(-1) !== 10 && bytes.length > 1;
         pieces?.enqueue(bytes);
       },
       end: () => pieces?.close(),
       fail: (message, code = UNAVAILABLE) => {
-        if (pieces === undefined) return resolve(errorResponse(503, code, message));
+        if (pieces === undefined) {
+          const body = new TextEncoder().encode(JSON.stringify({ code, message }));
+          return resolve({ body, status: 503, headers });
+        }
         if (isWithinLine) return pieces.error(new Error(message));
         const line = JSON.stringify({ error: { code, message } });
         pieces.enqueue(new TextEncoder().encode(`${line}\n`));
@@ -101,7 +127,7 @@ export function serve(runner, request, bodyOf = (bytes) => bytes) {
   });
 }
 
-/** @param {import("./runner.js").Runner} runner @param {number} call @param {Request} request */
+/** @param {import("./runner.js").Runner} runner @param {number} call @param {Asked} request */
 async function readBody(runner, call, request) {
   let length = Number(request.headers.get("content-length") ?? 0);
   try {

@@ -26,7 +26,7 @@ export class TestStore {
 
   /** A store with one member. @param {Record<string, never>} [options] there are none */
   constructor(options = {}) {
-    if (Object.keys(options).length > 0) {
+    if (typeof options === "number" || Object.keys(options).length > 0) {
       throw new TypeError("TestStore has no options; for three members, await TestStore.cluster()");
     }
     const [clock, members] = [this.#clock, options === THREE ? 3 : 1];
@@ -90,6 +90,8 @@ export class TestStore {
    * @template T @param {Promise<T>} promise @param {number} millis the most time to let pass
    */
   async until(promise, millis = ELECTION_MILLIS) {
+    if (typeof promise === "function") throw new TypeError("until needs a promise: call the function");
+    if (typeof millis !== "number") throw new TypeError("until needs its limit in milliseconds");
     let isSettled = false;
     void Promise.allSettled([promise]).then(() => {
       isSettled = true;

@@ -1,6 +1,7 @@
 // The network between one client and a store for tests.
-import { setMaxListeners } from "node:events";
+import { text } from "node:stream/consumers";
 import { SEND } from "../client/endpoint.js";
+import { Scope, systemClock } from "../client/scope.js";
 import { streamOf } from "./member.js";
 
 const DISCONNECTED = "the test has disconnected this client";
@@ -10,7 +11,8 @@ const isWrite = (url, body) =>
   /\/kv\/(put|deleterange)$/.test(url) || /"request_(put|delete_range)"/.test(body);
 
 export class Link {
-  #connection = new AbortController();
+  /** It has no timers. */
+  #connection = new Scope(systemClock);
   #tokens;
   losesNextAnswer = false;
 
@@ -20,15 +22,15 @@ export class Link {
   }
 
   get isDisconnected() {
-    return this.#connection.signal.aborted;
+    return this.#connection.ended;
   }
 
   disconnect() {
-    this.#connection.abort();
+    this.#connection.end(new TypeError(DISCONNECTED));
   }
 
   reconnect() {
-    if (this.isDisconnected) this.#connection = new AbortController();
+    if (this.isDisconnected) this.#connection = new Scope(systemClock);
   }
 
   /** The client's target for a member. @param {import("./member.js").TestMember} member */
@@ -41,19 +43,20 @@ export class Link {
    * @param {import("../client/endpoint.js").Init} init
    */
   async #send(member, url, init) {
-    const { signal } = this.#connection;
-    if (signal.aborted) throw new TypeError(DISCONNECTED);
-    setMaxListeners(0, signal);
+    const connection = this.#connection;
+    connection.throwIfEnded();
     const token = init.headers.authorization;
     // The store treats a token that it has not issued like one that has expired.
     if (this.#tokens.get(token)) init.headers.authorization = "expired.0";
     else if (token) this.#tokens.set(token, false);
     const isLost = this.losesNextAnswer && isWrite(url, init.body);
-    const sent = { ...init, body: streamOf(new TextEncoder().encode(init.body)), duplex: "half" };
+    const headers = new Map(Object.entries(init.headers));
+    const sent = { ...init, url, headers, body: streamOf(new TextEncoder().encode(init.body)) };
     if (isLost) this.losesNextAnswer = false;
-    const response = await member.fetch(new Request(url, sent), signal);
+    const { status, body } = await member.answer(sent, connection);
     if (isLost) throw new TypeError("the test has dropped the answer");
-    if (signal.aborted) throw new TypeError(DISCONNECTED);
-    return response;
+    connection.throwIfEnded();
+    // These are the parts of a `Response` that the client reads.
+    return { ok: status === 200, status, body, text: () => text(body) };
   }
 }

@@ -1,9 +1,11 @@
 // One member of a store for tests, and the effect of faults on it.
 import { readFileSync } from "node:fs";
-import { serve } from "../http.js";
+import { fileURLToPath, URL } from "node:url";
+import { answer } from "../http.js";
 import { Runner } from "../runner.js";
 import { memoryRows } from "./rows.js";
 
+const MODULE = fileURLToPath(new URL("../coracle.wasm", import.meta.url));
 /** @type {WebAssembly.Module | undefined} */
 let module;
 
@@ -55,7 +57,7 @@ export class TestMember {
   }
 
   start() {
-    module ??= new WebAssembly.Module(readFileSync(new URL("../coracle.wasm", import.meta.url)));
+    module ??= new WebAssembly.Module(readFileSync(MODULE));
     const { now, setTimeout, clearTimeout } = this.#clock;
     /** @type {import("../runner.js").Platform} */
     const platform = {
@@ -105,16 +107,30 @@ export class TestMember {
     this.start();
   }
 
-  /** @param {Request} request @param {AbortSignal} [signal] breaks off the response */
-  async fetch(request, signal) {
+  /** @param {Request} request */
+  async fetch(request) {
+    const { body, ...head } = await this.answer(request);
+    return new Response(body, head);
+  }
+
+  /** @param {import("../http.js").Asked} request
+   * @param {import("../client/scope.js").Scope} [connection] its end breaks off the body */
+  async answer(request, connection) {
     const network = this.#network;
     if (network.isSilent) return never();
     if (!this.#runner) throw refused("the test has killed this member");
-    const response = await serve(this.#runner, request, streamOf);
-    const wire = new TransformStream({
-      transform: (bytes, controller) => void (network.isSilent || controller.enqueue(bytes)),
-      flush: () => (network.isSilent ? never() : undefined),
+    const { body: sent, ...head } = await answer(this.#runner, request);
+    const reader = (ArrayBuffer.isView(sent) ? streamOf(sent) : sent).getReader();
+    /** @type {ReadableStream<Uint8Array>} */
+    const body = new ReadableStream({
+      async pull(controller) {
+        const arrived = reader.read().then((part) => (network.isSilent ? never() : part));
+        const { done, value } = await (connection?.race(arrived) ?? arrived);
+        if (done) controller.close();
+        else controller.enqueue(value);
+      },
+      cancel: () => reader.cancel(),
     });
-    return new Response(response.body?.pipeThrough(wire, { signal }), response);
+    return { ...head, body };
   }
 }
