@@ -20,7 +20,7 @@ async function listen(server) {
 export async function makeLink(store) {
   const pairs = new Set();
   let state = "open";
-  const report = { sent: 0, watches: [] };
+  const report = { sent: 0, confirmations: 0, watches: [] };
   const server = net.createServer({ noDelay: true }, (near) => {
     if (state === "refusing") return near.destroy();
     const far = net.connect({ port: store.port, host: store.hostname, noDelay: true });
@@ -37,7 +37,10 @@ export async function makeLink(store) {
       if (method) report.watches.push(method);
       if (pair.passes) far.write(data);
     });
-    far.on("data", (data) => pair.passes && near.write(data));
+    far.on("data", (data) => {
+      if (data.includes('"confirmed"')) report.confirmations += 1;
+      if (pair.passes) near.write(data);
+    });
     near.on("error", drop).on("close", drop);
     far.on("error", () => {}).on("close", () => pair.passes && near.end());
   });

@@ -20,6 +20,7 @@
 //! | `CORACLE_PACKAGE` | the archive of the npm package |
 //! | `CORACLE_LONG` | set by `--long`: more seeds, longer runs |
 //! | `CORACLE_RELEASED_BIN` | a released version, see [`crate::released`] |
+//! | `CORACLE_RELEASED_COMMIT` | a released version whose tests of the npm package run |
 
 use std::ffi::OsString;
 use std::process::Command;
@@ -61,7 +62,7 @@ enum Part {
     Unit,
     /// Real members, beside etcd and with its clients
     Processes,
-    /// Clusters with members of a released version and of this one
+    /// Clusters with members of a released version and of this one; released JavaScript programs
     Upgrade,
     /// A store in Durable Objects
     Edge,
@@ -100,7 +101,7 @@ enum Part {
 /// The parts after this one run only by name or with `--long`.
 const LAST_DEFAULT: Part = Part::Sim;
 /// The part of a test in Rust, by the first prefix that its name has. All others are in `unit`.
-const PREFIXES: [(&str, Part); 17] = [
+const PREFIXES: [(&str, Part); 18] = [
     ("source::", Part::Source),
     ("processes::rolling::", Part::Upgrade),
     ("processes::conformance::long::sequences_1", Part::Conformance1),
@@ -116,6 +117,7 @@ const PREFIXES: [(&str, Part); 17] = [
     ("processes::long::applications::", Part::Applications),
     ("processes::moving::load::long::", Part::Dist),
     ("processes::", Part::Processes),
+    ("edge::package::released_", Part::Upgrade),
     ("edge::", Part::Edge),
     ("page::", Part::Browser),
 ];
@@ -228,7 +230,7 @@ impl Plan<'_> {
                 self.queue(self.process_tests("processes")?, &variables);
             }
             Part::Upgrade => self.upgrade()?,
-            Part::Edge => self.edge()?,
+            Part::Edge => self.queue_with_package(self.process_tests("edge")?)?,
             Part::Traces => self.check("traces", sim::compare_with_wasm),
             Part::Browser => self.browser()?,
             Part::Sim => self.queue(self.selected(sim::tests(self.is_long)?), &[]),
@@ -303,16 +305,27 @@ impl Plan<'_> {
                 self.queue(tests, &[("CORACLE_RELEASED_BIN", released::binary(commit)?.into())]);
             }
         }
-        Ok(())
+        let mut of_packages = Vec::new();
+        for commit in released::with_package() {
+            for mut test in self.all_rust_tests(Some("edge"))? {
+                test.name += &format!("::{commit}");
+                test.command.env("CORACLE_RELEASED_COMMIT", commit);
+                of_packages.push(test);
+            }
+        }
+        let mut of_packages = self.with_programs(self.selected(of_packages))?;
+        // The tests of 0.2.0 renew leases of a few seconds in real time.
+        of_packages.iter_mut().for_each(|test| test.load = Load::Alone);
+        self.queue_with_package(of_packages)
     }
 
-    fn edge(&mut self) -> Result<()> {
-        let mut tests = self.process_tests("edge")?;
+    fn queue_with_package(&mut self, mut tests: Vec<Test>) -> Result<()> {
         if tests.is_empty() {
             return Ok(());
         }
         let browser = setup::browser(self.build())?;
         tests.iter_mut().for_each(|test| browser.set_environment(&mut test.command));
+        setup::package_environments(self.is_long)?;
         let app = edge::build(self.build())?;
         let variables = [
             ("CORACLE_PACKAGE", edge::package(&app)?.into()),

@@ -13,6 +13,11 @@ use crate::{build, paths};
 /// The commits of the released versions, the newest first.
 pub(crate) const COMMITS: [&str; 4] = ["4d8cd792", "3637d15", "0387762", "0040950"];
 
+/// Those with an npm package, which the two oldest lack.
+pub(crate) fn with_package() -> &'static [&'static str] {
+    &COMMITS[..COMMITS.len() - 2]
+}
+
 /// The path of the commit's binary, which is built if it does not exist. The build uses the
 /// dependencies that were compiled for the current version, which saves most of its time.
 pub(crate) fn binary(commit: &str) -> Result<PathBuf> {

@@ -46,6 +46,10 @@ const RUFF: &str = "ruff==0.17.8";
 const ESBUILD: &str = "esbuild@0.28.2";
 /// The runtime for Durable Objects, for local use.
 const WORKERD: &str = "workerd@1.20261211.1";
+/// Replaces Node's globals by those of a page, as the tests of applications do.
+const HAPPY_DOM: &str = "@happy-dom/global-registrator@21.0.4";
+/// Other runtimes for the npm package.
+const RUNTIMES: [&str; 2] = ["bun@1.5.0", "deno@2.9.6"];
 /// Applications that store their state in etcd, from conda-forge and from PyPI.
 const CONDA_APPLICATIONS: [&str; 3] =
     ["kubernetes-server=1.34", "kubernetes-client=1.34", "postgresql=17"];
@@ -354,6 +358,12 @@ pub(crate) fn workerd() -> Result<PathBuf> {
     command.args(["-p", "require(process.argv[1]).default"]).arg(modules.join("workerd"));
     let program = run::capture(&mut command)?;
     Ok(program.into())
+}
+
+/// Installs the environments in which the npm package is tested besides Node's own.
+pub(crate) fn package_environments(is_long: bool) -> Result<()> {
+    let runtimes = if is_long { &RUNTIMES[..] } else { &[] };
+    [HAPPY_DOM].iter().chain(runtimes).try_for_each(|package| node_package(package).map(drop))
 }
 
 /// Chromium, and the package that controls it.

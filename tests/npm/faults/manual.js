@@ -1,4 +1,6 @@
 // Runs each example of docs/javascript.md as a program, against a real member.
+//
+//     manual.js [RELEASED_MANUAL]
 import assert from "node:assert/strict";
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { connect } from "coracle";
@@ -25,13 +27,16 @@ const completed = (example) => `
   ${example}
   await store.close();`;
 
+const released = process.argv[2];
+const manual = readFileSync(released ?? "javascript.md", "utf8");
 let printed = "";
-for (const [, example] of readFileSync("javascript.md", "utf8").matchAll(/```js\n(.*?)```/gs)) {
+for (const [, example] of manual.matchAll(/```js\n(.*?)```/gs)) {
   const program = (example.startsWith("import") ? example : completed(example))
     .replace("http://127.0.0.1:2379", plain.url)
     .replace("https://127.0.0.1:2379", secure.url);
   writeFileSync("example.js", program);
   printed += (await execute(process.execPath, ["example.js"], { timeout: HANG_MS })).stdout;
 }
-assert.match(printed, /^green\ncolour\n1\nput config\/size 7\nLostError: the lease/);
+assert.match(printed, /^green\n.*put config\/size 7\nLostError: the lease/s);
+if (!released) assert.match(printed, /^green\ncolour\n1\non\nput config/);
 await Promise.all([plain.stop(), secure.stop()]);

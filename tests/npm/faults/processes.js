@@ -58,7 +58,7 @@ export async function startSingle(kind, scheme, flags) {
     "listen-peer-urls": `http://127.0.0.1:${peer}`,
     ...flags,
   });
-  return { url, stop: () => kill(child) };
+  return { url, pid: child.pid, stop: () => kill(child) };
 }
 
 /** Waits until `condition` returns something true, and returns that. */

@@ -8,6 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::edge::EdgeStore;
+use coracle_tests::extent;
 use futures_util::future::try_join_all;
 use tempfile::TempDir;
 
@@ -58,6 +59,7 @@ async fn the_documented_worker_and_the_store_for_tests_run_from_the_package() ->
 /// Runs a script of `tests/npm/faults`, which starts its own stores.
 fn faults(script: &str, words: &[&str]) -> Result<()> {
     let mut node = Command::new("node");
+    node.env("CORACLE_SEED", extent::seed()?.to_string());
     let status = node.args(["npm/faults/run.mjs", script]).args(words).status()?;
     ensure!(status.success(), "{script} {words:?}: {status}");
     Ok(())
@@ -99,8 +101,112 @@ fn the_examples_of_the_manual_run() -> Result<()> {
     faults("manual.js", &[])
 }
 
+#[test]
+#[ignore = "needs the package: cargo xtask test edge"]
+fn wrong_arguments_never_widen_a_call() -> Result<()> {
+    faults("arguments.js", &[])
+}
+
+#[test]
+#[ignore = "needs the package and tsc: cargo xtask test edge"]
+fn the_types_refuse_wrong_arguments() -> Result<()> {
+    faults("types.js", &[])
+}
+
+#[test]
+#[ignore = "needs the package: cargo xtask test edge"]
+fn handlers_competing_transactions_and_mirrors_work() -> Result<()> {
+    faults("calls.js", &[])
+}
+
+#[test]
+#[ignore = "needs the package: cargo xtask test edge"]
+fn a_mirror_equals_the_store_after_a_few_faults() -> Result<()> {
+    faults("mirror.js", &["coracle", "8"])
+}
+
+#[test]
+#[ignore = "needs the package and etcd: cargo xtask test edge"]
+fn a_mirror_equals_etcd_after_a_few_faults() -> Result<()> {
+    faults("mirror.js", &["etcd", "8"])
+}
+
+#[test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+fn a_mirror_equals_the_edge_after_a_few_faults() -> Result<()> {
+    faults("mirror.js", &["edge-3", "8"])
+}
+
+#[test]
+#[ignore = "needs the package and etcd: cargo xtask test edge"]
+fn a_rate_limit_is_outlasted_and_a_full_quota_is_not() -> Result<()> {
+    faults("proxy.js", &[])
+}
+
+#[test]
+#[ignore = "needs Chromium and etcd: cargo xtask test edge"]
+fn streamed_watches_leave_a_page_its_connections() -> Result<()> {
+    faults("page.js", &[])
+}
+
+#[test]
+#[ignore = "needs the package: cargo xtask test edge"]
+fn a_closed_client_lets_node_end_and_happy_dom_runs_the_store() -> Result<()> {
+    faults("runtimes.js", &["node", "happy-dom"])
+}
+
+#[test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+fn stores_at_the_edge_are_separate() -> Result<()> {
+    faults("separate.js", &[])
+}
+
+#[test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+fn an_idle_watcher_of_three_members_sends_nothing() -> Result<()> {
+    faults("idle.js", &[])
+}
+
+#[test]
+#[ignore = "needs the package and the history: cargo xtask test upgrade"]
+fn released_tests_and_examples_pass() -> Result<()> {
+    let repository = std::fs::canonicalize("..")?;
+    let commit = std::env::var("CORACLE_RELEASED_COMMIT").context("CORACLE_RELEASED_COMMIT")?;
+    faults("released.js", &[&repository.to_string_lossy(), &commit])
+}
+
 mod long {
     use super::{Result, faults};
+
+    #[test]
+    #[ignore = "needs Bun and Deno: cargo xtask test edge --long"]
+    fn the_client_and_the_store_for_tests_run_in_bun_and_deno() -> Result<()> {
+        faults("runtimes.js", &["bun", "deno"])
+    }
+
+    #[test]
+    #[ignore = "needs the package and ten minutes: cargo xtask test edge --long"]
+    fn a_mirror_equals_the_store_after_ten_minutes_of_faults() -> Result<()> {
+        faults("mirror.js", &["coracle", "600"])
+    }
+
+    #[test]
+    #[ignore = "needs the package and ten minutes: cargo xtask test edge --long"]
+    fn a_mirror_equals_etcd_after_ten_minutes_of_faults() -> Result<()> {
+        faults("mirror.js", &["etcd", "600"])
+    }
+
+    #[test]
+    #[ignore = "needs the package and ten minutes: cargo xtask test edge --long"]
+    fn a_mirror_equals_one_object_after_ten_minutes_of_faults() -> Result<()> {
+        faults("mirror.js", &["edge-1", "600"])
+    }
+
+    #[test]
+    #[ignore = "needs the package and ten minutes: cargo xtask test edge --long"]
+    fn a_mirror_equals_three_objects_after_ten_minutes_of_faults() -> Result<()> {
+        faults("mirror.js", &["edge-3", "600"])
+    }
 
     #[test]
     #[ignore = "needs etcd and workerd: cargo xtask test edge --long"]
