@@ -1,4 +1,4 @@
-//! All limits. Where etcd has a number, it is the same.
+//! The limits that are not beside their only use. Where etcd has a number, it is the same.
 
 use std::time::Duration;
 

@@ -422,7 +422,7 @@ impl Plan<'_> {
     }
 }
 
-/// Installs Coracle as docs/operations.md describes it, but without optimisation.
+/// Installs Coracle as docs/operations/install.md describes it, but without optimisation.
 fn install() -> Result<()> {
     let folder = paths::target().join("installed");
     crate::install::install(&crate::install::Options { root: Some(folder.clone()), debug: true })?;

@@ -1,7 +1,8 @@
 //! `--auto-compaction-mode=space`: discards the oldest history when the quota needs its space, but
 //! none that is younger than the retention.
 //!
-//! Revisions have no stored times. So after its start, a member takes all history for new.
+//! This mode does not read the stored times, which some revisions lack. So after its start, a
+//! member takes all history for new.
 
 use std::collections::VecDeque;
 use std::time::Duration;
