@@ -1,8 +1,8 @@
-//! Runs each section of `docs/operations.md` alone on the page's cluster, and other pages as a
-//! whole. Also checks the metrics and log texts that the first page names.
+//! Runs the commands of the operator's manual, and checks the metrics and log texts that it names.
 //!
-//! The test only replaces the ports by free ones. It sets a small quota, so that the commands
-//! against a lack of space have something to do.
+//! Each section of `docs/operations/practice.md` runs alone on that page's cluster. The test only
+//! replaces the ports by free ones. It sets a small quota, so that the commands against a lack of
+//! space have something to do. `machines.sh` runs the commands that are written for three machines.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -19,7 +19,7 @@ use coracle_tests::wait::eventually;
 use regex::Regex;
 use rustix::process::{Pid, Signal, kill_process_group};
 
-const PAGE: &str = "../docs/operations.md";
+const PAGE: &str = "../docs/operations/practice.md";
 /// The section whose commands need a cluster without space.
 const NO_SPACE: &str = "Make room when there is no space";
 
@@ -117,7 +117,7 @@ fn run(script: &str, folder: &Path, programs: &Path) -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd"]
-fn the_commands_of_the_operations_page_work() -> Result<()> {
+fn the_commands_of_the_practice_page_work() -> Result<()> {
     let page = fs::read_to_string(PAGE)?;
     let (sections, mut metrics) = (sections(&page)?, String::new());
     ensure!(sections.iter().any(|(title, _)| *title == NO_SPACE), "{NO_SPACE:?} has another title");
@@ -128,7 +128,12 @@ fn the_commands_of_the_operations_page_work() -> Result<()> {
         metrics += &fs::read_to_string(folder.path().join("metrics.txt")).unwrap_or_default();
     }
     let name = Regex::new(r"\b(etcd|process)_[a-z_]+\b")?;
-    for metric in name.find_iter(&page) {
+    let mut pages = String::new();
+    for entry in fs::read_dir("../docs/operations")? {
+        pages += &fs::read_to_string(entry?.path())?;
+    }
+    ensure!(name.is_match(&pages), "the alerts have moved");
+    for metric in name.find_iter(&pages) {
         let metric = metric.as_str();
         ensure!(metrics.contains(&format!("\n{metric}")), "{metric} is not in the metrics");
     }
@@ -158,7 +163,71 @@ fn the_commands_of_the_users_page_work() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn the_commands_of_the_backups_page_work() -> Result<()> {
-    run_page("../docs/backups.md")
+    run_on_machines("backups.md")
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_commands_of_the_install_page_work() -> Result<()> {
+    run_on_machines("operations/install.md")
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_commands_of_the_monitor_page_work() -> Result<()> {
+    run_on_machines("operations/monitor.md")
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_commands_of_the_members_page_work() -> Result<()> {
+    run_on_machines("operations/members.md")
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_commands_of_the_snapshots_page_work() -> Result<()> {
+    run_on_machines("operations/snapshots.md")
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_commands_of_the_recover_page_work() -> Result<()> {
+    run_on_machines("operations/recover.md")
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_commands_of_the_damage_page_work() -> Result<()> {
+    run_on_machines("operations/damage.md")
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_commands_of_the_space_page_work() -> Result<()> {
+    run_on_machines("operations/space.md")
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_commands_of_the_upgrade_page_work() -> Result<()> {
+    run_on_machines("operations/upgrade.md")
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn the_commands_of_the_move_page_work() -> Result<()> {
+    run_on_machines("operations/move-from-etcd.md")
+}
+
+/// Runs the commands of `docs/deploy.md`, and then those of `page`, which is a path below `docs`.
+fn run_on_machines(page: &str) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let programs = folder.path().join("programs");
+    link_programs(&programs)?;
+    symlink(fs::canonicalize("../docs")?, folder.path().join("docs"))?;
+    let arguments = format!("set -- docs {page} {} {}\n", free_port()?, free_port()?);
+    run(&(arguments + include_str!("machines.sh")), folder.path(), &programs)
 }
 
 fn run_page(path: &str) -> Result<()> {
@@ -170,9 +239,8 @@ fn run_page(path: &str) -> Result<()> {
 /// The page explains texts of the log; each must still be in the code.
 #[test]
 fn the_log_texts_of_the_operations_page_exist() -> Result<()> {
-    let page = fs::read_to_string(PAGE)?;
-    let (_, section) = page.split_once("## What the log says").context("the section of the log")?;
-    let rows = section.lines().filter(|line| line.starts_with("| `"));
+    let page = fs::read_to_string("../docs/operations/log-messages.md")?;
+    let rows = page.lines().filter(|line| line.starts_with("| `"));
     let texts: Vec<&str> = rows
         .filter_map(|row| row.split('|').nth(1))
         .flat_map(|cell| cell.split('`').skip(1).step_by(2))
