@@ -24,6 +24,14 @@ jobs:
         with:
           node-version: 20
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-on-failure: true
+      # xtask keeps an installed program whatever its version, so there are no restore keys.
+      - uses: actions/cache@v4
+        with:
+          path: .cache
+          key: programs-${{ runner.os }}-${{ hashFiles('xtask/src/setup.rs') }}
       - run: .ci/run
 
   macos:
@@ -31,5 +39,6 @@ jobs:
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v4
+      - uses: Swatinem/rust-cache@v2
       - run: cargo check --locked -p coracle-xtask
       - run: cargo test --locked --test embed --test version

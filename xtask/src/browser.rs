@@ -96,7 +96,13 @@ pub(crate) fn tests(only: &[String]) -> Result<Vec<Test>> {
         if is_whole || !patterns.is_empty() {
             let mut command = node_test((!is_whole).then_some(&patterns));
             command.arg("--test-reporter=tap").arg(script);
-            tests.push(Test { name, command, load: Load::Computes, format: Format::Tap });
+            tests.push(Test {
+                name,
+                command,
+                load: Load::Computes,
+                format: Format::Tap,
+                needs_only_rust: false,
+            });
         }
     }
     Ok(tests)

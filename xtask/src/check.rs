@@ -1,4 +1,5 @@
-//! `cargo xtask test`: runs all checks and tests that a change must pass, also in a new clone.
+//! `cargo xtask test`: runs checks and tests, also in a new clone. A change must pass `--all`;
+//! without a flag, only the first [`Share`] of that runs.
 //!
 //! Each [`Part`] installs and builds what it needs, so it can run alone. Then the tests of all
 //! parts run together ([`crate::runner`]); a failure does not end the run. Tests that need other
@@ -24,24 +25,31 @@
 
 use std::ffi::OsString;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
 
 use crate::browser::Visit;
 use crate::run::{Steps, cargo, run};
 use crate::runner::{Load, Runner, Test};
+use crate::share::{HOSTS, Share};
 use crate::wasm::Build;
 use crate::{browser, build, dist, edge, fuzz, libtest, paths, released, scripts, setup, sim, www};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// The parts to run [default: from source to sim; with --long, all].
+    /// The parts to run whole [default: the tests that need only Rust, and one of each host].
     #[arg(value_name = "PART")]
     parts: Vec<Part>,
-    /// Also run what takes long: new and more seeds, longer chaos, Firefox, older releases.
+    /// Run what the default leaves out of the parts from source to sim.
+    #[arg(long, conflicts_with_all = ["parts", "all", "long", "only", "processes"])]
+    rest: bool,
+    /// Run the default and then --rest, as continuous integration does.
+    #[arg(long)]
+    all: bool,
+    /// Run all parts, and what takes long: more seeds, longer chaos, Firefox, older releases.
     #[arg(long)]
     long: bool,
     /// Run only the test with this name, or else those whose names contain this text.
@@ -58,7 +66,7 @@ enum Part {
     Source,
     /// Clippy, and the types and lints of JavaScript and Python
     Lint,
-    /// The tests that need only Rust
+    /// The tests of each crate, and of clusters within one process
     Unit,
     /// Real members, beside etcd and with its clients
     Processes,
@@ -123,10 +131,21 @@ const PREFIXES: [(&str, Part); 18] = [
 ];
 /// Tests in a module with this name need `--long`.
 const LONG_MODULE: &str = "::long::";
+const LEFT_TO_REST: &str = "\
+Left out, and run by `cargo xtask test --rest`: the lints, the upgrades, the traces in WebAssembly,
+the comparisons with etcd and its clients, and the other tests of the edge, browser and simulator.";
 
 impl Part {
     fn value(self) -> PossibleValue {
         self.to_possible_value().expect("no part is skipped")
+    }
+
+    /// Whether some of its tests or checks are in `share`.
+    fn is_in(self, share: Share) -> bool {
+        match self {
+            Part::Lint | Part::Upgrade | Part::Traces => share != Share::First,
+            _ => true,
+        }
     }
 
     fn of(test: &str) -> Part {
@@ -136,6 +155,21 @@ impl Part {
 }
 
 impl Options {
+    /// The shares that run, one after the other.
+    fn shares(&self) -> &'static [Share] {
+        let is_named =
+            !(self.parts.is_empty() && self.only.is_empty() && self.processes.is_empty());
+        if is_named || self.long {
+            &[Share::Whole]
+        } else if self.all {
+            &[Share::First, Share::Rest]
+        } else if self.rest {
+            &[Share::Rest]
+        } else {
+            &[Share::First]
+        }
+    }
+
     fn wants(&self, part: Part) -> bool {
         match part {
             _ if !self.processes.is_empty() => part == Part::Processes,
@@ -152,46 +186,70 @@ pub(crate) fn test(options: &Options) -> Result<()> {
         || options.parts.iter().any(|it| (Part::Conformance1..Part::Native).contains(it));
     let limit = Duration::from_mins(if is_long { 60 } else { 15 });
     let mut runner = Runner::new(paths::target().join("test-logs"), limit);
-    let (mut steps, mut not_run) = (Steps::default(), Vec::new());
-    let only = [&options.only[..], &options.processes].concat();
     let is_default = options.parts.is_empty() && !options.long;
     let skips_upgrade = is_default && !released::contains(paths::root(), released::COMMITS[0]);
+    let mut parts = Vec::new();
+    let mut not_run = Vec::new();
     for &part in Part::value_variants().iter().filter(|part| **part != Part::Native) {
-        let value = part.value();
-        let (name, purpose) = (value.get_name(), value.get_help().cloned().unwrap_or_default());
         if !options.wants(part) {
-            not_run.push(name.to_owned());
+            not_run.push(part.value().get_name().to_owned());
         } else if part == Part::Upgrade && skips_upgrade {
             not_run.push("upgrade (it needs the history: `git fetch --unshallow`)".to_owned());
         } else {
-            let command =
-                format!("cargo xtask test {name}{}", if options.long { " --long" } else { "" });
-            let mut plan = Plan {
-                part,
-                is_long: options.long,
-                only: &only,
-                command: &command,
-                runner: &mut runner,
-            };
-            if let Err(error) = steps.step(name, &purpose.to_string(), || plan.prepare()) {
-                runner.record(Err(error), command);
-            }
+            parts.push(part);
         }
     }
-    steps.step("run", "the tests of these parts", || runner.run())?;
-    steps.print();
+    let start = Instant::now();
+    let mut ends = Vec::new();
+    for &share in options.shares() {
+        run_share(options, share, &parts, &mut runner)?;
+        ends.push(start.elapsed().as_secs());
+    }
+    let result = runner.finish();
+    if let [first, all] = ends[..] {
+        println!("\n`cargo xtask test` took {first} s of the {all} s of `--all`.");
+    }
+    if options.shares() == [Share::First] {
+        println!("\n{LEFT_TO_REST}");
+    }
     if !options.long {
         not_run.push("the tests that need --long".to_owned());
     }
     if !not_run.is_empty() {
         println!("Not run: {}.", not_run.join(", "));
     }
-    runner.finish()
+    result
+}
+
+fn run_share(options: &Options, share: Share, parts: &[Part], runner: &mut Runner) -> Result<()> {
+    let mut steps = Steps::default();
+    let only = [&options.only[..], &options.processes].concat();
+    for &part in parts.iter().filter(|part| part.is_in(share)) {
+        let value = part.value();
+        let name = value.get_name();
+        let purpose = value.get_help().cloned().unwrap_or_default().to_string();
+        let is_long = options.long;
+        let command = format!("cargo xtask test {name}{}", if is_long { " --long" } else { "" });
+        let mut plan = Plan { part, share, is_long, only: &only, command: &command, runner };
+        if let Err(error) = steps.step(name, &purpose, || plan.prepare()) {
+            runner.record(Err(error), command);
+        }
+    }
+    for name in HOSTS {
+        if share == Share::First && !runner.has(name) {
+            let error = anyhow!("{name} was not built, or has another name in xtask/src/share.rs");
+            runner.record(Err(error), "cargo xtask test".to_owned());
+        }
+    }
+    steps.step("run", "the tests of these parts", || runner.run())?;
+    steps.print();
+    Ok(())
 }
 
 /// What one part has to run.
 struct Plan<'a> {
     part: Part,
+    share: Share,
     is_long: bool,
     only: &'a [String],
     /// The command that runs this part alone.
@@ -338,6 +396,7 @@ impl Plan<'_> {
 
     fn browser(&mut self) -> Result<()> {
         let mut tests = browser::tests(self.only)?;
+        tests.retain(|test| self.share.has(&test.name, test.needs_only_rust));
         // Its long test expects no warning, but the console reports a busy processor.
         for test in tests.iter_mut().filter(|it| self.is_long && it.name == "browser::activity") {
             test.load = Load::Alone;
@@ -356,9 +415,10 @@ impl Plan<'_> {
         if self.is_long { Build::Published } else { Build::Quick }
     }
 
-    /// Runs a check at once, unless `--only` leaves it out.
+    /// Runs a check at once, unless the share or `--only` leaves it out.
     fn check(&mut self, name: &str, work: impl FnOnce() -> Result<()>) {
-        if self.only.is_empty() || self.only.iter().any(|text| name.contains(text)) {
+        let is_selected = self.only.is_empty() || self.only.iter().any(|text| name.contains(text));
+        if is_selected && self.share.has(name, matches!(self.part, Part::Source | Part::Unit)) {
             self.runner.record(work(), format!("{} --only {name}", self.command));
         }
     }
@@ -371,8 +431,9 @@ impl Plan<'_> {
         }
     }
 
-    /// Those of `tests` that `--only` selects.
+    /// Those of `tests` that the share and `--only` select.
     fn selected(&self, mut tests: Vec<Test>) -> Vec<Test> {
+        tests.retain(|test| self.share.has(&test.name, test.needs_only_rust));
         let is_name = |text: &&String| tests.iter().any(|test| test.name == **text);
         let (names, texts): (Vec<_>, Vec<_>) = self.only.iter().partition(is_name);
         tests.retain(|Test { name, .. }| {

@@ -36,12 +36,18 @@ fn list(artifact: &Value) -> Result<Vec<Test>> {
     let (binary, program) = (text("/target/name")?, text("/executable")?);
     let package = Path::new(text("/manifest_path")?).with_file_name("");
     let listed = capture(Command::new(program).args(["--list", "--format=terse"]))?;
+    let ignored = capture(Command::new(program).args(["--list", "--format=terse", "--ignored"]))?;
     let test = |name: &str| {
         let mut command = Command::new(program);
         command.current_dir(&package).env("CARGO_MANIFEST_DIR", &package);
         command.args([name, "--exact", "--include-ignored", "--nocapture"]);
+        let needs_only_rust = !names_in(&ignored).any(|other| other == name);
         let name = format!("{binary}::{name}");
-        Test { name, command, load: Load::Computes, format: Format::Libtest }
+        Test { name, command, load: Load::Computes, format: Format::Libtest, needs_only_rust }
     };
-    Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(test).collect())
+    Ok(names_in(&listed).map(test).collect())
+}
+
+fn names_in(listed: &str) -> impl Iterator<Item = &str> {
+    listed.lines().filter_map(|line| line.strip_suffix(": test"))
 }

@@ -38,6 +38,7 @@ mod run;
 mod runner;
 mod scripts;
 mod setup;
+mod share;
 mod sim;
 mod site;
 mod texts;
@@ -61,7 +62,7 @@ struct Arguments {
 enum Command {
     /// Serve the laboratory and run three members on this machine until Ctrl-C.
     Demo(demo::Options),
-    /// Run all checks and tests, and first install what is missing.
+    /// Run the Rust tests and try each host, or with --all every check; installs what is missing.
     Test(check::Options),
     /// Test whole clusters with faults from a seed, in virtual time.
     Sim(sim::Options),

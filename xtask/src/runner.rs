@@ -25,6 +25,8 @@ pub(crate) struct Test {
     pub(crate) command: Command,
     pub(crate) load: Load,
     pub(crate) format: Format,
+    /// Whether a plain `cargo test --workspace` runs it too.
+    pub(crate) needs_only_rust: bool,
 }
 
 /// How a test uses the machine, which determines how many run at once.
@@ -79,6 +81,11 @@ impl Runner {
     /// Queues `test`. The command `part`, with `--only` and the test's name, must repeat it.
     pub(crate) fn add(&mut self, test: Test, part: &str) {
         self.queued.push((test, part.to_owned()));
+    }
+
+    /// Whether a test with this name waits to run.
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.queued.iter().any(|(test, _)| test.name == name)
     }
 
     /// Records the result of a check or a build that the caller has run itself.
@@ -226,7 +233,10 @@ mod tests {
         for &(name, load, format, script) in scripts {
             let mut command = Command::new("sh");
             command.args(["-c", script]);
-            runner.add(Test { name: name.to_owned(), command, load, format }, "part");
+            runner.add(
+                Test { name: name.to_owned(), command, load, format, needs_only_rust: false },
+                "part",
+            );
         }
         runner.run().unwrap();
         let mut repeats: Vec<String> = runner.failures.iter().map(|it| it.1.clone()).collect();

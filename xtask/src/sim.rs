@@ -96,7 +96,7 @@ pub(crate) fn tests(is_long: bool) -> Result<Vec<Test>> {
         command.current_dir(paths::root()).arg("--jobs=1");
         command.args([format!("--seed={seed}"), format!("--seeds={BATCH}")]);
         let name = format!("sim::seeds_{seed}_to_{}", seed + BATCH - 1);
-        Test { name, command, load: Load::Computes, format: Format::Plain }
+        Test { name, command, load: Load::Computes, format: Format::Plain, needs_only_rust: false }
     };
     Ok((0..count / BATCH).map(|batch| test(first + batch * BATCH)).collect())
 }
