@@ -1,6 +1,5 @@
 // One connection of a watch: a WebSocket, or a streamed response.
-import { errorIn, errorOfResponse } from "./errors.js";
-import { ended, Inbox } from "./inbox.js";
+import { Code, EtcdError, errorIn, errorOfResponse } from "./errors.js";
 import { openNodeSocket } from "./node-socket.js";
 import { isNode } from "./runtime.js";
 
@@ -16,6 +15,10 @@ import { isNode } from "./runtime.js";
  */
 
 const PATH = "/v3/watch";
+/** When more characters wait for the reader, a socket is closed, because it cannot be paused. */
+const WAITING_MAX = 4 * 1024 * 1024;
+
+const ended = () => new EtcdError(Code.Unavailable, "the connection of the watch has ended");
 
 /** A protocol's name allows fewer characters than a URL. @param {string} token */
 const asProtocol = (token) =>
@@ -53,8 +56,10 @@ export async function open(scope, { endpoint, token, asSocket }, request) {
     socket.addEventListener("open", () => scope.ended || socket.send(message));
     return ofSocket(scope, socket);
   }
-  // The body is for a target that ignores the upgrade.
-  const sent = { ...streamRequest(token, [request]), upgrade: asSocket };
+  // The body is for a target that ignores the upgrade. Reports of progress would wake a store that
+  // sleeps, so only streams ask for them.
+  const body = { create_request: { ...request, progress_notify: true } };
+  const sent = { path: PATH, request: body, token, upgrade: asSocket, needsLeader: true };
   /** @type {Response & { webSocket?: (WebSocket & { accept(): void }) | null }} */
   const response = await endpoint.send(scope, sent);
   if (response.webSocket) {
@@ -63,24 +68,6 @@ export async function open(scope, { endpoint, token, asSocket }, request) {
     response.webSocket.send(message);
     return channel;
   }
-  return ofResponse(scope, response);
-}
-
-/** Opens one stream for several watches.
- * @param {Scope} scope @param {Route} route @param {object[]} requests */
-export async function openStream(scope, { endpoint, token }, requests) {
-  return ofResponse(scope, await endpoint.send(scope, streamRequest(token, requests)));
-}
-
-/** Reports of progress would wake a store that sleeps, so only streams ask for them.
- * @param {string | undefined} token @param {object[]} requests */
-function streamRequest(token, requests) {
-  const request = requests.map((each) => ({ create_request: { ...each, progress_notify: true } }));
-  return { path: PATH, request, token, needsLeader: true };
-}
-
-/** @param {Scope} scope @param {Response} response */
-async function ofResponse(scope, response) {
   if (!response.ok || !response.body) {
     throw errorOfResponse(response.status, await scope.race(response.text()));
   }
@@ -89,19 +76,45 @@ async function ofResponse(scope, response) {
 
 /** @param {Scope} scope @param {WebSocket} socket @returns {Channel} */
 function ofSocket(scope, socket) {
-  const inbox = new Inbox(scope, () => {
+  /** @type {string[]} */
+  const lines = [];
+  let waiting = 0;
+  let isClosed = false;
+  let wake = () => {};
+  const close = () => {
+    if (isClosed) return;
+    isClosed = true;
+    wake();
     try {
       socket.close(1000);
     } catch {
       // Some runtimes throw if the socket has failed.
     }
+  };
+  socket.addEventListener("message", ({ data }) => {
+    if (isClosed) return;
+    if (waiting > WAITING_MAX) return close();
+    lines.push(data);
+    waiting += data.length;
+    wake();
   });
-  const close = () => inbox.close();
-  socket.addEventListener("message", ({ data }) => inbox.add(data));
   socket.addEventListener("close", close);
   socket.addEventListener("error", close);
+  scope.onEnd(close);
   return {
-    read: inbox.read,
+    async read() {
+      for (;;) {
+        const line = lines.shift();
+        if (line !== undefined) {
+          waiting -= line.length;
+          return line;
+        }
+        if (isClosed) throw scope.reason ?? ended();
+        await new Promise((resolve) => {
+          wake = () => resolve(undefined);
+        });
+      }
+    },
     send(text) {
       try {
         socket.send(text);

@@ -15,7 +15,7 @@ import { isStub, renewing } from "./stub.js";
 /**
  * @typedef {object} Message a request
  * @property {string} path
- * @property {object} request or a list of them for a stream
+ * @property {object} request
  * @property {string} [token]
  * @property {string} [method] (default: POST)
  * @property {boolean} [needsLeader] makes a member without a leader refuse the request
@@ -30,24 +30,6 @@ function fetcherOf(address) {
   if (typeof address === "function") return { fetch: (request) => address().fetch(request) };
   if (typeof address !== "object" || address === null || !("fetch" in address)) return undefined;
   return isStub(address) ? renewing(address) : address;
-}
-
-/** The first size of the buffer of Go's JSON decoder. It grows to twice its size plus this. */
-const GO_BUFFER_BYTES = 512;
-
-/**
- * etcd 3.5 discards the unread part of a body when it answers the first request in it. Spaces in
- * that request make its buffer grow until one read takes all other requests too.
- * @param {object} request or a list of them
- */
-function bodyOf(request) {
-  const lines = [request].flat().map((each) => JSON.stringify(each));
-  const body = lines.join("\n");
-  let spaces = 0;
-  while (lines.length > 1 && spaces + GO_BUFFER_BYTES < body.length) {
-    spaces = 2 * spaces + GO_BUFFER_BYTES;
-  }
-  return spaces === 0 ? body : `{${" ".repeat(spaces)}${body.slice(1)}`;
 }
 
 export class Endpoint {
@@ -93,7 +75,7 @@ export class Endpoint {
       ...(needsLeader && !isBrowser && { "grpc-metadata-hasleader": "true" }),
     };
     const controller = new AbortController();
-    const init = { method, headers, body: bodyOf(request), signal: controller.signal };
+    const init = { method, headers, body: JSON.stringify(request), signal: controller.signal };
     // A scope that ends without a reason has read its response, and has nothing to abort.
     scope.onEnd(() => scope.reason === undefined || controller.abort());
     const response = this.#fetch(this.url(path), init);

@@ -87,7 +87,6 @@ export class Gateway {
     }
     /** The endpoint for the next request. */
     this.endpoint = this.#endpoints[0];
-    this.user = options.user;
     this.hasUser = options.user !== undefined;
     this.allowsSockets = options.webSockets !== false;
     this.clock = options.clock ?? systemClock;

@@ -4,6 +4,7 @@ import { encode, encodeKeys, entriesOf, revisionOf } from "./encoding.js";
 import { Code, EtcdError, hasCode, isTransient, LostError } from "./errors.js";
 import { range, txn } from "./kv.js";
 import { signalIn, signalOf } from "./options.js";
+import { NoPlaceError, REREAD_MS } from "./places.js";
 import { backoffMs } from "./scope.js";
 import { watch } from "./watch.js";
 
@@ -49,7 +50,8 @@ async function insist(scope, request) {
 }
 
 /**
- * Waits for an event, or until the history that could contain it is gone.
+ * Waits for an event, or until the history that could contain it is gone. In a page that has no
+ * place for the watch, it only pauses. The callers then read again.
  * @param {Transport} transport @param {Keys} keys @param {WatchOptions} options
  * @param {(event: WatchEvent) => boolean} isWanted
  */
@@ -59,7 +61,10 @@ async function until(transport, keys, options, isWanted) {
       if (isWanted(event)) return event;
     }
   } catch (error) {
-    if (!hasCode(error, Code.OutOfRange)) throw error;
+    if (hasCode(error, Code.OutOfRange)) return undefined;
+    if (!(error instanceof NoPlaceError)) throw error;
+    const pause = transport.scope.child(options.signal);
+    await pause.sleep(REREAD_MS).finally(() => pause.end());
   }
   return undefined;
 }

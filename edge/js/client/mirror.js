@@ -4,6 +4,7 @@ import { encode } from "./encoding.js";
 import { Code, EtcdError, hasCode, isTransient } from "./errors.js";
 import { list } from "./kv.js";
 import { checked } from "./options.js";
+import { NoPlaceError, REREAD_MS } from "./places.js";
 import { backoffMs } from "./scope.js";
 import { batchesAfter } from "./watch.js";
 
@@ -47,6 +48,7 @@ function containmentOf(keys) {
   const first = binaryOf("prefix" in keys ? keys.prefix : keys.from);
   if ("prefix" in keys) return (binary) => binary.startsWith(first);
   const end = keys.to === undefined ? undefined : binaryOf(keys.to);
+  if (end !== undefined && end <= first) throw new RangeError("the range of a mirror is empty");
   return (binary) => binary >= first && (end === undefined || binary < end);
 }
 
@@ -111,6 +113,10 @@ async function follow({ transport, scope, keys, copy }, cluster, report) {
       }
     } catch (error) {
       scope.throwIfEnded();
+      if (error instanceof NoPlaceError) {
+        await scope.sleep(REREAD_MS);
+        continue;
+      }
       // This code stands for a compaction, and for a store that was replaced or has gone back.
       if (!hasCode(error, Code.OutOfRange) && !isTransient(error)) throw error;
       if (failures > 0) await scope.sleep(backoffMs(failures));
@@ -156,7 +162,8 @@ export async function mirror(transport, given, options) {
       if (contains(binary)) return copy.entries.get(binary);
       throw new RangeError(`the key ${key} is outside the mirror: pass it with its prefix`);
     },
-    entries() {
+    entries(...given) {
+      if (given.length > 0) throw new TypeError("entries has no arguments: filter its result");
       scope.throwIfEnded();
       const sorted = [...copy.entries].sort(([one], [other]) => (one < other ? -1 : 1));
       return sorted.map(([, entry]) => entry);

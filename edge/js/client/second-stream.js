@@ -3,7 +3,7 @@
 import { messageOf } from "./channel.js";
 import { revisionOf } from "./encoding.js";
 import { CompactedError } from "./errors.js";
-import { connectWatch } from "./shared-streams.js";
+import { openInPlace } from "./places.js";
 
 /** @import { Scope } from "./scope.js" */
 
@@ -65,11 +65,9 @@ export class SecondStream {
     const { covered } = position;
     const last = Math.max(this.#tested, covered);
     const route = { endpoint: this.endpoint, token: await gateway.token(scope), asSocket: false };
-    const channel = await connectWatch(scope, route, {
-      purpose: "test",
-      user: gateway.user,
-      request: () => ({ ...request, start_revision: Math.max(last, 1) }),
-    });
+    const recent = { ...request, start_revision: Math.max(last, 1) };
+    const { timeoutMs } = gateway;
+    const channel = await openInPlace(scope, route, recent, { purpose: "test", timeoutMs });
     /** @type {Promise<void> | undefined} */
     let over;
     for (let revision = 0; ; ) {

@@ -15,10 +15,10 @@ import {
 import { Liveness } from "./liveness.js";
 import { checked } from "./options.js";
 import { PROGRESS_REQUEST } from "./ping.js";
+import { NoPlaceError, openInPlace } from "./places.js";
 import { Position } from "./position.js";
 import { backoffMs } from "./scope.js";
 import { SecondStream } from "./second-stream.js";
-import { connectWatch } from "./shared-streams.js";
 
 /** @import { Channel, Route } from "./channel.js" */
 /** @import { Entry, Keys } from "./encoding.js" */
@@ -50,6 +50,7 @@ const PATIENCE = 0.4;
 const DOUBLINGS = 4;
 /** A connection that ends earlier counts as a failure. */
 const STABLE_MS = 1000;
+const PLACE_ATTEMPTS = 3;
 const FILTERS = { put: ["NODELETE"], delete: ["NOPUT"] };
 
 /** @param {any} event @returns {WatchEvent} */
@@ -82,6 +83,8 @@ class Watcher {
   /** The connections in a row that have failed, and those that have timed out. */
   #failures = 0;
   #timeouts = 0;
+  /** The attempts in a row for which a page had no place. */
+  #refusals = 0;
   #mayLogIn = true;
   /** Whether the next connection is a stream, because a WebSocket has failed. */
   #fallsBack = false;
@@ -157,6 +160,7 @@ class Watcher {
     this.#fallsBack = route?.asSocket === true && createdAt === undefined && !hadNoEffect(error);
     if (this.#fallsBack) return;
     if (createdAt !== undefined) {
+      this.#refusals = 0;
       this.#mayLogIn = true;
       if (gateway.clock.now() - createdAt >= STABLE_MS) this.#failures = 0;
     }
@@ -165,6 +169,9 @@ class Watcher {
     if (isRefused && route && gateway.hasUser && this.#mayLogIn) {
       this.#mayLogIn = false;
       await gateway.forget(this.#scope, route.token);
+    } else if (error instanceof NoPlaceError) {
+      // The WebSocket may have failed only because the server was starting.
+      if (rereads || ++this.#refusals === PLACE_ATTEMPTS) throw error;
     } else if (isTransient(error)) {
       this.#mayLogIn = true;
       if (route) gateway.avoid(route.endpoint);
@@ -184,14 +191,12 @@ class Watcher {
   async #create(connection, route) {
     const { gateway, request, position, rereads } = this.#watched;
     const [{ start }, { endpoint }, patienceMs] = [position, route, this.#patienceMs];
+    position.reconnect();
     const cancelLimit = connection.limit(patienceMs);
-    const channel = await connectWatch(connection, route, {
+    const resumed = { ...request, start_revision: start };
+    const channel = await openInPlace(connection, route, resumed, {
       purpose: rereads ? "rereading" : "watch",
-      user: gateway.user,
-      request() {
-        position.reconnect();
-        return { ...request, start_revision: position.start };
-      },
+      timeoutMs: gateway.timeoutMs,
     });
     let result;
     while (!result?.created) {
@@ -250,7 +255,6 @@ class Watcher {
       } else if (result.created) {
         // A store that has created the watch again begins with a whole revision.
         batch = [];
-        await this.#created(connection, revisionOf(result), result.header?.cluster_id);
       } else if (batch.length === 0) {
         if (liveness.isAtEdge) position.advance(revisionOf(result));
         else position.report(revisionOf(result), gateway.clock.now());

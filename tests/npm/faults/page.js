@@ -1,46 +1,63 @@
-// A page has many more streamed watches and locks than the browser has connections.
+// A page has more streamed watches and locks than the browser has connections.
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import http from "node:http";
+import http2 from "node:http2";
+import https from "node:https";
 import { test } from "node:test";
 import { connect } from "coracle";
 import { require, variable } from "../install.mjs";
 import { startLinks } from "../links.mjs";
+import { identity } from "./certificates.js";
 import { enableAuth, HANG_MS, startSingle, unlessHanging } from "./processes.js";
 
-/** Runs in the page. Returns the values that each watch has reported. */
-async function inPage(options) {
-  const control = async (path) => (await fetch(path, { method: "POST" })).json();
-  const link = await control("/link");
-  const store = globalThis.connect(link.url, options);
+/** Runs in the page. Returns what each watch has reported. */
+async function inPage({ url, options }) {
+  const store = globalThis.connect(url, options);
   const locks = [];
   for (let index = 0; index < 7; index++) {
-    locks.push(await globalThis.connect(link.url, options).lock(`p/lock${index}`, { ttl: 600 }));
+    locks.push(await globalThis.connect(url, options).lock(`p/lock${index}`, { ttl: 600 }));
   }
+  const watches = Array.from({ length: 8 }, () => store.watch("p/key"));
+  await Promise.allSettled(watches.map(({ ready }) => ready));
   const waiter = store.lock("p/lock0", { ttl: 600 });
-  const watches = [];
-  const next = () => Promise.all(watches.map(async (watch) => (await watch.next()).value.value));
-  // Each further watch replaces a stream, on which earlier ones have unread events.
-  const { revision } = await store.put("p/key", "0");
-  for (const count of [1, 1, 1, 1, 60]) {
-    watches.push(...Array.from({ length: count }, () => store.watch("p/key", { revision })));
-    await watches.at(-1).ready;
-  }
-  const refusal = await store.watch("forbidden").ready.catch(({ code }) => code);
-  const rounds = [await next()];
-  for (const state of ["", "open"]) {
-    await store.put("p/key", `before ${state}`);
-    await control(`/link/${link.port}/${state}`);
-    rounds.push(await next());
-  }
+  const changed = Promise.withResolvers();
+  await store.mirror("p/key", { onChange: changed.resolve });
+  await store.put("p/key", "event");
+  const next = (watch) => watch.next().then(({ value }) => value.value, ({ code }) => `code ${code}`);
+  const seen = await Promise.all(watches.map(next));
   await locks.shift().release();
-  await waiter;
-  const lost = locks.pop();
-  await Promise.all([new Promise((end) => lost.signal.addEventListener("abort", end)), store.delete(lost.key)]);
-  const values = rounds.map((round) => [...new Set(round)]);
-  return { refusal, values, isHeld: locks.every(({ signal }) => !signal.aborted) };
+  const lost = locks.shift();
+  const noticed = new Promise((end) => lost.signal.addEventListener("abort", end));
+  await Promise.all([waiter, changed.promise, noticed, store.delete(lost.key)]);
+  return { seen: seen.sort(), isHeld: locks.every(({ signal }) => !signal.aborted) };
 }
 
-for (const kind of ["coracle", "etcd"]) {
-  test(`64 streamed watches and 8 locks share the connections to ${kind}`, async (t) => {
+/** A proxy with TLS in front of a member. */
+async function secure(t, url, createServer) {
+  const server = createServer(identity, (request, response) => {
+    const headers = Object.fromEntries(Object.entries(request.headers).filter(([it]) => it[0] !== ":"));
+    const passed = http.request(url + request.url, { method: request.method, headers }, (answer) => {
+      const cors = Object.entries(answer.headers).filter(([name]) => name.startsWith("access-"));
+      answer.pipe(response.writeHead(answer.statusCode, Object.fromEntries(cors)));
+    });
+    request.pipe(passed).on("error", () => response.destroy());
+    response.on("close", () => passed.destroy());
+  });
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => void server.close());
+  return `https://127.0.0.1:${server.address().port}`;
+}
+
+const CASES = [
+  { name: "Coracle", kind: "coracle", refused: 3 },
+  { name: "etcd", kind: "etcd", refused: 3 },
+  { name: "HTTP/1.1 with TLS", kind: "coracle", proxy: https.createServer, refused: 3 },
+  { name: "HTTP/2", kind: "coracle", proxy: http2.createSecureServer, refused: 0 },
+];
+
+for (const { name, kind, proxy, refused } of CASES) {
+  test(`8 streamed watches and 8 locks leave a connection for requests: ${name}`, async (t) => {
     const member = await startSingle(kind, "http");
     t.after(member.stop);
     const admin = connect(member.url, { timeoutMs: HANG_MS });
@@ -61,14 +78,16 @@ for (const kind of ["coracle", "etcd"]) {
       args: ["--disable-gpu", "--disable-background-networking"],
     });
     t.after(() => browser.close());
-    const page = await browser.newPage();
+    const page = await browser.newPage({ ignoreHTTPSErrors: true });
     await page.goto(links.control);
     await page.addScriptTag({ content: outputFiles[0].text });
     // etcd refuses a user's WebSocket, so the client falls back to streams by itself.
     const options = { user: "ada", password: "a", webSockets: kind === "etcd", timeoutMs: HANG_MS };
-    assert.deepEqual(await unlessHanging(page.evaluate(inPage, options)), {
-      refusal: 7,
-      values: [["0"], ["before "], ["before open"]],
+    const url = proxy ? await secure(t, member.url, proxy) : member.url;
+    // The trial for HTTP/2 waits for a part of this time, in vain if the proxy lacks it.
+    if (proxy && refused > 0) options.timeoutMs /= 6;
+    assert.deepEqual(await unlessHanging(page.evaluate(inPage, { url, options })), {
+      seen: [...Array(refused).fill("code 8"), ...Array(8 - refused).fill("event")],
       isHeld: true,
     });
   });
