@@ -16,7 +16,7 @@ import { Monitor } from "./liveness.js";
 import { checked } from "./options.js";
 import { backoffMs, Scope, systemClock } from "./scope.js";
 import { tlsOf } from "./tls.js";
-import { Queues } from "./turns.js";
+import { queuesFor } from "./turns.js";
 
 /** @import { Address, Message } from "./endpoint.js" */
 /** @import { Pem } from "./tls.js" */
@@ -96,7 +96,7 @@ export class Gateway {
     this.scope = new Scope(this.clock);
     this.scope.onEnd(() => tls?.close());
     this.monitor = new Monitor(this.scope);
-    this.queues = new Queues();
+    this.queues = queuesFor(options.clock);
   }
 
   /** Whether there are several endpoints, and the current one has not answered lately. */

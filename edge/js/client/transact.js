@@ -158,6 +158,8 @@ export async function transact(transport, work, options) {
         const sent = clock.now();
         if (await attempt.commit(guard)) return result;
         if (runs >= attempts) break;
+        // A slow function can lose again and again, and must not hold up the others.
+        turn.pass();
         const pause = pauseMs(runs, clock.now() - sent);
         if (pause > 0) await scope.sleep(pause);
         await turn.wait(attempt.updatedKeys, timeoutMs);

@@ -3,19 +3,30 @@
 // this also works while a test's clock stands still. Correctness never depends on the turns: each
 // commit still compares the revisions that it has read.
 
-/** @import { Scope } from "./scope.js" */
+/** @import { Clock, Scope } from "./scope.js" */
 
 /** A function that takes longer lets the next transaction begin. */
 const TURN_MS = 1000;
 
 /** The queues of one client and its namespaces. */
-export class Queues {
+class Queues {
   /** For each queue, the end of its last turn. @type {Map<string, Promise<void>>} */
   last = new Map();
   /** When each of the functions began that now run in a turn. @type {Set<number>} */
   running = new Set();
   /** Orders the beginnings of transactions and of their functions. */
   counter = 0;
+}
+
+/** @type {WeakMap<Clock, Queues>} */
+const queuesOfClocks = new WeakMap();
+
+/** Clients with the same test clock share their queues, because no pause can separate them.
+ * @param {Clock} [clock] */
+export function queuesFor(clock) {
+  const queues = (clock && queuesOfClocks.get(clock)) ?? new Queues();
+  if (clock) queuesOfClocks.set(clock, queues);
+  return queues;
 }
 
 /** One transaction's place in the queues of its keys. */
@@ -31,18 +42,18 @@ export class Turn {
     this.#queues = queues;
     this.#scope = scope;
     this.#began = ++queues.counter;
-    scope.onEnd(() => this.#pass());
+    scope.onEnd(() => this.pass());
   }
 
-  #pass() {
+  /** Lets the next transaction begin. */
+  pass() {
     this.#leave?.();
     this.#leave = undefined;
   }
 
-  /** Waits for the earlier transactions with one of the keys, unless it has its turn already.
+  /** Waits for the earlier transactions with one of the keys.
    * @param {string[]} keys @param {number} limitMs after this time, it runs out of turn */
   async wait(keys, limitMs) {
-    if (this.#leave) return;
     const { last, running } = this.#queues;
     // A function that began before this transaction may have called it, and would then wait for
     // it. Such transactions have separate queues.
@@ -78,7 +89,7 @@ export class Turn {
     const { running } = this.#queues;
     const began = ++this.#queues.counter;
     running.add(began);
-    const cancel = this.#scope.after(TURN_MS, () => this.#pass());
+    const cancel = this.#scope.after(TURN_MS, () => this.pass());
     try {
       return await work();
     } finally {
