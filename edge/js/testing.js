@@ -1,7 +1,7 @@
 // A store inside a Node process, for the tests of applications. Its time passes only when a test
 // advances it.
 import { connect } from "./client/index.js";
-import { checked } from "./client/options.js";
+import { checked, withCountedArguments } from "./client/options.js";
 import { TestClock } from "./testing/clock.js";
 import { Link } from "./testing/link.js";
 import { TestMember } from "./testing/member.js";
@@ -24,6 +24,19 @@ export class TestStore {
   /** @type {Map<string, boolean>} */
   #tokens = new Map();
 
+  static {
+    // `kill(2, 3)` would leave member 3 running.
+    for (const name of /** @type {const} */ (["kill", "pause", "isolate", "silence", "reset"])) {
+      const fault = TestStore.prototype[name];
+      /** @this {TestStore} @param {number} [member] @param {unknown} [further] */
+      function ofOneMember(member, further) {
+        if (further !== undefined) throw new TypeError(`${name} takes one member: call it for each`);
+        fault.call(this, member);
+      }
+      TestStore.prototype[name] = withCountedArguments(ofOneMember, 1);
+    }
+  }
+
   /** A store with one member. @param {Record<string, never>} [options] there are none */
   constructor(options = {}) {
     if (typeof options === "number" || Object.keys(options).length > 0) {
@@ -36,8 +49,9 @@ export class TestStore {
     if (members === 1) for (const end = clock.now() + START_MILLIS; clock.runNext(end); );
   }
 
-  /** A store with three members, of which member 1 leads. */
-  static async cluster() {
+  /** A store with three members, of which member 1 leads. @param {3} [members] no other number */
+  static async cluster(members = 3) {
+    if (members !== 3) throw new TypeError("a cluster has three members, and no options");
     const store = new TestStore(THREE);
     await store.advance(START_MILLIS);
     await store.#moveLeader(await store.leader(), 1, {});
@@ -90,7 +104,9 @@ export class TestStore {
    * @template T @param {Promise<T>} promise @param {number} millis the most time to let pass
    */
   async until(promise, millis = ELECTION_MILLIS) {
-    if (typeof promise === "function") throw new TypeError("until needs a promise: call the function");
+    if (typeof promise === "function" || Array.isArray(promise)) {
+      throw new TypeError("until needs one promise: call the function, or use Promise.all");
+    }
     if (typeof millis !== "number") throw new TypeError("until needs its limit in milliseconds");
     let isSettled = false;
     void Promise.allSettled([promise]).then(() => {

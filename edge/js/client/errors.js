@@ -168,7 +168,7 @@ export const hasCode = (error, ...codes) =>
  * @param {unknown} error */
 const isRateLimit = (error) =>
   hasCode(error, Code.ResourceExhausted) &&
-  /^HTTP 429:|too many requests|rate.?limit/i.test(Object(error).message);
+  /^HTTP 429:|too many requests|rate.?limit|^resource has been exhausted/i.test(Object(error).message);
 
 /** Whether another attempt may succeed. A member that stops cancels its calls.
  * @param {unknown} error */

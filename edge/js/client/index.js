@@ -48,6 +48,14 @@ export { Code, CompactedError, EtcdError, LostError } from "./errors.js";
 /** @typedef {{ signal?: AbortSignal }} Abortable */
 
 /**
+ * Refuses an object `T` whose property `Name` is present but may be undefined, or which has
+ * properties besides `Name` and `Others`.
+ * @template T @template {string} Name @template Others
+ * @typedef {T extends Data ? unknown : (T extends Record<Name, unknown> ? Record<Name, {}> : unknown) &
+ *   { [Extra in Exclude<keyof T, Name | Others>]?: never }} Strict
+ */
+
+/**
  * @typedef {object} LeaseOptions
  * @property {number} [ttl] the seconds that the lease lasts without a renewal (default: 30)
  * @property {AbortSignal} [signal] ends the wait; it has no effect afterwards
@@ -159,17 +167,11 @@ export class Client {
   }
 
   /**
-   * @overload
-   * @param {Data | { prefix: Data } | { from: Data, to: Data }} keys @param {Abortable} [options]
-   * @returns {Promise<{ deleted: number, revision: number }>}
-   */
-  /**
    * A range without `to` has no end. A `to` that is undefined is an error.
-   * @overload
-   * @param {Data | { prefix: Data } | { from: Data }} keys @param {Abortable} [options]
+   * @template {Keys} [K=Keys]
+   * @param {K & Strict<K, "to", "prefix" | "from">} keys @param {Abortable} [options]
    * @returns {Promise<{ deleted: number, revision: number }>}
    */
-  /** @param {Keys} keys @param {Abortable} [options] */
   async delete(keys, options = {}) {
     const signal = signalOf(options, "delete");
     const request = encodeDeleted(keys);
@@ -186,22 +188,14 @@ export class Client {
   /**
    * Runs `work`, and commits its writes together unless a key that it has read has changed. In that
    * case it runs `work` again. Returns the result of the last run.
-   * @template T
-   * @overload
-   * @param {(draft: Draft) => T | Promise<T>} work @param {Omit<TransactOptions, "guard">} [options]
-   * @returns {Promise<T>}
-   */
-  /**
-   * Commits only while the guard holds. A guard that is undefined is an error.
-   * @template T
-   * @overload
+   * A guard that is undefined is an error.
+   * @template T @template {TransactOptions} [O=TransactOptions]
    * @param {(draft: Draft) => T | Promise<T>} work
-   * @param {TransactOptions & { guard: Comparison }} options
+   * @param {O & Strict<O, "guard", keyof TransactOptions>} [options]
    * @returns {Promise<T>}
    */
-  /** @param {(draft: Draft) => unknown} work @param {TransactOptions} [options] */
-  async transact(work, options = {}) {
-    return transact(this.#transport, work, options);
+  async transact(work, options) {
+    return transact(this.#transport, work, options === undefined ? {} : options);
   }
 
   /** Discards the history before a revision.

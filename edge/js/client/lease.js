@@ -7,8 +7,8 @@ import { backoffMs } from "./scope.js";
 /** @import { Transport } from "./transport.js" */
 
 /**
- * @typedef {(options?: { signal?: AbortSignal } | {} | null | void) => Promise<void>} Release
- * It ignores other arguments, so that it can be the handler of an event or a promise.
+ * @typedef {(options?: any) => Promise<void>} Release It takes `{ signal }`, and ignores all other
+ *   arguments, so that it can be the handler of an event or a promise.
  */
 
 /**

@@ -48,9 +48,9 @@ const TYPES = {
   previous: BOOLEAN,
   revision: COUNT,
   // A Worker's variable may be a number.
-  secret: { name: "a string", accepts: (value) => STRING.accepts(value) || NUMBER.accepts(value) },
+  secret: { name: "a string", accepts: (it) => !it || STRING.accepts(it) || NUMBER.accepts(it) },
   // `hasLimit && signal` is false without a limit.
-  signal: { name: "an AbortSignal", accepts: (value) => value === false || isSignal(value) },
+  signal: { name: "an AbortSignal", accepts: (value) => !value || isSignal(value) },
   timeoutMs: NUMBER,
   user: STRING,
   webSockets: BOOLEAN,
@@ -65,9 +65,9 @@ const OF_RESULTS = ["entries", "deleted", "succeeded", "keyBytes", Symbol.asyncD
  * @param {object} options @param {string[]} known
  */
 function isUsableResult(options, known) {
-  // `put(key, value, lease)` would use the lease's signal, but not the lease.
-  const essential = known.find((name) => name === "lease" || name === "guard");
-  const isUsed = (essential ? [essential] : known).some((name) => name in options);
+  // A write must not take only the signal of a lock or a lease, and ignore its guard or its ID.
+  const isRead = known.includes("revision");
+  const isUsed = known.some((name) => name in options && (isRead || name === "lease"));
   return isUsed && OF_RESULTS.some((name) => Object.hasOwn(options, name));
 }
 
@@ -77,6 +77,8 @@ function isUsableResult(options, known) {
  * @returns {T}
  */
 export function checked(options, call, ...known) {
+  // `condition && { revision }` means no options, but a missing guard must not pass as that.
+  if (Object.is(options, false) && !known.some((it) => it === "guard")) return options;
   if (isSignal(options)) throw new TypeError(`pass the signal of ${call} as { signal }`);
   // An AbortController and a Request have a signal.
   if (!isRecord(options) && !known.some((name) => name in Object(options))) {
@@ -121,7 +123,7 @@ export function revisionIn(given) {
  * @param {unknown[]} rest */
 function areOfCallback([first, second]) {
   if (Array.isArray(second)) return typeof first === "number";
-  if (second instanceof Set) return second.has(first);
+  if (second instanceof Set || second instanceof Map) return second.has(first);
   if (typeof first === "string") return /^SIG[A-Z\d]+$/.test(first) && typeof second === "number";
   return typeof Event === "function" && first instanceof Event;
 }

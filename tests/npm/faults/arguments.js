@@ -132,7 +132,7 @@ function mistakesIn({ name: method, given }) {
     };
     const mistakes = WRONG.filter(isWrong).map((value) => ({
       make: edit((parent, name) => Reflect.set(parent, name, value)),
-      meant: value === undefined || (isOption && !value) ? omit : (tree) => tree,
+      meant: value === undefined || value === false || (isOption && !value) ? omit : (tree) => tree,
       mustThrow: isEssential,
     }));
     const misspell = edit((parent, name) => Reflect.set(parent, `${name}s`, right));

@@ -29,10 +29,13 @@ test("methods serve as callbacks, and results as options", async () => {
   assert.equal((await client.get("a", listed)).value, "1");
   const [entry] = await Promise.all(["a"].map(client.get, client));
   assert.equal(entry.lease, lock.lease);
-  assert.deepEqual(await client.transact((tx) => Promise.all(["a"].map(tx.get)), lock), [entry]);
+  assert.deepEqual(await client.transact((tx) => Promise.all(["a"].map(tx.get))), [entry]);
   await client.transact((tx) => new Set(["a"]).forEach(tx.delete));
   assert.equal(await client.get("a", { limit: undefined, signal: null }), undefined);
   await assert.rejects(client.put("a", "", await client.lease()), TypeError);
+  await assert.rejects(client.delete("a", lock), TypeError);
+  await assert.rejects(client.txn({ success: [] }, lock), TypeError);
+  await assert.rejects(client.lock("other", await client.lease()), TypeError);
   new EventEmitter().on("end", client.revoke.bind(client, lock.lease)).emit("end", "SIGINT", 2);
   assert.ok(lock.signal.aborted);
   await client.close();
@@ -47,6 +50,9 @@ test("calls that would do nothing throw", async () => {
     () => client.transact((tx) => tx.get("a", { revision: 1 })),
     () => client.lock("lock", {}, () => {}),
     () => client.watch(""),
+    () => client.mirror({ from: "z", to: "a" }),
+    () => new TestStore().kill(1, 2),
+    () => TestStore.cluster(5),
   ];
   for (const call of calls) await assert.rejects(async () => call(), /TypeError|RangeError/);
   assert.ok((await client.txn({ success: [] })).succeeded);
@@ -55,11 +61,12 @@ test("calls that would do nothing throw", async () => {
 const increment = async (tx, key) => tx.put(key, String(Number((await tx.get(key))?.value ?? 0) + 1));
 const times = (count, call) => Promise.all(Array.from({ length: count }, (_, index) => call(index)));
 
-test("competing transactions of one client run about twice", async () => {
-  const client = new TestStore().connect();
+test("competing transactions run about twice", async () => {
+  const store = new TestStore();
+  const client = store.connect();
   let runs = 0;
   await times(50, (index) =>
-    client.namespace("n/").transact(async (tx) => {
+    (index % 2 ? client : store.connect()).namespace("n/").transact(async (tx) => {
       runs += 1;
       await increment(tx, `own/${index}`);
       await increment(tx, "sum");
@@ -79,6 +86,21 @@ test("transactions of several clients, and nested ones, need no time", async () 
     if (++runs < 3) await times(3, () => client.transact((inner) => increment(inner, "sum")));
   });
   assert.equal((await client.get("sum")).value, "15");
+});
+
+test("a transaction that keeps losing lets the others commit", async () => {
+  const client = new TestStore().connect();
+  let isDone = false;
+  let runs = 0;
+  const losing = async (tx) => {
+    await increment(tx, "sum");
+    if (++runs > 1 && !isDone) await client.put("sum", "0");
+  };
+  const quick = () => client.transact((tx) => increment(tx, "sum"));
+  const earlier = [quick(), client.transact(losing, { attempts: 10 })];
+  await quick();
+  isDone = true;
+  await Promise.all(earlier);
 });
 
 test("a transaction that hangs, throws or is aborted passes its turn on", async () => {

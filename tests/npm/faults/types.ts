@@ -14,6 +14,9 @@ addEventListener("pagehide", lock.release);
 await store.delete(keys);
 await store.delete({ from: "a" });
 await store.delete({ from: "a", to: "b" });
+await store.delete(end ? { from: "a", to: end } : { from: "a" });
+await store.delete(end ? new Uint8Array(1) : "a");
+await store.transact(() => {}, held ? { guard: held.guard } : {});
 await store.list({ from: "a", to: end }, { limit: undefined });
 await store.transact((tx) => Promise.all(["a"].map(tx.get)), options);
 (await store.transact<number>(() => 1, { guard: lock.guard })).toFixed();
@@ -21,6 +24,10 @@ await store.transact((tx) => Promise.all(["a"].map(tx.get)), options);
 
 // @ts-expect-error: the guard may be undefined
 await store.transact(() => {}, { guard: held?.guard });
+// @ts-expect-error: a lock is no guard
+await store.transact(() => {}, held);
+// @ts-expect-error: the name is misspelt
+await store.delete({ from: "a", end: "b" });
 // @ts-expect-error: the end may be undefined
 await store.delete({ from: "a", to: end });
 // @ts-expect-error: a function is for transact
