@@ -28,7 +28,6 @@ pub mod raft;
 mod record_file;
 mod set_aside;
 pub mod snapshot;
-mod sync;
 pub mod timeline;
 pub mod trace;
 pub mod wal;
@@ -36,4 +35,4 @@ pub mod watch;
 
 use logging::log;
 
-pub use coracle_api::{humanize, rpcs};
+pub use coracle_api::{humanize, rpcs, sync};

@@ -4,9 +4,11 @@
 //! Names and histogram buckets are those of etcd's metrics, so that its dashboards fit.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use crate::sync::Mutex;
 
 /// Returns the time since an arbitrary start.
 pub type Clock = Arc<dyn Fn() -> Duration + Send + Sync>;
@@ -209,7 +211,7 @@ impl Meters {
     /// Records that applying an entry has ended; it began at `start`.
     pub fn applied(&self, operation: &'static str, success: bool, start: Duration) {
         let took = self.since(start);
-        let mut apply = lock(&self.apply);
+        let mut apply = self.apply.lock();
         let distribution =
             apply.entry((operation, success)).or_insert_with(|| Distribution::new(0.0001, 20));
         distribution.took(took);
@@ -217,7 +219,7 @@ impl Meters {
 
     /// All durations of applying entries: (operation, success, histogram).
     pub fn applies(&self) -> Vec<(&'static str, bool, Histogram)> {
-        let apply = lock(&self.apply);
+        let apply = self.apply.lock();
         let all = apply.iter();
         all.map(|((operation, success), took)| (*operation, *success, took.histogram())).collect()
     }
@@ -234,17 +236,13 @@ impl Meters {
 
     /// The metrics for member `id`.
     pub fn peer(&self, id: u64) -> Arc<PeerMeters> {
-        lock(&self.peers).entry(id).or_default().clone()
+        self.peers.lock().entry(id).or_default().clone()
     }
 
     /// All members that have metrics.
     pub fn peers(&self) -> Vec<(u64, Arc<PeerMeters>)> {
-        lock(&self.peers).iter().map(|(id, meters)| (*id, meters.clone())).collect()
+        self.peers.lock().iter().map(|(id, meters)| (*id, meters.clone())).collect()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

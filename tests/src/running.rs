@@ -6,9 +6,9 @@ use std::ops::Range;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Child, Command};
-use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result};
+use coracle_core::sync::Mutex;
 
 use crate::programs;
 
@@ -23,7 +23,7 @@ const PORT_BLOCK: u16 = 100;
 pub fn free_port() -> Result<u16> {
     // The UDP socket on a block's first port reserves the block until the process ends.
     static BLOCKS: Mutex<Vec<(UdpSocket, Range<u16>)>> = Mutex::new(Vec::new());
-    let mut blocks = BLOCKS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut blocks = BLOCKS.lock();
     loop {
         // Binding would be no test: a process that another thread starts meanwhile holds the socket
         // for a moment, and the caller's server could fail.

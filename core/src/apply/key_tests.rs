@@ -1,7 +1,7 @@
 //! Put, delete, transaction and compaction behave as in etcd.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -17,26 +17,27 @@ use crate::api::mvccpb::KeyValue;
 use crate::backend::{Backend, BackendOptions};
 use crate::mvcc::Store;
 use crate::platform::MemoryDisk;
+use crate::sync::Mutex;
 
 /// Leases 1 and 2, and the keys on them.
 struct Leases(Mutex<BTreeMap<i64, BTreeSet<Bytes>>>);
 
 impl LeaseKeeper for Leases {
     fn exists(&self, id: i64) -> bool {
-        self.0.lock().unwrap().contains_key(&id)
+        self.0.lock().contains_key(&id)
     }
 
     fn attach(&self, id: i64, key: Bytes) {
-        let added = self.0.lock().unwrap().get_mut(&id).unwrap().insert(key);
+        let added = self.0.lock().get_mut(&id).unwrap().insert(key);
         assert!(added, "attached once");
     }
 
     fn every_key(&self, id: i64, holds: &mut dyn FnMut(&[u8]) -> bool) -> bool {
-        self.0.lock().unwrap().get(&id).is_none_or(|keys| keys.iter().all(|key| holds(key)))
+        self.0.lock().get(&id).is_none_or(|keys| keys.iter().all(|key| holds(key)))
     }
 
     fn detach(&self, id: i64, key: &[u8]) {
-        let removed = self.0.lock().unwrap().get_mut(&id).unwrap().remove(key);
+        let removed = self.0.lock().get_mut(&id).unwrap().remove(key);
         assert!(removed, "detached only if attached");
     }
 }
@@ -60,7 +61,7 @@ impl Lab {
     }
 
     fn attached(&self, id: i64) -> Vec<Bytes> {
-        self.leases.0.lock().unwrap()[&id].iter().cloned().collect()
+        self.leases.0.lock()[&id].iter().cloned().collect()
     }
 
     fn put(&self, request: PutRequest) -> Result<PutResponse, Error> {

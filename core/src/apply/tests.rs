@@ -1,7 +1,7 @@
 //! Applying entries of any content, and replacing the whole state by a snapshot.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use prost::Message;
 
@@ -10,6 +10,7 @@ use crate::api::coraclepb::ProtocolSet;
 use crate::backend::{BackendOptions, BackendView};
 use crate::platform::{Disk, File, MemoryDisk};
 use crate::quota::Quota;
+use crate::sync::Mutex;
 
 fn applier() -> Applier {
     applier_on(Arc::new(MemoryDisk::default()))
@@ -84,10 +85,10 @@ impl Disk for ProbedDisk {
 impl File for ProbedFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
         // Taken out during the call, so that the probe's own reads are not probed.
-        let probe = self.probe.lock().unwrap().take();
+        let probe = self.probe.lock().take();
         if let Some(probe) = probe {
             probe();
-            *self.probe.lock().unwrap() = Some(probe);
+            *self.probe.lock() = Some(probe);
         }
         self.file.read_at(offset, buffer)
     }
@@ -141,7 +142,7 @@ fn watch_14_readers_see_the_former_state_while_a_snapshot_is_loaded() {
     receive(&follower, &leader.backend.view().unwrap());
     let looks = Arc::new(Mutex::new(0));
     let (looking, count) = (follower.clone(), looks.clone());
-    *disk.probe.lock().unwrap() = Some(Arc::new(move || {
+    *disk.probe.lock() = Some(Arc::new(move || {
         let request = pb::RangeRequest { key: "k007".into(), ..Default::default() };
         let read = looking.store.range(&request).expect("no reader stops the member");
         assert!(read.expect("not compacted").kvs[0].value.starts_with(b"1"));
@@ -150,11 +151,11 @@ fn watch_14_readers_see_the_former_state_while_a_snapshot_is_loaded() {
         // The node's own thread asks this ten times a second; it must not wait until the file is
         // read.
         assert!(!looking.store.compaction_pending());
-        *count.lock().unwrap() += 1;
+        *count.lock() += 1;
     }));
     follower.replace_with_restored().unwrap();
-    *disk.probe.lock().unwrap() = None;
-    assert!(*looks.lock().unwrap() > 10, "the file is read from the disk");
+    *disk.probe.lock() = None;
+    assert!(*looks.lock() > 10, "the file is read from the disk");
     let request = pb::RangeRequest { key: "k007".into(), ..Default::default() };
     let read = follower.store.range(&request).unwrap().unwrap();
     assert!(read.kvs[0].value.starts_with(b"2"));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 use prost::Message;
@@ -12,6 +12,7 @@ use crate::api::authpb::{Role, User};
 use crate::backend::{Backend, Bucket, Contents};
 use crate::error::{Error, Fatal, hex};
 use crate::key_range::KeyRange;
+use crate::sync::Mutex;
 
 /// The keys in the bucket `auth`, and etcd's values for on and off.
 pub(crate) const ENABLED_KEY: &[u8] = b"authEnabled";
@@ -147,7 +148,7 @@ impl AuthStore {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(super) fn set_enabled(&self, enabled: bool) {

@@ -7,12 +7,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use subtle::ConstantTimeEq;
 
 use crate::limits::MAX_SIMPLE_TOKENS;
+use crate::sync::Mutex;
 
 /// Random letters of a token.
 pub const TOKEN_LETTERS: usize = 16;
@@ -69,7 +69,7 @@ impl SimpleTokens {
 
     /// Stores a new token. If there are too many, the oldest one is removed.
     pub(super) fn create(&self, index: u64, letters: &str, user: &str) -> String {
-        let mut tokens = self.lock();
+        let mut tokens = self.tokens.lock();
         if tokens.len() >= MAX_SIMPLE_TOKENS {
             tokens.pop_first();
         }
@@ -83,7 +83,7 @@ impl SimpleTokens {
     pub fn look_up(&self, token: &str, applied: u64, now: Duration, ttl: Duration) -> Lookup {
         let Some((letters, index)) = token.split_once('.') else { return Lookup::Unknown };
         let Ok(index) = index.parse() else { return Lookup::Unknown };
-        let mut tokens = self.lock();
+        let mut tokens = self.tokens.lock();
         let Some(known) = tokens.get_mut(&index) else {
             return if index > applied { Lookup::Ahead } else { Lookup::Unknown };
         };
@@ -99,16 +99,18 @@ impl SimpleTokens {
 
     /// Removes expired tokens, and starts the time of new ones.
     pub fn tick(&self, now: Duration, ttl: Duration) {
-        self.lock().retain(|_, token| *token.expires.get_or_insert(now.saturating_add(ttl)) > now);
+        self.tokens
+            .lock()
+            .retain(|_, token| *token.expires.get_or_insert(now.saturating_add(ttl)) > now);
     }
 
     pub(super) fn drop_user(&self, user: &str) {
-        self.lock().retain(|_, token| token.user != user);
+        self.tokens.lock().retain(|_, token| token.user != user);
         self.changes.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(super) fn clear(&self) {
-        self.lock().clear();
+        self.tokens.lock().clear();
         self.changes.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -126,7 +128,7 @@ impl SimpleTokens {
             user: token.user.clone(),
             expires: (epoch + token.expires.unwrap_or(fresh)).as_millis() as u64,
         };
-        self.lock().iter().map(saved).collect()
+        self.tokens.lock().iter().map(saved).collect()
     }
 
     /// Replaces all tokens by those of [`SimpleTokens::save`].
@@ -135,16 +137,12 @@ impl SimpleTokens {
             let expires = Some(Duration::from_millis(expires).saturating_sub(epoch));
             (index, Token { letters, user, expires })
         };
-        *self.lock() = saved.into_iter().map(token).collect();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Token>> {
-        self.tokens.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.tokens.lock() = saved.into_iter().map(token).collect();
     }
 }
 
 impl fmt::Debug for SimpleTokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} simple tokens", self.lock().len())
+        write!(f, "{} simple tokens", self.tokens.lock().len())
     }
 }

@@ -6,9 +6,10 @@
 //! it. That takes 2 MiB per GiB. Opening a database reads and verifies all pages that are in use.
 
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 
 use crate::platform::File;
+use crate::sync::Mutex;
 
 /// The size of redb's smallest pages, in bytes. Only the file's header is accessed in other units.
 const PAGE: usize = 4096;
@@ -53,7 +54,7 @@ impl CheckedFile {
 
     /// The checksums, with a place for at least `pages` of them.
     fn checksums(&self, pages: usize) -> MutexGuard<'_, Vec<Option<u32>>> {
-        let mut checksums = self.checksums.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut checksums = self.checksums.lock();
         if checksums.len() < pages {
             checksums.resize(pages, None);
         }

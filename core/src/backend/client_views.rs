@@ -3,7 +3,7 @@
 //! While a view exists, the space of everything that is removed after it cannot be used again. A
 //! client that stops reading a backup or a long range could make the files grow without limit.
 
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use super::database::Database;
 use super::snapshot::Source;
@@ -17,7 +17,7 @@ impl Backend {
     /// the files grow beyond the quota.
     pub fn client_view(&self) -> BackendView {
         let view = BackendView::new(self.state().database.clone());
-        let mut views = self.client_views.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut views = self.client_views.lock();
         views.retain(|(source, _)| source.strong_count() > 0);
         views.push((Arc::downgrade(&view.source), self.disk.written_bytes()));
         view
@@ -29,7 +29,7 @@ impl Backend {
         let Some(quota) = self.options.quota_bytes else { return };
         let grows_too_far = now.disk_bytes() > before.disk_bytes().max(quota + quota / 4);
         let written = self.disk.written_bytes();
-        let views = self.client_views.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let views = self.client_views.lock().clone();
         // The number of the last replaced database that a view has, and the size of all of them.
         let (mut replaced, mut held) = (now.number(), 0);
         for (source, written_before) in views.into_iter().rev() {

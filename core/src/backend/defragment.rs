@@ -7,7 +7,7 @@
 //! Until then nothing depends on the copy. If it cannot be written, it is removed, and the backend
 //! continues with the current file.
 
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 
@@ -106,7 +106,7 @@ impl Backend {
 
     /// Creates the file for a copy, unless another new file is being written.
     fn create_copy(&self, options: BackendOptions) -> Result<Option<Restorer>, Fatal> {
-        let _numbering = self.numbering.lock().unwrap_or_else(PoisonError::into_inner);
+        let _numbering = self.numbering.lock();
         let database = self.state().database.clone();
         if files::highest(&*self.disk)? > database.number() {
             return Ok(None);

@@ -1,10 +1,11 @@
 //! Stops a member from writing to a disk that the next one uses.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
 use crate::platform::{Disk, File};
+use crate::sync::RwLock;
 
 /// A disk whose files no longer change after [`FencedDisk::fence_off`], even through open files.
 /// Reads continue.
@@ -32,7 +33,7 @@ impl FencedDisk {
 
     /// Waits for current changes to end, and refuses all later ones.
     pub(super) fn fence_off(&self) {
-        *self.fence.up.write().unwrap_or_else(PoisonError::into_inner) = true;
+        *self.fence.up.write() = true;
     }
 
     /// The number of finished reads and changes.
@@ -48,7 +49,7 @@ impl FencedDisk {
 
 impl Fence {
     fn pass<T>(&self, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        match *self.up.read().unwrap_or_else(PoisonError::into_inner) {
+        match *self.up.read() {
             true => Err(io::Error::other("the member to which the disk belonged has stopped")),
             false => self.count(change()),
         }

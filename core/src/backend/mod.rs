@@ -58,13 +58,14 @@ mod value_tests;
 mod values;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, MutexGuard, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 
 use crate::error::Fatal;
 use crate::limits::{LARGE_VALUE_BYTES, MAX_PENDING_BYTES};
 use crate::platform::Disk;
+use crate::sync::{Mutex, RwLock};
 
 use changes::Changes;
 use client_views::ClientViews;
@@ -383,7 +384,7 @@ impl Backend {
     }
 
     fn lock_batch(&self) -> MutexGuard<'_, ()> {
-        self.batch.lock().unwrap_or_else(PoisonError::into_inner)
+        self.batch.lock()
     }
 
     /// Writes `value` at `key`. Reads see it at once; it is durable after the next flush.
@@ -565,7 +566,7 @@ impl Backend {
     }
 
     fn lock_writing(&self) -> Writing<'_> {
-        self.writing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.writing.lock()
     }
 
     fn flush_while(&self, writing: &mut Writing<'_>) -> Result<(), Fatal> {
@@ -713,7 +714,7 @@ impl Backend {
     /// snapshot). It keeps this member's [`own`] records.
     pub fn restorer(&self) -> Result<Restorer, Fatal> {
         let own = own::records(self)?;
-        let _numbering = self.numbering.lock().unwrap_or_else(PoisonError::into_inner);
+        let _numbering = self.numbering.lock();
         Ok(Restorer::create(self.disk.clone(), self.same_format())?.keeping(own))
     }
 
@@ -727,11 +728,11 @@ impl Backend {
     }
 
     fn state(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 
     fn state_mut(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write()
     }
 }
 

@@ -6,7 +6,7 @@
 //! with an empty frame whose "length" is [`END`], followed by the number of records (8 bytes), so
 //! that a truncated stream is detected.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use bytes::Bytes;
 
@@ -14,6 +14,7 @@ use super::database::Database;
 use super::{Bucket, Contents, Entries, Locator, Stored, Visit, own};
 use crate::error::Fatal;
 use crate::limits::PEER_SNAPSHOT_CHUNK_BYTES;
+use crate::sync::Mutex;
 
 /// The length field of the frame that ends a stream.
 pub(super) const END: u32 = u32::MAX;
@@ -33,7 +34,7 @@ pub(super) struct Source(Mutex<Option<Arc<Database>>>);
 
 impl Source {
     fn lock(&self) -> MutexGuard<'_, Option<Arc<Database>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Revokes the view if `holds` is true for its commit; returns whether it did.

@@ -10,7 +10,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, MutexGuard, OnceLock, Weak};
 
 use bytes::{Buf, Bytes};
 
@@ -19,6 +19,7 @@ use super::space::FreeSpace;
 use crate::checksum::checksum;
 use crate::error::Fatal;
 use crate::platform::{Disk, File};
+use crate::sync::Mutex;
 
 /// Adjacent values are read and written together, up to about this many bytes.
 const RUN_BYTES: usize = 256 << 10;
@@ -315,7 +316,7 @@ impl ValueFile {
     }
 
     fn space(&self) -> MutexGuard<'_, Space> {
-        self.space.lock().unwrap_or_else(PoisonError::into_inner)
+        self.space.lock()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Alarms: replicated records about members that need an operator (NOSPACE, CORRUPT). MNT-01.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -9,6 +9,7 @@ use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType};
 use crate::backend::{Backend, Bucket, Contents};
 use crate::error::{Fatal, hex};
+use crate::sync::Mutex;
 
 /// The raised alarms. Only `apply` changes them; the checks before a proposal read them.
 pub struct Alarms {
@@ -29,13 +30,13 @@ impl Alarms {
         for (key, _) in self.backend.all(Bucket::Alarm)? {
             raised.insert(alarm_of_key(&key)?);
         }
-        *self.lock() = raised;
+        *self.raised.lock() = raised;
         Ok(())
     }
 
     /// Applies an alarm command; returns the alarms that it raised, cleared or listed.
     pub fn apply(&self, request: &AlarmRequest) -> Vec<AlarmMember> {
-        let mut raised = self.lock();
+        let mut raised = self.raised.lock();
         let alarm = (request.alarm, request.member_id);
         match request.action() {
             AlarmAction::Get => list(&raised, request.alarm()),
@@ -57,16 +58,12 @@ impl Alarms {
 
     /// The raised alarms of one kind, or of all kinds for [`AlarmType::None`].
     pub fn list(&self, alarm: AlarmType) -> Vec<AlarmMember> {
-        list(&self.lock(), alarm)
+        list(&self.raised.lock(), alarm)
     }
 
     /// Whether any member raised `alarm`.
     pub fn is_raised(&self, alarm: AlarmType) -> bool {
-        self.lock().iter().any(|(kind, _)| *kind == alarm as i32)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<(i32, u64)>> {
-        self.raised.lock().unwrap_or_else(PoisonError::into_inner)
+        self.raised.lock().iter().any(|(kind, _)| *kind == alarm as i32)
     }
 }
 

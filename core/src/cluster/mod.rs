@@ -13,7 +13,7 @@ mod own;
 mod version;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use prost::Message;
@@ -35,6 +35,7 @@ use crate::error::{Error, Fatal, hex};
 use crate::notify::Notify;
 use crate::platform::PeerTarget;
 use crate::protocol::{self, Protocol};
+use crate::sync::RwLock;
 
 /// The member table. Only `apply` changes it.
 pub struct Members {
@@ -249,11 +250,11 @@ impl Members {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Table> {
-        self.table.read().unwrap_or_else(PoisonError::into_inner)
+        self.table.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Table> {
-        let table = self.table.write().unwrap_or_else(PoisonError::into_inner);
+        let table = self.table.write();
         // The woken task can read the table only after the caller has changed it.
         self.changed.notify();
         table

@@ -3,7 +3,7 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use prost::Message;
@@ -11,6 +11,7 @@ use prost::Message;
 use crate::api::etcdserverpb::DowngradeInfo;
 use crate::backend::{Backend, Bucket};
 use crate::error::{Fatal, hex};
+use crate::sync::RwLock;
 
 /// Keys in [`Bucket::Cluster`], with etcd's names.
 const VERSION_KEY: &[u8] = b"clusterVersion";
@@ -133,11 +134,11 @@ impl ClusterVersion {
     }
 
     fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write()
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use crate::api::coraclepb::LeaseRecord;
 use crate::api::etcdserverpb::LeaseCheckpoint;
 use crate::error::Error;
 use crate::limits::MAX_LEASE_TTL;
+use crate::sync::Mutex;
 
 /// About how many bytes of memory the deletion of `key` takes until it is stored, with its event.
 pub fn key_weight(key: &[u8]) -> usize {
@@ -122,7 +122,7 @@ impl Lessor {
         attachments: impl IntoIterator<Item = (i64, Bytes)>,
     ) {
         self.demote();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.leases.clear();
         for LeaseRecord { id, ttl, remaining_ttl } in records {
             state.leases.insert(id, Lease { ttl, remaining_ttl, ..Lease::default() });
@@ -144,7 +144,7 @@ impl Lessor {
         if ttl > MAX_LEASE_TTL {
             return Err(Error::LeaseTTLTooLarge);
         }
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.leases.contains_key(&id) {
             return Err(Error::LeaseExist);
         }
@@ -160,7 +160,7 @@ impl Lessor {
     /// Removes lease `id` and returns its keys, sorted. The caller must delete them in one
     /// revision.
     pub fn revoke(&self, id: i64) -> Result<Vec<Bytes>, Error> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let lease = state.leases.remove(&id).ok_or(Error::LeaseNotFound)?;
         state.checkpointing.remove(&id);
         state.unstored.as_mut().map(|unstored| unstored.insert(id));
@@ -177,19 +177,19 @@ impl Lessor {
     /// Attaches `key` to lease `id`, which the caller has checked. As in etcd, an unknown lease is
     /// ignored (lease 0 means "no lease").
     pub fn attach(&self, id: i64, key: Bytes) {
-        self.lock().attach(id, key);
+        self.state.lock().attach(id, key);
     }
 
     /// Detaches `key` from lease `id`, if it was attached.
     pub fn detach(&self, id: i64, key: &[u8]) {
-        if let Some(lease) = self.lock().leases.get_mut(&id) {
+        if let Some(lease) = self.state.lock().leases.get_mut(&id) {
             lease.keys.remove(key);
         }
     }
 
     /// Whether `holds` returns true for every key of lease `id`. An unknown lease has no keys.
     pub fn every_key(&self, id: i64, holds: &mut dyn FnMut(&[u8]) -> bool) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         state.leases.get(&id).is_none_or(|lease| lease.keys.iter().all(|key| holds(key)))
     }
 
@@ -204,18 +204,18 @@ impl Lessor {
 
     /// The number of keys of lease `id`.
     pub fn key_count(&self, id: i64) -> usize {
-        self.lock().leases.get(&id).map_or(0, |lease| lease.keys.len())
+        self.state.lock().leases.get(&id).map_or(0, |lease| lease.keys.len())
     }
 
     /// Whether lease `id` was granted and is not revoked.
     pub fn exists(&self, id: i64) -> bool {
-        self.lock().leases.contains_key(&id)
+        self.state.lock().leases.contains_key(&id)
     }
 
     /// Records that lease `id` had `remaining_ttl` seconds left; 0 removes the record. An unknown
     /// lease was revoked meanwhile, and is ignored.
     pub fn checkpoint(&self, id: i64, remaining_ttl: i64) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.checkpointing.remove(&id);
         if let Some(lease) = state.leases.get_mut(&id) {
             lease.remaining_ttl = remaining_ttl;
@@ -224,7 +224,7 @@ impl Lessor {
 
     /// Records that entry `index` contains the checkpoint that lease `id` has just got.
     pub fn set_checkpoint_index(&self, id: i64, index: u64) {
-        let State { leases, renewals, .. } = &mut *self.lock();
+        let State { leases, renewals, .. } = &mut *self.state.lock();
         let Some(lease) = leases.get_mut(&id) else { return };
         lease.checkpoint_index = index;
         if let Some(renewals) = renewals.as_mut().filter(|_| lease.is_marked()) {
@@ -234,22 +234,22 @@ impl Lessor {
 
     /// The record of lease `id`, to be stored after a grant or a checkpoint.
     pub fn record(&self, id: i64) -> Option<LeaseRecord> {
-        self.lock().leases.get(&id).map(|lease| lease.record(id))
+        self.state.lock().leases.get(&id).map(|lease| lease.record(id))
     }
 
     /// The records of all leases, ordered by ID.
     pub fn records(&self) -> Vec<LeaseRecord> {
-        self.lock().leases.iter().map(|(&id, lease)| lease.record(id)).collect()
+        self.state.lock().leases.iter().map(|(&id, lease)| lease.record(id)).collect()
     }
 
     pub fn count(&self) -> usize {
-        self.lock().leases.len()
+        self.state.lock().leases.len()
     }
 
     /// The IDs of all leases. On the leader they are ordered by deadline, and among equal ones by
     /// when they were granted; on other members by ID.
     pub fn leases(&self) -> Vec<i64> {
-        let state = self.lock();
+        let state = self.state.lock();
         let place = |(&id, lease): (&i64, &Lease)| match &state.clock {
             Some(clock) => (clock.deadline(id).unwrap_or(Duration::MAX), lease.granted, id),
             None => (Duration::ZERO, 0, id),
@@ -267,7 +267,7 @@ impl Lessor {
     /// Starts a new clock on the leader of a new term. Every lease ends after its remaining time
     /// plus `extend` (one election timeout), because it could not be renewed without a leader.
     pub fn promote(&self, now: Duration, extend: Duration) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let left =
             state.leases.iter().map(|(&id, lease)| (id, lease.left().saturating_add(extend)));
         state.clock = Some(Clock::promoted(now, left));
@@ -282,7 +282,7 @@ impl Lessor {
     /// Stops the clock because this member does not lead any more, and wakes all tasks in
     /// [`Lessor::settled`].
     pub fn demote(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.clock = None;
         state.unclocked.clear();
         state.checkpointing.clear();
@@ -293,18 +293,18 @@ impl Lessor {
 
     /// Whether this member has the clock.
     pub fn is_primary(&self) -> bool {
-        self.lock().clock.is_some()
+        self.state.lock().clock.is_some()
     }
 
     /// Starts the time of leases that were granted since the last call. All other calls with the
     /// time do so, too; calling this right after a grant makes the start exact.
     pub fn tick(&self, now: Duration) {
-        self.lock().tick(now);
+        self.state.lock().tick(now);
     }
 
     /// Renews lease `id`: it ends after its full TTL from `now` on.
     pub fn renew(&self, id: i64, now: Duration) -> Renewal {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.tick(now);
         let State { leases, clock, checkpointing, unstored, renewals, .. } = &mut *state;
         let Some(clock) = clock else { return Renewal::NotPrimary };
@@ -322,13 +322,13 @@ impl Lessor {
     /// Waits until lease `id` is gone, or until the clock by which it expired has stopped because
     /// the leader changed.
     pub async fn settled(&self, id: i64) {
-        let clock = self.lock().clocks;
+        let clock = self.state.lock().clocks;
         poll_fn(|context| self.poll_settled(id, clock, context)).await;
     }
 
     /// The time and keys of lease `id`; `None` if it does not exist.
     pub fn time_to_live(&self, id: i64, now: Duration) -> Option<TimeToLive> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.tick(now);
         let lease = state.leases.get(&id)?;
         let deadline = state.clock.as_ref().and_then(|clock| clock.deadline(id));
@@ -344,13 +344,13 @@ impl Lessor {
 
     /// The lease's keys, in order.
     pub fn keys_of(&self, id: i64) -> Option<Vec<Bytes>> {
-        Some(self.lock().leases.get(&id)?.keys.iter().cloned().collect())
+        Some(self.state.lock().leases.get(&id)?.keys.iter().cloned().collect())
     }
 
     /// Returns all leases as they are at `now`, by identifier. Unlike the other calls with a time,
     /// this one changes nothing.
     pub fn look(&self, now: Duration) -> Vec<LeaseView> {
-        let state = self.lock();
+        let state = self.state.lock();
         let clock = state.clock.as_ref();
         // A lease that was just granted has no deadline yet, because its time begins later.
         let left = |id: i64, lease: &Lease| {
@@ -369,7 +369,7 @@ impl Lessor {
     /// Up to `limit` expired leases whose revocation must be proposed, the earliest first. A lease
     /// that still exists some seconds later is returned again, because its proposal was lost.
     pub fn expired(&self, now: Duration, limit: usize) -> Vec<i64> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.tick(now);
         state.clock.as_mut().map_or_else(Vec::new, |clock| clock.take_expired(now, limit))
     }
@@ -377,7 +377,7 @@ impl Lessor {
     /// Up to `limit` checkpoints to propose: one every five minutes for each lease with more time
     /// left than that.
     pub fn due_checkpoints(&self, now: Duration, limit: usize) -> Vec<LeaseCheckpoint> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.tick(now);
         let State { leases, clock, checkpointing, renewals, .. } = &mut *state;
         let due = clock.as_mut().map_or_else(Vec::new, |clock| clock.take_checkpoints(now, limit));
@@ -393,7 +393,7 @@ impl Lessor {
     }
 
     fn poll_settled(&self, id: i64, clock: u64, context: &mut Context<'_>) -> Poll<()> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.clock.is_none() || state.clocks != clock || !state.leases.contains_key(&id) {
             return Poll::Ready(());
         }
@@ -403,10 +403,6 @@ impl Lessor {
         }
         Poll::Pending
     }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// For the only member of a cluster, whose host stores the deadlines. No other leader can have
@@ -414,7 +410,7 @@ impl Lessor {
 impl Lessor {
     /// Sets the deadlines that the host has stored. Other leases keep their full time.
     pub fn resume(&self, now: Duration, stored: BTreeMap<i64, Duration>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.tick(now);
         let State { leases, clock: Some(clock), unstored, .. } = &mut *state else { return };
         let is_stale = |id: &&i64| leases.contains_key(id) != stored.contains_key(id);
@@ -427,7 +423,7 @@ impl Lessor {
     /// The deadlines that have changed since [`Lessor::resume`] or the last call; `None` for a
     /// lease that has ended.
     pub fn take_unstored(&self, now: Duration) -> Vec<(i64, Option<Duration>)> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.tick(now);
         let State { clock, unstored: Some(unstored), .. } = &mut *state else { return Vec::new() };
         let deadline = |id| (id, clock.as_ref().and_then(|clock| clock.deadline(id)));
@@ -436,7 +432,7 @@ impl Lessor {
 
     /// When [`Lessor::expired`] next returns a lease.
     pub fn next_expiry(&self) -> Option<Duration> {
-        self.lock().clock.as_ref()?.next_report()
+        self.state.lock().clock.as_ref()?.next_report()
     }
 }
 
@@ -445,23 +441,23 @@ impl Lessor {
     /// Begins with the `stored` times. The host must then call [`Lessor::take_renewals`] and store
     /// the result before it stores the member's files or sends its messages.
     pub fn record_renewals(&self, stored: BTreeMap<i64, Renewed>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.renewals = Some(Renewals::new(stored));
         state.record_marks();
     }
 
     pub fn records_renewals(&self) -> bool {
-        self.lock().renewals.is_some()
+        self.state.lock().renewals.is_some()
     }
 
     /// The times that have changed since the last call; `None` for one that must be removed.
     pub fn take_renewals(&self, now_millis: u64) -> Vec<(i64, Option<Renewed>)> {
-        self.lock().renewals.as_mut().map_or_else(Vec::new, |it| it.take_unstored(now_millis))
+        self.state.lock().renewals.as_mut().map_or_else(Vec::new, |it| it.take_unstored(now_millis))
     }
 
     /// Records that the leader has renewed lease `id`. Returns false if this member does not.
     pub fn hear_renewal(&self, id: i64) -> bool {
-        let State { clock: None, renewals: Some(renewals), .. } = &mut *self.lock() else {
+        let State { clock: None, renewals: Some(renewals), .. } = &mut *self.state.lock() else {
             return false;
         };
         renewals.renew(id);
@@ -470,14 +466,14 @@ impl Lessor {
 
     /// Whether lease `id` is marked, and no other checkpoint is proposed for it.
     pub fn is_marked(&self, id: i64) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         state.leases.get(&id).is_some_and(Lease::is_marked) && !state.checkpointing.contains(&id)
     }
 
     /// Up to `limit` marks to propose, for the leases without a checkpoint.
     pub fn due_marks(&self, limit: usize) -> Vec<LeaseCheckpoint> {
         let State { leases, clock: Some(_), checkpointing, renewals: Some(_), .. } =
-            &mut *self.lock()
+            &mut *self.state.lock()
         else {
             return Vec::new();
         };
@@ -492,7 +488,8 @@ impl Lessor {
     /// its TTL after its last renewal. Its holder could not renew it during the election, so it
     /// gets `extend` from `now` on, but in all no more than twice `extend` beyond its TTL.
     pub fn continue_marked(&self, now: Duration, now_millis: u64, extend: Duration) {
-        let State { leases, clock: Some(clock), renewals: Some(renewals), .. } = &mut *self.lock()
+        let State { leases, clock: Some(clock), renewals: Some(renewals), .. } =
+            &mut *self.state.lock()
         else {
             return;
         };

@@ -7,8 +7,8 @@
 //! index and the backend, and finally record that the compaction is *finished*. After a crash they
 //! start again, because removing a change twice does no harm; there is no hash then.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 
 use bytes::Bytes;
 
@@ -71,7 +71,7 @@ impl Store {
     /// Fails with [`Error::Compacted`] if `revision` is not above the last one, with
     /// [`Error::FutureRev`] if it is above the current one (CMP-01).
     pub fn compact(&self, revision: i64) -> Result<(), Error> {
-        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writer = self.writer.lock();
         let former = self.compact_revision();
         if revision <= former {
             return Err(Error::Compacted);
@@ -80,7 +80,7 @@ impl Store {
             return Err(Error::FutureRev);
         }
         self.record(SCHEDULED_COMPACTION, revision);
-        let mut compaction = self.compaction.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut compaction = self.compaction.lock();
         self.compacted.store(revision, Ordering::Release);
         match compaction.as_mut() {
             // The current one is finished first: if each compaction replaced the previous one,
@@ -95,7 +95,7 @@ impl Store {
 
     /// Removes old changes, about `batch` of them; returns false if there are none left.
     pub fn compact_step(&self, batch: usize) -> Result<bool, Fatal> {
-        let mut compaction = self.compaction.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut compaction = self.compaction.lock();
         let Some(current) = compaction.as_mut() else {
             return Ok(false);
         };
@@ -136,13 +136,13 @@ impl Store {
 
     /// Whether [`Store::compact_step`] has work to do.
     pub fn compaction_pending(&self) -> bool {
-        self.compaction.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.compaction.lock().is_some()
     }
 
     /// Whether this member still stores changes that were compacted at `revision`, which is the
     /// current compact revision or an earlier one. Later compactions do not prolong this.
     pub fn is_removing(&self, revision: i64) -> bool {
-        let compaction = self.compaction.lock().unwrap_or_else(PoisonError::into_inner);
+        let compaction = self.compaction.lock();
         compaction.as_ref().is_some_and(|current| current.finished < revision)
     }
 

@@ -1,6 +1,5 @@
 //! Hashes of the store, for comparing members with each other and with etcd.
 
-use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
@@ -241,7 +240,7 @@ impl Store {
     /// ones and began after this member's start. etcd returns this hash since 3.5.7. It does not
     /// cover the data that is stored now.
     pub fn hash_before_compaction(&self, revision: i64) -> Option<HashKv> {
-        let hashes = self.compaction_hashes.lock().unwrap_or_else(PoisonError::into_inner);
+        let hashes = self.compaction_hashes.lock();
         // A store can be compacted at 0, but a request for 0 means the current revision.
         let asked_for = |hash: &&HashKv| revision > 0 && hash.hash_revision == revision;
         hashes.iter().find(asked_for).copied()
@@ -250,7 +249,7 @@ impl Store {
     /// Keeps the hash of changes that a compaction is about to remove, because it cannot be
     /// computed afterwards.
     pub(super) fn remember(&self, hash: HashKv) {
-        let mut hashes = self.compaction_hashes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hashes = self.compaction_hashes.lock();
         hashes.push_back(hash);
         if hashes.len() > REMEMBERED {
             hashes.pop_front();

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 use prost::Message;
@@ -22,6 +22,7 @@ use crate::error::{Answer, Error, Fatal, hex};
 use crate::key_range::KeyRange;
 use crate::limits::{RANGE_STEP_BYTES, READ_ATTEMPTS};
 use crate::notify::Notify;
+use crate::sync::{Mutex, RwLock};
 
 /// The revision of a new store (REV-01).
 const FIRST_REVISION: i64 = 1;
@@ -98,9 +99,9 @@ impl Store {
     /// Concurrent reads return the old state or the new one, or fail because their revision is
     /// compacted.
     pub fn replace<T>(&self, loaded: Loaded, swap: impl FnOnce() -> T) -> T {
-        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writer = self.writer.lock();
         // Locked before the index, in the same order as a compaction step.
-        let mut compaction = self.compaction.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut compaction = self.compaction.lock();
         let mut index = self.index_mut();
         // Set first, because a reader that misses a value in the new content checks this next.
         self.compacted.store(loaded.compacted, Ordering::Release);
@@ -276,11 +277,11 @@ impl Store {
     }
 
     pub(super) fn index(&self) -> RwLockReadGuard<'_, Index> {
-        self.index.read().unwrap_or_else(PoisonError::into_inner)
+        self.index.read()
     }
 
     pub(super) fn index_mut(&self) -> RwLockWriteGuard<'_, Index> {
-        self.index.write().unwrap_or_else(PoisonError::into_inner)
+        self.index.write()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Writes: one transaction at a time, at one new revision.
 
+use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
-use std::sync::{MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use prost::Message;
@@ -89,7 +89,7 @@ pub struct Deletion {
 
 impl<'a> WriteTxn<'a> {
     pub(super) fn begin(store: &'a Store) -> WriteTxn<'a> {
-        let writer = store.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let writer = store.writer.lock();
         let begin = store.current_revision();
         let operations = Operations::default();
         WriteTxn { store, _writer: writer, begin, changes: Changes::default(), operations }

@@ -7,7 +7,7 @@
 //! A leader does not announce that it gives a transfer up. The unfinished file takes space and
 //! prevents defragmentation, so it is removed when there is a newer leader or no more chunks come.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use super::Node;
@@ -18,6 +18,7 @@ use crate::meters::PeerMeters;
 use crate::platform::on_worker;
 use crate::raft::PeerError;
 use crate::raft::types::AsyncRuntime;
+use crate::sync::Mutex;
 
 /// How long the disk may do nothing while a chunk waits for it, and how long the next chunk may
 /// take to arrive.
@@ -243,7 +244,7 @@ impl Transfer {
 
 impl IncomingSnapshot {
     fn lock(&self) -> MutexGuard<'_, Option<Transfer>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use crate::raft::Role;
+use crate::sync::Mutex;
 
 /// The last known [`Role`], kept current by [`super::Node::take_role`].
 #[derive(Default)]
@@ -24,7 +24,7 @@ pub(crate) struct Leadership {
 
 impl Leadership {
     pub(crate) fn role(&self) -> Role {
-        *lock(&self.role)
+        *self.role.lock()
     }
 
     pub(crate) fn term(&self) -> u64 {
@@ -37,7 +37,7 @@ impl Leadership {
 
     /// Stores a new role and wakes the tasks that wait for one; returns the former role.
     pub(crate) fn update(&self, role: Role) -> Role {
-        let former = std::mem::replace(&mut *lock(&self.role), role);
+        let former = std::mem::replace(&mut *self.role.lock(), role);
         self.term.store(role.term, Ordering::Relaxed);
         if former.leader != role.leader && role.leader.is_some() {
             self.changes_seen.fetch_add(1, Ordering::Relaxed);
@@ -51,7 +51,7 @@ impl Leadership {
     /// Wakes the waiting tasks, for example because the leader accepts writes now.
     pub(crate) fn wake(&self) {
         let woken = {
-            let mut waiters = lock(&self.waiters);
+            let mut waiters = self.waiters.lock();
             waiters.changes += 1;
             std::mem::take(&mut waiters.wakers)
         };
@@ -60,7 +60,7 @@ impl Leadership {
 
     /// Returns at the next change of role, or [`Leadership::wake`], after this call.
     pub(crate) fn changed(&self) -> RoleChanged<'_> {
-        RoleChanged { leadership: self, seen: lock(&self.waiters).changes, ticket: None }
+        RoleChanged { leadership: self, seen: self.waiters.lock().changes, ticket: None }
     }
 }
 
@@ -88,7 +88,7 @@ impl Future for RoleChanged<'_> {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let mut waiters = lock(&self.leadership.waiters);
+        let mut waiters = self.leadership.waiters.lock();
         if waiters.changes != self.seen {
             return Poll::Ready(());
         }
@@ -106,13 +106,9 @@ impl Future for RoleChanged<'_> {
 impl Drop for RoleChanged<'_> {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket {
-            lock(&self.leadership.waiters).wakers.remove(&ticket);
+            self.leadership.waiters.lock().wakers.remove(&ticket);
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Decides when a member has lost its leader: after three election timeouts without one. Streams
@@ -147,10 +143,10 @@ mod tests {
         let mut waiting: Vec<_> = (0..1_000).map(|_| leadership.changed()).collect();
         for _ in 0..3 {
             assert!(waiting.iter_mut().all(|one| one.poll_unpin(&mut context).is_pending()));
-            assert_eq!(lock(&leadership.waiters).wakers.len(), waiting.len());
+            assert_eq!(leadership.waiters.lock().wakers.len(), waiting.len());
         }
         waiting.truncate(10);
-        assert_eq!(lock(&leadership.waiters).wakers.len(), 10);
+        assert_eq!(leadership.waiters.lock().wakers.len(), 10);
         let role = Role { term: 1, leader: Some(1), ..Role::default() };
         leadership.update(role);
         assert!(waiting.iter_mut().all(|one| one.poll_unpin(&mut context).is_ready()));

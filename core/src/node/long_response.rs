@@ -4,7 +4,7 @@
 //! until their piece is made, so a list of any length needs little more memory than their locators.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
@@ -21,6 +21,7 @@ use crate::mvcc::encoded::{
     EncodedKvs, EncodedPart, KVS_FIELD, begin_field, begin_key_value, field_length,
 };
 use crate::raft::types::AsyncRuntime;
+use crate::sync::Mutex;
 
 /// The numbers of `responses` in `TxnResponse`, and of `prev_kvs` in `DeleteRangeResponse`.
 const RESPONSES_FIELD: u32 = 3;
@@ -215,7 +216,7 @@ impl<R: AsyncRuntime> LongResponse<R> {
         let (length, count) = (encoder.length, encoder.count);
         let unsent = Arc::new(Mutex::new(Some(encoder)));
         let evicted = unsent.clone();
-        reservation.begin_sending(node.meters.now(), move || drop(lock(&evicted).take()));
+        reservation.begin_sending(node.meters.now(), move || drop(evicted.lock().take()));
         LongResponse { node, unsent, length, count, reservation, ended: Error::read_too_slowly }
     }
 
@@ -232,7 +233,7 @@ impl<R: AsyncRuntime> LongResponse<R> {
     /// The next bytes of the encoded message; `None` at its end. Each piece of a `RangeResponse`
     /// consists of whole fields, so it is such a message too.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, Error> {
-        let mut unsent = lock(&self.unsent);
+        let mut unsent = self.unsent.lock();
         let encoder = unsent.as_mut().ok_or_else(self.ended)?;
         let piece = match encoder.next_piece() {
             Err(_) if encoder.view.as_ref().is_some_and(BackendView::is_revoked) => {
@@ -243,8 +244,4 @@ impl<R: AsyncRuntime> LongResponse<R> {
         self.reservation.sent(encoder.memory(), self.node.meters.now());
         Ok((!piece.is_empty()).then(|| piece.into()))
     }
-}
-
-fn lock(unsent: &Mutex<Option<Encoder>>) -> MutexGuard<'_, Option<Encoder>> {
-    unsent.lock().unwrap_or_else(PoisonError::into_inner)
 }

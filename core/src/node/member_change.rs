@@ -22,8 +22,8 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::future::Future;
 use std::pin::pin;
+use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use futures_channel::oneshot;
@@ -36,6 +36,7 @@ use crate::limits::MAX_QUEUED_MEMBER_CHANGES;
 use crate::notify::Notify;
 use crate::raft::types::AsyncRuntime;
 use crate::raft::{Evidence, ProposeError, RaftStatus};
+use crate::sync::Mutex;
 
 /// A command's log index and outcome.
 type Proposed = Result<(u64, Outcome), ProposeError>;
@@ -80,7 +81,7 @@ struct Queued {
 
 impl MemberChanges {
     fn queue(&self) -> MutexGuard<'_, VecDeque<Queued>> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 
     /// Tells the callers of all waiting changes to try again.

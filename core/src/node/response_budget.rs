@@ -6,12 +6,13 @@
 //! read. So the memory stays below twice the budget plus one response.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use crate::error::{Code, Error};
 use crate::humanize::humanize_bytes;
 use crate::limits::{RESPONSE_STALL, RESPONSE_TURN, UNBUDGETED_BYTES};
+use crate::sync::Mutex;
 
 pub(super) struct ResponseBudget {
     bytes: usize,
@@ -64,7 +65,7 @@ impl ResponseBudget {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -1,10 +1,9 @@
 //! Why and when a node stops: each waiting task is told once.
 
-use std::sync::{Mutex, PoisonError};
-
 use futures_channel::oneshot;
 
 use super::StopReason;
+use crate::sync::Mutex;
 
 /// Stops once; later reasons are ignored.
 #[derive(Default)]
@@ -20,7 +19,7 @@ struct State {
 
 impl StopSignal {
     pub(crate) fn stop(&self, reason: StopReason) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if state.reason.is_some() {
             return;
         }
@@ -32,13 +31,13 @@ impl StopSignal {
     }
 
     pub(crate) fn reason(&self) -> Option<StopReason> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).reason.clone()
+        self.state.lock().reason.clone()
     }
 
     pub(crate) async fn wait(&self) -> StopReason {
         loop {
             let receiver = {
-                let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut state = self.state.lock();
                 if let Some(reason) = &state.reason {
                     return reason.clone();
                 }

@@ -15,9 +15,10 @@ use std::collections::BTreeMap;
 use std::io;
 use std::iter::once;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use super::{Disk, File};
+use crate::sync::Mutex;
 
 /// A disk writes this many bytes either completely or not at all.
 const SECTOR: usize = 512;
@@ -103,11 +104,11 @@ impl FaultyDisk {
     /// The old disk and its open files fail from now on.
     pub fn crash(&self, seed: u64) -> FaultyDisk {
         let mut random = SplitMix64(seed);
-        let mut old = lock(&self.state);
+        let mut old = self.state.lock();
         old.powered_off = true;
         let mut state = State { capacity: old.capacity, ..State::default() };
         for (name, content) in &old.files {
-            let content = lock(content);
+            let content = content.lock();
             let mut bytes = content.durable.clone();
             for change in &content.pending {
                 change.survive(&mut bytes, &mut random);
@@ -120,19 +121,19 @@ impl FaultyDisk {
 
     /// Causes `fault` once, after `skip` further operations of its kind.
     pub fn inject(&self, fault: Fault, skip: u64) {
-        lock(&self.state).fault = Some((fault, skip));
+        self.state.lock().fault = Some((fault, skip));
     }
 
     /// Limits the size of all files together; a write or extension beyond that fails as on a full
     /// disk.
     pub fn set_capacity(&self, bytes: Option<u64>) {
-        lock(&self.state).capacity = bytes;
+        self.state.lock().capacity = bytes;
     }
 
     /// Inverts bit `bit` (0 to 7) of the byte at `offset` in `name`, durably, to simulate bit rot.
     pub fn flip_bit(&self, name: &str, offset: u64, bit: u8) -> io::Result<()> {
-        let state = lock(&self.state);
-        let mut content = lock(state.files.get(name).ok_or(io::ErrorKind::NotFound)?);
+        let state = self.state.lock();
+        let mut content = state.files.get(name).ok_or(io::ErrorKind::NotFound)?.lock();
         let at = to_usize(offset)?;
         let byte = content.current.get_mut(at).ok_or(io::ErrorKind::UnexpectedEof)?;
         *byte ^= 1 << (bit % 8);
@@ -144,18 +145,14 @@ impl FaultyDisk {
 
     /// The number of syncs so far.
     pub fn syncs(&self) -> u64 {
-        lock(&self.state).syncs
+        self.state.lock().syncs
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl State {
     /// The size of all files together.
     fn used(&self) -> u64 {
-        self.files.values().map(|file| lock(file).current.len() as u64).sum()
+        self.files.values().map(|file| file.lock().current.len() as u64).sum()
     }
 
     fn check_power(&self) -> io::Result<()> {
@@ -187,12 +184,12 @@ impl State {
             None => {}
         }
         if let Some(capacity) = self.capacity {
-            let growth = change.end().saturating_sub(lock(content).current.len()) as u64;
+            let growth = change.end().saturating_sub(content.lock().current.len()) as u64;
             if growth > 0 && self.used() + growth > capacity {
                 return Err(io::ErrorKind::StorageFull.into());
             }
         }
-        let mut content = lock(content);
+        let mut content = content.lock();
         change.apply(&mut content.current);
         content.pending.push(change);
         Ok(())
@@ -206,7 +203,7 @@ impl State {
             self.powered_off = true;
             return Err(io::Error::other("the disk lost its power"));
         }
-        let mut content = lock(content);
+        let mut content = content.lock();
         let pending = std::mem::take(&mut content.pending);
         if fault.is_some() {
             // The length is metadata and survives; the pages are lost.
@@ -286,7 +283,7 @@ fn to_usize(value: u64) -> io::Result<usize> {
 
 impl Disk for FaultyDisk {
     fn open(&self, name: &str, create: bool) -> io::Result<Arc<dyn File>> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.check_power()?;
         if !create && !state.files.contains_key(name) {
             return Err(io::Error::new(io::ErrorKind::NotFound, format!("no file {name}")));
@@ -296,18 +293,18 @@ impl Disk for FaultyDisk {
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         state.check_power()?;
         Ok(state.files.keys().cloned().collect())
     }
 
     fn free_bytes(&self, _name: &str) -> Option<u64> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         Some(state.capacity?.saturating_sub(state.used()))
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.check_power()?;
         match state.files.remove(name) {
             Some(_) => Ok(()),
@@ -318,8 +315,8 @@ impl Disk for FaultyDisk {
 
 impl File for FaultyFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        lock(&self.state).check_power()?;
-        let content = lock(&self.content);
+        self.state.lock().check_power()?;
+        let content = self.content.lock();
         let bytes = &content.current;
         let start = to_usize(offset)?.min(bytes.len());
         let count = buffer.len().min(bytes.len() - start);
@@ -329,20 +326,20 @@ impl File for FaultyFile {
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let change = Change::Write { offset: to_usize(offset)?, data: data.to_vec() };
-        lock(&self.state).change(&self.content, change)
+        self.state.lock().change(&self.content, change)
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        lock(&self.state).change(&self.content, Change::SetLength(to_usize(length)?))
+        self.state.lock().change(&self.content, Change::SetLength(to_usize(length)?))
     }
 
     fn len(&self) -> io::Result<u64> {
-        lock(&self.state).check_power()?;
-        Ok(lock(&self.content).current.len() as u64)
+        self.state.lock().check_power()?;
+        Ok(self.content.lock().current.len() as u64)
     }
 
     fn sync(&self) -> io::Result<()> {
-        lock(&self.state).sync(&self.content)
+        self.state.lock().sync(&self.content)
     }
 }
 

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 
 use super::{Disk, File};
+use crate::sync::{Mutex, RwLock};
 
 /// Files as byte vectors. Clones share the same files, so a test "restarts" a member with a clone.
 #[derive(Clone, Default)]
@@ -20,7 +21,7 @@ struct MemoryFile {
 
 impl Disk for MemoryDisk {
     fn open(&self, name: &str, create: bool) -> io::Result<Arc<dyn File>> {
-        let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut files = self.files.lock();
         if let Some(file) = files.get(name) {
             return Ok(file.clone());
         }
@@ -33,12 +34,12 @@ impl Disk for MemoryDisk {
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        let files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
+        let files = self.files.lock();
         Ok(files.keys().cloned().collect())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut files = self.files.lock();
         match files.remove(name) {
             Some(_) => Ok(()),
             None => Err(io::Error::new(io::ErrorKind::NotFound, format!("no file {name}"))),
@@ -48,7 +49,7 @@ impl Disk for MemoryDisk {
 
 impl File for MemoryFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        let bytes = self.bytes.read().unwrap_or_else(PoisonError::into_inner);
+        let bytes = self.bytes.read();
         let start = usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
         let count = buffer.len().min(bytes.len() - start);
         buffer[..count].copy_from_slice(&bytes[start..start + count]);
@@ -56,7 +57,7 @@ impl File for MemoryFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut bytes = self.bytes.write().unwrap_or_else(PoisonError::into_inner);
+        let mut bytes = self.bytes.write();
         let start = usize::try_from(offset).map_err(io::Error::other)?;
         let end = start + data.len();
         if bytes.len() < end {
@@ -67,13 +68,13 @@ impl File for MemoryFile {
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        let mut bytes = self.bytes.write().unwrap_or_else(PoisonError::into_inner);
+        let mut bytes = self.bytes.write();
         bytes.resize(usize::try_from(length).map_err(io::Error::other)?, 0);
         Ok(())
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.bytes.read().unwrap_or_else(PoisonError::into_inner).len() as u64)
+        Ok(self.bytes.read().len() as u64)
     }
 
     fn sync(&self) -> io::Result<()> {

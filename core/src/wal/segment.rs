@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -11,7 +11,7 @@ use crate::error::Fatal;
 use crate::limits::SCRUB_STEP_BYTES;
 use crate::platform::{Disk, File};
 use crate::set_aside::SetAside;
-use crate::sync::Mutex;
+use crate::sync::{Mutex, RwLock};
 
 const PREFIX: &str = "wal-";
 const DAMAGED: &str = "a record that was written here is damaged";
@@ -30,7 +30,7 @@ impl Segments {
     /// If its segment is removed afterwards, the record stays readable. Fails with
     /// [`io::ErrorKind::NotFound`] if the segment was removed before.
     pub fn locate(&self, position: Position) -> Result<Located, Fatal> {
-        let files = self.files.read().unwrap_or_else(PoisonError::into_inner);
+        let files = self.files.read();
         match files.get(&position.segment) {
             Some(file) => Ok(Located { file: file.clone(), position }),
             None => Err(io_error("read", position.segment, io::ErrorKind::NotFound.into())),
@@ -45,7 +45,7 @@ impl Segments {
 
     /// The number of segments, and their total size in bytes.
     pub fn size(&self) -> Result<(usize, u64), Fatal> {
-        let files = self.files.read().unwrap_or_else(PoisonError::into_inner);
+        let files = self.files.read();
         let mut bytes = 0;
         for (number, file) in files.iter() {
             bytes += file.len().map_err(|error| io_error("measure", *number, error))?;
@@ -65,7 +65,7 @@ impl Segments {
         let ends = self.ends.lock().clone();
         let Some((number, end)) = ends.into_iter().find(|end| end > at) else { return Ok(0) };
         let start = if number == at.0 { at.1 } else { 0 };
-        let file = self.files.read().unwrap_or_else(PoisonError::into_inner).get(&number).cloned();
+        let file = self.files.read().get(&number).cloned();
         let Some(file) = file else { return self.scrub(at) };
         let mut bytes = vec![0; SCRUB_STEP_BYTES.min((end - start) as usize)];
         file.drop_cache(start, bytes.len() as u64);
@@ -106,17 +106,17 @@ impl Segments {
     }
 
     pub(crate) fn oldest(&self) -> Option<u64> {
-        let files = self.files.read().unwrap_or_else(PoisonError::into_inner);
+        let files = self.files.read();
         files.keys().next().copied()
     }
 
     pub(super) fn insert(&self, number: u64, file: Arc<dyn File>) {
-        self.files.write().unwrap_or_else(PoisonError::into_inner).insert(number, file);
+        self.files.write().insert(number, file);
     }
 
     pub(super) fn remove(&self, number: u64) {
         self.ends.lock().remove(&number);
-        self.files.write().unwrap_or_else(PoisonError::into_inner).remove(&number);
+        self.files.write().remove(&number);
     }
 }
 

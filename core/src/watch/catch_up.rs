@@ -2,13 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use super::hub::Hub;
 use super::{RevisionEvents, revision_bytes};
 use crate::error::{Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::limits::{WATCH_BATCH_REVISIONS, WATCH_FIRST_READ_REVISIONS, WATCH_RESPONSE_EVENTS};
+use crate::sync::Mutex;
 
 /// The unsynced watchers of a stream, grouped by the next revision that they need.
 ///
@@ -31,7 +32,7 @@ impl LargeRevisions {
     pub(super) fn share(&self, entry: RevisionEvents) -> Arc<RevisionEvents> {
         let entry = Arc::new(entry);
         if entry.events.len() > WATCH_RESPONSE_EVENTS {
-            let mut revisions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut revisions = self.0.lock();
             revisions.retain(|_, held| held.strong_count() > 0);
             revisions.insert(entry.revision, Arc::downgrade(&entry));
         }
@@ -39,7 +40,7 @@ impl LargeRevisions {
     }
 
     fn first_in(&self, revisions: Range<i64>) -> Option<Arc<RevisionEvents>> {
-        let held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let held = self.0.lock();
         let mut held = held.range(revisions.start..).take_while(|(at, _)| **at < revisions.end);
         held.find_map(|(_, entry)| entry.upgrade())
     }

@@ -2,8 +2,8 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering as Memory};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
@@ -14,6 +14,7 @@ use super::previous::SharedPrevious;
 use super::{History, RevisionEvents, WatchOptions, WatchStream, revision_bytes};
 use crate::key_range::KeyRange;
 use crate::limits::RANGE_SLICE_KEYS;
+use crate::sync::Mutex;
 
 /// Passes applied revisions to all watch streams of a member.
 ///
@@ -121,7 +122,7 @@ impl Hub {
 
     /// A new stream without watchers; each RPC has one.
     pub fn stream(self: &Arc<Hub>) -> WatchStream {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let signal = Arc::new(StreamSignal {
             id: state.next_stream,
             pending: AtomicI64::new(0),
@@ -142,7 +143,7 @@ impl Hub {
     /// If the revision does not follow the last one, because watchers would miss events.
     pub fn publish(&self, entry: RevisionEvents) {
         let (entry, mut woken) = (self.large.share(entry), Vec::new());
-        let mut guard = self.lock();
+        let mut guard = self.state.lock();
         let state = &mut *guard;
         assert_eq!(entry.revision, state.published + 1, "revisions are published once, in order");
         for kv in entry.events.iter().filter_map(|event| event.kv.as_ref()) {
@@ -161,16 +162,16 @@ impl Hub {
     /// Passes over the next revision, which has changed `keys`, if no stream wants any of them.
     /// Otherwise returns false, and the caller must publish the revision.
     pub fn skip_if_unwatched(&self, revision: i64, keys: &[Bytes]) -> bool {
-        let joins = self.lock().joins;
+        let joins = self.state.lock().joins;
         let mut is_watched = false;
         for keys in keys.chunks(RANGE_SLICE_KEYS) {
-            let state = self.lock();
+            let state = self.state.lock();
             keys.iter().for_each(|key| state.interests.visit(key, &mut |_| is_watched = true));
             if is_watched {
                 return false;
             }
         }
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.joins != joins {
             return false;
         }
@@ -190,7 +191,7 @@ impl Hub {
     /// # Panics
     /// If the snapshot is older than the last published revision.
     pub fn reset(&self, revision: i64) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         assert!(revision >= state.published, "a raft snapshot never takes revisions back");
         let missed = state.published + 1;
         state.ring.clear();
@@ -209,13 +210,13 @@ impl Hub {
 
     /// Has the task of each stream poll it again.
     pub fn wake_streams(&self) {
-        let streams: Vec<_> = self.lock().streams.values().cloned().collect();
+        let streams: Vec<_> = self.state.lock().streams.values().cloned().collect();
         wake_all(streams);
     }
 
     /// Ends all streams, because the member stops.
     pub fn close(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.closed = true;
         let streams: Vec<_> = state.streams.values().cloned().collect();
         drop(state);
@@ -224,7 +225,7 @@ impl Hub {
 
     /// Numbers for metrics.
     pub fn stats(&self) -> HubStats {
-        let state = self.lock();
+        let state = self.state.lock();
         HubStats {
             streams: state.streams.len(),
             watchers: state.watchers,
@@ -236,7 +237,7 @@ impl Hub {
     /// Registers a range of `stream`, and returns the stream's position: matching revisions that
     /// are published later are pending.
     pub(super) fn join(&self, stream: &StreamHandle, range: &KeyRange<Bytes>) -> i64 {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.interests.add(range, stream);
         state.watchers += 1;
         state.joins += 1;
@@ -245,14 +246,14 @@ impl Hub {
 
     /// Removes a range of `stream`.
     pub(super) fn leave(&self, stream: &StreamHandle, range: &KeyRange<Bytes>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.interests.remove(range, stream);
         state.watchers -= 1;
     }
 
     /// Removes `stream`, which must have no ranges left.
     pub(super) fn remove(&self, stream: &StreamHandle) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.streams.remove(&stream.0.id);
         state.awaiting.remove(stream);
     }
@@ -263,13 +264,13 @@ impl Hub {
 
     /// Counts watchers that fell behind, and those that caught up or ended.
     pub(super) fn count_slow(&self, added: usize, removed: usize) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.slow_watchers = state.slow_watchers + added - removed;
     }
 
     /// The current position of `stream`.
     pub(super) fn position(&self, stream: &StreamHandle) -> Position {
-        let state = self.lock();
+        let state = self.state.lock();
         let end = state.published + 1;
         match stream.pending() {
             _ if state.closed => Position::Closed,
@@ -290,7 +291,7 @@ impl Hub {
         max_revisions: usize,
         max_bytes: usize,
     ) -> RingSlice {
-        let state = self.lock();
+        let state = self.state.lock();
         let Some(from) = stream.pending() else {
             return RingSlice { entries: Vec::new(), backlog: 0 };
         };
@@ -304,7 +305,7 @@ impl Hub {
     /// Makes the revisions from `from` on pending again, because not all that were taken were
     /// processed.
     pub(super) fn return_pending(&self, stream: &StreamHandle, from: i64) {
-        let state = self.lock();
+        let state = self.state.lock();
         stream.set_pending((from <= state.published).then_some(from));
     }
 
@@ -317,13 +318,13 @@ impl Hub {
         max_revisions: usize,
         max_bytes: usize,
     ) -> Option<Vec<Arc<RevisionEvents>>> {
-        let state = self.lock();
+        let state = self.state.lock();
         (from >= state.low()).then(|| state.slice(from, until, max_revisions, max_bytes))
     }
 
     /// Whether `revision` is published. If not, `stream` is woken at the next publication.
     pub(super) fn await_revision(&self, stream: &StreamHandle, revision: i64) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let published = revision <= state.published;
         if !published {
             state.awaiting.insert(stream.clone());
@@ -334,12 +335,8 @@ impl Hub {
     /// The number of revisions and bytes in the ring.
     #[cfg(test)]
     pub(super) fn ring_size(&self) -> (usize, usize) {
-        let state = self.lock();
+        let state = self.state.lock();
         (state.ring.len(), state.ring_bytes)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

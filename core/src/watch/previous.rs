@@ -1,7 +1,7 @@
 //! The previous values of events (WATCH-06), which several watchers may need.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
@@ -11,6 +11,7 @@ use crate::api::mvccpb::event::EventType;
 use crate::api::mvccpb::{Event, KeyValue};
 use crate::error::Fatal;
 use crate::limits::WATCH_BATCH_BYTES;
+use crate::sync::Mutex;
 
 /// The previous values of one revision, by key.
 type OfRevision = Mutex<HashMap<Bytes, Option<KeyValue>>>;
@@ -22,7 +23,7 @@ pub(super) struct SharedPrevious(Mutex<BTreeMap<i64, Weak<OfRevision>>>);
 
 impl SharedPrevious {
     fn of(&self, revision: i64) -> Arc<OfRevision> {
-        let mut revisions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut revisions = self.0.lock();
         revisions.retain(|_, values| values.strong_count() > 0);
         let values = revisions.get(&revision).and_then(Weak::upgrade).unwrap_or_default();
         revisions.insert(revision, Arc::downgrade(&values));
@@ -72,7 +73,7 @@ impl PreviousValues {
         let revision = kv.mod_revision;
         self.shared.take_if(|(shared, _)| *shared != revision);
         let (_, values) = self.shared.get_or_insert_with(|| (revision, hub.previous.of(revision)));
-        let mut values = values.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut values = values.lock();
         if let Some(known) = values.get(&kv.key) {
             return Ok(known.clone());
         }

@@ -1,4 +1,4 @@
-//! The messages, errors and text formats that the store, its hosts and its clients share.
+//! The messages, errors, text formats and locks that the store, its hosts and its clients share.
 //!
 //! This crate uses no other crate of Coracle, so clients and the network code compile without Raft.
 //!
@@ -15,6 +15,7 @@ pub mod humanize;
 pub mod moment;
 pub mod raft;
 mod rpcs;
+pub mod sync;
 pub mod text;
 pub mod undo;
 

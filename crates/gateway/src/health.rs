@@ -373,12 +373,12 @@ mod tests {
             }
         }
         #[derive(Clone, Default)]
-        struct Lines(std::sync::Arc<std::sync::Mutex<Vec<String>>>);
+        struct Lines(std::sync::Arc<coracle_core::sync::Mutex<Vec<String>>>);
         impl<S: tracing::Subscriber> Layer<S> for Lines {
             fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
                 let mut line = Line(event.metadata().level().to_string());
                 event.record(&mut line);
-                self.0.lock().unwrap().push(line.0);
+                self.0.lock().push(line.0);
             }
         }
         let lines = Lines::default();
@@ -388,7 +388,7 @@ mod tests {
         let _another = tracing::Dispatch::new(tracing_subscriber::registry());
         let subscriber = tracing_subscriber::registry().with(lines.clone());
         tracing::subscriber::with_default(subscriber, work);
-        lines.0.lock().unwrap().split_off(0)
+        lines.0.lock().split_off(0)
     }
 
     #[test]

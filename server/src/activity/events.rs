@@ -10,7 +10,7 @@ use coracle_core::node::NodeInfo;
 use futures_util::FutureExt;
 
 use super::history::{AFTER_CRASH, DAY_MS};
-use super::{Recorder, lock, now_ms};
+use super::{Recorder, now_ms};
 use crate::platform::Native;
 use crate::rpc::Member;
 
@@ -24,7 +24,7 @@ pub(super) struct Events<'a> {
 impl Events<'_> {
     fn note(&self, kind: &str, text: String) {
         let event = Occurrence { at_ms: now_ms(), kind: kind.to_owned(), text, deletion: None };
-        lock(&self.recorder.history).note(event);
+        self.recorder.history.lock().note(event);
     }
 
     fn name_of(&self, id: u64) -> String {
@@ -36,7 +36,7 @@ impl Events<'_> {
     }
 
     pub(super) fn started(&self) {
-        let history = lock(&self.recorder.history);
+        let history = self.recorder.history.lock();
         let last = |kind| history.of_kind(kind).last().map(|event| event.at_ms);
         let how = match last("start").max(history.last_ms()) {
             None => "started",
@@ -57,7 +57,7 @@ impl Events<'_> {
     pub(super) fn look_at_leader(&self) {
         let progress = self.member.progress();
         let Some(leader) = progress.leader else { return };
-        let mut latest = lock(&self.recorder.latest);
+        let mut latest = self.recorder.latest.lock();
         if latest.elected.is_some_and(|(term, _)| term == progress.term) {
             return;
         }
@@ -94,7 +94,7 @@ impl Events<'_> {
                 text: format!("{} {}", self.name, entry.text),
                 deletion: None,
             };
-            let mut history = lock(&self.recorder.history);
+            let mut history = self.recorder.history.lock();
             if now_ms().saturating_sub(at_ms) < DAY_MS
                 && !history.of_kind(&event.kind).contains(&event)
             {

@@ -8,11 +8,11 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use coracle_core::sync::Mutex;
+
 use super::history::{History, Record};
-use super::lock;
 
 /// After this many appended records, the file is replaced by one without those that have expired.
 const APPENDED: usize = 1_000;
@@ -39,14 +39,14 @@ impl HistoryFile {
         let mut lines = BufReader::new(file.take(READ_BYTES)).split(b'\n').map_while(Result::ok);
         if lines.next().is_some_and(|head| head == self.head.as_bytes()) {
             let records = lines.filter_map(|line| serde_json::from_slice(&line).ok());
-            records.for_each(|record| lock(history).insert(record));
+            records.for_each(|record| history.lock().insert(record));
         }
     }
 
     /// Writes what is unsaved. It blocks, but not while it holds the lock.
     pub(super) fn save(&mut self, history: &Mutex<History>, is_last: bool) {
         let may_replace = is_last || self.replaced.is_none_or(|at| at.elapsed() >= REPLACE_PAUSE);
-        let mut locked = lock(history);
+        let mut locked = history.lock();
         let (records, is_whole) = match locked.unsaved.take() {
             Some(unsaved) if self.appended < APPENDED && !self.has_failed => (unsaved, false),
             _ if may_replace => (locked.records(), true),

@@ -14,7 +14,7 @@ use coracle_core::auth::Caller;
 use coracle_net::socket::Remote;
 
 use super::operations::shared_prefix;
-use super::{Ended, Recorder, lock, matches, now_ms, port};
+use super::{Ended, Recorder, matches, now_ms, port};
 use crate::rpc::Member;
 
 /// The most watches that are recorded, and the most leases. Each stream's first watch is recorded
@@ -143,7 +143,7 @@ impl Holder {
 
     pub(crate) fn renewed(&mut self, lease: i64) {
         let who = self.who();
-        lock(&self.recorder.holders).hold_lease(lease, who, port(&self.remote));
+        self.recorder.holders.lock().hold_lease(lease, who, port(&self.remote));
     }
 
     /// Counts a `RangeStream` that has sent `size` bytes. `took` excludes the sending.
@@ -193,11 +193,11 @@ impl WatchHolder {
         }
         let (id, own) = ((self.number, response.watch_id), self.ids());
         match (self.asked.pop_front_if(|_| response.created), response.canceled) {
-            (None, true) => _ = lock(&self.holder.recorder.holders).watches.remove(&id),
+            (None, true) => _ = self.holder.recorder.holders.lock().watches.remove(&id),
             (Some((key, is_range)), false) => {
                 let (who, port, flow) =
                     (self.holder.who(), port(&self.holder.remote), self.flow.clone());
-                let watches = &mut lock(&self.holder.recorder.holders).watches;
+                let watches = &mut self.holder.recorder.holders.lock().watches;
                 let is_first = watches.range(own).next().is_none();
                 if watches.len() < if is_first { HELD + HELD / 2 } else { HELD } {
                     watches.insert(id, Watch { who, port, key, is_range, flow, behind_seconds: 0 });
@@ -218,7 +218,10 @@ impl WatchHolder {
 
 impl Drop for WatchHolder {
     fn drop(&mut self) {
-        lock(&self.holder.recorder.holders)
+        self.holder
+            .recorder
+            .holders
+            .lock()
             .watches
             .extract_if(self.ids(), |_, _| true)
             .for_each(drop);

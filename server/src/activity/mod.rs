@@ -20,13 +20,14 @@ mod tally;
 mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_api::console::{
     Clients, GetClients, GetTimeline, Recent, RoundTrip, Sample, Timeline, Who,
 };
 use coracle_core::auth::Caller;
+use coracle_core::sync::Mutex;
 use coracle_native::syncs::LongSyncs;
 use coracle_net::socket::Remote;
 use serde::{Deserialize, Serialize};
@@ -121,22 +122,22 @@ impl Recorder {
     }
 
     pub(crate) fn recent(&self) -> Recent {
-        let mut recent = lock(&self.periods).loads();
-        recent.slow_watches = lock(&self.holders).slow_watches();
-        recent.events = lock(&self.history).notable(now_ms());
-        let latest = lock(&self.latest);
+        let mut recent = self.periods.lock().loads();
+        recent.slow_watches = self.holders.lock().slow_watches();
+        recent.events = self.history.lock().notable(now_ms());
+        let latest = self.latest.lock();
         latest.samples.iter().for_each(|sample| history::add(&mut recent.sample, sample));
         let growth = recent.sample.size - latest.samples.front().map_or(0, |first| first.size);
         Recent { growth, cores: latest.cores, round_trips: latest.round_trips(), ..recent }
     }
 
     pub(crate) fn timeline(&self, asked: &GetTimeline) -> Timeline {
-        lock(&self.history).timeline(asked, now_ms())
+        self.history.lock().timeline(asked, now_ms())
     }
 
     pub(crate) fn clients(&self, member: &Member, asked: &GetClients) -> Clients {
-        let mut clients = lock(&self.periods).clients(asked, now_ms());
-        lock(&self.holders).list(member, asked, &mut clients);
+        let mut clients = self.periods.lock().clients(asked, now_ms());
+        self.holders.lock().list(member, asked, &mut clients);
         clients
     }
 }
@@ -165,8 +166,4 @@ fn port(remote: &Remote) -> u16 {
 
 fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

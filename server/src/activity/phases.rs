@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use coracle_ctl::findings::STARVED_PERCENT;
 
 use super::operations::{self, Kind};
-use super::{Ended, Recorder, lock};
+use super::{Ended, Recorder};
 use crate::rpc::Member;
 
 impl Recorder {
@@ -59,7 +59,7 @@ impl Recorder {
     /// The part of `took` in which the node's thread has waited for a core, if it mostly does. The
     /// round trips then say little about the network.
     fn starved(&self, took: Duration) -> Duration {
-        let samples = &lock(&self.latest).samples;
+        let samples = &self.latest.lock().samples;
         let millis: u64 = samples.iter().map(|it| it.millis).sum();
         let percent = samples.iter().map(|it| it.node_wait_us).sum::<u64>() / 10 / millis.max(1);
         if percent >= STARVED_PERCENT {
@@ -73,7 +73,7 @@ impl Recorder {
     fn way_to_leader(&self, member: &Member, since: Instant) -> (Duration, Duration) {
         let (progress, has_leader, voters) =
             (member.progress(), member.has_leader(), member.raft_voters());
-        let latest = lock(&self.latest);
+        let latest = self.latest.lock();
         let election = match latest.elected {
             Some((term, at)) if has_leader && term == progress.term => {
                 at.saturating_duration_since(since)

@@ -6,18 +6,19 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hash, Hasher, RandomState};
 use std::mem::take;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use coracle_api::console::{Counts, Deletion, Occurrence, Sample, Timing, Who};
 use coracle_core::api::etcdserverpb::{DeleteRangeResponse, LeaseGrantResponse, TxnResponse};
 use coracle_core::auth::Caller;
+use coracle_core::sync::Mutex;
 use coracle_net::socket::Remote;
 
 use super::operations::{self, Kind, Operation, folder};
 use super::tally::{self, Pair, Tally};
-use super::{Recorder, history, lock, now_ms, port};
+use super::{Recorder, history, now_ms, port};
 
 /// Threads beyond this number share their tables.
 const SHARDS: usize = 16;
@@ -67,19 +68,19 @@ impl Requests {
     pub(super) fn take(&self) -> (Sample, Tally) {
         let mut sample = Sample::default();
         for shard in &self.shards {
-            let mut shard = lock(shard);
+            let mut shard = shard.lock();
             history::add(&mut sample, &take(&mut shard.sample));
             let rows = take(&mut shard.rows);
             drop(shard);
-            lock(&self.collected).extend(rows.into_values());
+            self.collected.lock().extend(rows.into_values());
         }
-        (sample, take(&mut lock(&self.collected)))
+        (sample, take(&mut self.collected.lock()))
     }
 }
 
 impl Recorder {
     pub(crate) fn count(&self, ended: &Ended<'_>) {
-        let shard = &mut *lock(&self.requests.shards[SHARD.with(|shard| *shard)]);
+        let shard = &mut *self.requests.shards[SHARD.with(|shard| *shard)].lock();
         let (kind, mut all) = (Kind::of(ended.path), Counts::default());
         // The keys that a transaction deletes are one event.
         let mut deleted: Option<&[u8]> = None;
@@ -110,7 +111,7 @@ impl Recorder {
                 ended.answer.and_then(|it| it.downcast_ref())
             {
                 let who = self.caller(shard, ended);
-                lock(&self.holders).hold_lease(*id, who, port(ended.remote));
+                self.holders.lock().hold_lease(*id, who, port(ended.remote));
             }
         }
         if let Some(prefix) = deleted.filter(|_| all.deleted_keys > 1) {
@@ -147,7 +148,7 @@ impl Recorder {
             return tally::add(known, &counts);
         }
         if shard.rows.len() >= ROWS {
-            lock(&self.requests.collected).extend(take(&mut shard.rows).into_values());
+            self.requests.collected.lock().extend(take(&mut shard.rows).into_values());
         }
         let who = self.caller(shard, ended);
         shard.rows.insert(hash, ((prefix.into(), who), counts));
@@ -176,7 +177,7 @@ impl Recorder {
             None => answer.downcast_ref::<DeleteRangeResponse>()?.header,
         });
         let revision = header.map_or(0, |header| header.revision);
-        lock(&self.history).note(Occurrence {
+        self.history.lock().note(Occurrence {
             at_ms: now_ms(),
             kind: "deletion".to_owned(),
             text: format!("A request deleted {keys} keys"),

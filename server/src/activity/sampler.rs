@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use coracle_api::console::{Sample, Timing};
 use coracle_core::node::NodeInfo;
+use coracle_core::sync::Mutex;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::runtime::{Builder, Handle};
@@ -18,7 +19,7 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::events::Events;
 use super::file::HistoryFile;
-use super::{Progress, Question, Recorder, history, lock, now_ms};
+use super::{Progress, Question, Recorder, history, now_ms};
 use crate::config::Config;
 use crate::console::Reporter;
 use crate::console::site::json;
@@ -61,7 +62,7 @@ impl Sampling {
         let before = Reading::take(&member, schedule.as_ref());
         thread::Builder::new().name("history".to_owned()).spawn(move || {
             let _ending: oneshot::Sender<()> = ending;
-            lock(&recorder.latest).cores =
+            recorder.latest.lock().cores =
                 thread::available_parallelism().map_or(1, |it| it.get() as u64);
             file.load(&recorder.history);
             let file = Arc::new(Mutex::new(file));
@@ -70,7 +71,7 @@ impl Sampling {
             runtime.block_on(sampler.run(&recorder, &file, stopping).boxed_local());
             // The member holds the lock of its folder, and the last write may hang.
             drop(member);
-            lock(&file).save(&recorder.history, true);
+            file.lock().save(&recorder.history, true);
         })?;
         Ok(Some(Sampling { running, ended }))
     }
@@ -140,27 +141,27 @@ impl Sampler<'_> {
             if looks == 0 {
                 self.sample();
                 self.events.look_at_peers(&mut peers);
-                lock(&recorder.latest).trips.retain(|id, _| peers.get(id) == Some(&true));
+                recorder.latest.lock().trips.retain(|id, _| peers.get(id) == Some(&true));
                 // A peer without a connection is not dialled, and each has one question at a time.
                 for (peer, _) in peers.iter().filter(|(id, active)| **active && asked.insert(**id))
                 {
                     trips.push(ask(self.events.member, *peer));
                 }
             }
-            let is_saved = lock(&recorder.history).unsaved.as_ref().is_some_and(Vec::is_empty);
+            let is_saved = recorder.history.lock().unsaved.as_ref().is_some_and(Vec::is_empty);
             if !is_saved && saving.as_ref().is_none_or(JoinHandle::is_finished) {
                 let (recorder, file) = (recorder.clone(), file.clone());
-                saving = Some(spawn_blocking(move || lock(&file).save(&recorder.history, false)));
+                saving = Some(spawn_blocking(move || file.lock().save(&recorder.history, false)));
             }
         }
         self.sample();
-        lock(&recorder.history).close();
+        recorder.history.lock().close();
         self.events.stopped();
     }
 
     fn note_trip(&mut self, peer: u64, answer: Option<(Duration, u64)>) {
         let applied = self.events.member.progress().applied;
-        let mut latest = lock(&self.events.recorder.latest);
+        let mut latest = self.events.recorder.latest.lock();
         let trips = latest.trips.entry(peer).or_default();
         let Some((took, committed)) = answer else { return trips.clear() };
         trips.truncate(RECENT_TRIPS - 1);
@@ -196,11 +197,11 @@ impl Sampler<'_> {
             ..counted
         };
         history::add(&mut sample, &std::mem::take(&mut self.pending));
-        lock(&recorder.periods).add(until_ms.saturating_sub(millis), until_ms, &tally);
-        lock(&recorder.history).measure(&sample);
-        lock(&recorder.holders).tick(member, before.info.revision);
+        recorder.periods.lock().add(until_ms.saturating_sub(millis), until_ms, &tally);
+        recorder.history.lock().measure(&sample);
+        recorder.holders.lock().tick(member, before.info.revision);
         self.events.compare(&before.info, info);
-        let samples = &mut lock(&recorder.latest).samples;
+        let samples = &mut recorder.latest.lock().samples;
         samples.drain(..samples.len().saturating_sub(RECENT_SAMPLES - 1));
         samples.push_back(sample);
     }

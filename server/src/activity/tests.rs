@@ -1,19 +1,20 @@
 //! Tests of the bounds of the counts and the history, and of its file.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use coracle_api::console::{
     Counts, Deletion, GetClients, GetTimeline, Occurrence, Sample, Timing, Who,
 };
+use coracle_core::sync::Mutex;
 
 use super::file::HistoryFile;
 use super::history::{DAY_MS, EVENTS, History};
 use super::operations::shared_prefix;
 use super::periods::Periods;
 use super::phases::divide;
+use super::short_name;
 use super::tally::{Pair, ROWS, Tally};
-use super::{lock, short_name};
 
 fn write(address: &str, prefix: &str) -> (Pair, Counts) {
     let who = Arc::new(Who { address: address.into(), ..Who::default() });
@@ -86,15 +87,15 @@ fn the_history_and_its_file_keep_a_day() {
     let path = folder.path().join("history");
     let (history, mut file) =
         (Mutex::new(History::default()), HistoryFile::new(path.clone(), 1, 2));
-    lock(&history).note(deletion(0, 5));
+    history.lock().note(deletion(0, 5));
     for at_ms in (0..2 * DAY_MS).step_by(5_000) {
-        lock(&history).measure(&Sample { at_ms, puts: Timing(1, 7), ..Sample::default() });
+        history.lock().measure(&Sample { at_ms, puts: Timing(1, 7), ..Sample::default() });
     }
     file.save(&history, false);
-    lock(&history).close();
-    lock(&history).note(deletion(DAY_MS + 1, 6));
+    history.lock().close();
+    history.lock().note(deletion(DAY_MS + 1, 6));
     file.save(&history, false);
-    let day = lock(&history).timeline(&DAY, 2 * DAY_MS);
+    let day = history.lock().timeline(&DAY, 2 * DAY_MS);
     assert_eq!((day.samples.len(), &day.events[..]), (360, &[deletion(DAY_MS + 1, 6)][..]));
     assert!(day.samples.iter().all(|sample| sample.puts == Timing(48, 48 * 7)));
 
@@ -105,7 +106,7 @@ fn the_history_and_its_file_keep_a_day() {
     let loaded = |member| {
         let history = Mutex::default();
         HistoryFile::new(path.clone(), 1, member).load(&history);
-        lock(&history).timeline(&DAY, 2 * DAY_MS)
+        history.lock().timeline(&DAY, 2 * DAY_MS)
     };
     assert_eq!(loaded(2), day);
     assert_eq!(loaded(3).samples, []);

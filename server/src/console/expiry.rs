@@ -1,9 +1,10 @@
 //! When the certificates in a member's files expire, for the console.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coracle_api::console::Certificate;
+use coracle_core::sync::Mutex;
 use coracle_net::tls::{TlsFlags, earliest_expiry};
 
 /// The files are read again after this time, because a rotation replaces them.
@@ -40,7 +41,7 @@ impl Expiries {
     /// The times when the files were last read. It does not wait for a disk: a later call gets the
     /// current ones.
     pub(crate) fn get(&self) -> Vec<Certificate> {
-        let mut known = self.0.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.known.lock();
         if !self.0.files.is_empty() && known.0.take_if(|at| at.elapsed() > MAX_AGE).is_some() {
             let shared = self.0.clone();
             tokio::task::spawn_blocking(move || shared.refresh());
@@ -56,6 +57,6 @@ impl Shared {
             Some(Certificate { flag: flag.clone(), expires: earliest_expiry(path)? })
         };
         let found = self.files.iter().filter_map(read).collect();
-        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = (Some(Instant::now()), found);
+        *self.known.lock() = (Some(Instant::now()), found);
     }
 }

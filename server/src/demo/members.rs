@@ -8,12 +8,13 @@ use std::net::Ipv4Addr;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 use std::{env, fmt};
 
 use anyhow::{Context, Result};
 use coracle_api::console::Process;
+use coracle_core::sync::Mutex;
 use futures_util::future::join_all;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::TcpStream;
@@ -189,7 +190,7 @@ impl Members {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Member>> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+        self.members.lock()
     }
 }
 

@@ -3,9 +3,10 @@
 use std::convert::Infallible;
 use std::future::{Future, poll_fn};
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use coracle_core::sync::Mutex;
 use coracle_net::socket::Remote;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -38,7 +39,7 @@ pub(super) async fn serve<H: Handler>(
             let answer = handler.http(settings, http::Request::from_parts(head, body)).await;
             rest.discard().await;
             if let Some(session) = answer.session {
-                *next.lock().unwrap_or_else(PoisonError::into_inner) = Some((upgrade, session));
+                *next.lock() = Some((upgrade, session));
             }
             Ok::<_, Infallible>(answer.response)
         }
@@ -67,7 +68,7 @@ pub(super) async fn serve<H: Handler>(
     {
         report_disconnected(remote.address, &error.to_string());
     }
-    let next = next.lock().unwrap_or_else(PoisonError::into_inner).take();
+    let next = next.lock().take();
     let Some((upgrade, session)) = next else { return };
     let session = async {
         if let Ok(upgraded) = upgrade.await {

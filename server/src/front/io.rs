@@ -11,10 +11,11 @@
 use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
+use coracle_core::sync::Mutex;
 use coracle_net::socket::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -82,7 +83,7 @@ impl Socket {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::any::Any;
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use coracle_core::api::etcdserverpb::{
 };
 use coracle_core::api::loggable;
 use coracle_core::node::Response;
+use coracle_core::sync::Mutex;
 use prost::Message;
 
 use super::call::Call;
@@ -42,11 +43,11 @@ impl SlowLog {
     }
 
     pub(crate) fn latest(&self) -> Vec<SlowRequest> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner).clone().into()
+        self.latest.lock().clone().into()
     }
 
     fn add(&self, request: SlowRequest) {
-        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.latest.lock();
         latest.truncate(KEPT - 1);
         latest.push_front(request);
     }

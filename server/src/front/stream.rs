@@ -3,10 +3,11 @@
 //! All calls of a connection run in the connection's task, so its lock is never contended. It is
 //! needed because the task may move to its thread before its first poll.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
+use coracle_core::sync::Mutex;
 use coracle_http2::{Block, Connection, Gone, Reason, StreamKey};
 
 /// A connection, shared by its driver and its calls.
@@ -19,7 +20,7 @@ impl Shared {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Connection> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

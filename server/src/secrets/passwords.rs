@@ -3,14 +3,15 @@
 //! By design, one hash takes as long as thousands of puts. So there are few threads, however many
 //! clients log in, and a limit for the waiting jobs, beyond which requests are refused.
 
+use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
 use bytes::Bytes;
 use coracle_core::error::Error;
 use coracle_core::limits::MAX_PASSWORD_JOBS;
 use coracle_core::platform::{Passwords, hash_password, is_password};
+use coracle_core::sync::Mutex;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
@@ -33,7 +34,7 @@ impl BcryptThreads {
             let jobs = jobs.clone();
             let run = move || {
                 loop {
-                    let next = jobs.lock().unwrap_or_else(PoisonError::into_inner).recv();
+                    let next = jobs.lock().recv();
                     let Ok(job) = next else { return };
                     job();
                 }

@@ -4,7 +4,7 @@
 //! can start etcd again.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 use coracle_core::api::coraclepb::peer_request::Request;
@@ -15,6 +15,7 @@ use coracle_core::cluster::MemberIdentity;
 use coracle_core::error::Error;
 use coracle_core::platform::{PeerTarget, Transport};
 use coracle_core::protocol;
+use coracle_core::sync::Mutex;
 use coracle_native::disk::NativeDisk;
 use coracle_tools::utl::{DataDir, Takeover};
 use futures_util::future::select_all;
@@ -70,7 +71,7 @@ struct Peer {
 
 impl Waiting {
     fn peers(&self) -> MutexGuard<'_, BTreeMap<u64, Peer>> {
-        self.peers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.peers.lock()
     }
 
     async fn run(&self, transport: &dyn Transport) {

@@ -7,11 +7,12 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use coracle_api::etcdserverpb::{RangeRequest, RangeResponse};
+use coracle_api::sync::Mutex;
 use prost::Message;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -153,11 +154,11 @@ pub(crate) struct Roster(Arc<Mutex<Vec<u32>>>);
 
 impl Roster {
     pub(crate) fn get(&self) -> Vec<u32> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     pub(crate) fn set(&self, processes: Vec<u32>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = processes;
+        *self.0.lock() = processes;
     }
 }
 

@@ -3,11 +3,11 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use alloc_metrics::MetricAlloc;
 use clap::Parser;
+use coracle_core::sync::Mutex;
 use coracle_lab::protocol::NodeNumber;
 use coracle_sim::panics::catch;
 use coracle_sim::shrink::shrink;
@@ -124,10 +124,10 @@ fn work(options: &Options, first: u64, progress: &Progress) {
         }
         if !outcome.violations.is_empty() {
             let number = progress.failed.fetch_add(1, Ordering::Relaxed);
-            let _one = progress.printing.lock().unwrap_or_else(PoisonError::into_inner);
+            let _one = progress.printing.lock();
             tell(options, &plan, &outcome, number < TOLD && !options.until_failure);
         } else if options.write {
-            let _one = progress.printing.lock().unwrap_or_else(PoisonError::into_inner);
+            let _one = progress.printing.lock();
             write(options, &plan);
         }
     }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use coracle_core::sync::Mutex;
 use tonic::{Code, Status};
 
 use crate::check::{Answer, Operation, Outcome, WatchLog};
@@ -48,28 +48,28 @@ impl Recorder {
     }
 
     pub(super) fn operation(&self, operation: Operation) {
-        lock(&self.operations).push(operation);
+        self.operations.lock().push(operation);
     }
 
     pub(super) fn watch(&self, log: WatchLog) {
-        lock(&self.watches).push(log);
+        self.watches.lock().push(log);
     }
 
     /// Counts a failed call by its code and text, for the statistics.
     pub(super) fn failure(&self, status: &Status) {
-        *lock(&self.failures).entry(describe(status)).or_default() += 1;
+        *self.failures.lock().entry(describe(status)).or_default() += 1;
     }
 
     /// The number of recorded operations: the `position` for a later
     /// [`Recorder::first_write_after`].
     pub(super) fn operations_recorded(&self) -> usize {
-        lock(&self.operations).len()
+        self.operations.lock().len()
     }
 
     /// The time at which the first write that began after `instant` was acknowledged. Considers the
     /// operations from `position` on.
     pub(super) fn first_write_after(&self, instant: Duration, position: usize) -> Option<Duration> {
-        let operations = lock(&self.operations);
+        let operations = self.operations.lock();
         operations[position..]
             .iter()
             .filter(|operation| operation.started > instant && is_acknowledged_write(operation))
@@ -81,17 +81,13 @@ impl Recorder {
         Statistics {
             operations: self.operations_recorded(),
             elapsed: self.now(),
-            failures: lock(&self.failures).clone(),
+            failures: self.failures.lock().clone(),
         }
     }
 
     pub(super) fn take(&self) -> (Vec<Operation>, Vec<WatchLog>) {
-        (std::mem::take(&mut lock(&self.operations)), std::mem::take(&mut lock(&self.watches)))
+        (std::mem::take(&mut self.operations.lock()), std::mem::take(&mut self.watches.lock()))
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn is_acknowledged_write(operation: &Operation) -> bool {

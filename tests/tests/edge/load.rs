@@ -1,11 +1,12 @@
 //! Clients for tests of faults: writers, readers, a watcher and the owner of a lease. Each of them
 //! detects errors in its responses.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use coracle_core::sync::Mutex;
 use coracle_tests::edge::EdgeStore;
 use coracle_tests::http::HttpClient;
 use coracle_tests::wait::{DEADLINE, eventually_async};
@@ -86,7 +87,7 @@ impl Load {
             let found = eventually_async("an answer", read).await?;
             ensure!(found >= last, "{} is {found} after {last}", key.key);
         }
-        match self.stale.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        match self.stale.lock().take() {
             Some(stale) => bail!("{stale}"),
             None => Ok(()),
         }
@@ -130,7 +131,7 @@ async fn read(
         match key.read(&mut client, "").await {
             Some(found) if found < last => {
                 let text = format!("a reader found {} at {found} after {last}", key.key);
-                *stale.lock().unwrap_or_else(PoisonError::into_inner) = Some(text);
+                *stale.lock() = Some(text);
                 return;
             }
             // The pause leaves most of the capacity to the writers.

@@ -13,11 +13,11 @@ mod tls;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
 use std::{env, fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use coracle_core::sync::Mutex;
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::commands;
 use coracle_tests::conformance::gateways;
@@ -345,7 +345,7 @@ mod long {
     #[ignore = "needs --long and workerd"]
     fn commands_print_the_same_as_for_a_native_cluster() -> Result<()> {
         let queue = Mutex::new(transcripts()?.into_iter());
-        let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+        let next = || queue.lock().next();
         let failures = Mutex::new(Vec::new());
         thread::scope(|scope| {
             for _ in 0..PARALLEL {
@@ -353,13 +353,13 @@ mod long {
                     while let Some(path) = next() {
                         if let Err(error) = play(&path) {
                             let failure = format!("{}:\n{error:#}", path.display());
-                            failures.lock().unwrap_or_else(PoisonError::into_inner).push(failure);
+                            failures.lock().push(failure);
                         }
                     }
                 });
             }
         });
-        let failures = failures.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let failures = failures.into_inner();
         ensure!(failures.is_empty(), "{} differ:\n{}", failures.len(), failures.join("\n"));
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Tests the traces of calls that an OpenTelemetry collector receives from etcd and from Coracle.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
@@ -8,6 +8,7 @@ use coracle_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, Tar
 use coracle_core::api::etcdserverpb::request_op::Request as OpRequest;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::*;
+use coracle_core::sync::Mutex;
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::raw::{RawClient, metadata};
 use coracle_tests::running::free_port;
@@ -44,7 +45,7 @@ impl TraceService for Collector {
         &self,
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
-        let mut kept = self.0.lock().expect("lock");
+        let mut kept = self.0.lock();
         for group in request.into_inner().resource_spans {
             let resource = group.resource.map(|resource| resource.attributes).unwrap_or_default();
             let spans = group.scope_spans.into_iter().flat_map(|scope| scope.spans);
@@ -72,7 +73,7 @@ impl Collector {
     }
 
     fn named(&self, name: &str) -> Vec<Told> {
-        let kept = self.0.lock().expect("lock");
+        let kept = self.0.lock();
         kept.iter().filter(|(_, span)| span.name == name).cloned().collect()
     }
 }

@@ -10,10 +10,10 @@
 use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::thread;
 
 use anyhow::{Context, Result, bail};
+use coracle_core::sync::Mutex;
 use coracle_tests::cluster::Kind;
 use coracle_tests::extent::is_long;
 use coracle_tests::programs::EtcdctlRelease;
@@ -33,17 +33,17 @@ fn transcripts_are_etcds() {
         for _ in 0..PARALLEL {
             scope.spawn(|| {
                 loop {
-                    let next = queue.lock().expect("no panic under the lock").next();
+                    let next = queue.lock().next();
                     let Some(path) = next else { return };
                     if let Err(error) = check(&path) {
                         let failure = format!("{}: {error:#}", path.display());
-                        failures.lock().expect("no panic under the lock").push(failure);
+                        failures.lock().push(failure);
                     }
                 }
             });
         }
     });
-    let failures = failures.into_inner().expect("no panic under the lock");
+    let failures = failures.into_inner();
     assert!(failures.is_empty(), "{} differ:\n{}", failures.len(), failures.join("\n"));
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
@@ -24,6 +24,7 @@ use crate::platform::step::{Executor, StepRuntime, StepWorker, Tag};
 use crate::platform::{Disk, MemoryDisk, PeerTarget, Platform, Transport, TransportError, Worker};
 use crate::raft::Consensus;
 use crate::raft::types::AsyncRuntime;
+use crate::sync::Mutex;
 use crate::trace::Trace;
 
 /// How long a message takes one way, unless a test slows the network down.
@@ -101,10 +102,6 @@ pub(crate) struct Cluster {
     added: BTreeSet<Tag>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 pub(crate) fn url(tag: Tag) -> String {
     format!("http://127.0.0.1:{}", 10_000 + tag)
 }
@@ -125,16 +122,16 @@ impl Platform for TestPlatform {
 
     fn unix_millis(&self) -> u64 {
         self.executor.now().as_millis() as u64
-            + lock(&self.board.clocks).get(&self.tag).unwrap_or(&0)
+            + self.board.clocks.lock().get(&self.tag).unwrap_or(&0)
     }
 
     fn random(&self) -> u64 {
-        *lock(&self.board.random).entry(self.tag).or_default() += 1;
+        *self.board.random.lock().entry(self.tag).or_default() += 1;
         self.executor.enter(self.tag, || self.executor.random())
     }
 
     fn journal(&self) -> Arc<Journal> {
-        lock(&self.board.journals).entry(self.tag).or_default().clone()
+        self.board.journals.lock().entry(self.tag).or_default().clone()
     }
 
     fn trace(&self) -> Trace {
@@ -143,7 +140,7 @@ impl Platform for TestPlatform {
 
     fn worker(&self, name: &str) -> Arc<dyn Worker> {
         let (board, key) = (self.board.clone(), (self.tag, name.to_owned()));
-        let latency = move || lock(&board.slow).get(&key).copied().unwrap_or_default();
+        let latency = move || board.slow.lock().get(&key).copied().unwrap_or_default();
         Arc::new(StepWorker::new(&self.executor, self.tag, Arc::new(latency)))
     }
 }
@@ -180,7 +177,7 @@ async fn deliver(
 ) -> Result<PeerResponse, TransportError> {
     let content = request.request.clone();
     let route = |answer: Option<&Response>| {
-        let routing = lock(&board.routing).clone();
+        let routing = board.routing.lock().clone();
         let Some((routing, request)) = routing.zip(content.as_ref()) else {
             return Some(Duration::ZERO);
         };
@@ -188,11 +185,11 @@ async fn deliver(
         routing(Sent { from, to, request, is_answer: answer.is_some() }, answer)
     };
     let Some(more) = route(None) else { return std::future::pending().await };
-    let delay = *lock(&board.delay);
+    let delay = *board.delay.lock();
     StepRuntime::sleep(LATENCY + delay + more).await;
-    let node = lock(&board.nodes).get(&to).and_then(Weak::upgrade);
-    let repair = |tag| lock(&board.repairs).get(&tag).and_then(Weak::upgrade);
-    let sender_id = lock(&board.nodes).get(&from).and_then(Weak::upgrade).map(|it| it.member_id());
+    let node = board.nodes.lock().get(&to).and_then(Weak::upgrade);
+    let repair = |tag| board.repairs.lock().get(&tag).and_then(Weak::upgrade);
+    let sender_id = board.nodes.lock().get(&from).and_then(Weak::upgrade).map(|it| it.member_id());
     let sender_id = sender_id.or(repair(from).map(|it| it.identity().member_id)).unwrap_or(0);
     if let Some(repair) = repair(to) {
         return Ok(repair.answer(sender_id, request));
@@ -205,8 +202,8 @@ async fn deliver(
     });
     let mut answer = answer.await.map_err(|_| TransportError::Broken("it crashed".to_owned()))?;
     if let Some(Response::Members(members)) = &mut answer.response {
-        *lock(&board.introductions).entry(to).or_default() += 1;
-        if let Some(Some(release)) = lock(&board.releases).get(&to) {
+        *board.introductions.lock().entry(to).or_default() += 1;
+        if let Some(Some(release)) = board.releases.lock().get(&to) {
             members.server_version = (*release).to_owned();
         }
     }
@@ -279,7 +276,7 @@ impl Cluster {
         let (config, platform) = self.prepare(tag, adjust);
         let node = self.run_on(tag, Node::start(config, platform))?;
         node.check_before_serving().on(self).inspect_err(|_| self.executor.crash(tag))?;
-        lock(&self.board.nodes).insert(tag, Arc::downgrade(&node));
+        self.board.nodes.lock().insert(tag, Arc::downgrade(&node));
         self.nodes.insert(tag, node);
         Ok(())
     }
@@ -289,7 +286,7 @@ impl Cluster {
         let error = self.try_start(tag).expect_err("the start finds damage");
         let (config, platform) = self.prepare(tag, self.adjust);
         let repair = Arc::new(Repair::after(&error, config, platform)?);
-        lock(&self.board.repairs).insert(tag, Arc::downgrade(&repair));
+        self.board.repairs.lock().insert(tag, Arc::downgrade(&repair));
         Some(self.spawn_on(tag, async move { repair.run::<StepRuntime>().await }))
     }
 
@@ -333,7 +330,7 @@ impl Cluster {
 
     /// Kills member `tag`. Its disk keeps everything that was written.
     pub(crate) fn kill(&mut self, tag: Tag) {
-        lock(&self.board.nodes).remove(&tag);
+        self.board.nodes.lock().remove(&tag);
         self.executor.crash(tag);
         self.nodes.remove(&tag);
     }
@@ -386,7 +383,7 @@ impl Cluster {
 
     /// Makes every job of this worker of member `tag` take this long from now on.
     pub(crate) fn slow_down(&self, tag: Tag, worker: &str, duration: Duration) {
-        lock(&self.board.slow).insert((tag, worker.to_owned()), duration);
+        self.board.slow.lock().insert((tag, worker.to_owned()), duration);
     }
 
     /// How many random numbers openraft has drawn on member `tag`. It draws from the same sequence
@@ -396,7 +393,7 @@ impl Cluster {
         let again = Executor::new(seed);
         let mut sequence = (0..10_000).map(|_| again.enter(tag, || again.random()));
         let all = sequence.position(|number| number == next).expect("the same sequence");
-        all - lock(&self.board.random).get(&tag).copied().unwrap_or_default()
+        all - self.board.random.lock().get(&tag).copied().unwrap_or_default()
     }
 
     /// Loses from now on the messages for which `losing` is true.
@@ -409,7 +406,7 @@ impl Cluster {
         &self,
         routing: impl Fn(Sent<'_>, Option<&Response>) -> Option<Duration> + Send + Sync + 'static,
     ) {
-        *lock(&self.board.routing) = Some(Arc::new(routing));
+        *self.board.routing.lock() = Some(Arc::new(routing));
     }
 
     /// Loses from now on all messages between the nodes of `left` and those of `right`.
@@ -421,27 +418,27 @@ impl Cluster {
 
     /// Makes node `tag` report `release`; `None` restores its real one.
     pub(crate) fn pretend(&self, tag: Tag, release: Option<&'static str>) {
-        lock(&self.board.releases).insert(tag, release);
+        self.board.releases.lock().insert(tag, release);
     }
 
     /// Sets the wall clock of node `tag` this far ahead of the virtual time.
     pub(crate) fn set_clock(&self, tag: Tag, ahead_millis: u64) {
-        lock(&self.board.clocks).insert(tag, ahead_millis);
+        self.board.clocks.lock().insert(tag, ahead_millis);
     }
 
     /// How often node `tag` has sent its list of members.
     pub(crate) fn introductions(&self, tag: Tag) -> usize {
-        lock(&self.board.introductions).get(&tag).copied().unwrap_or_default()
+        self.board.introductions.lock().get(&tag).copied().unwrap_or_default()
     }
 
     /// Makes every message take this much longer from now on.
     pub(crate) fn delay(&self, delay: Duration) {
-        *lock(&self.board.delay) = delay;
+        *self.board.delay.lock() = delay;
     }
 
     /// Loses nothing from now on.
     pub(crate) fn heal(&self) {
-        *lock(&self.board.routing) = None;
+        *self.board.routing.lock() = None;
     }
 
     /// Starts `work` as a task of node `tag`; the receiver gets its result.
@@ -538,7 +535,7 @@ impl Cluster {
             let put = pb::PutRequest { key: "served".into(), ..Default::default() };
             node.put(&Caller::Internal, put).await.is_ok() && node.linearize().await.is_ok()
         };
-        let limit = Duration::from_secs(1) + *lock(&self.board.delay) * 16;
+        let limit = Duration::from_secs(1) + *self.board.delay.lock() * 16;
         self.run_on(tag, async move { StepRuntime::timeout(limit, calls).await.unwrap_or(false) })
     }
 

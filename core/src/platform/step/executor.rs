@@ -4,12 +4,13 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use super::super::SplitMix64;
+use crate::sync::Mutex;
 
 /// The number of the node to which a task belongs.
 pub type Tag = u32;
@@ -64,13 +65,9 @@ impl Wake for TaskWaker {
 
     fn wake_by_ref(self: &Arc<Self>) {
         if !self.queued.swap(true, Ordering::AcqRel) {
-            lock(&self.ready).push_back(self.id);
+            self.ready.lock().push_back(self.id);
         }
     }
-}
-
-fn lock<T: ?Sized>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Executor {
@@ -105,18 +102,18 @@ impl Executor {
     }
 
     fn add(&self, tag: Tag, future: TaskFuture) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let id = state.next_task;
         state.next_task += 1;
         let waker = TaskWaker { id, queued: AtomicBool::new(true), ready: self.ready.clone() };
         let task = Task { tag, future: Some(future), waker: Arc::new(waker) };
         state.tasks.insert(id, task);
-        lock(&self.ready).push_back(id);
+        self.ready.lock().push_back(id);
     }
 
     /// Adds a task that belongs to the same node as the running one.
     pub fn spawn_sibling(&self, future: impl Future<Output = ()> + Send + 'static) {
-        let tag = lock(&self.state).running;
+        let tag = self.state.lock().running;
         self.spawn(tag, future);
     }
 
@@ -134,16 +131,16 @@ impl Executor {
 
     /// Polls all woken tasks; returns false if there were none.
     pub(super) fn run_woken(&self) -> bool {
-        let any = !lock(&self.ready).is_empty();
+        let any = !self.ready.lock().is_empty();
         self.run_until_idle();
         any
     }
 
     /// Polls the task that was woken first; returns false if no task is woken.
     fn run_one(&self) -> bool {
-        let Some(id) = lock(&self.ready).pop_front() else { return false };
+        let Some(id) = self.ready.lock().pop_front() else { return false };
         let (mut future, waker, tag) = {
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             // The queue may still contain dropped tasks.
             let Some(task) = state.tasks.get_mut(&id) else { return true };
             let Some(future) = task.future.take() else { return true };
@@ -153,7 +150,7 @@ impl Executor {
         let handle = Waker::from(waker);
         let poll = self.enter(tag, || future.as_mut().poll(&mut Context::from_waker(&handle)));
         let finished = {
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             match (poll, state.tasks.get_mut(&id)) {
                 (Poll::Pending, Some(task)) => {
                     task.future = Some(future);
@@ -170,11 +167,11 @@ impl Executor {
 
     /// Calls `function` as a task of `tag` would.
     pub fn enter<T>(&self, tag: Tag, function: impl FnOnce() -> T) -> T {
-        let outer_tag = std::mem::replace(&mut lock(&self.state).running, tag);
+        let outer_tag = std::mem::replace(&mut self.state.lock().running, tag);
         let outer = CURRENT.replace(Some(self.clone()));
         let result = function();
         CURRENT.set(outer);
-        lock(&self.state).running = outer_tag;
+        self.state.lock().running = outer_tag;
         result
     }
 
@@ -182,7 +179,7 @@ impl Executor {
     pub fn crash(&self, tag: Tag) {
         let mut dropped = Vec::new();
         {
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             let ids: Vec<TaskId> =
                 state.tasks.iter().filter(|(_, task)| task.tag == tag).map(|(id, _)| *id).collect();
             dropped.extend(ids.iter().filter_map(|id| state.tasks.remove(id)));
@@ -192,18 +189,18 @@ impl Executor {
 
     /// The time since the executor was created.
     pub fn now(&self) -> Duration {
-        lock(&self.state).now
+        self.state.lock().now
     }
 
     /// The deadline of the next timer.
     pub fn next_timer(&self) -> Option<Duration> {
-        lock(&self.state).timers.keys().next().map(|(deadline, _)| *deadline)
+        self.state.lock().timers.keys().next().map(|(deadline, _)| *deadline)
     }
 
     /// Sets the clock, which never goes back, and wakes tasks whose timers are due.
     pub fn advance_to(&self, now: Duration) {
         let due = {
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             state.now = state.now.max(now);
             let bound = (state.now, u64::MAX);
             let later = state.timers.split_off(&bound);
@@ -214,7 +211,7 @@ impl Executor {
 
     /// The next random number of the running task's node.
     pub fn random(&self) -> u64 {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let (tag, seed) = (state.running, state.seed);
         state.random.entry(tag).or_insert_with(|| for_tag(seed, tag)).next_u64()
     }
@@ -241,7 +238,7 @@ impl Sleep {
 
     fn cancel(&mut self) {
         if let Some(key) = self.timer.take() {
-            lock(&self.executor.state).timers.remove(&key);
+            self.executor.state.lock().timers.remove(&key);
         }
     }
 }
@@ -250,7 +247,7 @@ impl Future for Sleep {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let mut state = lock(&self.executor.state);
+        let mut state = self.executor.state.lock();
         if state.now >= self.deadline {
             drop(state);
             self.cancel();

@@ -1,6 +1,6 @@
 //! openraft's test suite for runtimes, and tests of order, virtual time and crashes.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft_rt::testing::Suite;
@@ -9,11 +9,12 @@ use openraft_rt::{AsyncRuntime, Instant};
 
 use super::{Executor, StepInstant, StepRuntime, StepWatch, StepWorker};
 use crate::platform::Worker;
+use crate::sync::Mutex;
 
 type Log = Arc<Mutex<Vec<String>>>;
 
 fn note(log: &Log, what: impl Into<String>) {
-    log.lock().unwrap().push(what.into());
+    log.lock().push(what.into());
 }
 
 #[test]
@@ -34,11 +35,11 @@ fn tasks_run_in_the_order_in_which_they_were_woken() {
         });
     }
     executor.run_until_idle();
-    assert_eq!(*log.lock().unwrap(), ["a", "b", "c"]);
+    assert_eq!(*log.lock(), ["a", "b", "c"]);
     assert_eq!(executor.next_timer(), Some(Duration::from_secs(1)));
     executor.advance_to(Duration::from_millis(1500));
     executor.run_until_idle();
-    assert_eq!(log.lock().unwrap()[3..], ["a at 1.5s", "b at 1.5s", "c at 1.5s"]);
+    assert_eq!(log.lock()[3..], ["a at 1.5s", "b at 1.5s", "c at 1.5s"]);
     assert_eq!(executor.next_timer(), None);
 }
 
@@ -60,7 +61,7 @@ fn a_crash_drops_the_tasks_of_one_node_and_those_they_spawned() {
     executor.crash(1);
     executor.advance_to(Duration::from_secs(2));
     executor.run_until_idle();
-    assert_eq!(*log.lock().unwrap(), ["node 2"]);
+    assert_eq!(*log.lock(), ["node 2"]);
 }
 
 #[test]
@@ -87,7 +88,7 @@ fn tasks_that_wait_for_a_value_wake_in_order() {
     sender.send(1).unwrap();
     executor.run_until_idle();
     let expected: Vec<String> = (0..20).map(|number| number.to_string()).collect();
-    assert_eq!(*log.lock().unwrap(), expected);
+    assert_eq!(*log.lock(), expected);
 }
 
 #[test]
@@ -104,5 +105,5 @@ fn a_worker_takes_its_time_and_keeps_the_order() {
         executor.advance_to(executor.next_timer().unwrap());
     }
     executor.run_until_idle();
-    assert_eq!(*log.lock().unwrap(), ["0 at 5ms", "1 at 10ms"]);
+    assert_eq!(*log.lock(), ["0 at 5ms", "1 at 10ms"]);
 }

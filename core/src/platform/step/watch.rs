@@ -4,11 +4,13 @@
 //! tokio's runtime. This one wakes them in the order in which they began to wait.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, MutexGuard, RwLockReadGuard};
 use std::task::{Poll, Waker};
 
 use openraft_rt::watch::{RecvError, SendError, Watch, WatchReceiver, WatchSender};
 use openraft_rt::{OptionalSend, OptionalSync};
+
+use crate::sync::{Mutex, RwLock};
 
 /// openraft's watch channel.
 pub struct StepWatch;
@@ -37,11 +39,11 @@ pub struct Receiver<T> {
 
 impl<T> Channel<T> {
     fn read(&self) -> RwLockReadGuard<'_, T> {
-        self.value.read().unwrap_or_else(PoisonError::into_inner)
+        self.value.read()
     }
 
     fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 
     fn wake(&self, newer: bool) {
@@ -122,7 +124,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<StepWatch, T> for Sender<T> {
         F: FnOnce(&mut T) -> bool,
     {
         let modified = {
-            let mut value = self.0.value.write().unwrap_or_else(PoisonError::into_inner);
+            let mut value = self.0.value.write();
             modify(&mut value)
         };
         if modified {

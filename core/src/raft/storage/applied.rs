@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use futures_channel::oneshot;
+
+use crate::sync::Mutex;
 
 /// The highest applied log index. Linearizable reads and forwarded proposals wait for it.
 #[derive(Default)]
@@ -21,7 +22,7 @@ impl AppliedIndex {
     /// Increases the index, and wakes the tasks that wait for it.
     pub fn advance(&self, index: u64) {
         self.index.fetch_max(index, Ordering::AcqRel);
-        let mut waiters = self.waiters.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiters = self.waiters.lock();
         if waiters.first_key_value().is_none_or(|(first, _)| *first > index) {
             return;
         }
@@ -37,7 +38,7 @@ impl AppliedIndex {
     /// Waits until `index` is applied here, without a time limit: the caller sets one.
     pub async fn wait(&self, index: u64) {
         let receiver = {
-            let mut waiters = self.waiters.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut waiters = self.waiters.lock();
             // Checked under the lock, because `advance` stores the index before it takes the lock.
             if self.get() >= index {
                 return;

@@ -47,7 +47,7 @@ use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::RangeBounds;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::Stream;
@@ -61,6 +61,7 @@ use crate::error::Fatal;
 use crate::platform::{Disk, Worker};
 use crate::raft::replication::only_voter::OnlyVoter;
 use crate::raft::types::{AsyncRuntime, Entry, LeaderId, LogId, NO_MEMBER, TypeConfig, Vote};
+use crate::sync::Mutex;
 use crate::trace::{Event, Trace};
 use crate::wal::{Segments, WalOptions};
 use cache::Cache;
@@ -183,10 +184,6 @@ impl Failure {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl<R: AsyncRuntime> LogStore<R> {
     /// Opens the log on the host's disk, or creates it; blocks while it reads the whole log.
     ///
@@ -227,7 +224,7 @@ impl<R: AsyncRuntime> LogStore<R> {
 
     /// Whether the log never had an entry.
     pub fn is_new(&self) -> bool {
-        lock(&self.shared.state).index.last().is_none()
+        self.shared.state.lock().index.last().is_none()
     }
 
     /// Enters the term in which the restored `backend` begins, unless this log has a vote.
@@ -242,7 +239,7 @@ impl<R: AsyncRuntime> LogStore<R> {
 
     /// The vote, and the last entry that is known to be committed.
     pub(in crate::raft) fn hard_state(&self) -> (Option<Vote>, Option<LogId>) {
-        let state = lock(&self.shared.state);
+        let state = self.shared.state.lock();
         (state.vote, state.committed)
     }
 
@@ -253,27 +250,27 @@ impl<R: AsyncRuntime> LogStore<R> {
 
     /// The last entry in the log that is known to be committed.
     pub(crate) fn last_committed(&self) -> Option<pb::LogId> {
-        let state = lock(&self.shared.state);
+        let state = self.shared.state.lock();
         state.committed.filter(|_| !state.lacks_entries()).map(Into::into)
     }
 
     /// The term of the entry `index`, if the log has it.
     pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
-        lock(&self.shared.state).index.log_id(index).map(|entry| entry.leader_id.term)
+        self.shared.state.lock().index.log_id(index).map(|entry| entry.leader_id.term)
     }
 
     pub(in crate::raft) fn last_log_id(&self) -> Option<LogId> {
-        lock(&self.shared.state).index.last()
+        self.shared.state.lock().index.last()
     }
 
     /// The index after the last purged entry.
     pub(in crate::raft) fn first_index(&self) -> u64 {
-        lock(&self.shared.state).index.first()
+        self.shared.state.lock().index.first()
     }
 
     /// The first of the entries before `end` that together have at most `bytes`; `None` if all fit.
     pub(in crate::raft) fn first_within(&self, end: u64, mut bytes: u64) -> Option<u64> {
-        let index = &lock(&self.shared.state).index;
+        let index = &self.shared.state.lock().index;
         for at in (index.first()..end.min(index.next())).rev() {
             let length = index.get(at)?.position.map_or(0, |position| position.length);
             match bytes.checked_sub(length.into()) {
@@ -286,7 +283,7 @@ impl<R: AsyncRuntime> LogStore<R> {
 
     /// For how long the current write has been waiting for the disk; zero without one.
     pub(crate) fn stalled_for(&self) -> Duration {
-        let state = lock(&self.shared.state);
+        let state = self.shared.state.lock();
         match state.draining {
             true => (self.shared.host.clock)().saturating_sub(state.progress_at),
             false => Duration::ZERO,
@@ -340,7 +337,7 @@ impl<R: AsyncRuntime> LogStore<R> {
         done: IOFlushed<TypeConfig<R>>,
         change: impl FnOnce(&mut State<R>) -> io::Result<Request>,
     ) -> io::Result<()> {
-        let mut state = lock(&self.shared.state);
+        let mut state = self.shared.state.lock();
         let changed = match &state.failure {
             Some(failure) => Err(failure.error()),
             None => change(&mut state),
@@ -433,7 +430,7 @@ impl<R: AsyncRuntime> RaftLogReader<TypeConfig<R>> for LogStore<R> {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(lock(&self.shared.state).vote)
+        Ok(self.shared.state.lock().vote)
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
@@ -445,7 +442,7 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStore<R> {
     type LogReader = LogStore<R>;
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig<R>>> {
-        let state = lock(&self.shared.state);
+        let state = self.shared.state.lock();
         Ok(LogState { last_purged_log_id: state.index.purged(), last_log_id: state.index.last() })
     }
 
@@ -470,7 +467,7 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStore<R> {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
-        let mut state = lock(&self.shared.state);
+        let mut state = self.shared.state.lock();
         if state.committed != committed && committed.is_some() && !state.lacks_entries() {
             state.committed = committed;
             state.committed_unwritten = true;
@@ -481,7 +478,7 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStore<R> {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        Ok(lock(&self.shared.state).committed)
+        Ok(self.shared.state.lock().committed)
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig<R>>) -> io::Result<()>

@@ -3,8 +3,8 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_channel::oneshot;
@@ -24,6 +24,7 @@ use crate::lineage::AppliedCommand;
 use crate::meters::Meters;
 use crate::platform::Worker;
 use crate::raft::types::{LogId, Payload, StoredMembership, TypeConfig};
+use crate::sync::Mutex;
 use crate::trace::{Change, Event, Trace, change_of_command};
 
 /// How many entries are applied under one lock of the backend and answered together.
@@ -95,7 +96,7 @@ impl Forwarded {
     /// Registers the proposal with this command ID. Must be called before the proposal is sent.
     pub fn register(&self, command_id: u64) -> oneshot::Receiver<Outcome> {
         let (sender, receiver) = oneshot::channel();
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         waiting.insert(command_id, sender);
         self.count.store(waiting.len(), Ordering::Release);
         receiver
@@ -103,13 +104,13 @@ impl Forwarded {
 
     /// Removes a proposal whose caller has given up.
     pub fn forget(&self, command_id: u64) {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         waiting.remove(&command_id);
         self.count.store(waiting.len(), Ordering::Release);
     }
 
     fn awaits(&self, command_id: u64) -> bool {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&command_id)
+        self.waiting.lock().contains_key(&command_id)
     }
 
     /// Passes `outcome` to the proposal that waits for it; returns it if there is none.
@@ -117,7 +118,7 @@ impl Forwarded {
         if self.count.load(Ordering::Acquire) == 0 {
             return outcome;
         }
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         let Some(sender) = waiting.remove(&command_id) else { return outcome };
         self.count.store(waiting.len(), Ordering::Release);
         // Fails if the caller has given up.

@@ -4,8 +4,8 @@ mod behaviour;
 mod load;
 mod randomized;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use crate::api::mvccpb::event::EventType;
 use crate::api::mvccpb::{Event, KeyValue};
 use crate::error::{Error, Fatal};
 use crate::limits::WATCH_BATCH_BYTES;
+use crate::sync::Mutex;
 
 /// A store that keeps everything, but refuses compacted revisions. Revision 1 is empty.
 pub(super) struct TestStore {
@@ -35,13 +36,13 @@ struct StoreState {
 impl TestStore {
     /// The revisions from `first` to `last`, even if they are compacted.
     pub(super) fn between(&self, first: i64, last: i64) -> Vec<RevisionEvents> {
-        let state = self.state.lock().unwrap();
+        let state = self.state.lock();
         let revisions = state.log.iter().skip(place(first));
         revisions.take_while(|entry| entry.revision <= last).cloned().collect()
     }
 
     pub(super) fn compact(&self, revision: i64) {
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state.lock();
         state.compacted = state.compacted.max(revision);
     }
 
@@ -72,13 +73,13 @@ impl TestStore {
             }
         });
         let entry = RevisionEvents { revision, events: events.collect() };
-        self.state.lock().unwrap().log.push(entry.clone());
+        self.state.lock().log.push(entry.clone());
         entry
     }
 
     /// The key-value of `key` before `revision`, even if it is compacted.
     pub(super) fn value_before(&self, key: &[u8], revision: i64) -> Option<KeyValue> {
-        let state = self.state.lock().unwrap();
+        let state = self.state.lock();
         let older = state.log[..place(revision).min(state.log.len())].iter().rev();
         let mut events = older.flat_map(|entry| entry.events.iter().rev());
         let last = events.find(|event| event.kv.as_ref().unwrap().key == key)?;
@@ -88,11 +89,11 @@ impl TestStore {
 
 impl History for TestStore {
     fn current_revision(&self) -> i64 {
-        self.state.lock().unwrap().log.last().map_or(1, |entry| entry.revision)
+        self.state.lock().log.last().map_or(1, |entry| entry.revision)
     }
 
     fn compact_revision(&self) -> i64 {
-        self.state.lock().unwrap().compacted
+        self.state.lock().compacted
     }
 
     fn events(
@@ -101,7 +102,7 @@ impl History for TestStore {
         max_revisions: usize,
     ) -> Result<Result<Vec<RevisionEvents>, Error>, Fatal> {
         self.reads.fetch_add(1, Ordering::Relaxed);
-        let state = self.state.lock().unwrap();
+        let state = self.state.lock();
         if from < state.compacted {
             return Ok(Err(Error::Compacted));
         }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Cursor, Read};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use anyhow::{Result, ensure};
+use coracle_core::sync::Mutex;
 
 use super::{Destination, Outage, Pieces, Reader};
 
@@ -31,7 +32,7 @@ pub(crate) struct Memory {
 
 impl Memory {
     pub(crate) fn set_fault(&self, fault: Option<Fault>) {
-        *self.fault.lock().unwrap() = fault;
+        *self.fault.lock() = fault;
     }
 
     /// The same files, without faults.
@@ -40,11 +41,11 @@ impl Memory {
     }
 
     fn has(&self, fault: Fault) -> bool {
-        *self.fault.lock().unwrap() == Some(fault)
+        *self.fault.lock() == Some(fault)
     }
 
     fn request(&self, kind: &'static str) -> Result<(), Outage> {
-        self.requests.lock().unwrap().push(kind);
+        self.requests.lock().push(kind);
         self.answer()
     }
 
@@ -65,7 +66,7 @@ impl fmt::Display for Memory {
 impl Destination for Memory {
     fn list(&self, folder: &str) -> Result<Vec<(String, u64)>> {
         self.request("LIST")?;
-        let files = self.files.lock().unwrap();
+        let files = self.files.lock();
         let below = files.keys().filter_map(|name| name.strip_prefix(folder));
         let names = below.filter_map(|rest| rest.trim_start_matches('/').split('/').next());
         let mut listed = Vec::from_iter(names.map(|name| (name.to_owned(), 0)));
@@ -77,7 +78,7 @@ impl Destination for Memory {
         self.request("PUT")?;
         ensure!(!self.has(Fault::Full), "full");
         let content = pieces.collect::<Result<Vec<_>>>()?.concat();
-        let mut files = self.files.lock().unwrap();
+        let mut files = self.files.lock();
         ensure!(!self.has(Fault::WriteOnce) || !files.contains_key(name), "it exists");
         files.insert(name.to_owned(), content);
         ensure!(!self.has(Fault::LosesAnswers), "no answer");
@@ -86,7 +87,7 @@ impl Destination for Memory {
 
     fn open_at(&self, name: &str, offset: u64) -> Result<Option<Reader>> {
         self.request("GET")?;
-        let files = self.files.lock().unwrap();
+        let files = self.files.lock();
         let rest = files.get(name).map(|content| Cursor::new(content[offset as usize..].to_vec()));
         Ok(rest.map(|rest| Box::new(Download { memory: self.clone(), rest }) as _))
     }
@@ -94,7 +95,7 @@ impl Destination for Memory {
     fn remove(&self, name: &str) -> Result<()> {
         self.request("DELETE")?;
         ensure!(!self.has(Fault::NoDeletions), "denied");
-        self.files.lock().unwrap().remove(name);
+        self.files.lock().remove(name);
         Ok(())
     }
 }

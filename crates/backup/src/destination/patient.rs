@@ -3,10 +3,11 @@
 use std::fmt;
 use std::io::{self, ErrorKind, Read};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
+use coracle_core::sync::Mutex;
 
 use super::{Destination, Outage, Pieces, Reader};
 
@@ -52,7 +53,7 @@ impl Patient {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn repeat<T>(&self, mut request: impl FnMut() -> Result<T>) -> Result<T> {
@@ -179,11 +180,11 @@ mod tests {
 
     impl Waiter for Virtual {
         fn now(&self) -> Instant {
-            self.start + *self.slept.lock().unwrap()
+            self.start + *self.slept.lock()
         }
 
         fn sleep(&self, pause: Duration) -> Result<()> {
-            let mut slept = self.slept.lock().unwrap();
+            let mut slept = self.slept.lock();
             *slept += pause;
             if *slept >= self.outage {
                 self.memory.set_fault(None);

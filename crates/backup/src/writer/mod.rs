@@ -31,7 +31,7 @@ mod uploader;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -40,6 +40,7 @@ use bytes::Bytes;
 use coracle_api::console::Backup;
 use coracle_core::api::coraclepb::BackupMark;
 use coracle_core::snapshot::Piece;
+use coracle_core::sync::Mutex;
 
 use self::lag::{Lag, Meter};
 pub use self::onlooker::Onlooker;
@@ -223,7 +224,7 @@ impl Writer {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn observe(&self) -> Lag {

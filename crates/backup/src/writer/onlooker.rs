@@ -2,10 +2,10 @@
 //!
 //! If all members lose that flag, nothing else would notice that the backup has stopped.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use coracle_api::console::Backup;
+use coracle_core::sync::Mutex;
 
 use super::lag::Meter;
 use super::{Source, WARNING_PAUSE};
@@ -32,7 +32,7 @@ impl Onlooker {
     /// `None` if the cluster has never had a backup, or its operator has ended it. The lag is as
     /// exact as this is called often. It does not block.
     pub fn observe(&self) -> Option<Backup> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let Some(mark) = self.source.mark().filter(|mark| !mark.is_ended) else {
             *state = State::default();
             return None;

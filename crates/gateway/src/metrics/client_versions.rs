@@ -1,7 +1,8 @@
 //! Counts calls by the API version that the client sends (`client-api-version`). W-06.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{PoisonError, RwLock};
+
+use coracle_core::sync::RwLock;
 
 /// How many versions are counted separately. Clients may send anything, so further versions are
 /// ignored.
@@ -46,10 +47,10 @@ impl ClientVersions {
             let found = known.iter().find(|requests| requests.version == version);
             found.map(|requests| requests.count(unary)).is_some()
         };
-        if find(&self.known.read().unwrap_or_else(PoisonError::into_inner)) {
+        if find(&self.known.read()) {
             return;
         }
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.write();
         if find(&known) {
             return;
         }
@@ -64,7 +65,7 @@ impl ClientVersions {
 
     /// All counts as (kind, version, calls), in the order in which versions were first seen.
     pub fn list(&self) -> Vec<(&'static str, String, u64)> {
-        let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
+        let known = self.known.read();
         let of = |requests: &Requests| {
             let count = |kind, counter: &AtomicU64| {
                 (kind, requests.version.clone(), counter.load(Ordering::Relaxed))

@@ -19,7 +19,7 @@ mod unsynced;
 mod watchers;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,6 +32,7 @@ use coracle_core::logging::{self, Line};
 use coracle_core::node::{InitialClusterState, Limits, NodeConfig, Repair, StartError, StopReason};
 use coracle_core::platform::Disk;
 use coracle_core::platform::step::{Executor, StepRuntime, Tag};
+use coracle_core::sync::Mutex;
 use coracle_core::trace::{Event, Note, Role};
 use coracle_core::wal::WalOptions;
 use futures_channel::oneshot;
@@ -152,7 +153,7 @@ impl State {
 
 impl Shared {
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(crate) fn send(&self, to: NodeNumber, body: Body) {

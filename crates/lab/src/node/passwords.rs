@@ -1,11 +1,10 @@
 //! Passwords of the laboratory's users, hashed with bcrypt like etcd's.
 
-use std::sync::{Mutex, PoisonError};
-
 use bytes::Bytes;
 use coracle_core::error::Error;
 use coracle_core::platform::step::Executor;
 use coracle_core::platform::{Passwords, hash_password, is_password};
+use coracle_core::sync::Mutex;
 use futures_util::future::{BoxFuture, ready};
 
 /// The minimum that bcrypt allows. These passwords protect nothing, and a node has only one thread.
@@ -28,7 +27,7 @@ impl LabPasswords {
 
     fn fits(&self, password: String, hashed: Bytes) -> bool {
         let login = (password, hashed);
-        let mut right = self.right.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut right = self.right.lock();
         if right.contains(&login) {
             return true;
         }

@@ -9,9 +9,9 @@ mod incidents;
 mod texts;
 
 use std::path::PathBuf;
-use std::sync::Mutex;
 use std::{env, fs, thread};
 
+use coracle_core::sync::Mutex;
 use coracle_lessons::lesson::Step;
 use coracle_lessons::play::check::check;
 use coracle_lessons::play::story;
@@ -64,20 +64,17 @@ fn for_each_step(check: impl Fn(&str, &Step) -> Vec<String> + Sync) {
         for _ in 0..threads {
             scope.spawn(|| {
                 loop {
-                    let Some((file, step)) = steps.lock().expect("no panic").next() else { break };
+                    let Some((file, step)) = steps.lock().next() else { break };
                     if is_verbose() {
                         println!("{file}/{}", step.id);
                     }
                     let found = check(file, step).into_iter();
-                    faults
-                        .lock()
-                        .expect("no panic")
-                        .extend(found.map(|it| format!("{file}/{}: {it}", step.id)));
+                    faults.lock().extend(found.map(|it| format!("{file}/{}: {it}", step.id)));
                 }
             });
         }
     });
-    let faults = faults.into_inner().expect("no panic");
+    let faults = faults.into_inner();
     assert!(faults.is_empty(), "{} faults:\n{}", faults.len(), faults.join("\n"));
 }
 

@@ -6,8 +6,9 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
+use coracle_api::sync::Mutex;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -111,7 +112,7 @@ impl Revoked {
     }
 
     fn parsed(&self) -> MutexGuard<'_, Result<Parsed, String>> {
-        self.parsed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.parsed.lock()
     }
 
     /// Fails if one of `certificates` is revoked or the list could not be read: without the list, a

@@ -8,7 +8,7 @@
 //! A call whose token is outdated is repeated with a new one. A stream begins with a new token,
 //! because some streams report an outdated one too late to start again.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use coracle_api::console::CLUSTER_RPC;
 use coracle_api::error::{Code, Error};
 use coracle_api::etcdserverpb::*;
 use coracle_api::moment::{self, Moment, MomentRequest};
+use coracle_core::sync::Mutex;
 use coracle_ctl::client::{Client, Duplex, Effect, Replies, Reply, RpcError};
 use coracle_ctl::environment::{Connection, Credentials};
 use futures_util::stream::BoxStream;
@@ -126,7 +127,7 @@ impl GrpcClient {
     }
 
     fn token(&self) -> MutexGuard<'_, Option<Token>> {
-        self.token.lock().unwrap_or_else(PoisonError::into_inner)
+        self.token.lock()
     }
 
     /// Makes a unary call, and repeats it with a new token if the current one is outdated. That is

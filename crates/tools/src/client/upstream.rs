@@ -1,11 +1,12 @@
 //! The members behind a proxy. It passes encoded messages to one of them, and switches to another
 //! when that one does not answer or has no leader.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_api::error::Code;
+use coracle_core::sync::Mutex;
 use coracle_ctl::client::RpcError;
 use coracle_ctl::environment::Connection;
 use futures_util::StreamExt;
@@ -51,7 +52,7 @@ impl Upstream {
     pub fn new(connection: Connection) -> Result<Upstream, RpcError> {
         let targets = targets(&connection, &connection.endpoints)?;
         let current = watch::Sender::new(targets[0].clone());
-        Ok(Upstream { connection, targets: targets.into(), current, suspicion: Notify::new() })
+        Ok(Upstream { connection, targets: Mutex::new(targets), current, suspicion: Notify::new() })
     }
 
     /// Sets the endpoints to switch to.
@@ -61,7 +62,7 @@ impl Upstream {
     }
 
     fn targets(&self) -> MutexGuard<'_, Vec<Target>> {
-        self.targets.lock().unwrap_or_else(PoisonError::into_inner)
+        self.targets.lock()
     }
 
     /// The settings for the endpoint in use.

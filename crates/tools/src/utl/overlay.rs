@@ -9,9 +9,10 @@ use std::fs::{self, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use coracle_core::platform::{Disk, File};
+use coracle_core::sync::Mutex;
 use coracle_native::disk::{LOCK_FILE, belongs_to_log};
 
 const PAGE_BYTES: u64 = 4096;
@@ -66,7 +67,7 @@ impl OverlayDisk {
         let length = original.metadata()?.len();
         let content =
             Content { original: Some(original), kept: length, length, ..Content::default() };
-        lock(&self.files).insert(name.to_owned(), Arc::new(OverlayFile(Mutex::new(content))));
+        self.files.lock().insert(name.to_owned(), Arc::new(OverlayFile(Mutex::new(content))));
         Ok(())
     }
 }
@@ -75,13 +76,9 @@ fn cannot_open(path: &Path, error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("open {}: {error}", path.display()))
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Disk for OverlayDisk {
     fn open(&self, name: &str, create: bool) -> io::Result<Arc<dyn File>> {
-        match lock(&self.files).entry(name.to_owned()) {
+        match self.files.lock().entry(name.to_owned()) {
             Entry::Occupied(file) => Ok(file.get().clone()),
             Entry::Vacant(place) if create => Ok(place.insert(Arc::default()).clone()),
             Entry::Vacant(_) => Err(io::ErrorKind::NotFound.into()),
@@ -89,11 +86,11 @@ impl Disk for OverlayDisk {
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        Ok(lock(&self.files).keys().cloned().collect())
+        Ok(self.files.lock().keys().cloned().collect())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        lock(&self.files).remove(name).map(drop).ok_or(io::ErrorKind::NotFound.into())
+        self.files.lock().remove(name).map(drop).ok_or(io::ErrorKind::NotFound.into())
     }
 
     fn folder_of(&self, name: &str) -> String {
@@ -135,13 +132,13 @@ impl Content {
 
 impl File for OverlayFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        let content = lock(&self.0);
+        let content = self.0.lock();
         let count = content.length.saturating_sub(offset).min(buffer.len() as u64) as usize;
         content.read(offset, &mut buffer[..count]).map(|()| count)
     }
 
     fn write_at(&self, mut offset: u64, mut data: &[u8]) -> io::Result<()> {
-        let mut content = lock(&self.0);
+        let mut content = self.0.lock();
         while !data.is_empty() {
             let within = (offset % PAGE_BYTES) as usize;
             let start = offset - within as u64;
@@ -158,7 +155,7 @@ impl File for OverlayFile {
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        let mut content = lock(&self.0);
+        let mut content = self.0.lock();
         content.length = length;
         content.kept = content.kept.min(length);
         content.pages.retain(|start, _| *start < length);
@@ -170,7 +167,7 @@ impl File for OverlayFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(lock(&self.0).length)
+        Ok(self.0.lock().length)
     }
 
     fn sync(&self) -> io::Result<()> {

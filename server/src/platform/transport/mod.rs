@@ -39,14 +39,15 @@ mod traffic;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use coracle_core::api::coraclepb::{Hello, PeerRequest, PeerResponse, peer_request::Request};
 use coracle_core::node::OTHER_CLUSTER_TEXT;
 use coracle_core::platform::{PeerTarget, Transport, TransportError};
 use coracle_core::protocol;
+use coracle_core::sync::Mutex;
 use coracle_net::dial::Resolved;
 use coracle_net::socket::PlainStream;
 use coracle_net::tls::Connector;
@@ -276,7 +277,7 @@ impl Peers {
         let PeerTarget { id, urls, protocol } = target;
         let named_by = if id == 0 { urls.clone() } else { Vec::new() };
         let key = PeerKey { id, urls: named_by, anonymous: own.is_none(), protocol, is_bulk };
-        let mut by_key = self.by_key.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_key = self.by_key.lock();
         if let Some(peer) = by_key.get(&key) {
             peer.is_at(urls);
             return peer.clone();

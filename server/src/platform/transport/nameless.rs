@@ -4,9 +4,10 @@
 //! idle connections would keep the members from reaching each other.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use coracle_core::sync::Mutex;
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -50,5 +51,5 @@ impl Drop for Place {
 }
 
 fn holders() -> MutexGuard<'static, VecDeque<Arc<CancellationToken>>> {
-    HOLDERS.lock().unwrap_or_else(PoisonError::into_inner)
+    HOLDERS.lock()
 }

@@ -3,14 +3,15 @@
 use std::io;
 use std::net::IpAddr;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_core::api::coraclepb::{Hello, PeerRequest};
 use coracle_core::node::OTHER_CLUSTER_REMEDY;
 use coracle_core::platform::TransportError;
+use coracle_core::sync::Mutex;
 use coracle_net::dial::Resolved;
 use coracle_net::socket::Stream;
 use coracle_net::tls::{self, Connector};
@@ -70,7 +71,7 @@ impl Peer {
 
     /// Sets the peer's URLs for later connections. The current one stays.
     pub(super) fn is_at(&self, urls: Vec<String>) {
-        let mut known = self.urls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.urls.lock();
         if *known != urls {
             *known = urls;
         }
@@ -196,7 +197,7 @@ impl Dialler {
     /// Tries the URLs in order; returns the last one's error.
     async fn dial(&self) -> Result<(Socket, FrameReader, Hello), Failure> {
         let mut error = TransportError::Unreachable("the peer has no URL".to_owned());
-        let urls = self.urls.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let urls = self.urls.lock().clone();
         let mut is_refusal = !urls.is_empty();
         for url in &urls {
             match self.dial_url(url).await {

@@ -4,9 +4,10 @@
 //! a mistyped `member update`, or behind a firewall that blocks one direction.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 
 use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
+use coracle_core::sync::Mutex;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 
@@ -66,6 +67,6 @@ impl Reverse {
     }
 
     fn accepted(&self) -> MutexGuard<'_, BTreeMap<u64, mpsc::Sender<Outgoing>>> {
-        self.0.accepted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.accepted.lock()
     }
 }

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
+
+use coracle_core::sync::Mutex;
 
 /// How many different reasons are logged while a peer is unreachable.
 const MAX_REASONS: usize = 16;
@@ -84,6 +86,6 @@ impl PeerStatus {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

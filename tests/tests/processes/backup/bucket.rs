@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread;
 
 use anyhow::{Context, Result};
+use coracle_core::sync::Mutex;
 
 use super::Backup;
 
@@ -69,16 +70,16 @@ impl Bucket {
     }
 
     pub(super) fn set_rule(&self, rule: impl Fn(&Request) -> Verdict + Send + Sync + 'static) {
-        *self.rule.lock().expect("no panic") = Arc::new(rule);
+        *self.rule.lock() = Arc::new(rule);
     }
 
     pub(super) fn keys(&self, part: &str) -> Vec<String> {
-        let objects = self.objects.lock().expect("no panic");
+        let objects = self.objects.lock();
         objects.keys().filter(|key| key.contains(part)).cloned().collect()
     }
 
     pub(super) fn delete(&self, key: &str) {
-        self.objects.lock().expect("no panic").remove(key);
+        self.objects.lock().remove(key);
     }
 
     /// Answers one request.
@@ -96,9 +97,9 @@ impl Bucket {
         let mut body = vec![0; number("\ncontent-length: ").unwrap_or(0)];
         input.read_exact(&mut body)?;
         let offset: Option<usize> = number("\nrange: bytes=");
-        let stored = self.objects.lock().expect("no panic").get(&key).cloned();
+        let stored = self.objects.lock().get(&key).cloned();
         let request = Request { method, key, head, exists: stored.is_some() };
-        let rule = self.rule.lock().expect("no panic").clone();
+        let rule = self.rule.lock().clone();
         let verdict = rule(&request);
         let mut headers = String::new();
         let (status, content) = match (&verdict, &*request.method, stored) {
@@ -107,7 +108,7 @@ impl Bucket {
                 (*status, error.into_bytes())
             }
             (_, "PUT", _) => {
-                self.objects.lock().expect("no panic").insert(request.key, body);
+                self.objects.lock().insert(request.key, body);
                 (200, Vec::new())
             }
             (_, "DELETE", _) => {
@@ -136,7 +137,7 @@ impl Bucket {
 
     fn list(&self, query: &str) -> String {
         let prefix = query.split('&').find_map(|it| it.strip_prefix("prefix=")).unwrap_or_default();
-        let objects = self.objects.lock().expect("no panic");
+        let objects = self.objects.lock();
         let row = |(key, content): (&String, &Vec<u8>)| {
             Some(match key.strip_prefix(prefix)?.split_once('/') {
                 Some((name, _)) => {

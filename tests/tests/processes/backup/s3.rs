@@ -1,7 +1,9 @@
 //! Backups to buckets with the rules and faults of real providers.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+
+use coracle_core::sync::Mutex;
 
 use super::bucket::{Bucket, Request, Verdict};
 use super::*;
@@ -91,7 +93,7 @@ fn a_member_follows_its_profile_and_uses_no_other_identity() -> Result<()> {
     bucket.set_rule(move |request| {
         let is_stray = request.key.starts_with("latest/") || request.head.contains("=source/");
         strayed.fetch_or(is_stray, Ordering::Relaxed);
-        let credential = format!("credential={}/", accepted.lock().expect("no panic"));
+        let credential = format!("credential={}/", accepted.lock());
         if request.head.contains(&credential) { Verdict::Serve } else { DENIED }
     });
     save_profile(&backup, "aws_access_key_id=source\naws_secret_access_key=s\nrole_arn=other")?;
@@ -100,7 +102,7 @@ fn a_member_follows_its_profile_and_uses_no_other_identity() -> Result<()> {
     let cluster = cluster.started()?;
     eventually("the cause", || Ok(diagnose(&cluster)?.contains("has role_arn")))?;
     for id in ["first", "renewed"] {
-        *valid.lock().expect("no panic") = id;
+        *valid.lock() = id;
         save_keys(&backup, id)?;
         save(&cluster, id)?;
     }

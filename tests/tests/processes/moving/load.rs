@@ -1,13 +1,14 @@
 //! Clients write and watch while three members move to Coracle and back, and are killed meanwhile.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::{WatchCreateRequest, WatchRequest};
+use coracle_core::sync::Mutex;
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::extent::{is_long, seed};
 use coracle_tests::grpc::WatchClient;
@@ -36,15 +37,11 @@ struct Seen {
     has_gone_back: bool,
 }
 
-fn lock(seen: &Mutex<Seen>) -> MutexGuard<'_, Seen> {
-    seen.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 async fn write(writer: usize, mut client: Member, seen: Arc<Mutex<Seen>>) {
     for key in (0..).map(|number| format!("{writer}/{number}")) {
-        let highest = lock(&seen).highest;
+        let highest = seen.lock().highest;
         if let Ok(revision) = client.put(&key, b"", 0).await {
-            let mut seen = lock(&seen);
+            let mut seen = seen.lock();
             seen.has_gone_back |= revision <= highest;
             seen.highest = seen.highest.max(revision);
             seen.puts.push((key, revision));
@@ -56,7 +53,7 @@ async fn write(writer: usize, mut client: Member, seen: Arc<Mutex<Seen>>) {
 /// Continues after its last event at each member in turn.
 async fn watch(endpoints: Vec<String>, seen: Arc<Mutex<Seen>>) {
     for endpoint in endpoints.into_iter().cycle() {
-        let start_revision = lock(&seen).events.last().map_or(1, |(_, revision)| revision + 1);
+        let start_revision = seen.lock().events.last().map_or(1, |(_, revision)| revision + 1);
         let create = WatchCreateRequest {
             key: "0".into(),
             range_end: "\0".into(),
@@ -71,7 +68,7 @@ async fn watch(endpoints: Vec<String>, seen: Arc<Mutex<Seen>>) {
                 WatchClient::new(client.channel()).watch(requests.chain(stream::pending())).await
         {
             while let Ok(Some(response)) = responses.get_mut().message().await {
-                lock(&seen).events.extend(
+                seen.lock().events.extend(
                     response
                         .events
                         .into_iter()
@@ -119,8 +116,8 @@ async fn fs_01_clients_lose_nothing_through_moves_with_kills() -> Result<()> {
     }
     tokio::spawn(watch((0..3).map(|index| cluster.endpoint(index)).collect(), seen.clone()));
     for kind in [Kind::Coracle, Kind::Etcd].repeat(if is_long() { 20 } else { 2 }) {
-        let wanted = lock(&seen).puts.len() + random.random_range(20..200);
-        eventually("more puts", || Ok(lock(&seen).puts.len() >= wanted))
+        let wanted = seen.lock().puts.len() + random.random_range(20..200);
+        eventually("more puts", || Ok(seen.lock().puts.len() >= wanted))
             .with_context(|| cluster.log_tails())?;
         switch(&mut cluster, kind, &mut random)?;
     }
@@ -133,11 +130,11 @@ async fn fs_01_clients_lose_nothing_through_moves_with_kills() -> Result<()> {
     let state = client.picture(&[newest]).await?;
     check(&cluster, &state).await?;
     eventually("the last event", || {
-        Ok(lock(&seen).events.last().is_some_and(|(_, revision)| *revision == newest))
+        Ok(seen.lock().events.last().is_some_and(|(_, revision)| *revision == newest))
     })?;
     let (stored, seen) = (
         BTreeMap::from_iter(state.ranges[&0].iter().map(|kv| (kv.mod_revision, &kv.key))),
-        lock(&seen),
+        seen.lock(),
     );
     ensure!(!seen.has_gone_back && etcdctl(&cluster, "alarm list")?.is_empty());
     ensure!(

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::super::snapshot;
 use super::end_file::EndFile;
-use super::{LogHost, LogOptions, LogStore, lock, replay};
+use super::{LogHost, LogOptions, LogStore, replay};
 use crate::api::coraclepb as pb;
 use crate::backend::Backend;
 use crate::error::{Damage, Fatal};
@@ -83,7 +83,7 @@ impl<R: AsyncRuntime> LogStore<R> {
         let owner = options.owner;
         let log = LogStore::open(host, options)?;
         let disk = &*log.shared.host.disk;
-        let mut log_state = lock(&log.shared.state);
+        let mut log_state = log.shared.state.lock();
         let (purged, last) = (log_state.index.purged(), log_state.index.last());
         let is_blank = log_state.vote.is_none() && last.is_none();
         let logged = if state.logged_by == owner.member_id { state.logged } else { 0 };
@@ -111,7 +111,7 @@ impl<R: AsyncRuntime> LogStore<R> {
         }
         drop(log_state);
         let end_file = EndFile::new(log.shared.host.disk.clone(), owner);
-        let end = lock(&log.shared.writer).end();
+        let end = log.shared.writer.lock().end();
         if let Err(lost) = end_file.check(end) {
             // The only member has no vote to forget and no better copy to fetch. Its directory may
             // also be a backup that was copied while it ran.
@@ -134,7 +134,7 @@ impl<R: AsyncRuntime> LogStore<R> {
     /// then fails, too.
     pub async fn lacks(&self, entry: pb::LogId) -> Fatal {
         let end = {
-            let mut state = lock(&self.shared.state);
+            let mut state = self.shared.state.lock();
             state.committed = Some(entry.into());
             state.committed_unwritten = true;
             state.index.last().map_or(0, |last| last.index)

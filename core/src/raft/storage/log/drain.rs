@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use super::writer::{Request, Writer};
-use super::{Failure, Queued, Shared, State, lock};
+use super::{Failure, Queued, Shared, State};
 use crate::error::Fatal;
 use crate::raft::types::{AsyncRuntime, LogId};
 use crate::trace::{Event, Note};
@@ -20,7 +20,7 @@ enum Work<R: AsyncRuntime> {
 impl<R: AsyncRuntime> Shared<R> {
     /// Works until the queue is empty. Runs on the worker, where there is never more than one.
     pub(super) fn drain(self: Arc<Self>) {
-        let mut writer = lock(&self.writer);
+        let mut writer = self.writer.lock();
         let mut marked = false;
         while let Some(work) = self.take(marked) {
             // After a flush, only requested records are written, because the caller may have
@@ -63,7 +63,7 @@ impl<R: AsyncRuntime> Shared<R> {
             Err(fatal) => drop(self.fail(fatal)),
         }
         // If the log has failed meanwhile, the requests fail, too.
-        let failure = lock(&self.state).failure.clone();
+        let failure = self.state.lock().failure.clone();
         for queued in batch {
             let result = failure.as_ref().map_or(Ok(()), |failure| Err(failure.error()));
             queued.done.io_completed(result);
@@ -74,7 +74,7 @@ impl<R: AsyncRuntime> Shared<R> {
 
     /// Records the positions of entries that have become durable. The cache may drop them now.
     fn place(&self, placed: Vec<(LogId, Position)>) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.progress_at = (self.host.clock)();
         for (id, position) in placed {
             state.index.place(id, position);
@@ -90,7 +90,7 @@ impl<R: AsyncRuntime> Shared<R> {
         let failure = Failure::new(&fatal);
         let error = failure.error();
         let first = {
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             let first = state.failure.is_none();
             state.failure.get_or_insert(failure);
             first
@@ -104,7 +104,7 @@ impl<R: AsyncRuntime> Shared<R> {
     /// Takes the queued requests. `None` ends the job, under the same lock that shows the queue to
     /// be empty.
     fn take(&self, marked: bool) -> Option<Work<R>> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.queue.is_empty() && (marked || state.failure.is_some()) {
             state.draining = false;
             return None;

@@ -1,7 +1,8 @@
 //! The log's counters for `/metrics`.
 
-use std::sync::Mutex;
 use std::time::Duration;
+
+use crate::sync::Mutex;
 
 /// Counters since the log was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -34,11 +35,11 @@ pub(super) struct Counters(Mutex<LogMetrics>);
 
 impl Counters {
     pub(super) fn get(&self) -> LogMetrics {
-        *super::lock(&self.0)
+        *self.0.lock()
     }
 
     pub(super) fn count_written(&self, bytes: usize, took: Duration) {
-        let mut metrics = super::lock(&self.0);
+        let mut metrics = self.0.lock();
         metrics.written_bytes += bytes as u64;
         metrics.writes += 1;
         metrics.write_time += took;
@@ -48,7 +49,7 @@ impl Counters {
     }
 
     pub(super) fn count_sync(&self, took: Duration, requests: usize) {
-        let mut metrics = super::lock(&self.0);
+        let mut metrics = self.0.lock();
         metrics.fsyncs += 1;
         metrics.fsync_time += took;
         metrics.requests += requests as u64;

@@ -3,7 +3,7 @@
 use openraft::EntryPayload;
 
 use super::super::state_machine::describe;
-use super::{LogStore, lock};
+use super::LogStore;
 use crate::raft::types::{AsyncRuntime, Entry, LogId};
 use crate::trace::{Change, Event, Note, Trace, first_write_of_txn};
 
@@ -18,7 +18,7 @@ impl<R: AsyncRuntime> LogStore<R> {
             return;
         }
         let (first, next, ids) = {
-            let state = lock(&self.shared.state);
+            let state = self.shared.state.lock();
             let (first, next) = (state.index.first(), state.index.next());
             let ids: Vec<LogId> = (first..next).filter_map(|at| state.index.log_id(at)).collect();
             (first, next, ids)
@@ -35,7 +35,7 @@ impl<R: AsyncRuntime> LogStore<R> {
 
     /// The index, term, content and first write in a transaction of the last `count` entries.
     pub(crate) fn tail(&self, count: u64) -> Vec<(u64, u64, Change, Option<Change>)> {
-        let next = lock(&self.shared.state).index.next();
+        let next = self.shared.state.lock().index.next();
         let described = |entry: Entry| {
             let write = match &entry.payload {
                 EntryPayload::Normal(command) => first_write_of_txn(command.0.clone()),
@@ -54,7 +54,7 @@ impl<R: AsyncRuntime> LogStore<R> {
             return;
         }
         tell_ids(trace, entries.iter().map(|entry| entry.log_id));
-        let vote = lock(&self.shared.state).vote.filter(|vote| vote.committed);
+        let vote = self.shared.state.lock().vote.filter(|vote| vote.committed);
         let own_id = self.shared.options.owner.member_id;
         let leads = vote.map(|vote| vote.leader_id).filter(|leader| leader.voted_for == own_id);
         let own_term = leads.map(|leader| leader.term);

@@ -14,7 +14,7 @@ use openraft::errors::LeaderChanged;
 use openraft::storage::{LeaderBoundedStreamError, LeaderBoundedStreamResult};
 
 use super::record::{decode_entry, entry_bytes};
-use super::{LogStore, State, lock};
+use super::{LogStore, State};
 use crate::error::Fatal;
 use crate::raft::types::{AsyncRuntime, Entry, LeaderId, LogId, TypeConfig, Vote};
 use crate::wal::{Located, Segments};
@@ -103,7 +103,7 @@ impl<R: AsyncRuntime> LogStore<R> {
         index: u64,
         count: u64,
     ) -> Option<(LogId, Vec<Entry>)> {
-        let previous = lock(&self.shared.state).index.log_id(index)?;
+        let previous = self.shared.state.lock().index.log_id(index)?;
         let range = index + 1..index + 1 + count;
         let (current, entries) = self.read_with_vote(range, self.shared.options.read_bytes).ok()?;
         let follows = entries.first()?.log_id.index == index + 1;
@@ -116,7 +116,7 @@ impl<R: AsyncRuntime> LogStore<R> {
         range: Range<u64>,
         limit: usize,
     ) -> io::Result<(Option<Vote>, Vec<Entry>)> {
-        let state = lock(&self.shared.state);
+        let state = self.shared.state.lock();
         let vote = state.vote;
         let sources = state.locate(&self.shared.segments, range, limit);
         drop(state);
@@ -127,7 +127,7 @@ impl<R: AsyncRuntime> LogStore<R> {
     /// The entries in `range` that can be read, for display. A damaged entry stops the member only
     /// when the member needs it.
     pub(super) fn peek(&self, range: Range<u64>) -> Vec<Entry> {
-        let sources = lock(&self.shared.state).locate(&self.shared.segments, range, usize::MAX);
+        let sources = self.shared.state.lock().locate(&self.shared.segments, range, usize::MAX);
         sources.into_iter().flatten().map_while(|source| source.read().ok()).collect()
     }
 }

@@ -9,7 +9,7 @@ use super::metrics::Counters;
 use super::record::LogBase;
 use super::replay::{self, Replay};
 use super::writer::{Request, Writer};
-use super::{LogOwner, LogStore, lock};
+use super::{LogOwner, LogStore};
 use crate::api::coraclepb as pb;
 use crate::error::{Damage, Fatal};
 use crate::platform::{Disk, on_worker};
@@ -21,7 +21,7 @@ impl<R: AsyncRuntime> LogStore<R> {
     /// Keeps the [`EndFile`] from now on.
     pub(crate) fn keep_end_file(&self) -> Result<(), Fatal> {
         let file = EndFile::new(self.shared.host.disk.clone(), self.shared.options.owner);
-        let mut writer = lock(&self.shared.writer);
+        let mut writer = self.shared.writer.lock();
 
         writer.end_file = Some(file);
         writer.record_end(true)
@@ -48,7 +48,7 @@ impl<R: AsyncRuntime> LogStore<R> {
     pub(crate) fn renew_end_file(&self) {
         let shared = self.shared.clone();
         self.shared.host.worker.submit(Box::new(move || {
-            let mut writer = lock(&shared.writer);
+            let mut writer = shared.writer.lock();
             if let Err(fatal) = writer.record_end(true) {
                 shared.fail(fatal);
             }

@@ -38,7 +38,7 @@ pub(super) struct StepWorker {
 
 impl StepWorker {
     pub(super) fn run(&self) {
-        while let Some(job) = { lock(&self.jobs).pop_front() } {
+        while let Some(job) = { self.jobs.lock().pop_front() } {
             job();
         }
     }
@@ -47,7 +47,7 @@ impl StepWorker {
 impl Worker for StepWorker {
     fn submit(&self, job: Box<dyn FnOnce() + Send>) {
         self.submitted.fetch_add(1, Ordering::Relaxed);
-        lock(&self.jobs).push_back(job);
+        self.jobs.lock().push_back(job);
     }
 }
 
@@ -69,7 +69,7 @@ impl Bench {
             disk: Arc::new(self.disk.clone()),
             worker: self.worker.clone(),
             clock: Arc::new(|| Duration::ZERO),
-            on_fatal: Arc::new(move |error| lock(&fatal).push(error.to_string())),
+            on_fatal: Arc::new(move |error| fatal.lock().push(error.to_string())),
             trace: Default::default(),
         };
         LogStore::open(host, options)
@@ -145,7 +145,7 @@ fn entries_beyond_the_cache_are_read_from_their_segments() {
     for index in 0..200 {
         bench.wait(append(&mut log, row(1, index..index + 1))).unwrap();
     }
-    assert_eq!(lock(&log.shared.state).cache.first(), None, "nothing is cached");
+    assert_eq!(log.shared.state.lock().cache.first(), None, "nothing is cached");
     assert!(log.size().unwrap().0 > 3);
     assert_eq!(all(&mut log), row(1, 0..200));
     let some = log.limited_get_log_entries(7, 100).now_or_never().unwrap().unwrap();
@@ -223,7 +223,7 @@ fn after_a_flush_nothing_is_written() {
     // One write makes everything durable, and the second confirms that.
     bench.disk.inject(Fault::WriteError, 2);
     bench.wait(log.flush()).unwrap();
-    assert!(lock(&bench.fatal).is_empty(), "a third write: {:?}", bench.fatal);
+    assert!(bench.fatal.lock().is_empty(), "a third write: {:?}", bench.fatal);
 }
 
 /// This includes entries that became durable with the flush itself.
@@ -234,7 +234,7 @@ fn damage_to_what_a_shutdown_made_durable_is_no_torn_tail() {
     let appended = append(&mut log, row(1, 0..3));
     bench.wait(log.flush()).unwrap();
     appended.now_or_never().expect("durable with the flush").unwrap();
-    let position = lock(&log.shared.state).index.get(2).unwrap().position.unwrap();
+    let position = log.shared.state.lock().index.get(2).unwrap().position.unwrap();
     bench.disk.flip_bit("wal-0000000000000001", u64::from(position.offset) + 24, 3).unwrap();
     let opened = bench.open(small());
     assert!(matches!(opened, Err(Fatal::Corrupt { .. })), "an acknowledged entry is dropped");
@@ -267,7 +267,7 @@ fn a_failed_sync_poisons_the_log() {
         assert!(log.append(row(1, 5..6), IOFlushed::noop()).now_or_never().unwrap().is_err());
         bench.worker.run();
         assert_eq!(bench.disk.syncs(), writes, "nothing is tried again");
-        assert_eq!(lock(&bench.fatal).len(), 1, "told once: {:?}", bench.fatal);
+        assert_eq!(bench.fatal.lock().len(), 1, "told once: {:?}", bench.fatal);
     }
 }
 
@@ -276,11 +276,11 @@ fn a_damaged_entry_is_never_handed_out() {
     let bench = Bench::new(FaultyDisk::default());
     let mut log = bench.open(small()).unwrap();
     bench.wait(append(&mut log, row(1, 0..3))).unwrap();
-    let position = lock(&log.shared.state).index.get(1).unwrap().position.unwrap();
+    let position = log.shared.state.lock().index.get(1).unwrap().position.unwrap();
     bench.disk.flip_bit("wal-0000000000000001", u64::from(position.offset) + 40, 3).unwrap();
     let read = log.try_get_log_entries(0..3).now_or_never().unwrap();
     assert_eq!(read.unwrap_err().kind(), io::ErrorKind::InvalidData);
-    let told = lock(&bench.fatal).join("");
+    let told = bench.fatal.lock().join("");
     assert!(told.contains(&format!("offset {}", position.offset)), "{told}");
 }
 

@@ -5,11 +5,12 @@ mod settings;
 use std::fmt;
 use std::io::{self, Read};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::{Buf, Bytes};
+use coracle_core::sync::Mutex;
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt};
 use object_store::aws::{AmazonS3, AmazonS3ConfigKey as Key, Checksum};
@@ -75,7 +76,7 @@ impl S3 {
 
     /// A client with the current settings.
     fn client(&self) -> Result<Arc<Client>> {
-        let mut cached = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.client.lock();
         let sends_checksums = self.needs_checksums.load(Ordering::Relaxed);
         let had_keys = cached.as_ref().is_some_and(|(client, _)| client.settings.has_keys());
         let former = cached.clone().filter(|(it, _)| it.sends_checksums == sends_checksums);

@@ -1,7 +1,7 @@
 //! Members whose real writers run in virtual time. Raft is a list of commands that all can append.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -10,6 +10,7 @@ use coracle_api::console::Backup;
 use coracle_core::api::coraclepb::command::Request;
 use coracle_core::api::coraclepb::{BackupMark, Command};
 use coracle_core::snapshot::Piece;
+use coracle_core::sync::Mutex;
 use prost::Message;
 use tempfile::TempDir;
 
@@ -68,12 +69,12 @@ struct Node {
 
 impl Node {
     fn applied(&self) -> Applied {
-        let shared = self.shared.lock().unwrap();
+        let shared = self.shared.lock();
         shared.machines[self.number].stale.unwrap_or(shared.applied)
     }
 
     fn connected(&self) -> Result<MutexGuard<'_, Shared>> {
-        let shared = self.shared.lock().unwrap();
+        let shared = self.shared.lock();
         ensure!(shared.machines[self.number].stale.is_none(), "no leader");
         Ok(shared)
     }
@@ -89,16 +90,16 @@ impl Source for Node {
     }
 
     fn has_peers(&self) -> bool {
-        self.shared.lock().unwrap().machines.len() > 1
+        self.shared.lock().machines.len() > 1
     }
 
     fn monotonic(&self) -> Duration {
-        self.shared.lock().unwrap().now
+        self.shared.lock().now
     }
 
     /// Unlike a real node, it trusts every jump at once.
     fn trusted_time(&self) -> Option<u64> {
-        let shared = self.shared.lock().unwrap();
+        let shared = self.shared.lock();
         Some((shared.now + shared.machines[self.number].clock_ahead).as_millis() as u64)
     }
 
@@ -124,7 +125,7 @@ impl Source for Node {
 
     fn commands(&self, range: Range<u64>) -> Vec<Bytes> {
         let end = range.end.min(self.applied().position.index + 1);
-        let shared = self.shared.lock().unwrap();
+        let shared = self.shared.lock();
         let is_kept = range.start > shared.machines[self.number].purged;
         (range.start..end)
             .filter(|_| is_kept)
@@ -191,7 +192,7 @@ impl Cluster {
     }
 
     pub(super) fn shared(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap()
+        self.shared.lock()
     }
 
     /// Starts a member, or kills it and starts it again.

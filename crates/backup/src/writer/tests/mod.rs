@@ -198,9 +198,9 @@ fn keys_that_may_not_delete_fail_only_the_retention() {
 fn a_destination_that_was_emptied_or_set_back_gets_the_writes_again() {
     for is_emptied in [false, true] {
         let (mut cluster, links) = start(1, OPTIONS);
-        let earlier = links[0].files.lock().unwrap().clone();
+        let earlier = links[0].files.lock().clone();
         cluster.write_for(20);
-        *links[0].files.lock().unwrap() = if is_emptied { Default::default() } else { earlier };
+        *links[0].files.lock() = if is_emptied { Default::default() } else { earlier };
         cluster.write_for(5);
         assert_honest(&cluster, &links[0]);
         assert_eq!(complete(&mut cluster, &links[0]), 0);
@@ -211,7 +211,7 @@ fn a_destination_that_was_emptied_or_set_back_gets_the_writes_again() {
 fn a_lost_snapshot_counts_as_lag_until_it_is_replaced() {
     let (mut cluster, links) = start(1, OPTIONS);
     cluster.idle_for(10);
-    links[0].files.lock().unwrap().retain(|name, _| !name.ends_with(".db"));
+    links[0].files.lock().retain(|name, _| !name.ends_with(".db"));
     links[0].set_fault(Some(Fault::Full));
     cluster.idle_for(700);
     assert!(cluster.status(0).0.lag_ms > 60_000);
@@ -227,8 +227,7 @@ fn three_members_make_four_requests_for_each_log_and_few_while_idle() {
     let options = Options { snapshot_interval: YEAR, ..OPTIONS };
     let (mut cluster, links) = start(3, options);
     let take = || {
-        let all =
-            Vec::from_iter(links.iter().flat_map(|it| it.requests.lock().unwrap().split_off(0)));
+        let all = Vec::from_iter(links.iter().flat_map(|it| it.requests.lock().split_off(0)));
         ["PUT", "LIST", "GET"].map(|kind| all.iter().filter(|it| **it == kind).count())
     };
     take();
@@ -301,7 +300,7 @@ mod encodings {
     }
 
     fn plain_files(link: &Memory) -> usize {
-        let files = link.files.lock().unwrap();
+        let files = link.files.lock();
         files.keys().filter(|name| !name.contains("/end/") && !name.ends_with(".age")).count()
     }
 

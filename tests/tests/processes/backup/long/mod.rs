@@ -5,9 +5,10 @@ mod destinations;
 mod image;
 mod kubernetes;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use coracle_core::sync::Mutex;
 use coracle_tests::extent::seed;
 use coracle_tests::member::DEFAULT_ELECTIONS;
 use coracle_tests::picture::Member;
@@ -34,7 +35,7 @@ async fn write_for_ever(endpoint: String, acknowledged: Acknowledged) {
                 format!("{:0>1$}", rand::random::<u64>(), rand::random_range(0..3_000)),
             );
             let revision = member.put(&format!("load/{key}"), value.as_bytes(), 0).await?;
-            acknowledged.lock().expect("no panic").push((revision, Instant::now()));
+            acknowledged.lock().push((revision, Instant::now()));
         }
     };
     while write().await.is_err() {
@@ -125,12 +126,7 @@ fn survives_faults(is_s3: bool) -> Result<()> {
     let backup = &destination.backup;
     println!("{}{}", backup.utl("list")?, backup.utl("verify")?);
     let [[1, saved]] = backup.periods()?[..] else { anyhow::bail!("the backup has a gap\n{logs}") };
-    let lost = acknowledged
-        .lock()
-        .expect("no panic")
-        .iter()
-        .find(|(revision, _)| *revision > saved)
-        .copied();
+    let lost = acknowledged.lock().iter().find(|(revision, _)| *revision > saved).copied();
     println!(
         "with all disks, {:?} of writes were lost",
         lost.map(|(_, at)| destroyed - at).unwrap_or_default()

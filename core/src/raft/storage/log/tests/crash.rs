@@ -226,7 +226,7 @@ fn live(bench: &Bench, life: &mut Life, actions: usize, end: End) {
         if life.random.chance(40) {
             bench.worker.run();
             life.poll();
-            if !lock(&bench.fatal).is_empty() {
+            if !bench.fatal.lock().is_empty() {
                 return;
             }
             assert_eq!(Model::of(&mut life.log), life.asked);
