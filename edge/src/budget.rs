@@ -1,12 +1,13 @@
 //! Makes large requests and responses wait while others take the memory for them.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use coracle_core::error::{Code, Error};
 use coracle_core::platform::step::StepRuntime;
+use coracle_core::sync::Mutex;
 use openraft_rt::AsyncRuntime;
 
 /// A call that needs no more bytes than this does not wait.
@@ -45,7 +46,7 @@ impl Budget {
         if !self.is_exhausted() {
             return Poll::Ready(());
         }
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         if !waiting.iter().any(|waker| waker.will_wake(cx.waker())) {
             waiting.push(cx.waker().clone());
         }
@@ -72,7 +73,7 @@ impl Drop for Hold {
     fn drop(&mut self) {
         self.budget.used.fetch_sub(self.bytes, Ordering::Relaxed);
         if !self.budget.is_exhausted() {
-            let mut waiting = self.budget.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut waiting = self.budget.waiting.lock();
             waiting.drain(..).for_each(Waker::wake);
         }
     }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use coracle_core::error::{Code, Error};
+use coracle_core::sync::Mutex;
 use coracle_gateway::metrics::{ClientVersions, Counters, Rpc};
 use coracle_gateway::{Method, ReplyWriter};
 
@@ -73,7 +73,7 @@ impl Call<'_> {
     /// stream, each reply is a line.
     pub(crate) fn write(&self, piece: impl Into<Bytes>, is_last: bool) -> Result<String, Error> {
         let piece = piece.into();
-        let (writer, length) = &mut *self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let (writer, length) = &mut *self.writer.lock();
         *length += piece.len();
         if is_last {
             self.counters.count_sent(std::mem::take(length));

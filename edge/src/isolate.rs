@@ -8,12 +8,13 @@
 //! A member cannot refuse entries that its store has accepted. So one that reaches its allowance
 //! tells the other members, which may be in other isolates, and they refuse to add data too.
 
+use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use coracle_core::error::{Code, Error};
 use coracle_core::platform::step::StepRuntime;
+use coracle_core::sync::Mutex;
 use openraft_rt::AsyncRuntime;
 
 /// How often a member that cannot start looks at its allowance.
@@ -71,7 +72,7 @@ impl Isolate {
     }
 
     fn notices(&self) -> MutexGuard<'_, Notices> {
-        self.notices.lock().unwrap_or_else(PoisonError::into_inner)
+        self.notices.lock()
     }
 
     /// Whether the member may send a notice. If so, it counts as sent.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use coracle_core::error::Error;
 use coracle_core::node::{Limits, NodeConfig, StopReason};
 use coracle_core::platform::Disk;
 use coracle_core::platform::step::{Executor, StepRuntime, Tag};
+use coracle_core::sync::Mutex;
 use coracle_core::wal::WalOptions;
 use coracle_gateway::health::HealthCounters;
 use futures_channel::{mpsc, oneshot};
@@ -32,7 +33,7 @@ use crate::peers::{self, Peers, peer_url};
 use crate::platform::{Edge, random};
 use crate::restore::Present;
 use crate::sleep::Sleep;
-use crate::streams::{self, SharedStream};
+use crate::streams::SharedStream;
 use crate::{cluster_token, compaction};
 
 /// The node of a member at the edge.
@@ -136,10 +137,6 @@ impl Last {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Context {
     /// Starts the node if necessary, and waits until it can serve requests.
     pub(crate) async fn node(&self) -> Result<Arc<EdgeNode>, Error> {
@@ -154,7 +151,7 @@ impl Context {
     }
 
     pub(crate) fn start(&self) {
-        if let Some((start, _)) = lock(&self.unstarted).take() {
+        if let Some((start, _)) = self.unstarted.lock().take() {
             // Fails if the member is being dropped.
             let _ = start.send(());
         }
@@ -167,11 +164,11 @@ impl Context {
 
     /// What is known about a node that has not started.
     pub(crate) fn summary(&self) -> Option<Summary> {
-        lock(&self.unstarted).as_ref()?.1.clone()
+        self.unstarted.lock().as_ref()?.1.clone()
     }
 
     pub(crate) fn register_stream(&self, call: CallId) -> SharedStream {
-        lock(&self.streams).entry(call).or_default().clone()
+        self.streams.lock().entry(call).or_default().clone()
     }
 
     /// Converts the member's time to Unix milliseconds, rounded up.
@@ -191,7 +188,7 @@ impl Context {
     }
 
     pub(crate) fn restoration(&self) -> MutexGuard<'_, Option<Present>> {
-        lock(&self.restoration)
+        self.restoration.lock()
     }
 
     pub(crate) fn replace_after(&self, last: Last) {
@@ -240,7 +237,7 @@ impl Member {
         executor.spawn(TAG, async move {
             if wanted.await.is_ok() {
                 let reason = run(running, own, started).await.unwrap_or_else(|reason| reason);
-                *lock(&why) = Some(reason);
+                *why.lock() = Some(reason);
             }
         });
         if context.settings.members > 1 && !is_blank {
@@ -312,7 +309,7 @@ impl Member {
     fn forget(&mut self, call: CallId) {
         self.calls.remove(&call);
         self.outbox.forget(call);
-        lock(&self.context.streams).remove(&call);
+        self.context.streams.lock().remove(&call);
     }
 
     /// Sets how many bytes of an answer the host can accept now.
@@ -363,7 +360,7 @@ impl Member {
                 self.notes.store(&self.context, &node, is_asleep);
                 is_asleep
             }
-            _ => lock(&self.context.unstarted).is_some(),
+            _ => self.context.unstarted.lock().is_some(),
         };
         self.context.disk.commit();
         match self.outbox.is_crowded() {
@@ -396,24 +393,24 @@ impl Member {
     /// Whether it is the only member, and its only open requests are idle streams on sockets.
     /// Otherwise the host must keep the object in memory.
     pub fn may_sleep(&self) -> bool {
-        let streams = lock(&self.context.streams);
-        let is_idle = |call| streams.get(call).is_some_and(|stream| streams::lock(stream).is_idle);
+        let streams = self.context.streams.lock();
+        let is_idle = |call| streams.get(call).is_some_and(|stream| stream.lock().is_idle);
         let is_alone =
-            self.context.settings.members == 1 || lock(&self.context.unstarted).is_some();
+            self.context.settings.members == 1 || self.context.unstarted.lock().is_some();
         is_alone && self.calls.iter().all(|(id, call)| is_idle(id) && call.flow.is_empty())
     }
 
     /// The state of a stream while the member sleeps, for [`Head::saved`].
     pub fn saved_stream(&self, call: CallId) -> Option<Vec<u8>> {
-        let stream = lock(&self.context.streams).get(&call)?.clone();
-        let saved = streams::lock(&stream).watch.as_ref().map(|watch| watch.save().encode_to_vec());
+        let stream = self.context.streams.lock().get(&call)?.clone();
+        let saved = stream.lock().watch.as_ref().map(|watch| watch.save().encode_to_vec());
         Some(saved.unwrap_or_default())
     }
 
     /// When a member that sleeps must run again, in Unix milliseconds.
     pub fn alarm_at(&self) -> Option<u64> {
-        let streams = lock(&self.context.streams);
-        let due_at = |stream| streams::lock(stream).watch.as_ref()?.save().due_at();
+        let streams = self.context.streams.lock();
+        let due_at = |stream: &SharedStream| stream.lock().watch.as_ref()?.save().due_at();
         let expiry = self.node()?.lessor().next_expiry();
         streams
             .values()
@@ -439,7 +436,7 @@ impl Member {
 
     /// Whether the node has started.
     pub fn has_started(&self) -> bool {
-        lock(&self.context.unstarted).is_none()
+        self.context.unstarted.lock().is_none()
     }
 
     /// The store's revision, once the node runs.
@@ -455,7 +452,7 @@ impl Member {
 
     /// Why the member has stopped, if it has. The host must then start the object again.
     pub fn stopped(&self) -> Option<String> {
-        lock(&self.stopped).clone()
+        self.stopped.lock().clone()
     }
 }
 
@@ -463,7 +460,7 @@ impl Drop for Member {
     /// Ends the tasks and the node. They refer to each other, so they would not be freed otherwise.
     fn drop(&mut self) {
         self.executor.crash(TAG);
-        lock(&self.context.streams).clear();
+        self.context.streams.lock().clear();
     }
 }
 

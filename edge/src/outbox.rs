@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_core::error::{Code, Error};
 use coracle_core::platform::step::StepRuntime;
+use coracle_core::sync::Mutex;
 use coracle_gateway::pages::{JSON, content};
 use http::{HeaderValue, Response};
 use openraft_rt::AsyncRuntime;
@@ -102,7 +103,7 @@ struct Room {
 
 impl Outbox {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn push(&self, output: Output) {

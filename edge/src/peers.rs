@@ -2,7 +2,7 @@
 //! member.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use coracle_core::cluster::MemberIdentity;
 use coracle_core::error::Code;
 use coracle_core::platform::step::StepRuntime;
 use coracle_core::platform::{PeerTarget, Transport, TransportError};
+use coracle_core::sync::Mutex;
 use coracle_gateway::metrics::PeerCounts;
 use futures_channel::oneshot;
 use futures_util::FutureExt;
@@ -110,10 +111,6 @@ struct Waiting {
     answers: BTreeMap<u64, oneshot::Sender<Vec<u8>>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Peers {
     /// `own` resolves to the identity of this member when it is known.
     pub(crate) fn new(outbox: Outbox, own: oneshot::Receiver<MemberIdentity>) -> Peers {
@@ -123,7 +120,7 @@ impl Peers {
 
     /// Receives the answer to `message`, or `None` if the host could not deliver it.
     pub(crate) fn answered(&self, message: u64, data: Option<Vec<u8>>) {
-        let sender = lock(&self.0.waiting).answers.remove(&message);
+        let sender = self.0.waiting.lock().answers.remove(&message);
         if let (Some(sender), Some(data)) = (sender, data) {
             // Fails if the node has stopped waiting.
             let _ = sender.send(data);
@@ -132,11 +129,11 @@ impl Peers {
 
     /// The traffic with member `id`.
     pub(crate) fn counts(&self, id: u64) -> PeerCounts {
-        lock(&self.0.counts).get(&id).copied().unwrap_or_default()
+        self.0.counts.lock().get(&id).copied().unwrap_or_default()
     }
 
     fn count(&self, id: u64, change: impl FnOnce(&mut PeerCounts)) {
-        change(lock(&self.0.counts).entry(id).or_default());
+        change(self.0.counts.lock().entry(id).or_default());
     }
 
     /// Sends `content` to the member with the number `to`, and returns the encoded response.
@@ -165,7 +162,7 @@ impl Peers {
 
     fn deliver(&self, to: u32, data: Vec<u8>) -> oneshot::Receiver<Vec<u8>> {
         let (sender, answer) = oneshot::channel();
-        let mut waiting = lock(&self.0.waiting);
+        let mut waiting = self.0.waiting.lock();
         // A call that timed out has dropped the other end.
         waiting.answers.retain(|_, sender| !sender.is_canceled());
         waiting.last += 1;

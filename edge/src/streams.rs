@@ -2,8 +2,8 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{self, Poll, Wake, Waker};
 use std::time::Duration;
 
@@ -14,6 +14,7 @@ use coracle_core::api::etcdserverpb::{
 use coracle_core::error::{Code, Error};
 use coracle_core::node::{NodeWatch, SavedWatch};
 use coracle_core::platform::step::StepRuntime;
+use coracle_core::sync::Mutex;
 use coracle_gateway::pages::{JSON, content};
 use coracle_gateway::{ErrorForm, error_line, http_status};
 use futures_util::future::{Either, pending, select};
@@ -42,10 +43,6 @@ pub(crate) struct Stream {
 }
 
 pub(crate) type SharedStream = Arc<Mutex<Stream>>;
-
-pub(crate) fn lock(stream: &SharedStream) -> MutexGuard<'_, Stream> {
-    stream.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The lines of a response. The response begins with the first line, so that an earlier error can
 /// still set its status.
@@ -124,7 +121,7 @@ pub(crate) async fn serve(
             Either::Right(_) => Err(Error::NoLeader),
         }
     };
-    *lock(&stream) = Stream::default();
+    *stream.lock() = Stream::default();
     lines.end(&result).await;
     result
 }
@@ -154,9 +151,9 @@ async fn watch(
     if let Some(saved) = &request.head.saved {
         watch.resume(decode::<SavedWatch>(saved.clone().into())?);
     }
-    lock(stream).watch = Some(watch);
+    stream.lock().watch = Some(watch);
     let with = |work: &mut dyn FnMut(&mut NodeWatch<StepRuntime>)| {
-        lock(stream).watch.iter_mut().for_each(work);
+        stream.lock().watch.iter_mut().for_each(work);
     };
     let (mut half_closed, mut is_silent) = (false, false);
     loop {
@@ -178,7 +175,7 @@ async fn watch(
                 Either::Right((Either::Right(_), _)) => Next::Silence,
             }
         };
-        lock(stream).is_idle = false;
+        stream.lock().is_idle = false;
         match next {
             // A watcher keeps its keys in memory.
             Next::Request(Some(sent))
@@ -212,9 +209,9 @@ async fn send_response(
 ) -> Result<(), Error> {
     let mut piece = encoded(response);
     loop {
-        let is_last = lock(stream).watch.as_ref().is_none_or(|watch| watch.unsent_bytes() == 0);
+        let is_last = stream.lock().watch.as_ref().is_none_or(|watch| watch.unsent_bytes() == 0);
         lines.send_piece(piece, is_last).await?;
-        match &mut lock(stream).watch {
+        match &mut stream.lock().watch {
             Some(watch) if !is_last => piece = watch.next_piece()?,
             _ => return Ok(()),
         }
@@ -242,7 +239,7 @@ fn poll_response(
     may_idle: bool,
     cx: &task::Context<'_>,
 ) -> Poll<Result<WatchResponse, Error>> {
-    let Stream { is_idle, watch } = &mut *lock(stream);
+    let Stream { is_idle, watch } = &mut *stream.lock();
     *is_idle = false;
     task::ready!(request.context.memory.responses.poll_room(cx));
     let watch = watch.as_mut().ok_or(Error::Stopped)?;
@@ -264,9 +261,9 @@ async fn keep_alive(
     lines: &mut Lines<'_>,
 ) -> Result<(), Error> {
     loop {
-        lock(stream).is_idle = body.is_between_requests();
+        stream.lock().is_idle = body.is_between_requests();
         let Some(sent) = body.next(lines.call).await? else { return Ok(()) };
-        lock(stream).is_idle = false;
+        stream.lock().is_idle = false;
         let sent: LeaseKeepAliveRequest = decode(sent)?;
         lines.send(request.node.lease_keep_alive(&request.by, sent).await?).await?;
     }

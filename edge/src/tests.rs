@@ -7,12 +7,13 @@ mod sleep;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use coracle_core::platform::{Disk, File, MemoryDisk, SplitMix64};
+use coracle_core::sync::Mutex;
 use prost::Message;
 use serde_json::{Value, json};
 
@@ -38,49 +39,49 @@ struct Tables {
 
 impl Rows for MapRows {
     fn read_page(&self, id: u64, page: &mut [u8]) {
-        self.0.lock().unwrap().pages_read += 1;
-        if let Some(data) = self.0.lock().unwrap().pages.get(&id) {
+        self.0.lock().pages_read += 1;
+        if let Some(data) = self.0.lock().pages.get(&id) {
             page[..data.len()].copy_from_slice(data);
         }
     }
 
     fn write_page(&self, id: u64, data: &[u8]) {
-        self.0.lock().unwrap().written += 1;
-        self.0.lock().unwrap().pages.insert(id, data.to_vec());
+        self.0.lock().written += 1;
+        self.0.lock().pages.insert(id, data.to_vec());
     }
 
     fn remove_pages(&self, ids: Range<u64>) {
-        self.0.lock().unwrap().pages.retain(|id, _| !ids.contains(id));
+        self.0.lock().pages.retain(|id, _| !ids.contains(id));
     }
 
     fn files(&self) -> Vec<FileRow> {
-        self.0.lock().unwrap().files.values().cloned().collect()
+        self.0.lock().files.values().cloned().collect()
     }
 
     fn write_file(&self, file: &FileRow) {
-        self.0.lock().unwrap().files.insert(file.name.clone(), file.clone());
+        self.0.lock().files.insert(file.name.clone(), file.clone());
     }
 
     fn remove_file(&self, name: &str) {
-        self.0.lock().unwrap().files.remove(name);
+        self.0.lock().files.remove(name);
     }
 
     fn read_note(&self, name: &str) -> Option<Vec<u8>> {
-        self.0.lock().unwrap().notes.get(name).cloned()
+        self.0.lock().notes.get(name).cloned()
     }
 
     fn write_note(&self, name: &str, data: &[u8]) {
-        self.0.lock().unwrap().written += 1;
-        self.0.lock().unwrap().notes.insert(name.to_owned(), data.to_vec());
+        self.0.lock().written += 1;
+        self.0.lock().notes.insert(name.to_owned(), data.to_vec());
     }
 
     fn note_names(&self, prefix: &str) -> Vec<String> {
-        let notes = &self.0.lock().unwrap().notes;
+        let notes = &self.0.lock().notes;
         notes.keys().filter(|name| name.starts_with(prefix)).cloned().collect()
     }
 
     fn remove_notes(&self, prefix: &str) {
-        self.0.lock().unwrap().notes.retain(|name, _| !name.starts_with(prefix));
+        self.0.lock().notes.retain(|name, _| !name.starts_with(prefix));
     }
 }
 
@@ -146,7 +147,7 @@ fn a_removed_file_can_be_read_while_it_is_open_and_then_leaves_no_row() {
     // A new object starts with the same rows.
     let next = PageDisk::open(Box::new(rows.clone()));
     next.commit();
-    let left = rows.0.lock().unwrap();
+    let left = rows.0.lock();
     assert!(left.pages.is_empty() && left.files.is_empty());
 }
 

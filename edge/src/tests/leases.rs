@@ -52,7 +52,7 @@ impl Group {
     }
 
     fn written(&self) -> usize {
-        self.rows.iter().map(|rows| rows.0.lock().unwrap().written).sum()
+        self.rows.iter().map(|rows| rows.0.lock().written).sum()
     }
 }
 

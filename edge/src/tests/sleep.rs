@@ -37,7 +37,7 @@ impl Store {
     }
 
     fn take_pages_read(&self) -> usize {
-        std::mem::take(&mut self.rows.0.lock().unwrap().pages_read)
+        std::mem::take(&mut self.rows.0.lock().pages_read)
     }
 
     /// Opens a watch on a socket, with the state of an earlier one or with these requests.
@@ -131,7 +131,7 @@ fn a_start_after_sleep_reads_few_pages_and_a_monitor_causes_none() {
         for _ in 0..2 {
             store.fall_asleep();
             store.restart();
-            let files = store.rows.0.lock().unwrap().files.len();
+            let files = store.rows.0.lock().files.len();
             assert!(files < 10, "{files} files are left of the log");
             store.take_pages_read();
             assert_eq!(pages.map(|path| store.page(path, None)), awake);
@@ -139,8 +139,7 @@ fn a_start_after_sleep_reads_few_pages_and_a_monitor_causes_none() {
             assert!(store.take_pages_read() == 0 && !store.member.has_started());
             let all = json!({ "key": "AA==", "range_end": "AA==", "count_only": true });
             assert_eq!(store.ok("/v3/kv/range", "sesame", all)["count"], "399");
-            let (read, stored) =
-                (store.take_pages_read(), store.rows.0.lock().unwrap().pages.len());
+            let (read, stored) = (store.take_pages_read(), store.rows.0.lock().pages.len());
             assert!(read < 200 && stored > 1_200, "{read} of {stored}");
         }
         assert_eq!(store.ok("/v3/maintenance/hashkv", "sesame", json!({}))["hash"], hash);
