@@ -8,11 +8,12 @@ use bytes::Bytes;
 use redb::{ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition};
 
 use super::checked::CheckedFile;
+use super::contents::PAGE_ENTRIES;
 use super::layer::Layer;
 use super::record::{CHECKSUM, LOCATOR_MARK, Record, checksum, stored_locator};
 use super::size::Size;
 use super::values::{self, Epoch, Locator, Stored, ValueFile};
-use super::{BackendOptions, Bucket, Entries, PAGE_ENTRIES, Visit, closed, files};
+use super::{BackendOptions, Bucket, Entries, Visit, closed, files};
 use crate::error::{Fatal, hex};
 use crate::platform::{Disk, File};
 use crate::protocol;

@@ -72,7 +72,7 @@ impl Backend {
         &self,
         options: BackendOptions,
     ) -> Result<bool, DefragmentError> {
-        let mut writing = self.lock_writing();
+        let mut writing = self.writing.lock();
         self.check_not_failed()?;
         let mut copy = match writing.take() {
             Some(copy) => copy,

@@ -7,7 +7,7 @@ use super::database::Database;
 use super::defragment::Writing;
 use super::layer::Layer;
 use super::recent::Recent;
-use super::{Backend, BackendView, files};
+use super::{Backend, BackendOptions, BackendView, Restorer, files, own};
 use crate::error::Fatal;
 
 /// A complete file, newer than the current one, that can replace it. Flushes wait meanwhile.
@@ -29,9 +29,26 @@ pub struct Replaced<'a> {
 }
 
 impl Backend {
+    /// Begins a new database file for the chunks of another member's [`BackendView`] (a raft
+    /// snapshot). It keeps this member's [`own`] records.
+    pub fn restorer(&self) -> Result<Restorer, Fatal> {
+        let own = own::records(self)?;
+        let _numbering = self.numbering.lock();
+        Ok(Restorer::create(self.disk.clone(), self.same_format())?.keeping(own))
+    }
+
+    /// The options for a new database that an operator has not asked for. It must keep the current
+    /// format, so that the member can return to an older release.
+    pub(crate) fn same_format(&self) -> BackendOptions {
+        BackendOptions {
+            large_value_bytes: self.state().database.large_value_bytes(),
+            ..self.options
+        }
+    }
+
     /// Opens the file that a [`Restorer`](super::Restorer) has finished.
     pub fn restored(&self) -> Result<Restored<'_>, Fatal> {
-        let mut writing = self.lock_writing();
+        let mut writing = self.writing.lock();
         // A copy of the current file is no longer needed.
         drop(writing.take());
         let newest = files::newest_complete(&*self.disk)?;

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::contents::PAGE_ENTRIES;
 use super::database::Database;
 use super::values::locators;
-use super::{Backend, Bucket, PAGE_ENTRIES, Stored, files};
+use super::{Backend, Bucket, Stored, files};
 use crate::error::{Damage, Fatal};
 use crate::limits::SCRUB_STEP_BYTES;
 
@@ -25,7 +26,7 @@ pub(crate) struct DamagedValues {
 impl Backend {
     /// Checks the pages from `offset` on; returns how many bytes it has read, 0 at the end.
     pub(crate) fn scrub_pages(&self, offset: u64) -> Result<usize, Fatal> {
-        let _writing = self.lock_writing();
+        let _writing = self.writing.lock();
         let database = self.state().database.clone();
         if offset == 0 {
             // A deleted file stays readable while it is open.

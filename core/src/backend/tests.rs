@@ -5,8 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::contents::PAGE_BYTES;
 use super::*;
-use crate::platform::{Fault, FaultyDisk, MemoryDisk, SplitMix64};
+use crate::error::Fatal;
+use crate::platform::{Disk, Fault, FaultyDisk, MemoryDisk, SplitMix64};
 
 /// Small limits, which short tests reach.
 const OPTIONS: BackendOptions = BackendOptions {

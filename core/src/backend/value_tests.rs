@@ -5,7 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::*;
-use crate::platform::{Fault, FaultyDisk, MemoryDisk, SplitMix64};
+use crate::error::Fatal;
+use crate::platform::{Disk, Fault, FaultyDisk, MemoryDisk, SplitMix64};
 
 const OPTIONS: BackendOptions = BackendOptions {
     cache_bytes: 1 << 20,

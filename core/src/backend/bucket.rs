@@ -1,0 +1,60 @@
+//! The buckets into which the state is divided.
+
+/// A part of the state; the names on disk are etcd's bucket names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Bucket {
+    /// Every version of every key, by revision.
+    Key,
+    /// Leases, by identifier.
+    Lease,
+    Members,
+    MembersRemoved,
+    Alarm,
+    /// Single values: compaction revisions, the applied log ID, Raft's membership, and the member's
+    /// [`own`] records.
+    Meta,
+    /// Whether authentication is on, and the auth revision.
+    Auth,
+    /// Users, by name.
+    AuthUsers,
+    /// Roles, by name.
+    AuthRoles,
+    /// Facts about the whole cluster: its version, its protocol, a current downgrade.
+    Cluster,
+}
+
+impl Bucket {
+    /// All buckets, in the order of their numbers.
+    pub const ALL: [Bucket; 10] = [
+        Bucket::Key,
+        Bucket::Lease,
+        Bucket::Members,
+        Bucket::MembersRemoved,
+        Bucket::Alarm,
+        Bucket::Meta,
+        Bucket::Auth,
+        Bucket::AuthUsers,
+        Bucket::AuthRoles,
+        Bucket::Cluster,
+    ];
+
+    /// etcd's name of the bucket.
+    pub fn name(self) -> &'static str {
+        match self {
+            Bucket::Key => "key",
+            Bucket::Lease => "lease",
+            Bucket::Members => "members",
+            Bucket::MembersRemoved => "members_removed",
+            Bucket::Alarm => "alarm",
+            Bucket::Meta => "meta",
+            Bucket::Auth => "auth",
+            Bucket::AuthUsers => "authUsers",
+            Bucket::AuthRoles => "authRoles",
+            Bucket::Cluster => "cluster",
+        }
+    }
+
+    pub(super) fn from_number(number: u8) -> Option<Bucket> {
+        Bucket::ALL.get(usize::from(number)).copied()
+    }
+}

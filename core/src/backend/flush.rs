@@ -1,0 +1,108 @@
+//! Makes the pending writes durable, and stops writing at a close or after a failure.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::defragment::Writing;
+use super::layer::Layer;
+use super::{Backend, Bucket};
+use crate::error::Fatal;
+
+/// Flushed entries that are added to `recent` under one lock.
+const REMEMBER_BATCH: usize = 1_000;
+
+impl Backend {
+    /// Moves all writes so far into one durable transaction. Blocks, so call it off the node's
+    /// thread.
+    ///
+    /// After a failure the file's content is unknown, and every later flush fails, too.
+    pub fn flush(&self) -> Result<(), Fatal> {
+        self.flush_while(&mut self.writing.lock())
+    }
+
+    pub(super) fn flush_while(&self, writing: &mut Writing<'_>) -> Result<(), Fatal> {
+        let (layer, database) = {
+            let _batch = self.batch.lock();
+            // Checked while no batch is open: a batch that was aborted reports that before it
+            // releases the lock.
+            self.check_not_failed()?;
+            let mut state = self.state_mut();
+            if state.pending.is_empty() {
+                return Ok(());
+            }
+            let layer = Arc::new(std::mem::take(&mut state.pending));
+            state.flushing = Some(layer.clone());
+            (layer, state.database.clone())
+        };
+        let committed = database.commit(&layer).inspect_err(|_| self.fail())?;
+        if let Some(copy) = writing.as_mut() {
+            copy.follow(&layer);
+        }
+        self.limit_client_views(&database, &committed);
+        self.remember(&layer);
+        let flushed = {
+            let mut state = self.state_mut();
+            state.database = Arc::new(committed);
+            state.flushing.take()
+        };
+        // Dropped without the lock, because freeing many entries takes a while.
+        drop((layer, flushed));
+        Ok(())
+    }
+
+    /// Flushes, and stores which pages are free. Until the next flush, a start that
+    /// [trusts the disk](BackendOptions::trusts_disk) then reads only a few pages.
+    pub fn record_free_pages(&self) -> Result<(), Fatal> {
+        let mut writing = self.writing.lock();
+        self.flush_while(&mut writing)?;
+        let database = self.state().database.clone();
+        database.record_free_pages().inspect_err(|_| self.fail())
+    }
+
+    /// Flushes, and releases the disk: this backend does not change its files afterwards. Reads
+    /// continue. Blocks, so call it off the node's thread.
+    pub fn close(&self) -> Result<(), Fatal> {
+        let mut writing = self.writing.lock();
+        // An unfinished copy removes its file when it is dropped.
+        drop(writing.take());
+        let flushed = self.flush_while(&mut writing);
+        if flushed.is_ok() {
+            let database = self.state().database.clone();
+            if let Err(error) = database.record_close(&*self.disk) {
+                crate::log!(warn, %error, "the next start will check all pages of the database");
+            }
+        }
+        self.disk.fence_off();
+        flushed
+    }
+
+    /// Releases the disk without writing to it, so that the next start checks every page.
+    pub(crate) fn abandon(&self) {
+        self.fail();
+        self.disk.fence_off();
+    }
+
+    /// Adds the key values in `layer` to `recent`. Readers still use the layer as `flushing`
+    /// meanwhile.
+    fn remember(&self, layer: &Layer) {
+        let mut entries = layer.entries(Bucket::Key).iter().peekable();
+        while entries.peek().is_some() {
+            let mut state = self.state_mut();
+            for (key, value) in entries.by_ref().take(REMEMBER_BATCH) {
+                state.recent.set(key, value);
+            }
+        }
+    }
+
+    pub(super) fn check_not_failed(&self) -> Result<(), Fatal> {
+        match self.failed.load(Ordering::Acquire) {
+            true => Err(Fatal::Backend("an earlier failure left its contents unknown".into())),
+            false => Ok(()),
+        }
+    }
+
+    /// Refuses all further flushes, because the pending writes are incomplete.
+    pub(crate) fn fail(&self) {
+        self.failed.store(true, Ordering::Release);
+    }
+}

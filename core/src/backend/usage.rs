@@ -1,0 +1,52 @@
+//! The backend's sizes and counters, for the quota, the metrics and the checks of the disk.
+
+use std::sync::Arc;
+
+use super::{Backend, files};
+use crate::platform::Disk;
+
+impl Backend {
+    /// Bytes written since the last flush began.
+    pub fn pending_bytes(&self) -> usize {
+        self.state().pending.bytes()
+    }
+
+    /// The size that etcd's database file would have after the same writes. It shrinks only through
+    /// defragmentation. The actual file has another size.
+    pub fn size(&self) -> u64 {
+        let state = self.state();
+        let flushing = state.flushing.as_ref().map_or(0, |layer| layer.revision_bytes());
+        state.database.size().total_with(state.pending.revision_bytes() + flushing)
+    }
+
+    /// [`Backend::size`] at the last flush.
+    pub(crate) fn flushed_size(&self) -> u64 {
+        self.state().database.size().total_with(0)
+    }
+
+    /// How many bytes of [`Backend::size`] contain data, at the last flush.
+    pub fn size_in_use(&self) -> u64 {
+        self.state().database.size().in_use()
+    }
+
+    /// The bytes that the database's files take on the disk, at the last flush.
+    pub fn disk_bytes(&self) -> u64 {
+        self.state().database.disk_bytes()
+    }
+
+    /// How many more bytes fit on the database's disk; `None` if that is not known.
+    pub fn disk_free_bytes(&self) -> Option<u64> {
+        let name = files::name(self.state().database.number());
+        self.disk.free_bytes(&name)
+    }
+
+    /// The number of finished reads, writes and syncs; while it grows, the disk is working.
+    pub fn operations(&self) -> u64 {
+        self.disk.operations()
+    }
+
+    /// How many readers use the file at the moment, besides the backend itself: gets, scans, views.
+    pub fn open_reads(&self) -> u64 {
+        Arc::strong_count(&self.state().database).saturating_sub(1) as u64
+    }
+}
