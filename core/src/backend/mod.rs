@@ -30,6 +30,7 @@
 //! and the store then reads every large value. So damage that happened while the member was down
 //! is found at start. Later damage is found when a request or a scrub reads it from the disk.
 
+pub mod applied;
 mod bucket;
 pub(crate) mod changes;
 mod checked;

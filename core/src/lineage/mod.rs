@@ -30,13 +30,13 @@ use prost::Message;
 
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::{Digest, LineageEnd, TermStart};
+use crate::backend::applied::load_state;
 use crate::backend::changes::{hash_of_others, mix};
 use crate::backend::{Backend, Bucket};
 use crate::error::Fatal;
 use crate::limits::{LINEAGE_DIGESTS, LINEAGE_TERMS};
 use crate::mvcc::Store;
 use crate::notify::Notify;
-use crate::raft::storage::snapshot::load_state;
 use crate::sync::Mutex;
 
 /// The key of the [`pb::Lineage`] in [`Bucket::Meta`].

@@ -18,6 +18,7 @@ use super::{ORIGIN, TERM};
 use crate::api::coraclepb as pb;
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::api::mvccpb::KeyValue;
+use crate::backend::applied::applied_record;
 use crate::backend::{BackendOptions, Bucket, Restorer};
 use crate::cluster::{
     MemberIdentity, alarm_key, bootstrap_members, cluster_id, member_record, own_member,
@@ -26,7 +27,7 @@ use crate::cluster::{
 use crate::error::{Fatal, hex};
 use crate::mvcc::{FINISHED_COMPACTION, Revision, SCHEDULED_COMPACTION};
 use crate::platform::Disk;
-use crate::raft::storage::snapshot::{applied_record, first_term_record};
+use crate::raft::storage::snapshot::first_term_record;
 use crate::timeline::TIMES_PREFIX;
 
 /// Buckets that describe the snapshot's own cluster, or that are not needed.

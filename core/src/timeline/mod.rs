@@ -19,10 +19,10 @@ use crate::api::coraclepb::auth_command::Request as AuthRequest;
 use crate::api::coraclepb::command::Request;
 use crate::api::coraclepb::{BackupMark, Command, Position};
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
+use crate::backend::applied::load_state;
 use crate::backend::{Backend, Bucket};
 use crate::error::{Answer, Fatal};
 use crate::mvcc::Store;
-use crate::raft::storage::snapshot::load_state;
 use crate::sync::Mutex;
 
 /// The key of the [`BackupMark`]. Snapshots in etcd's format leave it out, so a restored cluster

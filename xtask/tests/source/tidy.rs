@@ -40,11 +40,13 @@ impl Source {
         self.text.lines().enumerate().map(|(index, line)| (index + 1, line))
     }
 
-    /// The lines before the unit tests, without comments.
+    /// The lines before the unit tests, without comments. `mod tests;` does not end the code.
     fn code(&self) -> impl Iterator<Item = (usize, &str)> {
+        let next_lines = self.text.lines().skip(1).chain([""]);
         self.lines()
-            .take_while(|(_, line)| *line != "#[cfg(test)]")
-            .map(|(number, line)| (number, line.split("//").next().unwrap_or_default()))
+            .zip(next_lines)
+            .take_while(|((_, line), next)| *line != "#[cfg(test)]" || next.ends_with(';'))
+            .map(|((number, line), _)| (number, line.split("//").next().unwrap_or_default()))
     }
 
     fn place(&self, number: usize, what: &str) -> String {
@@ -292,4 +294,10 @@ fn mvcc_does_not_depend_on_raft_or_watch() {
     let mvcc = |source: &Source| source.is_in("core/src/mvcc") && !source.is_test();
     let above = ["crate::raft", "crate::node", "crate::watch", "crate::lease"];
     expect_none("mvcc is below raft, leases and watchers", &uses(mvcc, &above));
+}
+
+#[test]
+fn the_timeline_does_not_depend_on_raft() {
+    let timeline = |source: &Source| source.is_in("core/src/timeline");
+    expect_none("a restore uses the timeline without Raft", &uses(timeline, &["raft::"]));
 }

@@ -9,11 +9,11 @@ use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
 use crate::auth::Caller;
 use crate::backend::Bucket;
+use crate::backend::applied::{applied_record, load_state};
 use crate::error::{Code, Error};
 use crate::node::{InitialClusterState, NodeConfig, REPLACE_FILE, StopReason};
 use crate::platform::Disk;
 use crate::platform::step::Tag;
-use crate::raft::storage::snapshot::{applied_record, load_state};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Three heartbeats.

@@ -4,17 +4,15 @@
 //! log may be purged up to there. The data is read when a follower needs it.
 
 use bytes::Bytes;
-use prost::Message;
 
 use super::log::DurableEnd;
 use crate::api::coraclepb::{AppliedState, LineageEnd, Position};
 use crate::backend::Contents;
+use crate::backend::applied::{applied_record, load_state, state_in};
 use crate::backend::{Backend, BackendView, Bucket, Restorer};
 use crate::error::{Fatal, hex};
 use crate::raft::types::{LogId, StoredMembership};
 
-/// The key in the Meta bucket for the applied log ID and Raft's membership.
-const APPLIED_KEY: &[u8] = b"applied";
 /// The key in the Meta bucket for the term in which a restored member begins.
 const FIRST_TERM_KEY: &[u8] = b"first term";
 
@@ -48,11 +46,6 @@ pub fn store_applied(
     backend.put(Bucket::Meta, key, record);
 }
 
-/// The key in the Meta bucket and the value for the applied state.
-pub fn applied_record(state: &AppliedState) -> (Bytes, Bytes) {
-    (Bytes::from_static(APPLIED_KEY), state.encode_to_vec().into())
-}
-
 /// The key in the Meta bucket and the value for the term in which a restored member begins.
 pub fn first_term_record(term: u64) -> (Bytes, Bytes) {
     (Bytes::from_static(FIRST_TERM_KEY), Bytes::copy_from_slice(&term.to_be_bytes()))
@@ -75,24 +68,14 @@ pub fn load_applied(backend: &Backend) -> Result<(Option<LogId>, StoredMembershi
     applied_in(load_state(backend)?)
 }
 
-/// The same record as a message.
-pub fn load_state(backend: &Backend) -> Result<AppliedState, Fatal> {
-    decode_state(backend.get(Bucket::Meta, APPLIED_KEY)?)
-}
-
 /// The same for a view, whose content may be older than the backend's.
 pub fn view_applied(view: &BackendView) -> Result<(Option<LogId>, StoredMembership), Fatal> {
-    applied_in(decode_state(view.get(Bucket::Meta, APPLIED_KEY)?)?)
+    applied_in(state_in(view)?)
 }
 
 /// The last command in `view` that a backup contains.
 pub fn view_position(view: &BackendView) -> Result<Option<Position>, Fatal> {
-    Ok(decode_state(view.get(Bucket::Meta, APPLIED_KEY)?)?.position)
-}
-
-fn decode_state(stored: Option<Bytes>) -> Result<AppliedState, Fatal> {
-    AppliedState::decode(stored.unwrap_or_default())
-        .map_err(|error| Fatal::Backend(format!("the applied-state record: {error}")))
+    Ok(state_in(view)?.position)
 }
 
 fn applied_in(state: AppliedState) -> Result<(Option<LogId>, StoredMembership), Fatal> {

@@ -14,6 +14,7 @@ use super::end_file::EndFile;
 use super::{LogHost, LogOptions, LogStore, replay};
 use crate::api::coraclepb as pb;
 use crate::backend::Backend;
+use crate::backend::applied::load_state;
 use crate::error::{Damage, Fatal};
 use crate::platform::Disk;
 use crate::raft::types::{AsyncRuntime, LogId};
@@ -73,7 +74,7 @@ impl<R: AsyncRuntime> LogStore<R> {
         options: LogOptions,
         alone: bool,
     ) -> Result<LogStore<R>, Fatal> {
-        let state = snapshot::load_state(backend)?;
+        let state = load_state(backend)?;
         let applied = state.last_applied.map(LogId::from);
         // A restored database has applied entries of term 0, which never were in a log.
         let had_log = applied.is_some_and(|applied| applied.leader_id.term > 0) && !alone;

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use coracle_core::api::coraclepb::command::Request;
+use coracle_core::backend::applied::load_state;
 use coracle_core::backend::{Backend, BackendOptions, Bucket};
 use coracle_core::cluster::MemberIdentity;
 use coracle_core::mvcc::{Revision, Store};
 use coracle_core::node::NodeConfig;
 use coracle_core::platform::Disk;
-use coracle_core::raft::storage::snapshot::{load_first_term, load_state};
+use coracle_core::raft::storage::snapshot::load_first_term;
 
 use super::log::REQUEST;
 use super::requests::translate;
