@@ -10,9 +10,6 @@ use std::time::Duration;
 
 use crate::sync::Mutex;
 
-/// Returns the time since an arbitrary start.
-pub type Clock = Arc<dyn Fn() -> Duration + Send + Sync>;
-
 /// The values of a histogram; buckets are cumulative, as in Prometheus.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Histogram {
@@ -101,7 +98,6 @@ impl Distribution {
 
 /// All metrics of one node.
 pub struct Meters {
-    clock: Clock,
     /// Durations of applying entries, by operation and success.
     apply: Mutex<BTreeMap<(&'static str, bool), Distribution>>,
     /// Durations of reading ranges, by success.
@@ -166,12 +162,11 @@ impl Default for PeerMeters {
     }
 }
 
-impl Meters {
-    pub fn new(clock: Clock) -> Meters {
+impl Default for Meters {
+    fn default() -> Meters {
         let fine = || Distribution::new(0.0001, 20);
         let disk = || Distribution::new(0.001, 14);
         Meters {
-            clock,
             apply: Mutex::default(),
             range: [fine(), fine()],
             read_indexes_slow: Counter::default(),
@@ -198,19 +193,11 @@ impl Meters {
             peers: Mutex::default(),
         }
     }
+}
 
-    pub fn now(&self) -> Duration {
-        (self.clock)()
-    }
-
-    /// The time since `start`, a result of [`Meters::now`].
-    pub fn since(&self, start: Duration) -> Duration {
-        self.now().saturating_sub(start)
-    }
-
-    /// Records that applying an entry has ended; it began at `start`.
-    pub fn applied(&self, operation: &'static str, success: bool, start: Duration) {
-        let took = self.since(start);
+impl Meters {
+    /// Records how long applying an entry took.
+    pub fn applied(&self, operation: &'static str, success: bool, took: Duration) {
         let mut apply = self.apply.lock();
         let distribution =
             apply.entry((operation, success)).or_insert_with(|| Distribution::new(0.0001, 20));
@@ -224,9 +211,9 @@ impl Meters {
         all.map(|((operation, success), took)| (*operation, *success, took.histogram())).collect()
     }
 
-    /// Records that reading a range has ended; it began at `start`.
-    pub fn ranged(&self, success: bool, start: Duration) {
-        self.range[usize::from(success)].took(self.since(start));
+    /// Records how long reading a range took.
+    pub fn ranged(&self, success: bool, took: Duration) {
+        self.range[usize::from(success)].took(took);
     }
 
     /// The durations of successful or of failed ranges.

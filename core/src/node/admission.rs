@@ -60,7 +60,7 @@ impl<R: AsyncRuntime> Node<R> {
             self.linearize().await?;
             self.permit(who).command(request)?;
         }
-        let begun = self.meters.now();
+        let begun = self.clock.now();
         let (mut share, mut taken) = (self.response_budget.reserve(), 0);
         loop {
             let mut bytes = 0;
@@ -71,11 +71,11 @@ impl<R: AsyncRuntime> Node<R> {
                 return Ok(share);
             }
             share = self.response_budget.reserve();
-            if share.try_take(bytes, self.meters.now()) {
+            if share.try_take(bytes, self.clock.now()) {
                 return Ok(share);
             }
-            while !share.try_take(bytes, self.meters.now()) {
-                if self.meters.since(begun) > RESPONSE_BUDGET_WAIT {
+            while !share.try_take(bytes, self.clock.now()) {
+                if self.clock.since(begun) > RESPONSE_BUDGET_WAIT {
                     return Err(budget_exhausted());
                 }
                 R::sleep(BUDGET_RETRY).await;

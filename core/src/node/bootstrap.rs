@@ -15,7 +15,7 @@ use crate::cluster::{
     own_member,
 };
 use crate::error::Fatal;
-use crate::platform::{Platform, parse_peer_url};
+use crate::platform::{Clock, Platform, parse_peer_url};
 use crate::raft::types::AsyncRuntime;
 
 /// `--name` of a member that is started without the flag.
@@ -64,6 +64,7 @@ impl Bootstrap {
 pub(super) async fn bootstrap<R: AsyncRuntime>(
     config: &NodeConfig,
     platform: &dyn Platform,
+    clock: &Clock,
     backend: &Backend,
     members: &Members,
 ) -> Result<Bootstrap, StartError> {
@@ -90,7 +91,7 @@ pub(super) async fn bootstrap<R: AsyncRuntime>(
             }
         }
         InitialClusterState::Existing => {
-            (join::<R>(config, platform, members).await?, BTreeSet::new())
+            (join::<R>(config, platform, clock, members).await?, BTreeSet::new())
         }
     };
     let has_run = members.get(identity.member_id).is_some_and(|own| !own.client_ur_ls.is_empty());

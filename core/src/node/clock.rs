@@ -94,12 +94,12 @@ impl Jumps {
 
 impl<R: AsyncRuntime> Node<R> {
     pub(super) fn note_clock(&self, peer: u64, unix_millis: u64) {
-        self.peer_clocks.readings.lock().insert(peer, (self.platform.monotonic(), unix_millis));
+        self.peer_clocks.readings.lock().insert(peer, (self.clock.now(), unix_millis));
     }
 
     /// The clocks of the peers that have answered lately; `None` for one of an older release.
     fn peer_times(&self) -> Vec<Option<u64>> {
-        let (now, mut readings) = (self.platform.monotonic(), self.peer_clocks.readings.lock());
+        let (now, mut readings) = (self.clock.now(), self.peer_clocks.readings.lock());
         readings.retain(|_, (at, _)| now.saturating_sub(*at) < READING_LIFE);
         let current = |&(at, read): &(Duration, u64)| {
             (read != 0).then(|| read.saturating_add(now.saturating_sub(at).as_millis() as u64))
@@ -124,7 +124,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// As [`Node::cluster_time`], but `None` for some minutes after that has jumped.
     pub fn trusted_time(&self) -> Option<u64> {
         let last_command = self.position().map_or(0, |it| it.unix_millis);
-        let now = Reading { at: self.platform.monotonic(), unix_millis: self.cluster_time() };
+        let now = Reading { at: self.clock.now(), unix_millis: self.cluster_time() };
         self.peer_clocks.jumps.lock().trusts(now, last_command).then_some(now.unix_millis)
     }
 

@@ -63,9 +63,9 @@ impl<R: AsyncRuntime> Node<R> {
     pub(super) async fn refuse_last_writes(&self) {
         let (limit, quiet) = (self.config.election_timeout, self.config.heartbeat_interval * 3);
         let received_at = || *self.forwards.received_at.lock();
-        let (begun, mut last) = (self.meters.now(), received_at());
-        while last.is_some_and(|at| self.meters.since(at) < limit * 2)
-            && self.meters.since(begun) + quiet <= limit
+        let (begun, mut last) = (self.clock.now(), received_at());
+        while last.is_some_and(|at| self.clock.since(at) < limit * 2)
+            && self.clock.since(begun) + quiet <= limit
         {
             R::sleep(quiet).await;
             last = received_at().filter(|at| Some(*at) != last);

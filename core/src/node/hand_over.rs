@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use super::leadership::Leadership;
 use crate::error::Error;
 use crate::humanize::humanize_duration;
-use crate::meters::Meters;
+use crate::platform::Clock;
 use crate::raft::Consensus;
 use crate::raft::types::AsyncRuntime;
 
@@ -16,7 +16,7 @@ pub(super) struct HandOver<R: AsyncRuntime> {
     pub own_id: u64,
     pub consensus: Arc<Consensus<R>>,
     pub leadership: Arc<Leadership>,
-    pub meters: Arc<Meters>,
+    pub clock: Clock,
     pub election_timeout: Duration,
 }
 
@@ -35,7 +35,7 @@ impl<R: AsyncRuntime> HandOver<R> {
     /// Transfers the leadership to one of `successors` and waits until it leads, at most for
     /// `limit`.
     pub(super) async fn to_one_of(&self, successors: &[u64], limit: Duration) -> Result<(), Error> {
-        let begun = self.meters.now();
+        let begun = self.clock.now();
         let moved = async {
             self.consensus.transfer_leadership(successors.to_vec()).boxed().await;
             loop {
@@ -59,7 +59,7 @@ impl<R: AsyncRuntime> HandOver<R> {
             local_member_id,
             former_leader_member_id = local_member_id,
             new_leader_member_id = format!("{leader:x}"),
-            took = humanize_duration(self.meters.since(begun)),
+            took = humanize_duration(self.clock.since(begun)),
             "leadership transfer finished"
         );
         Ok(())

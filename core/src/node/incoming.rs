@@ -130,7 +130,7 @@ impl<R: AsyncRuntime> Node<R> {
         let is_abandoned = |transfer: &mut Transfer| {
             let is_earlier = transfer.key.vote.is_some_and(|vote| vote.term < role.term);
             let is_stale = is_earlier && role.leader.is_some();
-            let is_silent = self.meters.since(transfer.moved) >= STANDSTILL;
+            let is_silent = self.clock.since(transfer.moved) >= STANDSTILL;
             transfer.restorer.is_some() && (is_stale || is_silent)
         };
         let Some(transfer) = self.incoming.lock().take_if(is_abandoned) else { return };
@@ -155,12 +155,12 @@ impl<R: AsyncRuntime> Node<R> {
                 incoming_snapshot_index = index_of(&chunk),
                 incoming_snapshot_size_bytes = chunk.offset,
                 incoming_snapshot_size = humanize_bytes(chunk.offset),
-                download_took = humanize_duration(self.meters.since(begun)),
+                download_took = humanize_duration(self.clock.since(begun)),
                 "received and saved database snapshot"
             );
             let vote = self.consensus.install_received(chunk, *restorer).await?;
             work.end(|transfer| (transfer.installed, transfer.in_flight) = (Some(vote), None))?;
-            self.meters.peer(from).snapshot_receive.took(self.meters.since(begun));
+            self.meters.peer(from).snapshot_receive.took(self.clock.since(begun));
             return Ok(vote);
         }
         let next = chunk.offset + chunk.data.len() as u64;
@@ -174,14 +174,14 @@ impl<R: AsyncRuntime> Node<R> {
         let restorer = written.await.map_err(PeerError::failed)?;
         work.end(|transfer| {
             (transfer.next, transfer.restorer) = (next, Some(restorer));
-            transfer.moved = self.meters.now();
+            transfer.moved = self.clock.now();
         })?;
         Ok(sender)
     }
 
     /// Decides what to do with `chunk`. A first chunk begins a transfer and ends any other.
     fn next_step(&self, key: Key, chunk: &pb::SnapshotChunk) -> Result<Step, PeerError> {
-        let (now, operations) = (self.meters.now(), self.state.backend.operations());
+        let (now, operations) = (self.clock.now(), self.state.backend.operations());
         let mut place = self.incoming.lock();
         let known = place.as_mut().filter(|transfer| transfer.key == key);
         let Some(transfer) = known.filter(|_| chunk.offset > 0 || chunk.again) else {

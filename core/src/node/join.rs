@@ -16,7 +16,7 @@ use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::etcdserverpb::Member;
 use crate::cluster::{MemberIdentity, Members, Version};
-use crate::platform::{PeerTarget, Platform};
+use crate::platform::{Clock, PeerTarget, Platform};
 use crate::protocol;
 use crate::raft::types::AsyncRuntime;
 
@@ -32,14 +32,15 @@ const STRAGGLER_PATIENCE: Duration = Duration::from_secs(1);
 pub(super) async fn join<R: AsyncRuntime>(
     config: &NodeConfig,
     platform: &dyn Platform,
+    clock: &Clock,
     members: &Members,
 ) -> Result<MemberIdentity, StartError> {
-    let begin = platform.monotonic();
+    let begin = clock.now();
     let mut answers = Answers::default();
     let config = &mut config.clone();
     loop {
         answers.collect::<R>(config, platform).await;
-        let waited = platform.monotonic().saturating_sub(begin);
+        let waited = clock.since(begin);
         if answers.find_own(config).is_err()
             && let Some(urls) = answers.other_names(config, platform).await
         {

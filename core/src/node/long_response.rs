@@ -216,7 +216,7 @@ impl<R: AsyncRuntime> LongResponse<R> {
         let (length, count) = (encoder.length, encoder.count);
         let unsent = Arc::new(Mutex::new(Some(encoder)));
         let evicted = unsent.clone();
-        reservation.begin_sending(node.meters.now(), move || drop(evicted.lock().take()));
+        reservation.begin_sending(node.clock.now(), move || drop(evicted.lock().take()));
         LongResponse { node, unsent, length, count, reservation, ended: Error::read_too_slowly }
     }
 
@@ -241,7 +241,7 @@ impl<R: AsyncRuntime> LongResponse<R> {
             }
             piece => self.node.or_stop(piece)?,
         };
-        self.reservation.sent(encoder.memory(), self.node.meters.now());
+        self.reservation.sent(encoder.memory(), self.node.clock.now());
         Ok((!piece.is_empty()).then(|| piece.into()))
     }
 }

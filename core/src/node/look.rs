@@ -34,6 +34,6 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// Returns all leases. Only the leader knows how much time they have left.
     pub fn look_at_leases(&self) -> Vec<LeaseView> {
-        self.state.lessor.look(self.platform.monotonic())
+        self.state.lessor.look(self.clock.now())
     }
 }

@@ -76,7 +76,7 @@ use crate::apply::Applier;
 use crate::cluster::MemberIdentity;
 use crate::error::Error;
 use crate::meters::{Histogram, Meters};
-use crate::platform::{Platform, Transport};
+use crate::platform::{Clock, Platform, Transport};
 use crate::raft::storage::log::LogMetrics;
 use crate::raft::types::AsyncRuntime;
 use crate::raft::{Consensus, LogStore, StateMachineShared};
@@ -86,6 +86,7 @@ use crate::trace::Trace;
 /// executor in all other hosts.
 pub struct Node<R: AsyncRuntime> {
     platform: Arc<dyn Platform>,
+    clock: Clock,
     /// Compares the members' data with each request.
     transport: Arc<dyn Transport>,
     config: Arc<NodeConfig>,
@@ -121,7 +122,7 @@ pub struct Node<R: AsyncRuntime> {
     counters: Counters,
     commit_stall: CommitStall,
     meters: Arc<Meters>,
-    /// When the node was started, by [`Platform::monotonic`].
+    /// When the node was started, by `clock`.
     started: Duration,
 }
 
@@ -290,7 +291,7 @@ impl<R: AsyncRuntime> Node<R> {
             self.consensus.quorum_silence()
         } else {
             let heard = Duration::from_millis(self.leadership.heard_millis.load(Ordering::Relaxed));
-            self.platform.monotonic().saturating_sub(heard)
+            self.clock.since(heard)
         };
         role.leader.filter(|_| silence < self.config.election_timeout * 2)
     }

@@ -163,7 +163,7 @@ impl<R: AsyncRuntime> Node<R> {
         let answer = self.append_entries(from, message).await;
         if answer.as_ref().is_ok_and(|answer| answer.kind() != Kind::HigherVote) {
             self.commit_stall.of_leader.store(cannot_commit, Ordering::Relaxed);
-            let now = self.platform.monotonic().as_millis() as u64;
+            let now = self.clock.now().as_millis() as u64;
             self.leadership.heard_millis.store(now.saturating_sub(silence), Ordering::Relaxed);
         }
         Ok(pb::AppendEntriesResponse {

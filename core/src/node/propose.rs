@@ -216,7 +216,7 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// Proposes the commands that another member forwarded. They are never forwarded again.
     pub(super) async fn handle_propose(&self, message: Propose) -> ProposeResponse {
-        *self.forwards.received_at.lock() = Some(self.meters.now());
+        *self.forwards.received_at.lock() = Some(self.clock.now());
         let proposals = message.commands.into_iter().map(|command| async move {
             match self.propose_forwarded(command).await {
                 Ok(index) => ProposeResult { index, error: None },
@@ -232,7 +232,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// command waits here, because a refusal would cost another round trip.
     async fn propose_forwarded(&self, command: Bytes) -> Result<u64, Error> {
         let change = self.check_on_leader(&command)?;
-        let begun = self.meters.now();
+        let begun = self.clock.now();
         loop {
             match self.submit(command.clone(), change).await {
                 // If applying it fails, the member that forwarded it gets the same error from its
@@ -242,7 +242,7 @@ impl<R: AsyncRuntime> Node<R> {
                 Err(ProposeError::Stopped) => return Err(Error::NotLeader),
                 Err(ProposeError::NotAccepted) => {}
             }
-            let gives_up = self.meters.since(begun) >= self.config.election_timeout;
+            let gives_up = self.clock.since(begun) >= self.config.election_timeout;
             if gives_up
                 || !self.leadership.role().is_leader
                 || self.pause_for_leader().await.is_err()

@@ -139,26 +139,26 @@ impl<R: AsyncRuntime> Node<R> {
                 under_way.next().await;
             }
             // Further reads join the batch during this pause, which ends with the last answer.
-            let pause = spacing(under_way.len()).saturating_sub(self.meters.since(last_begun));
+            let pause = spacing(under_way.len()).saturating_sub(self.clock.since(last_begun));
             if !pause.is_zero() {
                 let _ = R::timeout(pause, under_way.by_ref().count()).await;
             }
             let batch = self.read_index.take();
             if !batch.is_empty() {
-                last_begun = self.meters.now();
+                last_begun = self.clock.now();
                 under_way.push(self.confirm_batch(batch));
             }
         }
     }
 
     async fn confirm_batch(self: &Arc<Self>, batch: Vec<Waiter>) {
-        let start = self.meters.now();
+        let start = self.clock.now();
         let confirm = R::timeout(self.request_timeout(), self.confirm_read_index());
         let result = confirm.await.unwrap_or(Err(Error::Timeout));
-        if self.meters.since(start) > SLOW_READ_INDEX {
+        if self.clock.since(start) > SLOW_READ_INDEX {
             self.meters.read_indexes_slow.add(1);
             let retry_timeout = humanize_duration(SLOW_READ_INDEX);
-            if self.read_index.may_warn(start, self.meters.now()) {
+            if self.read_index.may_warn(start, self.clock.now()) {
                 crate::log!(
                     warn,
                     retry_timeout,

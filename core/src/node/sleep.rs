@@ -41,9 +41,9 @@ impl<R: AsyncRuntime> Node<R> {
         deadlines: BTreeMap<i64, Duration>,
     ) -> Result<(), Error> {
         self.linearize().await?;
-        self.state.lessor.resume(self.platform.monotonic(), deadlines);
+        self.state.lessor.resume(self.clock.now(), deadlines);
         loop {
-            let expired = self.state.lessor.expired(self.platform.monotonic(), LEASE_REVOKE_RATE);
+            let expired = self.state.lessor.expired(self.clock.now(), LEASE_REVOKE_RATE);
             if expired.is_empty() {
                 return Ok(());
             }

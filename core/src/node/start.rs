@@ -24,9 +24,8 @@ use crate::backend::{Backend, DefragmentError};
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
 use crate::limits::CATCHUP_LOG_BYTES;
-use crate::meters::Meters;
 use crate::mvcc::{Loaded, Store};
-use crate::platform::{Platform, Transport};
+use crate::platform::{Clock, Platform, Transport};
 use crate::quota::Quota;
 use crate::raft::storage::log::{LogHost, LogOptions, LogOwner, check_database};
 use crate::raft::storage::snapshot::load_applied;
@@ -81,6 +80,7 @@ impl<R: AsyncRuntime> Node<R> {
             on_removed: removed_handler(stop),
             on_damage: Arc::new(move |fatal| _ = reported.report(fatal)),
             meters: shared.meters.clone(),
+            clock: shared.clock.clone(),
             trace: platform.trace(),
         };
         let long_keys = config.limits.long_apply_keys;
@@ -128,10 +128,11 @@ async fn open<R: AsyncRuntime>(
     platform: &Arc<dyn Platform>,
 ) -> Result<Opened<R>, StartError> {
     let disk = platform.disk();
+    let clock = Clock::of(platform);
     let stop = Arc::new(StopSignal::default());
     let backend = open_backend(config, platform)?;
     let members = Arc::new(Members::open_knowing(backend.clone(), config.newest_protocol)?);
-    let start = bootstrap::bootstrap::<R>(config, &**platform, &backend, &members).await?;
+    let start = bootstrap::bootstrap::<R>(config, &**platform, &clock, &backend, &members).await?;
     let file = || MemberFile::of(start.identity, &backend, &members);
     // A member that still has its log can apply it again.
     if start.directory == Directory::Wiped && !crate::wal::is_on(&*disk)? {
@@ -149,7 +150,7 @@ async fn open<R: AsyncRuntime>(
         file()?.store(&members, &*disk)?;
     }
     let state = Arc::new(open_applier(config, &**platform, &backend, &members)?);
-    let shared = Arc::new(shared(config, platform, &healing, &meters(platform)));
+    let shared = Arc::new(shared(config, platform, &healing));
     let log = open_log(config, platform, &shared, &start, &state).await?;
 
     let former_promise = start.store(config, &backend)?;
@@ -201,7 +202,7 @@ impl<R: AsyncRuntime> Opened<R> {
             own_id: start.identity.member_id,
             consensus: consensus.clone(),
             leadership: leadership.clone(),
-            meters: shared.meters.clone(),
+            clock: shared.clock.clone(),
             election_timeout: config.election_timeout,
         };
         let source = Source {
@@ -214,11 +215,12 @@ impl<R: AsyncRuntime> Opened<R> {
         };
         Node {
             identity: start.identity,
-            started: platform.monotonic(),
+            started: shared.clock.now(),
             response_budget: Arc::new(ResponseBudget::new(config.limits.response_budget_bytes)),
             counters: Default::default(),
             commit_stall: Default::default(),
             meters: shared.meters.clone(),
+            clock: shared.clock.clone(),
             peer_clocks: Default::default(),
             incoming: Default::default(),
             trace: platform.trace(),
@@ -258,6 +260,7 @@ impl<R: AsyncRuntime> Opened<R> {
             healing: self.healing.clone(),
             stop: self.stop.clone(),
             meters: self.shared.meters.clone(),
+            clock: self.shared.clock.clone(),
         };
         SpaceKeeper {
             own_id: self.start.identity.member_id,
@@ -268,6 +271,7 @@ impl<R: AsyncRuntime> Opened<R> {
             leadership: leadership.clone(),
             transport: transport.clone(),
             platform: platform.clone(),
+            clock: self.shared.clock.clone(),
             config: config.clone(),
             turn: Default::default(),
         }
@@ -347,11 +351,10 @@ async fn open_log<R: AsyncRuntime>(
     start: &Bootstrap,
     Applier { backend, members, .. }: &Applier,
 ) -> Result<LogStore<R>, StartError> {
-    let clock = platform.clone();
     let host = LogHost {
         disk: platform.disk(),
         worker: platform.worker("wal"),
-        clock: Arc::new(move || clock.monotonic()),
+        clock: shared.clock.clone(),
         on_fatal: shared.on_fatal.clone(),
         trace: platform.trace(),
     };
@@ -380,16 +383,6 @@ async fn open_log<R: AsyncRuntime>(
         force_new_cluster(&log, start, backend).await?;
     }
     Ok(log)
-}
-
-fn meters(platform: &Arc<dyn Platform>) -> Arc<Meters> {
-    let clock = platform.clone();
-    Arc::new(Meters::new(Arc::new(move || clock.monotonic())))
-}
-
-fn slow_applies(config: &NodeConfig, platform: &Arc<dyn Platform>) -> SlowApplies {
-    let clock = platform.clone();
-    SlowApplies::new(config.warning_apply_duration, Arc::new(move || clock.monotonic()))
 }
 
 /// Makes this member the only voter. Returns false if there is no log and no state to do that with.
@@ -454,7 +447,6 @@ fn shared(
     config: &NodeConfig,
     platform: &Arc<dyn Platform>,
     healing: &Arc<Healing>,
-    meters: &Arc<Meters>,
 ) -> StateMachineShared {
     let healing = healing.clone();
     StateMachineShared {
@@ -464,8 +456,9 @@ fn shared(
         worker: platform.worker("backend"),
         on_fatal: Arc::new(move |fatal| healing.fail(fatal)),
         trace: platform.trace(),
-        slow: slow_applies(config, platform),
-        meters: meters.clone(),
+        slow: SlowApplies::new(config.warning_apply_duration),
+        meters: Arc::default(),
+        clock: Clock::of(platform),
     }
 }
 

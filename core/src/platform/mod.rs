@@ -4,12 +4,14 @@
 //! simulator) implements these small traits, and the code above them is the same everywhere.
 
 mod blocking;
+mod clock;
 mod disk;
 mod faulty_disk;
 mod memory_disk;
 mod password_hash;
 
 pub use blocking::{in_steps, on_worker, yield_now};
+pub use clock::Clock;
 pub use disk::{DAMAGED_PREFIX, Disk, File};
 pub use faulty_disk::{Fault, FaultyDisk, SplitMix64, survivors};
 pub use memory_disk::MemoryDisk;

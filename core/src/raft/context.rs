@@ -24,7 +24,7 @@ use super::types::{LogId, Metrics, TypeConfig};
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
 use crate::meters::Meters;
-use crate::platform::Transport;
+use crate::platform::{Clock, Transport};
 use crate::sync::Mutex;
 use crate::trace::Trace;
 
@@ -38,6 +38,7 @@ pub struct ConsensusHost {
     /// Called when the state cannot be read for a snapshot.
     pub on_damage: Arc<dyn Fn(Fatal) + Send + Sync>,
     pub meters: Arc<Meters>,
+    pub clock: Clock,
     pub trace: Trace,
 }
 
@@ -76,7 +77,7 @@ impl<R: AsyncRuntime> Context<R> {
     ) -> Result<Context<R>, ConsensusError> {
         let timeouts = Timeouts::new(options.heartbeat_interval, options.election_timeout)?;
         let state = Mutex::new(State {
-            timer: ElectionTimer::start(host.meters.now(), options.former_promise),
+            timer: ElectionTimer::start(host.clock.now(), options.former_promise),
             ballot: Ballot::default(),
             recovery: LogRecovery::new(log.is_new() && !options.may_be_wiped),
             followers: Followers::default(),
@@ -95,11 +96,11 @@ impl<R: AsyncRuntime> Context<R> {
     }
 
     pub(super) fn now(&self) -> Duration {
-        self.host.meters.now()
+        self.host.clock.now()
     }
 
     pub(super) fn since(&self, earlier: Duration) -> Duration {
-        self.host.meters.since(earlier)
+        self.host.clock.since(earlier)
     }
 
     /// The members that vote, by the last membership in the log; none before openraft has read it.

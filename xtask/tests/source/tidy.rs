@@ -301,3 +301,10 @@ fn the_timeline_does_not_depend_on_raft() {
     let timeline = |source: &Source| source.is_in("core/src/timeline");
     expect_none("a restore uses the timeline without Raft", &uses(timeline, &["raft::"]));
 }
+
+#[test]
+fn the_node_has_one_clock() {
+    let node = |source: &Source| source.is_in("core/src") && !source.is_in("core/src/platform");
+    let places = uses(node, &[".monotonic()", "Fn() -> Duration"]);
+    expect_none("the node reads the time from platform::Clock", &places);
+}

@@ -40,7 +40,7 @@ use crate::limits::MAX_UNLISTED_PEERS;
 use crate::lineage::Lineage;
 use crate::lineage::compare::{Agreement, compare};
 use crate::notify::Notify;
-use crate::platform::Platform;
+use crate::platform::{Clock, Platform};
 use crate::raft::types::AsyncRuntime;
 use crate::sync::Mutex;
 
@@ -55,6 +55,7 @@ pub(super) struct Comparison {
     members: Arc<Members>,
     lineage: Arc<Lineage>,
     platform: Arc<dyn Platform>,
+    clock: Clock,
     /// For how long requests wait for a majority after a difference was found.
     patience: Duration,
     /// The members that this one removes after `--force-new-cluster`.
@@ -156,6 +157,7 @@ impl Comparison {
             own,
             members,
             lineage,
+            clock: Clock::of(&platform),
             platform,
             patience: election_timeout,
             lost,
@@ -173,7 +175,7 @@ impl Comparison {
 
     /// Whether it [refuses](Comparison::is_refusing), and the others have had the time to answer.
     pub(super) fn has_stopped_serving(&self) -> bool {
-        self.is_refusing() && self.platform.monotonic() >= self.state.lock().waits_until
+        self.is_refusing() && self.clock.now() >= self.state.lock().waits_until
     }
 
     /// Fails if this member refuses clients. Just after a difference was found, it first waits for
@@ -309,7 +311,7 @@ impl Comparison {
         }
         let must_refuse = state.ledger.judge(&self.members.list(), &self.lost);
         if must_refuse && !self.is_refusing() {
-            state.waits_until = self.platform.monotonic() + self.patience;
+            state.waits_until = self.clock.now() + self.patience;
         }
         self.is_refusing.store(must_refuse, Ordering::Release);
         if state.ledger != before {

@@ -161,7 +161,7 @@ impl MemberFileKeeper {
     pub(in crate::node) async fn run<R: AsyncRuntime>(&self) {
         let platform = &self.healing.platform;
         loop {
-            *self.healing.worker_seen.lock() = Some(platform.monotonic());
+            *self.healing.worker_seen.lock() = Some(self.healing.clock.now());
             let changed = self.members.changed.notified();
             let _ = R::timeout(self.interval, changed).await;
             let (file, disk) = (self.current(), platform.disk());

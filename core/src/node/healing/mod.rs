@@ -40,7 +40,7 @@ use crate::cluster::Members;
 use crate::error::{Code, Error, Fatal};
 use crate::journal::{self, Action};
 use crate::notify::Notify;
-use crate::platform::Platform;
+use crate::platform::{Clock, Platform};
 use crate::sync::Mutex;
 
 /// The time limit for an answer with data.
@@ -50,6 +50,7 @@ const ANSWER_TIME: Duration = Duration::from_secs(30);
 pub(super) struct Healing {
     is_on: bool,
     platform: Arc<dyn Platform>,
+    clock: Clock,
     members: Arc<Members>,
     stop: Arc<StopSignal>,
     /// The worst damage that reads have met, until a repair takes it.
@@ -70,6 +71,7 @@ impl Healing {
         Arc::new(Healing {
             is_on: config.self_healing,
             platform: platform.clone(),
+            clock: Clock::of(platform),
             members: members.clone(),
             stop: stop.clone(),
             found: Mutex::default(),

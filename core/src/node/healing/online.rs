@@ -91,10 +91,9 @@ impl<R: AsyncRuntime> Healer<R> {
     /// Continues in a new segment, which begins with the vote, and removes the others once the
     /// database has their entries.
     async fn leave_segments(&self) -> bool {
-        let deadline =
-            self.healing.platform.monotonic() + self.config.election_timeout * LOG_TIMEOUTS;
+        let deadline = self.healing.clock.now() + self.config.election_timeout * LOG_TIMEOUTS;
         let Some(damaged) = self.log.rotate().await else { return false };
-        while self.healing.platform.monotonic() < deadline {
+        while self.healing.clock.now() < deadline {
             self.hand_over.consensus.purge_applied().await;
             R::sleep(self.config.heartbeat_interval).await;
             if self.log.segments().oldest() > Some(damaged) {

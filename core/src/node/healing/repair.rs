@@ -22,7 +22,7 @@ use crate::lineage::LineageState;
 use crate::node::comparison::{Ledger, REPLACE_FILE};
 use crate::node::propose::status;
 use crate::node::{NodeConfig, StartError};
-use crate::platform::{Disk, PeerTarget, Platform, Worker};
+use crate::platform::{Clock, Disk, PeerTarget, Platform, Worker};
 use crate::raft::PeerError;
 use crate::raft::storage::log::{IntactLog, StoppedLog};
 use crate::raft::types::AsyncRuntime;
@@ -94,6 +94,7 @@ pub struct Repair {
     config: NodeConfig,
     member: MemberFile,
     peers: Peers,
+    clock: Clock,
     disk: Arc<dyn Disk>,
     worker: Arc<dyn Worker>,
     cause: Cause,
@@ -153,6 +154,7 @@ impl Repair {
         let new_ledger = gives_up.then(|| Ledger::new(member.owner.member_id, platform.random()));
         let mut repair = Repair {
             peers: member.peers(&config, &platform),
+            clock: Clock::of(&platform),
             worker: platform.worker("backend"),
             config,
             member,
@@ -237,7 +239,6 @@ impl Repair {
     }
 
     async fn try_peers<R: AsyncRuntime>(&self) -> Result<(), Fatal> {
-        let platform = &self.peers.platform;
         let log = match self.cause {
             Cause::Damage(_) => self.log().intact()?,
             Cause::Wiped | Cause::Requested => None,
@@ -247,10 +248,10 @@ impl Repair {
         let mut oldest = kept_log.map(|log| log.oldest_state);
         let silent = |peer: &PeerTarget| (peer.id, "it does not answer".to_owned());
         let mut refusals: BTreeMap<_, _> = self.peers.targets.iter().map(silent).collect();
-        let (patience, mut progress_at) =
-            (self.config.election_timeout * REPAIR_TIMEOUTS, platform.monotonic());
+        let patience = self.config.election_timeout * REPAIR_TIMEOUTS;
+        let mut progress_at = self.clock.now();
         let removed = PeerError::Removed.to_string();
-        while platform.monotonic() < progress_at + patience
+        while self.clock.now() < progress_at + patience
             && !refusals.values().any(|why| *why == removed)
         {
             if let Some(backend) = &self.backend {
@@ -310,7 +311,7 @@ impl Repair {
                 return Ok(Ok(fetched));
             }
             fetched.state.write_chunk(&data)?;
-            *progress_at = self.peers.platform.monotonic();
+            *progress_at = self.clock.now();
             (begun, request.chunk) = (Some(fetched), request.chunk + 1);
         }
     }

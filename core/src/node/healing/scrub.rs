@@ -41,13 +41,13 @@ impl<R: AsyncRuntime> Scrubber<R> {
             while self.healing.is_repairing() {
                 R::sleep(self.config.heartbeat_interval).await;
             }
-            let begun = platform.monotonic();
+            let begun = self.healing.clock.now();
             pause = match self.scrub().await {
                 Ok(bytes) => {
                     let text =
                         format!("read {} of its files and found no damage", humanize_bytes(bytes));
                     journal::record(platform, Action::Scrub, text);
-                    interval.saturating_sub(platform.monotonic() - begun)
+                    interval.saturating_sub(self.healing.clock.since(begun))
                 }
                 Err(fatal) => {
                     self.healing.report(fatal);

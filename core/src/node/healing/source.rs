@@ -81,7 +81,7 @@ impl Source {
             self.begin_transfer(from, request, proposer).await?;
         }
         let transfers = self.transfers.clone();
-        let now = self.shared.meters.now();
+        let now = self.shared.clock.now();
         let read = move || match transfers.0.lock().get_mut(&from) {
             Some(transfer) if transfer.id == request.transfer => {
                 transfer.asked_at = now;
@@ -111,7 +111,7 @@ impl Source {
         let backend = self.backend.clone();
         let transfers = self.transfers.clone();
         let chunk_bytes = self.chunk_bytes;
-        let asked_at = self.shared.meters.now();
+        let asked_at = self.shared.clock.now();
         let begin = move || {
             backend.flush()?;
             let (view, id) = (backend.client_view(), request.transfer);
@@ -139,7 +139,7 @@ impl Source {
     /// Frees the views of members that no longer ask.
     pub(in crate::node) fn discard_abandoned(&self) {
         let is_abandoned =
-            |_: &u64, it: &mut Transfer| self.shared.meters.since(it.asked_at) > ANSWER_TIME * 2;
+            |_: &u64, it: &mut Transfer| self.shared.clock.since(it.asked_at) > ANSWER_TIME * 2;
         let Some(mut transfers) = self.transfers.0.try_lock() else { return };
         for abandoned in transfers.extract_if(.., is_abandoned) {
             self.shared.worker.submit(Box::new(move || drop(abandoned)));

@@ -92,7 +92,7 @@ impl<R: AsyncRuntime> Node<R> {
 
     fn look_up_token(&self, token: &str) -> Lookup {
         let applied = self.shared.applied.get();
-        let now = self.platform.monotonic();
+        let now = self.clock.now();
         self.state.auth.tokens.look_up(token, applied, now, self.config.auth_token_ttl)
     }
 
@@ -100,7 +100,7 @@ impl<R: AsyncRuntime> Node<R> {
     pub(in crate::node) async fn expire_tokens(&self) {
         loop {
             R::sleep(TOKEN_TICK).await;
-            self.state.auth.tokens.tick(self.platform.monotonic(), self.config.auth_token_ttl);
+            self.state.auth.tokens.tick(self.clock.now(), self.config.auth_token_ttl);
         }
     }
 

@@ -199,7 +199,7 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     pub(in crate::node) fn time_up_here(&self) -> Duration {
-        self.platform.monotonic().saturating_sub(self.started)
+        self.clock.since(self.started)
     }
 
     /// Cluster.MemberUpdate: new peer URLs. CL-03. etcd accepts any text as a URL; here malformed

@@ -153,7 +153,7 @@ impl<R: AsyncRuntime> Node<R> {
                 applied.map_err(|_| Error::TimeoutWaitAppliedIndex)?;
             }
             self.permit(who).lease_change(id)?;
-            match self.state.lessor.renew(id, self.platform.monotonic()) {
+            match self.state.lessor.renew(id, self.clock.now()) {
                 Renewal::Renewed { ttl, clear_checkpoint } => {
                     if clear_checkpoint && self.state.lessor.records_renewals() {
                         self.spread_renewal(id).await?;
@@ -281,7 +281,7 @@ impl<R: AsyncRuntime> Node<R> {
         }
         // As in etcd, a lease never shows its full TTL: the time of a new lease begins now, and it
         // is read a nanosecond later.
-        let now = self.platform.monotonic();
+        let now = self.clock.now();
         self.state.lessor.tick(now);
         let lease = self.state.lessor.time_to_live(request.id, now + Duration::from_nanos(1));
         let reply = lease.map_or(NO_LEASE, |lease| LeaseTimeToLiveReply {

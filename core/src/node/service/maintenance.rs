@@ -21,7 +21,7 @@ use crate::mvcc::{HashKv, HashSteps};
 use crate::node::Node;
 use crate::node::healing::Healing;
 use crate::node::propose::mismatch;
-use crate::platform::{Worker, in_steps, on_worker};
+use crate::platform::{Clock, Worker, in_steps, on_worker};
 use crate::quota::put_cost;
 use crate::raft::types::AsyncRuntime;
 use crate::snapshot::{Export, Piece};
@@ -167,14 +167,14 @@ impl<R: AsyncRuntime> Node<R> {
     ) -> Result<pb::HashResponse, Error> {
         self.require_admin(by).await?;
         let backend = self.state.backend.clone();
-        let start = self.meters.now();
+        let start = self.clock.now();
         let hash = async {
             let view = on_worker(&self.shared.worker, move || backend.view()).await?;
             let mut steps = HashSteps::new(view);
             in_steps(&self.shared.worker, move || steps.step()).await
         };
         let hash = hash.await;
-        self.meters.hash.took(self.meters.since(start));
+        self.meters.hash.took(self.clock.since(start));
         let hash = self.or_stop(hash)?;
         Ok(pb::HashResponse {
             header: Some(self.header(self.state.store.current_revision())),
@@ -189,12 +189,12 @@ impl<R: AsyncRuntime> Node<R> {
         request: pb::HashKvRequest,
     ) -> Result<pb::HashKvResponse, Error> {
         self.state.auth.check_admin(&self.identify_for_status(by).await?)?;
-        let start = self.meters.now();
+        let start = self.clock.now();
         let hash = match self.state.store.hash_before_compaction(request.revision) {
             Some(hash) => Ok(hash),
             None => self.own_hash(request.revision).await,
         };
-        self.meters.hash_kv.took(self.meters.since(start));
+        self.meters.hash_kv.took(self.clock.since(start));
         hash.map(|hash| self.hash_kv_response(hash))
     }
 
@@ -240,8 +240,14 @@ impl<R: AsyncRuntime> Node<R> {
             self.healing.clone(),
             sender,
         )));
-        let measured = Some((self.meters.clone(), self.meters.now()));
-        Ok(MaintenanceSnapshot { blobs, total: 0, measured })
+
+        Ok(MaintenanceSnapshot {
+            blobs,
+            total: 0,
+            meters: self.meters.clone(),
+            clock: self.clock.clone(),
+            begun: Some(self.clock.now()),
+        })
     }
 
     /// Stops the node because of a failure, which is logged once.
@@ -255,8 +261,10 @@ pub struct MaintenanceSnapshot {
     blobs: mpsc::Receiver<Result<pb::SnapshotResponse, Error>>,
     /// Bytes of the file; 0 until the first message is there.
     total: u64,
-    /// The metrics that get the duration, and the start time; `None` once recorded.
-    measured: Option<(Arc<Meters>, Duration)>,
+    meters: Arc<Meters>,
+    clock: Clock,
+    /// `None` after a failure, and once the duration is recorded.
+    begun: Option<Duration>,
 }
 
 impl MaintenanceSnapshot {
@@ -270,16 +278,16 @@ impl MaintenanceSnapshot {
                 crate::log!(info, total_bytes, size, "sending database snapshot to client");
             }
             Some(Ok(_)) => {}
-            Some(Err(_)) => self.measured = None,
+            Some(Err(_)) => self.begun = None,
             None => self.end(),
         }
         blob
     }
 
     fn end(&mut self) {
-        let Some((meters, start)) = self.measured.take() else { return };
-        let took = meters.since(start);
-        meters.backend_snapshot.took(took);
+        let Some(begun) = self.begun.take() else { return };
+        let took = self.clock.since(begun);
+        self.meters.backend_snapshot.took(took);
         crate::log!(
             info,
             total_bytes = self.total,

@@ -152,14 +152,19 @@ impl<R: AsyncRuntime> Node<R> {
         reading: &mut Reading,
     ) -> Result<Ranged, Error> {
         validate::check_range(request)?;
-        let begin = self.shared.slow.now();
+        let begin = self.clock.now();
         let answer = self.read_range(by, request, reading).await;
-        self.shared.slow.judge_read(begin, "read-only range ", &answer, |ranged| {
-            let found = ranged.map(|ranged| {
-                format!("range_response_count:{} size:{}", found_keys(ranged), size(ranged))
-            });
-            (loggable::range(request), found)
-        });
+        self.shared.slow.judge_read(
+            self.clock.since(begin),
+            "read-only range ",
+            &answer,
+            |ranged| {
+                let found = ranged.map(|ranged| {
+                    format!("range_response_count:{} size:{}", found_keys(ranged), size(ranged))
+                });
+                (loggable::range(request), found)
+            },
+        );
         answer
     }
 
@@ -174,7 +179,7 @@ impl<R: AsyncRuntime> Node<R> {
         }
         let who = self.identify(by).await?;
         self.state.auth.check_read(&who, &KeyRange::new(&request.key, &request.range_end))?;
-        let start = self.meters.now();
+        let start = self.clock.now();
         self.state.store.count_ranges(1);
         let mut attempts = 1;
         let ranged = loop {
@@ -185,7 +190,7 @@ impl<R: AsyncRuntime> Node<R> {
             }
             attempts += 1;
         };
-        self.meters.ranged(ranged.is_ok(), start);
+        self.meters.ranged(ranged.is_ok(), self.clock.since(start));
         let (mut response, rest) = ranged?;
         self.state.auth.check_unchanged(&who)?;
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
@@ -202,9 +207,9 @@ impl<R: AsyncRuntime> Node<R> {
         reading: &mut Reading,
     ) -> Result<(pb::TxnResponse, Vec<Ranged>), Error> {
         validate::check_txn(request, self.config.max_txn_ops)?;
-        let begin = self.shared.slow.now();
+        let begin = self.clock.now();
         let answer = self.read_txn(by, request, reading).await;
-        self.shared.slow.judge_read(begin, "read-only txn ", &answer, |answer| {
+        self.shared.slow.judge_read(self.clock.since(begin), "read-only txn ", &answer, |answer| {
             let found = answer.map(|(response, ranges)| {
                 let count = |ranged| format!("range_response_count:{}", found_keys(ranged));
                 let counts = ranges.iter().map(count).collect::<Vec<_>>().join(" ");
@@ -329,14 +334,14 @@ impl<R: AsyncRuntime> Node<R> {
         if share.is_plentiful(bytes) || reader.is_some_and(RangeReader::save_memory) {
             return Ok(());
         }
-        let begin = self.meters.now();
-        while !share.try_grow(bytes, self.meters.now()) {
-            if reading.waited + self.meters.since(begin) > RESPONSE_BUDGET_WAIT {
+        let begin = self.clock.now();
+        while !share.try_grow(bytes, self.clock.now()) {
+            if reading.waited + self.clock.since(begin) > RESPONSE_BUDGET_WAIT {
                 return Err(budget_exhausted());
             }
             R::sleep(BUDGET_RETRY).await;
         }
-        reading.waited += self.meters.since(begin);
+        reading.waited += self.clock.since(begin);
         Ok(())
     }
 }

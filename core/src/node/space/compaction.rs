@@ -57,7 +57,7 @@ impl SpaceKeeper {
         retention: Duration,
         proposer: &dyn Proposer,
     ) {
-        let Defragmenter { store, backend, worker, healing, meters, .. } = &self.defragmenter;
+        let Defragmenter { store, backend, worker, healing, .. } = &self.defragmenter;
         let quota = self.quota.bytes().try_into().unwrap_or(DEFAULT_QUOTA_BYTES as u64);
         let mut notes = Notes { retention, notes: VecDeque::new() };
         // The compaction whose effect the measured size includes.
@@ -65,7 +65,7 @@ impl SpaceKeeper {
         loop {
             R::sleep(self.config.heartbeat_interval).await;
             let (compacted, current) = (store.compact_revision().max(0), store.current_revision());
-            let allowed = notes.advance(meters.now(), current);
+            let allowed = notes.advance(self.clock.now(), current);
             if !self.leadership.role().is_leader || allowed <= compacted {
                 continue;
             }

@@ -12,7 +12,7 @@ use crate::meters::Meters;
 use crate::mvcc::Store;
 use crate::node::healing::Healing;
 use crate::node::stop::StopSignal;
-use crate::platform::{Worker, in_steps};
+use crate::platform::{Clock, Worker, in_steps};
 use crate::raft::types::AsyncRuntime;
 
 #[derive(Clone)]
@@ -23,6 +23,7 @@ pub(in crate::node) struct Defragmenter {
     pub healing: Arc<Healing>,
     pub stop: Arc<StopSignal>,
     pub meters: Arc<Meters>,
+    pub clock: Clock,
 }
 
 impl Defragmenter {
@@ -31,7 +32,7 @@ impl Defragmenter {
         &self,
         options: BackendOptions,
     ) -> Result<(), Error> {
-        let Defragmenter { backend, store, worker, healing, stop, meters } = self.clone();
+        let Defragmenter { backend, store, worker, healing, stop, meters, clock } = self.clone();
         let measured = backend.clone();
         let compact_revision = store.compact_revision();
         let step = move || -> Result<Option<Result<(), Error>>, Fatal> {
@@ -56,7 +57,7 @@ impl Defragmenter {
         let (sender, done) = oneshot::channel();
         // A task of its own completes the work even if the caller stops waiting.
         drop(R::spawn(async move {
-            let (start, size, in_use) = (meters.now(), measured.size(), measured.size_in_use());
+            let (start, size, in_use) = (clock.now(), measured.size(), measured.size_in_use());
             crate::log!(info, "starting defragment");
             crate::log!(
                 info,
@@ -70,7 +71,7 @@ impl Defragmenter {
             let done =
                 in_steps(&worker, step).await.unwrap_or_else(|fatal| Err(healing.report(fatal)));
             meters.defrag_inflight.subtract(1);
-            let took = meters.since(start);
+            let took = clock.since(start);
             meters.backend_defrag.took(took);
             if done.is_ok() {
                 let (size_now, in_use_now) = (measured.size(), measured.size_in_use());

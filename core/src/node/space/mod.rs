@@ -25,7 +25,7 @@ use crate::node::leadership::Leadership;
 use crate::node::propose::Proposer;
 use crate::node::{AutoCompaction, NodeConfig};
 use crate::notify::Notify;
-use crate::platform::{Platform, Transport};
+use crate::platform::{Clock, Platform, Transport};
 use crate::quota::Quota;
 use crate::raft::types::AsyncRuntime;
 
@@ -52,6 +52,7 @@ pub(super) struct SpaceKeeper {
     pub leadership: Arc<Leadership>,
     pub transport: Arc<dyn Transport>,
     pub platform: Arc<dyn Platform>,
+    pub clock: Clock,
     pub config: Arc<NodeConfig>,
     pub turn: Turn,
 }
@@ -107,9 +108,9 @@ impl SpaceKeeper {
 
     pub(super) fn own_space(&self) -> pb::Space {
         let seen = self.defragmenter.healing.worker_seen();
-        if seen.is_some_and(|at| {
-            self.defragmenter.meters.since(at) > self.config.election_timeout * HUNG_TIMEOUTS
-        }) {
+        if seen
+            .is_some_and(|at| self.clock.since(at) > self.config.election_timeout * HUNG_TIMEOUTS)
+        {
             return pb::Space { has_room: true, defragments: false };
         }
         pb::Space {
@@ -143,9 +144,9 @@ impl SpaceKeeper {
         if !(compacts || (self.config.self_healing && defragments())) {
             return false;
         }
-        let begun = self.defragmenter.meters.now();
+        let begun = self.clock.now();
         while !self.quota.admits(self.defragmenter.backend.size(), cost) {
-            if self.defragmenter.meters.since(begun) >= QUOTA_WAIT {
+            if self.clock.since(begun) >= QUOTA_WAIT {
                 return false;
             }
             self.turn.wake.notify();
@@ -161,7 +162,7 @@ impl SpaceKeeper {
             let _ = R::timeout(self.config.election_timeout, self.turn.wake.notified()).await;
             match self.usage().reason() {
                 Some(Reason::Quota) => {}
-                Some(Reason::Routine) if self.defragmenter.meters.now() >= next_routine => {}
+                Some(Reason::Routine) if self.clock.now() >= next_routine => {}
                 _ => continue,
             }
             let is_busy = self.own_space().defragments;
@@ -170,7 +171,7 @@ impl SpaceKeeper {
             {
                 self.config.heartbeat_interval * (self.platform.random() % 200) as u32 / 100
             } else {
-                next_routine = self.defragmenter.meters.now() + ROUTINE_PAUSE;
+                next_routine = self.clock.now() + ROUTINE_PAUSE;
                 self.defragment_in_turn::<R>().await
             };
             self.turn.has_turn.store(false, Ordering::SeqCst);
@@ -181,8 +182,7 @@ impl SpaceKeeper {
     /// Returns the pause after it, in which the other members get their turns.
     async fn defragment_in_turn<R: AsyncRuntime>(&self) -> Duration {
         let backend = &self.defragmenter.backend;
-        let (begun, before, number) =
-            (self.defragmenter.meters.now(), backend.size(), backend.number());
+        let (begun, before, number) = (self.clock.now(), backend.size(), backend.number());
         if self.defragmenter.run::<R>(backend.same_format()).await.is_err() {
             return FAILURE_PAUSE;
         }
@@ -193,7 +193,7 @@ impl SpaceKeeper {
         let [before, after] = [before, backend.size()].map(humanize_bytes);
         let text = format!("defragmented its database from {before} to {after}");
         journal::record(&*self.platform, Action::Defragment, text);
-        self.defragmenter.meters.since(begun).max(self.config.heartbeat_interval)
+        self.clock.since(begun).max(self.config.heartbeat_interval)
     }
 
     /// A silent member that returns full raises the alarm again at the next write.

@@ -104,7 +104,7 @@ impl<R: AsyncRuntime> Node<R> {
         if let AutoCompaction::Space(retention) = mode {
             return self.space.compact::<R>(retention, &**self).await;
         }
-        let mut schedule = Schedule::new(mode, self.platform.monotonic());
+        let mut schedule = Schedule::new(mode, self.clock.now());
         loop {
             schedule.note(self.state.store.current_revision());
             R::sleep(schedule.interval()).await;
@@ -112,7 +112,7 @@ impl<R: AsyncRuntime> Node<R> {
                 continue;
             }
             let current = self.state.store.current_revision();
-            let Some(revision) = schedule.due(self.platform.monotonic(), current) else {
+            let Some(revision) = schedule.due(self.clock.now(), current) else {
                 continue;
             };
             self.compact_now(&mut schedule, revision).await;
@@ -120,7 +120,7 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     async fn compact_now(&self, schedule: &mut Schedule, revision: i64) {
-        let begin = self.platform.monotonic();
+        let begin = self.clock.now();
         let mode = match schedule.mode {
             AutoCompaction::Periodic(_) => "periodic",
             _ => "revision",
@@ -129,7 +129,7 @@ impl<R: AsyncRuntime> Node<R> {
         let request = CompactionRequest { revision, physical: false };
         let compacted =
             self.propose(&Identity::Internal, CommandRequest::Compaction(request)).await;
-        let now = self.platform.monotonic();
+        let now = self.clock.now();
         let took = format!("{:?}", now.saturating_sub(begin));
         match compacted {
             Ok(_) | Err(Error::Compacted) => {

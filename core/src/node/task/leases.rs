@@ -37,7 +37,7 @@ impl<R: AsyncRuntime> Node<R> {
             if continued_term != Some(term) && self.continue_leases(term).await {
                 continued_term = Some(term);
             }
-            let now = self.platform.monotonic();
+            let now = self.clock.now();
             self.state.lessor.tick(now);
             let expired = self.state.lessor.expired(now, limits::LEASE_REVOKE_RATE);
             self.meters.leases_expired.add(expired.len() as u64);
@@ -48,7 +48,7 @@ impl<R: AsyncRuntime> Node<R> {
             if !expired.is_empty() && self.linearize().await.is_ok() {
                 self.revoke_all(term, expired).await;
             }
-            let now = self.platform.monotonic();
+            let now = self.clock.now();
             let mut due =
                 self.state.lessor.due_checkpoints(now, limits::MAX_LEASE_CHECKPOINT_BATCH);
             if due.is_empty() {
@@ -71,7 +71,7 @@ impl<R: AsyncRuntime> Node<R> {
             && self.linearize().await.is_ok()
             && self.leadership.term() == term;
         if is_current {
-            let (now, now_millis) = (self.platform.monotonic(), self.platform.unix_millis());
+            let (now, now_millis) = (self.clock.now(), self.platform.unix_millis());
             self.state.lessor.continue_marked(now, now_millis, self.config.election_timeout);
         }
         is_current

@@ -37,7 +37,7 @@ impl<R: AsyncRuntime> Node<R> {
                 match answer {
                     Ok(()) => _ = silent.remove(&id),
                     Err(error) => {
-                        let since = silent.entry(id).or_insert_with(|| self.meters.now());
+                        let since = silent.entry(id).or_insert_with(|| self.clock.now());
                         self.tell_silent(id, &error, since);
                     }
                 }
@@ -47,11 +47,11 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     pub(in crate::node) async fn probe(&self, id: u64) -> Result<(), TransportError> {
-        let (start, peer) = (self.meters.now(), self.meters.peer(id));
+        let (start, peer) = (self.clock.now(), self.meters.peer(id));
         let question = PeerMessage::Members(Members {});
         let answer = self.call_peer(id, question, self.config.election_timeout).await;
         match &answer {
-            Ok(_) => peer.round_trip.took(self.meters.since(start)),
+            Ok(_) => peer.round_trip.took(self.clock.since(start)),
             Err(_) => peer.send_failures.add(1),
         }
         if let Ok(PeerAnswer::Members(answer)) = &answer {
@@ -62,10 +62,10 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// Logs, in etcd's words, at most once per interval that the member does not answer.
     fn tell_silent(&self, id: u64, error: &TransportError, since: &mut Duration) {
-        if self.meters.since(*since) < self.config.probe_interval {
+        if self.clock.since(*since) < self.config.probe_interval {
             return;
         }
-        *since = self.meters.now();
+        *since = self.clock.now();
         crate::logging::report_silence(id, error);
     }
 }

@@ -39,7 +39,7 @@ impl<R: AsyncRuntime> Node<R> {
                 // Every lease gets its full time again, because the former leader's clock is not
                 // known. LEASE-08.
                 let extend = self.config.election_timeout;
-                self.state.lessor.promote(self.platform.monotonic(), extend);
+                self.state.lessor.promote(self.clock.now(), extend);
                 self.trace_leases();
                 self.member_changes.wake.notify();
                 self.spawn(|node| async move {
@@ -58,7 +58,7 @@ impl<R: AsyncRuntime> Node<R> {
     /// Traces how much time each lease has under this new leader.
     fn trace_leases(&self) {
         let leases = match self.trace.listens() {
-            true => self.state.lessor.look(self.platform.monotonic()),
+            true => self.state.lessor.look(self.clock.now()),
             false => return,
         };
         let left = |lease: LeaseView| (lease.id, lease.left.unwrap_or_default().as_millis() as u64);

@@ -34,10 +34,11 @@ impl<R: AsyncRuntime> Node<R> {
             R::sleep(self.config.backend_batch_interval).await;
             let applied = self.shared.applied.get();
             let (backend, meters) = (self.state.backend.clone(), self.meters.clone());
+            let clock = self.clock.clone();
             let flush = move || {
-                let start = meters.now();
+                let start = clock.now();
                 let flushed = backend.flush();
-                meters.backend_commit.took(meters.since(start));
+                meters.backend_commit.took(clock.since(start));
                 flushed
             };
             if let Err(fatal) = on_worker(&self.shared.worker, flush).await {
@@ -62,17 +63,18 @@ impl<R: AsyncRuntime> Node<R> {
         if !self.state.store.is_removing(compact_revision) {
             return Ok(());
         }
-        let begun = self.meters.now();
+        let begun = self.clock.now();
         while self.state.store.is_removing(compact_revision) {
             let (store, meters) = (self.state.store.clone(), self.meters.clone());
             let (backend, batch) = (self.state.backend.clone(), self.config.compaction_batch_limit);
+            let clock = self.clock.clone();
             let step = on_worker(&self.shared.worker, move || {
-                let start = meters.now();
+                let start = clock.now();
                 let left = store.compact_step(batch)?;
                 if backend.pending_bytes() > backend.options().pending_bytes {
                     backend.flush()?;
                 }
-                meters.compaction_pause.observe(millis(meters.since(start)));
+                meters.compaction_pause.observe(millis(clock.since(start)));
                 Ok(left)
             });
             if let Err(fatal) = step.await {
@@ -92,14 +94,14 @@ impl<R: AsyncRuntime> Node<R> {
         crate::log!(
             info,
             compact_revision,
-            took = format!("{:?}", self.meters.since(begun)),
+            took = format!("{:?}", self.clock.since(begun)),
             current_db_size_bytes = size,
             current_db_size = humanize_bytes(size),
             current_db_size_in_use_bytes = in_use,
             current_db_size_in_use = humanize_bytes(in_use),
             "finished scheduled compaction"
         );
-        self.meters.compaction_total.observe(millis(self.meters.since(begun)));
+        self.meters.compaction_total.observe(millis(self.clock.since(begun)));
         self.meters.compaction_last.set(self.platform.unix_millis() / 1000);
         Ok(())
     }

@@ -51,7 +51,7 @@ impl<R: AsyncRuntime> Network<R> {
     ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
         let meters = self.peer.context.host.meters.clone();
         let peer = meters.peer(self.peer.id);
-        let start = meters.now();
+        let start = self.peer.context.now();
         peer.snapshots_sending.add(1);
         let sending = Box::pin(self.peer.send_snapshot(vote, snapshot));
         let mut cancel = Box::pin(cancel);
@@ -60,7 +60,7 @@ impl<R: AsyncRuntime> Network<R> {
             Either::Right((closed, _)) => Err(StreamingError::Closed(closed)),
         };
         peer.snapshots_sending.subtract(1);
-        peer.snapshot_send.took(meters.since(start));
+        peer.snapshot_send.took(self.peer.context.since(start));
         match &result {
             Ok(_) => {
                 peer.snapshots_sent.add(1);
@@ -158,8 +158,7 @@ impl<R: AsyncRuntime> Peer<R> {
     /// Sends `chunk` until the member has accepted it; returns the member's vote.
     async fn send_chunk(&self, mut chunk: pb::SnapshotChunk) -> Result<pb::Vote, TransportError> {
         let broken = |text: &str| TransportError::Broken(text.to_owned());
-        let meters = &self.context.host.meters;
-        let mut heard = meters.now();
+        let mut heard = self.context.now();
         loop {
             self.with_contact(|contact| contact.note_load(Duration::ZERO, chunk.data.len()));
             match self.exchange_chunk(&chunk).await {
@@ -169,14 +168,14 @@ impl<R: AsyncRuntime> Peer<R> {
                 Ok(Response::Error(status))
                     if PeerError::from_wire(&status) == PeerError::ChunkInProgress =>
                 {
-                    heard = meters.now();
+                    heard = self.context.now();
                 }
                 Ok(Response::Error(status)) => return Err(TransportError::Broken(status.message)),
                 Ok(_) => return Err(broken("not the answer to a snapshot chunk")),
                 Err(error @ TransportError::Unreachable(_)) if chunk.offset == 0 => {
                     return Err(error);
                 }
-                Err(error) if meters.since(heard) > SILENCE => return Err(error),
+                Err(error) if self.context.since(heard) > SILENCE => return Err(error),
                 Err(_) => {}
             }
             chunk.again = true;

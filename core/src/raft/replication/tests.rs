@@ -17,10 +17,9 @@ use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{self as pb, PeerRequest, PeerResponse};
 use crate::backend::{Backend, BackendOptions};
 use crate::cluster::{MemberIdentity, Members};
-use crate::meters::Meters;
 use crate::node::tests::cluster::Cluster;
 use crate::platform::step::{Executor, StepRuntime};
-use crate::platform::{MemoryDisk, PeerTarget, Transport, TransportError};
+use crate::platform::{Clock, MemoryDisk, PeerTarget, Transport, TransportError};
 use crate::raft::ConsensusOptions;
 use crate::raft::context::{ConsensusHost, Context};
 use crate::raft::network::{Network, NetworkFactory};
@@ -94,7 +93,8 @@ fn asked<F: Future<Output = ()>>(
         transport: Arc::new(Stubborn { answer, asked: asked.clone() }),
         own: MemberIdentity { member_id: 1, cluster_id: 1 },
         on_removed: Arc::new(|| ()),
-        meters: Arc::new(Meters::new(Arc::new(move || clock.now()))),
+        meters: Arc::default(),
+        clock: Clock::new(move || clock.now()),
     };
     let context = Context::new(host, options, model.log.clone()).unwrap();
     let mut factory = NetworkFactory(Arc::new(context));

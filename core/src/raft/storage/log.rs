@@ -58,7 +58,7 @@ use openraft::{OptionalSend, RaftLogReader};
 use crate::api::coraclepb as pb;
 use crate::backend::Backend;
 use crate::error::Fatal;
-use crate::platform::{Disk, Worker};
+use crate::platform::{Clock, Disk, Worker};
 use crate::raft::replication::only_voter::OnlyVoter;
 use crate::raft::types::{AsyncRuntime, Entry, LeaderId, LogId, NO_MEMBER, TypeConfig, Vote};
 use crate::sync::Mutex;
@@ -109,8 +109,7 @@ pub struct LogHost {
     pub disk: Arc<dyn Disk>,
     /// Runs writes and syncs.
     pub worker: Arc<dyn Worker>,
-    /// Time since an arbitrary start, only for measuring syncs.
-    pub clock: Arc<dyn Fn() -> Duration + Send + Sync>,
+    pub clock: Clock,
     /// Called once if the log can no longer be trusted: the member must stop.
     pub on_fatal: Arc<dyn Fn(Fatal) + Send + Sync>,
     pub trace: Trace,
@@ -285,7 +284,7 @@ impl<R: AsyncRuntime> LogStore<R> {
     pub(crate) fn stalled_for(&self) -> Duration {
         let state = self.shared.state.lock();
         match state.draining {
-            true => (self.shared.host.clock)().saturating_sub(state.progress_at),
+            true => self.shared.host.clock.since(state.progress_at),
             false => Duration::ZERO,
         }
     }
@@ -357,7 +356,7 @@ impl<R: AsyncRuntime> LogStore<R> {
         state.queue.push_back(Queued { request, bytes, done });
         let idle = !std::mem::replace(&mut state.draining, true);
         if idle {
-            state.progress_at = (self.shared.host.clock)();
+            state.progress_at = self.shared.host.clock.now();
         }
         drop(state);
         if idle {

@@ -1,6 +1,5 @@
 //! Logs entries that fail to apply, and slow entries and reads, with etcd's texts.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -15,14 +14,12 @@ use crate::error::Error;
 /// Finds slow entries and reads (`--warning-apply-duration`).
 pub struct SlowApplies {
     threshold: Duration,
-    clock: Arc<dyn Fn() -> Duration + Send + Sync>,
     count: AtomicU64,
 }
 
 impl SlowApplies {
-    /// `clock` returns the time since an arbitrary start.
-    pub fn new(threshold: Duration, clock: Arc<dyn Fn() -> Duration + Send + Sync>) -> SlowApplies {
-        SlowApplies { threshold, clock, count: AtomicU64::new(0) }
+    pub fn new(threshold: Duration) -> SlowApplies {
+        SlowApplies { threshold, count: AtomicU64::new(0) }
     }
 
     /// The number of slow entries and reads (`etcd_server_slow_apply_total`).
@@ -30,49 +27,46 @@ impl SlowApplies {
         self.count.load(Ordering::Relaxed)
     }
 
-    pub fn now(&self) -> Duration {
-        (self.clock)()
-    }
-
-    /// Checks how long applying `command` took, which began at `begin`.
-    pub(super) fn judge(&self, begin: Duration, command: &Bytes, outcome: &Outcome) {
-        let slow = self.too_long(begin);
-        if slow.is_none() && succeeded(outcome) {
+    /// Logs `command` if applying it has failed or took too long.
+    pub(super) fn judge(&self, took: Duration, command: &Bytes, outcome: &Outcome) {
+        let is_slow = self.count_if_slow(took);
+        if !is_slow && succeeded(outcome) {
             return;
         }
         let command = Command::decode(command.clone()).ok().and_then(|command| command.request);
         let request = command.as_ref().map(loggable::command).unwrap_or_default();
-        if let Some(took) = slow {
+        if is_slow {
             self.tell(took, "", &request, String::new(), outcome.as_ref().err());
         }
         if let Err(error) = outcome
             && !succeeded(outcome)
         {
-            let took = format!("{:?}", self.now().saturating_sub(begin));
+            let took = format!("{took:?}");
             crate::log!(warn, took, request, %error, "failed to apply request");
         }
     }
 
-    /// Checks how long a read took, which was requested at `begin`. `describe` returns the texts
-    /// for request and response, and is called only if the read is logged.
+    /// Logs a read that took too long. `describe` returns the texts for request and response, and
+    /// is called only if the read is logged.
     pub fn judge_read<T>(
         &self,
-        begin: Duration,
+        took: Duration,
         prefix: &str,
         answer: &Result<T, Error>,
         describe: impl FnOnce(Option<&T>) -> (String, Option<String>),
     ) {
-        let Some(took) = self.too_long(begin) else { return };
+        if !self.count_if_slow(took) {
+            return;
+        }
         let (request, found) = describe(answer.as_ref().ok());
         self.tell(took, prefix, &request, found.unwrap_or_default(), answer.as_ref().err());
     }
 
-    /// The time since `begin`, if that is too long; it is counted then.
-    fn too_long(&self, begin: Duration) -> Option<Duration> {
-        let took = self.now().saturating_sub(begin);
+    /// Returns whether `took` is above the threshold.
+    fn count_if_slow(&self, took: Duration) -> bool {
         let is_slow = took > self.threshold;
         self.count.fetch_add(u64::from(is_slow), Ordering::Relaxed);
-        is_slow.then_some(took)
+        is_slow
     }
 
     fn tell(
@@ -108,16 +102,9 @@ mod tests {
 
     #[test]
     fn log_01_an_entry_is_slow_above_the_threshold() {
-        let now = Arc::new(AtomicU64::new(0));
-        let clock = now.clone();
-        let slow = SlowApplies::new(
-            Duration::from_millis(100),
-            Arc::new(move || Duration::from_millis(clock.load(Ordering::Relaxed))),
-        );
+        let slow = SlowApplies::new(Duration::from_millis(100));
         for (took, count) in [(100, 0), (101, 1), (5000, 2)] {
-            let begin = slow.now();
-            now.fetch_add(took, Ordering::Relaxed);
-            slow.judge(begin, &Bytes::new(), &Ok(crate::apply::Reply::Empty));
+            slow.judge(Duration::from_millis(took), &Bytes::new(), &Ok(crate::apply::Reply::Empty));
             assert_eq!(slow.count(), count);
         }
     }

@@ -22,7 +22,7 @@ use crate::apply::{self, Applier, Outcome, Reply};
 use crate::error::Fatal;
 use crate::lineage::AppliedCommand;
 use crate::meters::Meters;
-use crate::platform::Worker;
+use crate::platform::{Clock, Worker};
 use crate::raft::types::{LogId, Payload, StoredMembership, TypeConfig};
 use crate::sync::Mutex;
 use crate::trace::{Change, Event, Trace, change_of_command};
@@ -61,6 +61,7 @@ pub struct StateMachineShared {
     pub trace: Trace,
     pub slow: SlowApplies,
     pub meters: Arc<Meters>,
+    pub clock: Clock,
 }
 
 /// The IDs of the commands that this process has proposed. They are consecutive.
@@ -232,12 +233,12 @@ impl StateMachine {
                         Ok(Reply::Empty)
                     }
                     EntryPayload::Normal(command) => {
-                        let begin = self.shared.slow.now();
-                        let start = self.shared.meters.now();
+                        let start = self.shared.clock.now();
                         let (id, operation, outcome) =
                             self.applier.apply_permitted(log_id.index, permitted)?;
-                        self.measure(operation, &outcome, start);
-                        self.shared.slow.judge(begin, &command.0, &outcome);
+                        let took = self.shared.clock.since(start);
+                        self.measure(operation, &outcome, took);
+                        self.shared.slow.judge(took, &command.0, &outcome);
                         self.shared.forwarded.complete(id, outcome)
                     }
                 };
@@ -285,9 +286,9 @@ impl StateMachine {
         Ok(())
     }
 
-    fn measure(&self, operation: &'static str, outcome: &Outcome, start: Duration) {
+    fn measure(&self, operation: &'static str, outcome: &Outcome, took: Duration) {
         let meters = &self.shared.meters;
-        meters.applied(operation, succeeded(outcome), start);
+        meters.applied(operation, succeeded(outcome), took);
         match outcome {
             Ok(Reply::LeaseGrant(lease)) => {
                 meters.leases_granted.add(1);
@@ -372,11 +373,11 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
             applier.replace_with_restored()
         };
         let meters = self.shared.meters.clone();
-        let start = meters.now();
+        let start = self.shared.clock.now();
         meters.snapshot_apply_in_progress.set(1);
         let replaced = crate::platform::on_worker(&self.shared.worker, replace).await;
         meters.snapshot_apply_in_progress.set(0);
-        meters.snapshot_db_save.took(meters.since(start));
+        meters.snapshot_db_save.took(self.shared.clock.since(start));
         replaced.map_err(|fatal| self.stop(fatal))?;
         let (applied, membership) =
             snapshot::load_applied(&self.applier.backend).map_err(|fatal| self.stop(fatal))?;
@@ -497,7 +498,6 @@ mod tests {
         let disk = Arc::new(disk.clone());
         let backend = Arc::new(Backend::open(disk, BackendOptions::default()).unwrap());
         let members = Arc::new(Members::open(backend.clone()).unwrap());
-        let clock = || Duration::ZERO;
         let shared = StateMachineShared {
             command_ids: Default::default(),
             applied: AppliedIndex::default(),
@@ -505,8 +505,9 @@ mod tests {
             worker: Arc::new(AtOnce),
             on_fatal: Arc::new(|_| ()),
             trace: Trace::default(),
-            slow: SlowApplies::new(Duration::MAX, Arc::new(clock)),
-            meters: Arc::new(Meters::new(Arc::new(clock))),
+            slow: SlowApplies::new(Duration::MAX),
+            meters: Arc::default(),
+            clock: Clock::stopped(),
         };
         let applier =
             Applier::open(backend, members, Quota::new(0), WatchOptions::default()).unwrap();

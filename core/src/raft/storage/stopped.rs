@@ -9,7 +9,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use openraft::EntryPayload;
 
@@ -22,7 +21,7 @@ use crate::backend::{Backend, BackendView};
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
 use crate::platform::step::StepRuntime;
-use crate::platform::{Disk, Worker};
+use crate::platform::{Clock, Disk, Worker};
 use crate::quota::Quota;
 use crate::raft::types::{Entry, StoredMembership};
 use crate::trace::Trace;
@@ -118,7 +117,7 @@ pub fn replay(
     let host = LogHost {
         disk,
         worker: Arc::new(InlineWorker),
-        clock: Arc::new(|| Duration::ZERO),
+        clock: Clock::stopped(),
         // The call that fails returns the error too.
         on_fatal: Arc::new(|_| ()),
         trace: Trace::default(),

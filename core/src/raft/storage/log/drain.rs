@@ -50,7 +50,7 @@ impl<R: AsyncRuntime> Shared<R> {
         let count = batch.len() as u64;
         let bytes = batch.iter().map(|queued| queued.bytes as u64).sum();
         let requests = batch.iter().map(|queued| &queued.request);
-        let written = writer.write(requests, committed, &*self.host.clock, &self.counters);
+        let written = writer.write(requests, committed, &self.host.clock, &self.counters);
         match written {
             Ok(placed) => {
                 self.durable.set(writer.last());
@@ -75,7 +75,7 @@ impl<R: AsyncRuntime> Shared<R> {
     /// Records the positions of entries that have become durable. The cache may drop them now.
     fn place(&self, placed: Vec<(LogId, Position)>) {
         let mut state = self.state.lock();
-        state.progress_at = (self.host.clock)();
+        state.progress_at = self.host.clock.now();
         for (id, position) in placed {
             state.index.place(id, position);
         }

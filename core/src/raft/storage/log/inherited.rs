@@ -1,7 +1,6 @@
 //! Begins a member's log with the vote and the last entries that etcd has left.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use openraft::EntryPayload;
 use prost::Message;
@@ -12,7 +11,7 @@ use super::record::LogBase;
 use super::writer::{Request, Writer};
 use crate::api::coraclepb::Command;
 use crate::error::Fatal;
-use crate::platform::Disk;
+use crate::platform::{Clock, Disk};
 use crate::raft::types::{CommittedLeaderId, Entry, LogId, ProposedCommand, Vote};
 use crate::snapshot::Predecessor;
 use crate::wal::{Wal, WalOptions};
@@ -58,7 +57,7 @@ impl InheritedLog {
             writer.write(
                 [Request::Append(batch)].iter(),
                 committed,
-                &|| Duration::ZERO,
+                &Clock::stopped(),
                 &Counters::default(),
             )?;
         }

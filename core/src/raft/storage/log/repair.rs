@@ -1,7 +1,6 @@
 //! Finds damage in the log, and fits the log to a state that a repair has fetched.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::check::{log_is_empty, log_is_foreign};
 use super::end_file::{End, EndFile};
@@ -12,7 +11,7 @@ use super::writer::{Request, Writer};
 use super::{LogOwner, LogStore};
 use crate::api::coraclepb as pb;
 use crate::error::{Damage, Fatal};
-use crate::platform::{Disk, on_worker};
+use crate::platform::{Clock, Disk, on_worker};
 use crate::raft::types::{AsyncRuntime, LogId, NO_MEMBER, Vote};
 use crate::set_aside::SetAside;
 use crate::wal::{self, Segments, Wal, WalOptions};
@@ -114,7 +113,7 @@ impl StoppedLog {
             Writer::new(wal, base, highest).write(
                 vote.iter(),
                 None,
-                &|| Duration::ZERO,
+                &Clock::stopped(),
                 &Counters::default(),
             )?;
         }

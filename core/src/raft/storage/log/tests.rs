@@ -13,7 +13,7 @@ use openraft::EntryPayload;
 use super::record::{Change, decode_entry};
 use super::*;
 use crate::platform::step::StepRuntime;
-use crate::platform::{Fault, FaultyDisk};
+use crate::platform::{Clock, Fault, FaultyDisk};
 use crate::raft::types::{CommittedLeaderId, ProposedCommand};
 use crate::wal::Kind;
 
@@ -68,7 +68,7 @@ impl Bench {
         let host = LogHost {
             disk: Arc::new(self.disk.clone()),
             worker: self.worker.clone(),
-            clock: Arc::new(|| Duration::ZERO),
+            clock: Clock::stopped(),
             on_fatal: Arc::new(move |error| fatal.lock().push(error.to_string())),
             trace: Default::default(),
         };

@@ -1,7 +1,6 @@
 //! The log's writer: turns requests into records, in order, with one sync for all.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use super::end_file::{End, EndFile};
 use super::metrics::Counters;
@@ -9,6 +8,7 @@ use super::record::{
     Change, LogBase, entry_bytes, push_committed, push_entry, push_purge, push_truncate, push_vote,
 };
 use crate::error::Fatal;
+use crate::platform::Clock;
 use crate::raft::types::{Entry, LogId, Vote};
 use crate::wal::{Batch, Kind, Position, Wal};
 
@@ -54,7 +54,7 @@ impl Writer {
         &mut self,
         requests: impl Iterator<Item = &'a Request> + Clone,
         committed: Option<LogId>,
-        clock: &dyn Fn() -> Duration,
+        clock: &Clock,
         counters: &Counters,
     ) -> Result<Vec<(LogId, Position)>, Fatal> {
         // If this batch begins a segment, the segment starts with the state before the batch.
@@ -79,14 +79,14 @@ impl Writer {
         if self.batch.is_empty() {
             return Ok(Vec::new());
         }
-        let start = clock();
+        let start = clock.now();
         self.wal.write(&mut self.batch, || before.encode())?;
-        counters.count_written(self.batch.len(), clock().saturating_sub(start));
-        let start = clock();
+        counters.count_written(self.batch.len(), clock.since(start));
+        let start = clock.now();
         self.wal.sync()?;
         let candidate = |base: LogBase| base.vote.map(|vote| vote.leader_id);
         self.record_end(candidate(before) != candidate(self.base))?;
-        let took = clock().saturating_sub(start);
+        let took = clock.since(start);
         counters.count_sync(took, count);
         crate::logging::report_sync(took);
         let entries = self.batch.positions().filter(|(kind, _)| *kind == Kind::Entry);

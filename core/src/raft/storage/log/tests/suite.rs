@@ -2,7 +2,6 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt};
 use openraft::entry::RaftPayload;
@@ -15,7 +14,7 @@ use super::super::{LogHost, LogOptions, LogStore};
 use super::small;
 use crate::apply::Reply;
 use crate::platform::step::{Executor, StepRuntime};
-use crate::platform::{MemoryDisk, Worker};
+use crate::platform::{Clock, MemoryDisk, Worker};
 use crate::raft::types::{LogId, StoredMembership, TypeConfig};
 
 type Config = TypeConfig<StepRuntime>;
@@ -109,7 +108,7 @@ impl StoreBuilder<Config, LogStore<StepRuntime>, Machine> for Builder {
         let host = LogHost {
             disk: Arc::new(MemoryDisk::default()),
             worker: self.worker.clone(),
-            clock: Arc::new(|| Duration::ZERO),
+            clock: Clock::stopped(),
             on_fatal: Arc::new(|fatal| panic!("{fatal}")),
             trace: Default::default(),
         };
