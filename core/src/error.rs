@@ -2,7 +2,7 @@
 //! same on every member. A [`Fatal`] stops the member. They are separate types, so that the
 //! compiler keeps them apart.
 
-use std::io;
+use std::{fmt, io};
 
 pub use coracle_api::error::{Code, Error};
 
@@ -28,15 +28,39 @@ pub enum Fatal {
     /// what to do.
     #[error("{0}")]
     Incomplete(String),
-    /// The log or the database lacks entries that it once had. The text says what to do.
+    /// The log or the database lacks entries that it once had.
     #[error("{1}")]
-    Lost(Damage, String),
+    Lost(Damage, Explanation),
     /// The state backend failed or contradicts itself.
     #[error("the state backend failed: {0}")]
     Backend(String),
     /// An invariant of this program does not hold.
     #[error("{0}")]
     Invariant(String),
+}
+
+/// The text of an error in two parts. A member that repairs itself reports only the cause.
+#[derive(Debug)]
+pub struct Explanation {
+    /// One sentence, without its full stop.
+    pub cause: String,
+    /// What the operator can do.
+    pub advice: Option<String>,
+}
+
+impl Explanation {
+    pub(crate) fn new(cause: String, advice: impl Into<String>) -> Explanation {
+        Explanation { cause, advice: Some(advice.into()) }
+    }
+}
+
+impl fmt::Display for Explanation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.advice {
+            Some(advice) => write!(f, "{}. {advice}", self.cause),
+            None => f.write_str(&self.cause),
+        }
+    }
 }
 
 /// What is damaged, in the order of what its repair needs from other members.
@@ -49,6 +73,14 @@ pub enum Damage {
 }
 
 impl Fatal {
+    /// The text of [damage](Fatal::damage), without the advice for the operator.
+    pub(crate) fn without_advice(&self) -> String {
+        match self {
+            Fatal::Lost(_, explanation) => explanation.cause.clone(),
+            other => other.to_string(),
+        }
+    }
+
     /// `None` unless a file has lost its content. A failed write is not damage, because a repair
     /// would have to write too.
     pub fn damage(&self) -> Option<Damage> {

@@ -13,7 +13,7 @@
 
 use std::io;
 
-use crate::error::{Damage, Fatal};
+use crate::error::{Damage, Explanation, Fatal};
 use crate::platform::Disk;
 use crate::set_aside::SetAside;
 
@@ -105,13 +105,13 @@ pub(super) fn set_aside_below(disk: &dyn Disk, kept: u64, set: SetAside) -> Resu
 /// The error for database `number`, which has data and no mark, if there is no other one.
 pub(super) fn unmarked(disk: &dyn Disk, number: u64) -> Fatal {
     let name = name(number);
-    let text = format!(
-        "the database {name} in {} lacks the empty file {name}{COMPLETE}. If a copy or a clean-up \
-         has dropped that file, create it again. If a restore was interrupted, remove the data \
-         directory and restore again",
+    let cause = format!(
+        "the database {name} in {} lacks the empty file {name}{COMPLETE}",
         disk.folder_of(&name)
     );
-    Fatal::Lost(Damage::Database, text)
+    let advice = "If a copy or a clean-up has dropped that file, create it again. If a restore \
+                  was interrupted, remove the data directory and restore again";
+    Fatal::Lost(Damage::Database, Explanation::new(cause, advice))
 }
 
 pub(super) fn missing(file: &str) -> Fatal {

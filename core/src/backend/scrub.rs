@@ -8,7 +8,7 @@ use super::contents::PAGE_ENTRIES;
 use super::database::Database;
 use super::values::locators;
 use super::{Backend, Bucket, Stored, files};
-use crate::error::{Damage, Fatal};
+use crate::error::{Damage, Explanation, Fatal};
 use crate::limits::SCRUB_STEP_BYTES;
 
 /// The large values among some revisions that fail their checksums.
@@ -35,8 +35,8 @@ impl Backend {
             let has_values =
                 database.values().file().is_none() || names.contains(&files::values(number));
             if !has_values || !names.contains(&files::name(number)) {
-                let text = format!("a file of the database {} was deleted", files::name(number));
-                return Err(Fatal::Lost(Damage::Database, text));
+                let cause = format!("a file of the database {} was deleted", files::name(number));
+                return Err(Fatal::Lost(Damage::Database, Explanation { cause, advice: None }));
             }
         }
         database.scrub(offset, SCRUB_STEP_BYTES)

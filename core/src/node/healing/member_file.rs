@@ -9,7 +9,7 @@ use crate::api::coraclepb as pb;
 use crate::api::etcdserverpb::Member;
 use crate::backend::{Backend, BackendOptions, Restorer, own};
 use crate::cluster::{MemberIdentity, Members};
-use crate::error::{Damage, Fatal};
+use crate::error::{Damage, Explanation, Fatal};
 use crate::lineage::LineageState;
 use crate::node::NodeConfig;
 use crate::platform::{Disk, PeerTarget, Platform, Worker, on_worker};
@@ -98,12 +98,10 @@ impl MemberFile {
             return Ok(());
         }
         if !Backend::has_files(&*disk)? {
-            let text = format!(
-                "the database in {} is missing. Put its newest copy back. If it is lost, remove \
-                 the member from the cluster, delete its data and add it again",
-                disk.folder_of(MEMBER_FILE)
-            );
-            return Err(Fatal::Lost(Damage::Database, text));
+            let cause = format!("the database in {} is missing", disk.folder_of(MEMBER_FILE));
+            let advice = "Put its newest copy back. If it is lost, remove the member from the \
+                          cluster, delete its data and add it again";
+            return Err(Fatal::Lost(Damage::Database, Explanation::new(cause, advice)));
         }
         self.log(config, disk).check_exists()
     }

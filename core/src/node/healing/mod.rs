@@ -96,7 +96,7 @@ impl Healing {
             journal::record(
                 &*self.platform,
                 Action::Restart,
-                format!("restarts because {}", without_advice(&fatal.to_string())),
+                format!("restarts because {}", fatal.without_advice()),
             );
             return self.stop.stop(StopReason::Damaged(fatal.to_string()));
         }
@@ -128,9 +128,4 @@ impl Healing {
     fn is_repairing(&self) -> bool {
         self.is_repairing.load(Ordering::Relaxed)
     }
-}
-
-/// The first sentence of an error. The others tell an operator what to do.
-fn without_advice(error: &str) -> String {
-    error.split(". ").next().unwrap_or(error).to_owned()
 }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::{Healing, MemberFileKeeper, values, without_advice};
+use super::{Healing, MemberFileKeeper, values};
 use crate::error::{Damage, Fatal};
 use crate::journal::{self, Action};
 use crate::node::NodeConfig;
@@ -83,7 +83,7 @@ impl<R: AsyncRuntime> Healer<R> {
             }
             _ => return Err(fatal),
         };
-        let text = format!("{what} because {}", without_advice(&fatal.to_string()));
+        let text = format!("{what} because {}", fatal.without_advice());
         journal::record(&*self.healing.platform, action, text);
         Ok(())
     }

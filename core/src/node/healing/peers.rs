@@ -13,6 +13,7 @@ use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{Past, PeerRequest, PeerResponse};
 use crate::error::Code;
 use crate::platform::{PeerTarget, Platform, TransportError};
+use crate::raft::PeerError;
 use crate::raft::ask::ask_until_answered;
 use crate::raft::types::AsyncRuntime;
 
@@ -29,6 +30,26 @@ pub(super) struct Answer {
     pub response: Response,
     /// `None` from an older release.
     pub past: Option<Box<Past>>,
+}
+
+/// Why a peer provides no data that this member can use. The texts are for the operator.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Refusal {
+    #[error("it does not answer")]
+    Silent,
+    #[error(transparent)]
+    Transport(TransportError),
+    #[error(transparent)]
+    Peer(PeerError),
+    #[error("it runs an older release")]
+    OlderRelease,
+    #[error("it has no state")]
+    NoState,
+    /// Its state does not continue this member's past.
+    #[error("{0}")]
+    OtherPast(String),
+    #[error("no second member confirms its state")]
+    Unconfirmed,
 }
 
 impl Peers {
@@ -52,13 +73,12 @@ impl Peers {
         pings.filter_map(std::future::ready).boxed()
     }
 
-    /// Repeats `request` until `target` answers, or no longer answers pings. The error is for the
-    /// operator.
+    /// Repeats `request` until `target` answers, or no longer answers pings.
     pub(super) async fn ask<R: AsyncRuntime>(
         &self,
         target: &PeerTarget,
         request: Request,
-    ) -> Result<Answer, String> {
+    ) -> Result<Answer, Refusal> {
         let answer = ask_until_answered::<R, _>(self.patience, ANSWER_TIME, || {
             self.call(target, request.clone(), ANSWER_TIME)
         });
@@ -71,12 +91,12 @@ impl Peers {
             }
         };
         let answer = select(answer.boxed(), silence.boxed()).await.factor_first().0;
-        let PeerResponse { response, past } = answer.map_err(|error| error.to_string())?;
+        let PeerResponse { response, past } = answer.map_err(Refusal::Transport)?;
         match response {
             Some(Response::Error(status)) if status.code != Code::InvalidArgument as u32 => {
-                Err(status.message)
+                Err(Refusal::Peer(PeerError::from_wire(&status)))
             }
-            Some(Response::Error(_)) | None => Err("it runs an older release".to_owned()),
+            Some(Response::Error(_)) | None => Err(Refusal::OlderRelease),
             Some(response) => Ok(Answer { response, past }),
         }
     }

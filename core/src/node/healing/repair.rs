@@ -8,14 +8,14 @@ use std::time::Duration;
 use futures_util::StreamExt;
 
 use super::continuity::{Continuity, Offer, OwnPast, is_confirmed};
-use super::peers::{Answer, Peers};
-use super::{MemberFile, values, without_advice};
+use super::peers::{Answer, Peers, Refusal};
+use super::{MemberFile, values};
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{FetchState, FetchedState, LogId, Past, PeerRequest, PeerResponse};
 use crate::backend::{Backend, Restorer};
 use crate::cluster::MemberIdentity;
-use crate::error::{Damage, Error, Fatal};
+use crate::error::{Damage, Error, Explanation, Fatal};
 use crate::journal::{self, Action};
 use crate::limits::REPAIR_TIMEOUTS;
 use crate::lineage::LineageState;
@@ -54,25 +54,30 @@ impl MissingState {
     pub(in crate::node) fn requested(member: MemberFile) -> StartError {
         StartError::MissingState(Box::new(MissingState { member, cause: Cause::Requested }))
     }
+
+    fn explanation(&self) -> Explanation {
+        let id = self.member.owner.member_id;
+        match self.cause {
+            Cause::Requested => Explanation::new(
+                format!(
+                    "the file {REPLACE_FILE} asks for the cluster's data in place of this member's"
+                ),
+                "That needs a majority of the other members; start this one again when they work, \
+                 or delete the file",
+            ),
+            Cause::Wiped | Cause::Damage(_) => Explanation::new(
+                format!("member {id:x} has run before, and its data is missing"),
+                "Is a disk not mounted? With --self-healing, it fetches the data while a majority \
+                 of the other members works. Otherwise remove the member from the cluster, and add \
+                 it again",
+            ),
+        }
+    }
 }
 
 impl fmt::Display for MissingState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.cause {
-            Cause::Requested => write!(
-                f,
-                "the file {REPLACE_FILE} asks for the cluster's data in place of this member's. \
-                 That needs a majority of the other members; start this one again when they work, \
-                 or delete the file"
-            ),
-            Cause::Wiped | Cause::Damage(_) => write!(
-                f,
-                "member {:x} has run before, and its data is missing. Is a disk not mounted? \
-                 With --self-healing, it fetches the data while a majority of the other members \
-                 works. Otherwise remove the member from the cluster, and add it again",
-                self.member.owner.member_id
-            ),
-        }
+        self.explanation().fmt(f)
     }
 }
 
@@ -135,9 +140,11 @@ impl Repair {
         if !is_allowed || config.force_new_cluster || !journal::allow_repair(&*platform) {
             return None;
         }
-        let cause_text = match cause {
-            Cause::Requested => "the operator has asked for it".to_owned(),
-            _ => without_advice(&error.to_string()),
+        let cause_text = match error {
+            _ if cause == Cause::Requested => "the operator has asked for it".to_owned(),
+            StartError::MissingState(missing) => missing.explanation().cause,
+            StartError::Storage(fatal) => fatal.without_advice(),
+            other => other.to_string(),
         };
         let text = format!("asks the other members for a copy because {cause_text}");
         crate::log!(warn, "self-healing: {text}");
@@ -246,13 +253,12 @@ impl Repair {
         let own = self.own_past(log);
         let kept_log = log.filter(|_| self.cause != Cause::Damage(Damage::Log));
         let mut oldest = kept_log.map(|log| log.oldest_state);
-        let silent = |peer: &PeerTarget| (peer.id, "it does not answer".to_owned());
+        let silent = |peer: &PeerTarget| (peer.id, Refusal::Silent);
         let mut refusals: BTreeMap<_, _> = self.peers.targets.iter().map(silent).collect();
         let patience = self.config.election_timeout * REPAIR_TIMEOUTS;
         let mut progress_at = self.clock.now();
-        let removed = PeerError::Removed.to_string();
         while self.clock.now() < progress_at + patience
-            && !refusals.values().any(|why| *why == removed)
+            && !refusals.values().any(|why| *why == Refusal::Peer(PeerError::Removed))
         {
             if let Some(backend) = &self.backend {
                 match values::repair::<R>(backend, &self.worker, &self.peers).await {
@@ -283,7 +289,7 @@ impl Repair {
         own: &OwnPast,
         oldest: Option<u64>,
         progress_at: &mut Duration,
-    ) -> Result<Result<Fetched, String>, Fatal> {
+    ) -> Result<Result<Fetched, Refusal>, Fatal> {
         let mut request = FetchState { transfer: self.peers.platform.random(), chunk: 0, oldest };
         let mut begun = None;
         loop {
@@ -294,7 +300,7 @@ impl Repair {
             let Answer { response, past } = answer;
             let Response::FetchState(FetchedState { applied: Some(applied), data }) = response
             else {
-                return Ok(Err("it has no state".to_owned()));
+                return Ok(Err(Refusal::NoState));
             };
             let mut fetched = match begun {
                 Some(fetched) => fetched,
@@ -321,8 +327,8 @@ impl Repair {
         own: &OwnPast,
         source: u64,
         offer: Offer<'_>,
-    ) -> Result<Continuity, String> {
-        let continuity = own.judge(offer)?;
+    ) -> Result<Continuity, Refusal> {
+        let continuity = own.judge(offer).map_err(Refusal::OtherPast)?;
         // If the only other member has committed the barrier alone, this member is its learner.
         let is_learner = self.peers.targets.len() == 1 && !offer.keeps_log;
         let own_id = self.member.owner.member_id;
@@ -332,7 +338,7 @@ impl Repair {
         {
             return Ok(continuity);
         }
-        Err("no second member confirms its state".to_owned())
+        Err(Refusal::Unconfirmed)
     }
 
     fn begin_database(&self, applied: LogId, continuity: Continuity) -> Result<Fetched, Fatal> {

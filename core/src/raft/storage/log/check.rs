@@ -15,7 +15,7 @@ use super::{LogHost, LogOptions, LogStore, replay};
 use crate::api::coraclepb as pb;
 use crate::backend::Backend;
 use crate::backend::applied::load_state;
-use crate::error::{Damage, Fatal};
+use crate::error::{Damage, Explanation, Fatal};
 use crate::platform::Disk;
 use crate::raft::types::{AsyncRuntime, LogId};
 use crate::wal::{self, WalOptions};
@@ -79,7 +79,7 @@ impl<R: AsyncRuntime> LogStore<R> {
         // A restored database has applied entries of term 0, which never were in a log.
         let had_log = applied.is_some_and(|applied| applied.leader_id.term > 0) && !alone;
         if had_log && !wal::is_on(&*host.disk)? {
-            return Err(Fatal::Incomplete(log_is_empty(&*host.disk)));
+            return Err(Fatal::Incomplete(log_is_empty(&*host.disk).to_string()));
         }
         let owner = options.owner;
         let log = LogStore::open(host, options)?;
@@ -146,22 +146,26 @@ impl<R: AsyncRuntime> LogStore<R> {
     }
 }
 
-pub(super) fn log_is_empty(disk: &dyn Disk) -> String {
-    format!(
-        "there is no log in {}, and the database in {} was written from one. Is a disk not \
-         mounted? Check --wal-dir, or put the log back. {OTHERWISE}",
+pub(super) fn log_is_empty(disk: &dyn Disk) -> Explanation {
+    let cause = format!(
+        "there is no log in {}, and the database in {} was written from one",
         log_folder(disk),
         database_folder(disk)
-    )
+    );
+    let advice =
+        format!("Is a disk not mounted? Check --wal-dir, or put the log back. {OTHERWISE}");
+    Explanation::new(cause, advice)
 }
 
 fn log_lacks(disk: &dyn Disk, end: u64, known: u64) -> Fatal {
-    let text = format!(
-        "the log in {} ends at entry {end}, and this member has acknowledged entry {known}. Was \
-         the raft log corrupted, truncated, or lost? Put its newest copy back. {OTHERWISE}",
+    let cause = format!(
+        "the log in {} ends at entry {end}, and this member has acknowledged entry {known}",
         log_folder(disk)
     );
-    Fatal::Lost(Damage::Log, text)
+    let advice = format!(
+        "Was the raft log corrupted, truncated, or lost? Put its newest copy back. {OTHERWISE}"
+    );
+    Fatal::Lost(Damage::Log, Explanation::new(cause, advice))
 }
 
 pub(super) fn log_is_foreign(disk: &dyn Disk) -> Fatal {
@@ -178,15 +182,15 @@ fn database_lacks(disk: &dyn Disk, applied: Option<LogId>, purged: LogId) -> Fat
         Some(applied) => format!("ends at entry {}", applied.index),
         None => "is missing".to_owned(),
     };
-    let text = format!(
-        "the database in {} {found}, and the log in {} begins after entry {}. Put the newest copy \
-         of the database back. If it is lost, remove the member from the cluster, delete its data \
-         and add it again",
+    let cause = format!(
+        "the database in {} {found}, and the log in {} begins after entry {}",
         database_folder(disk),
         log_folder(disk),
         purged.index
     );
-    Fatal::Lost(Damage::Database, text)
+    let advice = "Put the newest copy of the database back. If it is lost, remove the member from \
+                  the cluster, delete its data and add it again";
+    Fatal::Lost(Damage::Database, Explanation::new(cause, advice))
 }
 
 fn log_folder(disk: &dyn Disk) -> String {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::LogOwner;
 use super::record::LogBase;
-use crate::error::{Damage, Fatal};
+use crate::error::{Damage, Explanation, Fatal};
 use crate::platform::{Disk, File};
 use crate::record_file;
 use crate::wal::Wal;
@@ -64,13 +64,15 @@ impl EndFile {
         if recorded.is_none_or(|it| it.owner != self.owner || it.end <= end) {
             return Ok(());
         }
-        let text = format!(
+        let cause = format!(
             "the log in {} has lost records at its end, which the file {LOG_END_FILE} lists as \
-             synced. Was the raft log corrupted, truncated, or lost? Put its newest copy back. If \
-             no other member has more of the log, start this one once with --force-new-cluster",
+             synced",
             self.disk.folder_of(LOG_END_FILE)
         );
-        Err(Fatal::Lost(Damage::Log, text))
+        let advice = "Was the raft log corrupted, truncated, or lost? Put its newest copy back. \
+                      If no other member has more of the log, start this one once with \
+                      --force-new-cluster";
+        Err(Fatal::Lost(Damage::Log, Explanation::new(cause, advice)))
     }
 
     pub(super) fn remove(&self) -> Result<(), Fatal> {

@@ -142,7 +142,7 @@ impl StoppedLog {
     fn open(&self) -> Result<(Wal, Replay), Fatal> {
         self.check_exists()?;
         if !wal::is_on(&*self.disk)? {
-            return Err(Fatal::Incomplete(log_is_empty(&*self.disk)));
+            return Err(Fatal::Incomplete(log_is_empty(&*self.disk).to_string()));
         }
         replay::open(self.disk.clone(), self.options.clone(), self.owner)
     }
