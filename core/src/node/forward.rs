@@ -147,7 +147,11 @@ fn leaders_error(answer: &Result<Response, TransportError>, place: usize) -> Opt
             answer.results[place].error.as_ref().map(decode)
         }
         Ok(Response::Error(status)) => Some(decode(status)),
-        Err(TransportError::Unreachable(_) | TransportError::Refused(_)) => Some(Error::NotLeader),
+        Err(
+            TransportError::Unreachable(_)
+            | TransportError::NoGreeting(_)
+            | TransportError::Refused(_),
+        ) => Some(Error::NotLeader),
         _ => Some(Error::TimeoutDueToLeaderFail),
     }
 }

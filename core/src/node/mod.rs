@@ -55,7 +55,7 @@ pub use service::election::NodeObserver;
 pub use service::maintenance::{ETCD_VERSION, MaintenanceSnapshot, STORAGE_VERSION};
 pub use service::range_stream::NodeRangeStream;
 pub use service::watch::{NodeWatch, SavedWatch};
-pub use superseded::{OTHER_CLUSTER_REMEDY, OTHER_CLUSTER_TEXT};
+pub use superseded::OTHER_CLUSTER_REMEDY;
 pub use task::auto_compaction::AutoCompaction;
 
 use self::comparison::Comparison;

@@ -16,7 +16,7 @@ use crate::api::coraclepb::peer_response::Response;
 use crate::auth::Identity;
 use crate::cluster::Version;
 use crate::error::{Code, Error};
-use crate::platform::TransportError;
+use crate::platform::{Mismatch, TransportError};
 use crate::raft::PeerError;
 use crate::raft::types::AsyncRuntime;
 
@@ -240,7 +240,7 @@ impl<R: AsyncRuntime> Node<R> {
                 if !self.state.members.is_removed(self.identity.member_id) {
                     self.stop.stop(StopReason::Removed);
                 }
-                Err(TransportError::Refused(status.message))
+                Err(TransportError::Refused(Mismatch::Other(status.message)))
             }
             Some(response) => Ok(response),
             None => Err(TransportError::Broken("an empty answer".to_owned())),

@@ -9,12 +9,10 @@ use super::Node;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::error::Fatal;
-use crate::platform::TransportError;
+use crate::platform::{Mismatch, TransportError};
 use crate::raft::storage::snapshot::load_applied;
 use crate::raft::types::AsyncRuntime;
 
-/// How a transport's refusal begins if the peer has another cluster ID.
-pub const OTHER_CLUSTER_TEXT: &str = "the peer belongs to cluster";
 /// What an operator can do about members with different cluster IDs.
 pub const OTHER_CLUSTER_REMEDY: &str = "if the cluster was restored, move the data directory of \
     each member that was left out aside, and restore the same snapshot for it with the same \
@@ -57,6 +55,6 @@ impl<R: AsyncRuntime> Node<R> {
     async fn is_in_other_cluster(&self, id: u64) -> bool {
         let question = Request::Members(pb::Members {});
         let answer = self.call_peer(id, question, self.config.election_timeout).await;
-        matches!(answer, Err(TransportError::Refused(text)) if text.starts_with(OTHER_CLUSTER_TEXT))
+        matches!(answer, Err(TransportError::Refused(Mismatch::Cluster { .. })))
     }
 }

@@ -135,6 +135,12 @@ pub enum TransportError {
     /// Nothing was sent, because there was no connection.
     #[error("cannot reach the peer: {0}")]
     Unreachable(String),
+    /// Nothing was sent, because the program at the peer's address does not greet like a member.
+    #[error(
+        "cannot reach the peer: {0}; members need a TCP connection to each other, without an HTTP \
+         proxy"
+    )]
+    NoGreeting(String),
     /// The answer did not come in time; the peer may have carried the request out.
     #[error("the peer did not answer within {} ms", .0.as_millis())]
     Timeout(Duration),
@@ -143,5 +149,15 @@ pub enum TransportError {
     Broken(String),
     /// The peer belongs to another cluster, or is not the member it should be.
     #[error("the peer refused the connection: {0}")]
-    Refused(String),
+    Refused(Mismatch),
+}
+
+/// Why two members do not exchange requests.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Mismatch {
+    #[error("the peer belongs to cluster {theirs:x}, this member to {ours:x}")]
+    Cluster { theirs: u64, ours: u64 },
+    /// Their protocols, member IDs or data do not fit.
+    #[error("{0}")]
+    Other(String),
 }

@@ -19,7 +19,8 @@ pub use password_hash::{hash_password, is_password};
 
 mod host;
 pub use host::{
-    Claims, Passwords, PeerTarget, Platform, TokenSigner, Transport, TransportError, Worker,
+    Claims, Mismatch, Passwords, PeerTarget, Platform, TokenSigner, Transport, TransportError,
+    Worker,
 };
 
 pub mod step;

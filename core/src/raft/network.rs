@@ -119,9 +119,9 @@ impl<R: AsyncRuntime> Peer<R> {
                 timeout,
             }),
             TransportError::Broken(_) => unexpected(&error.to_string()),
-            TransportError::Unreachable(_) | TransportError::Refused(_) => {
-                RPCError::Unreachable(Unreachable::from_string(error))
-            }
+            TransportError::Unreachable(_)
+            | TransportError::NoGreeting(_)
+            | TransportError::Refused(_) => RPCError::Unreachable(Unreachable::from_string(error)),
         }
     }
 }

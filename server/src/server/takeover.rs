@@ -13,7 +13,7 @@ use coracle_core::api::coraclepb::{Members, MembersResponse, PeerRequest, PeerRe
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::cluster::MemberIdentity;
 use coracle_core::error::Error;
-use coracle_core::platform::{PeerTarget, Transport};
+use coracle_core::platform::{PeerTarget, Transport, TransportError};
 use coracle_core::protocol;
 use coracle_core::sync::Mutex;
 use coracle_native::disk::NativeDisk;
@@ -66,7 +66,7 @@ struct Peer {
     /// When it has last asked or answered, which only a member of Coracle with the same cluster ID
     /// can do.
     heard: Option<Instant>,
-    error: Option<String>,
+    error: Option<TransportError>,
 }
 
 impl Waiting {
@@ -96,9 +96,7 @@ impl Waiting {
             match transport.call(target, request, CALL_LIMIT).await.map(|answer| answer.response) {
                 Ok(Some(Response::Members(table))) if !table.cluster_version.is_empty() => return,
                 Ok(_) => self.heard(member.id),
-                Err(error) => {
-                    self.peers().entry(member.id).or_default().error = Some(error.to_string())
-                }
+                Err(error) => self.peers().entry(member.id).or_default().error = Some(error),
             }
             sleep(PAUSE).await;
         }
@@ -135,13 +133,11 @@ impl Waiting {
         let peer = peers.entry(member.id).or_default();
         let is_present = member.id == self.own.member_id
             || peer.heard.is_some_and(|heard| heard.elapsed() < FRESH);
-        let cause = match peer.error.as_deref() {
+        let cause = match &peer.error {
             None => "no answer yet",
             // etcd's HTTP server accepts the connection, and waits for a request or refuses ours.
-            Some(error) if error.contains("members need a TCP connection") => {
-                "it seems to run etcd"
-            }
-            Some(error) => error,
+            Some(TransportError::NoGreeting(_)) => "it seems to run etcd",
+            Some(error) => &error.to_string(),
         };
         (!is_present).then(|| format!("{} ({:x}): {cause}", member.name, member.id))
     }

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use super::{Comparison, Verdict, only_asks};
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::{PeerRequest, PeerResponse};
-use crate::platform::{PeerTarget, Transport, TransportError};
+use crate::platform::{Mismatch, PeerTarget, Transport, TransportError};
 use crate::raft::PeerError;
 
 /// The transport of a running node.
@@ -35,7 +35,9 @@ impl Transport for ComparingTransport {
             false => comparison.verdict_about(member),
         };
         if let Some(refusal) = verdict.refusal().filter(|_| !passes) {
-            return Box::pin(ready(Err(TransportError::Refused(refusal.to_string()))));
+            return Box::pin(ready(Err(TransportError::Refused(Mismatch::Other(
+                refusal.to_string(),
+            )))));
         }
         request.past = Some(comparison.past_for(member));
         let call = self.below.call(target, request, timeout);
@@ -50,7 +52,7 @@ impl Transport for ComparingTransport {
                 None => Ok(answer),
                 // The leader may have carried the write out.
                 Some(refusal) if is_write => Err(TransportError::Broken(refusal.to_string())),
-                Some(refusal) => Err(TransportError::Refused(refusal.to_string())),
+                Some(refusal) => Err(TransportError::Refused(Mismatch::Other(refusal.to_string()))),
             }
         })
     }

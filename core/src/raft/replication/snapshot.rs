@@ -132,7 +132,7 @@ impl<R: AsyncRuntime> Peer<R> {
             let done = chunk.done;
             let answered: Vote = match self.send_chunk(chunk).await {
                 Ok(answered) => answered.into(),
-                Err(error @ TransportError::Unreachable(_)) => {
+                Err(error @ (TransportError::Unreachable(_) | TransportError::NoGreeting(_))) => {
                     return Err(StreamingError::Unreachable(Unreachable::new(&error)));
                 }
                 Err(error) => return Err(network_error(&error.to_string())),
@@ -172,7 +172,9 @@ impl<R: AsyncRuntime> Peer<R> {
                 }
                 Ok(Response::Error(status)) => return Err(TransportError::Broken(status.message)),
                 Ok(_) => return Err(broken("not the answer to a snapshot chunk")),
-                Err(error @ TransportError::Unreachable(_)) if chunk.offset == 0 => {
+                Err(error @ (TransportError::Unreachable(_) | TransportError::NoGreeting(_)))
+                    if chunk.offset == 0 =>
+                {
                     return Err(error);
                 }
                 Err(error) if self.context.since(heard) > SILENCE => return Err(error),

@@ -246,7 +246,7 @@ where
         let refusal = match check_hello(&theirs, &ours) {
             Ok(()) if is_wanted => return Ok(theirs),
             Ok(()) => format!("looked for member {:x}, this is {:x}", theirs.to, ours.from),
-            Err(refusal) => refusal,
+            Err(mismatch) => mismatch.to_string(),
         };
         socket.drained().await?;
         let text = match is_foreign(&theirs, &ours) {

@@ -44,8 +44,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use coracle_core::api::coraclepb::{Hello, PeerRequest, PeerResponse, peer_request::Request};
-use coracle_core::node::OTHER_CLUSTER_TEXT;
-use coracle_core::platform::{PeerTarget, Transport, TransportError};
+use coracle_core::platform::{Mismatch, PeerTarget, Transport, TransportError};
 use coracle_core::protocol;
 use coracle_core::sync::Mutex;
 use coracle_net::dial::Resolved;
@@ -332,24 +331,23 @@ fn is_foreign(theirs: &Hello, ours: &Hello) -> bool {
 }
 
 /// Checks `theirs`, the Hello that answered `ours` or that `ours` will answer.
-fn check_hello(theirs: &Hello, ours: &Hello) -> Result<(), String> {
+fn check_hello(theirs: &Hello, ours: &Hello) -> Result<(), Mismatch> {
     let known_to_them = protocol::newest_of(theirs.newest_protocol);
     if !(protocol::OLDEST..=ours.newest_protocol).contains(&theirs.protocol) {
-        Err(format!(
+        Err(Mismatch::Other(format!(
             "the peer's cluster uses peer protocol {}, and this release of Coracle knows {} at \
              most: start a newer one",
             theirs.protocol, ours.newest_protocol
-        ))
+        )))
     } else if known_to_them < ours.protocol {
-        Err(format!(
+        Err(Mismatch::Other(format!(
             "the peer runs release {} of Coracle, which knows peer protocol {known_to_them} at \
              most, and this cluster uses {}: start a newer release there",
             release_of(theirs),
             ours.protocol
-        ))
+        )))
     } else if is_foreign(theirs, ours) {
-        let (theirs, ours) = (theirs.cluster_id, ours.cluster_id);
-        Err(format!("{OTHER_CLUSTER_TEXT} {theirs:x}, this member to {ours:x}"))
+        Err(Mismatch::Cluster { theirs: theirs.cluster_id, ours: ours.cluster_id })
     } else {
         Ok(())
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_core::api::coraclepb::{Hello, PeerRequest};
 use coracle_core::node::OTHER_CLUSTER_REMEDY;
-use coracle_core::platform::TransportError;
+use coracle_core::platform::{Mismatch, TransportError};
 use coracle_core::sync::Mutex;
 use coracle_net::dial::Resolved;
 use coracle_net::socket::Stream;
@@ -43,8 +43,6 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(150);
 /// When a second attempt to connect begins beside the first one. A listener that is just closing
 /// can drop the first packet, which TCP would repeat only after a second.
 const SECOND_ATTEMPT: Duration = Duration::from_millis(50);
-
-const NEEDS_TCP: &str = "members need a TCP connection to each other, without an HTTP proxy";
 
 /// The ID of the next request. IDs are unique in the process, because the requests of several
 /// [`Peer`]s can share the connection that the peer has opened.
@@ -221,9 +219,9 @@ impl Dialler {
         let greeting = flushing(&socket, greet(&socket, url, &self.hello));
         // Some proxies wait for the end of a line, which a Hello does not have.
         let said = timeout(limit, greeting).await.map_err(|_| {
-            TransportError::Unreachable(format!(
+            TransportError::NoGreeting(format!(
                 "{url}: i/o timeout after connecting: the member hangs, or a proxy waits for a \
-                 request; {NEEDS_TCP}"
+                 request"
             ))
         })?;
         let (reader, theirs) = said.map_err(failure)??;
@@ -345,13 +343,15 @@ async fn greet(socket: &Socket, url: &str, hello: &Hello) -> Result<(FrameReader
     // A peer that closes without a Hello may be stopping, so this may be tried again.
     let theirs = answer.await.map_err(|error| Failure {
         is_refusal: reader.rest().is_empty() && is_refusal(&error),
-        error: TransportError::Unreachable(match reader.rest() {
-            [] => tls::go_error_text(&error),
-            seen if page::is_http(seen) => {
-                format!("{url} answers with HTTP, so it is a proxy or etcd; {NEEDS_TCP}")
-            }
-            _ => format!("{url} does not answer like a member of Coracle; {NEEDS_TCP}"),
-        }),
+        error: match reader.rest() {
+            [] => TransportError::Unreachable(tls::go_error_text(&error)),
+            seen if page::is_http(seen) => TransportError::NoGreeting(format!(
+                "{url} answers with HTTP, so it is a proxy or etcd"
+            )),
+            _ => TransportError::NoGreeting(format!(
+                "{url} does not answer like a member of Coracle"
+            )),
+        },
     })?;
     if is_foreign(&theirs, hello) {
         tracing::warn!(
@@ -366,11 +366,8 @@ async fn greet(socket: &Socket, url: &str, hello: &Hello) -> Result<(FrameReader
     }
     check_hello(&theirs, hello).map_err(TransportError::Refused)?;
     if hello.to != 0 && theirs.from != hello.to {
-        return Err(TransportError::Refused(format!(
-            "member {:x} answers where member {:x} should",
-            theirs.from, hello.to
-        ))
-        .into());
+        let text = format!("member {:x} answers where member {:x} should", theirs.from, hello.to);
+        return Err(TransportError::Refused(Mismatch::Other(text)).into());
     }
     Ok((reader, theirs))
 }

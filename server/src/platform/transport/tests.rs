@@ -147,12 +147,14 @@ async fn requests_are_answered_in_any_number_and_order() {
 async fn another_cluster_and_the_wrong_member_are_rejected() {
     let (target, _stopping) = member_2().await;
     let stranger = transport(0xbad).call(target.clone(), read_index(), LIMIT).await;
-    let text = "the peer belongs to cluster c1, this member to bad".to_owned();
-    assert_eq!(stranger, Err(TransportError::Refused(text)));
+    let text = "the peer belongs to cluster c1, this member to bad";
+    let mismatch = Mismatch::Cluster { theirs: CLUSTER, ours: 0xbad };
+    assert_eq!(mismatch.to_string(), text);
+    assert_eq!(stranger, Err(TransportError::Refused(mismatch)));
     let wrong = PeerTarget { id: 3, ..target };
     let mistaken = transport(CLUSTER).call(wrong, read_index(), LIMIT).await;
     let text = "member 2 answers where member 3 should".to_owned();
-    assert_eq!(mistaken, Err(TransportError::Refused(text)));
+    assert_eq!(mistaken, Err(TransportError::Refused(Mismatch::Other(text))));
 }
 
 #[tokio::test]
@@ -377,14 +379,14 @@ async fn a_member_of_the_first_release_is_called_while_the_cluster_uses_its_prot
     let refused = transport.call(second, read_index(), LIMIT).await;
     let text = "the peer runs release 0040950 of Coracle, which knows peer protocol 1 at most, and \
                 this cluster uses 2: start a newer release there";
-    assert_eq!(refused, Err(TransportError::Refused(text.to_owned())));
+    assert_eq!(refused, Err(TransportError::Refused(Mismatch::Other(text.to_owned()))));
 }
 
 #[test]
 fn a_newer_cluster_is_distinguished_from_a_damaged_greeting() {
     let ours = hello(None, 0, protocol::OLDEST);
     let theirs = Hello { protocol: 9, newest_protocol: 9, ..ours.clone() };
-    let text = check_hello(&theirs, &ours).unwrap_err();
+    let text = check_hello(&theirs, &ours).unwrap_err().to_string();
     assert!(text.ends_with("knows 1 at most: start a newer one"), "{text}");
 }
 
