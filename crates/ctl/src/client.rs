@@ -13,6 +13,7 @@
 //! if the request was never sent.
 
 use coracle_api::backup::{EndBackupRequest, EndBackupResponse};
+use coracle_api::error::Error;
 use coracle_api::etcdserverpb::*;
 use coracle_api::moment::{Moment, MomentRequest};
 use futures_util::future::LocalBoxFuture;
@@ -28,6 +29,36 @@ pub struct RpcError {
     pub code: u32,
     /// The status message; for etcd's own errors exactly its text (`etcdserver: ...`).
     pub message: String,
+}
+
+/// etcd gives many errors the same code, so only the message identifies one on the wire. Commands
+/// use these methods instead of reading the message.
+impl RpcError {
+    /// Whether the server has answered with `error`.
+    pub fn is(&self, error: Error) -> bool {
+        self.message == error.message()
+    }
+
+    /// Whether the store has refused the request, and not gRPC or the network.
+    pub(crate) fn is_from_store(&self) -> bool {
+        self.message.starts_with("etcdserver: ")
+    }
+
+    /// Whether the server lacks the RPC or its service.
+    pub(crate) fn is_unknown_rpc(&self) -> bool {
+        self.code == UNIMPLEMENTED && self.message.starts_with("unknown")
+    }
+
+    /// Whether the call's deadline has passed, at the client or at the server.
+    pub fn is_deadline(&self) -> bool {
+        self.message.ends_with("deadline exceeded")
+    }
+
+    /// The member, its gRPC server and the client each have a size limit, with its own error.
+    pub fn is_too_large(&self) -> bool {
+        self.is(Error::RequestTooLarge)
+            || ["larger than max", "length too large"].iter().any(|it| self.message.contains(it))
+    }
 }
 
 /// The answer to a unary RPC.

@@ -74,6 +74,13 @@ pub struct Undo<'a> {
     pub time: Option<u64>,
 }
 
+/// Why an [`Undo`] has failed.
+pub struct UndoError {
+    pub message: String,
+    /// The failed RPC, if the message reports nothing else.
+    pub rpc: Option<RpcError>,
+}
+
 /// A file being written, from [`Environment::create_file`].
 pub trait FileWriter {
     fn write(&mut self, data: Bytes) -> LocalBoxFuture<'_, Result<(), String>>;
@@ -190,8 +197,9 @@ pub trait Environment {
     }
 
     /// Carries out the command `undo`, which reads plans and backups from files.
-    fn undo<'a>(&'a self, _: Undo<'a>) -> LocalBoxFuture<'a, Result<(), String>> {
-        Box::pin(std::future::ready(Err("nothing can be undone here".into())))
+    fn undo<'a>(&'a self, _: Undo<'a>) -> LocalBoxFuture<'a, Result<(), UndoError>> {
+        let message = "nothing can be undone here".to_owned();
+        Box::pin(std::future::ready(Err(UndoError { message, rpc: None })))
     }
 
     /// Resolves when the system asks the program to end (`SIGTERM`). Only commands that have

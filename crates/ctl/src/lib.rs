@@ -115,7 +115,7 @@ async fn execute(run: Run, context: Context<'_>) -> i32 {
     };
     match outcome {
         Ok(()) => 0,
-        Err(Failure { exit, message }) => {
+        Err(Failure { exit, message, .. }) => {
             if let Some(message) = message {
                 context.complain(&format!("Error: {message}"));
             }

@@ -55,7 +55,7 @@ async fn enable(context: &Context<'_>) -> Result<(), Failure> {
     loop {
         match context.within_timeout(client.auth_enable(AuthEnableRequest {})).await {
             Ok(_) => break,
-            Err(error) if error.message == Error::RootRoleNotExist.message() => {
+            Err(error) if error.is(Error::RootRoleNotExist) => {
                 let root = || "root".to_owned();
                 let add = AuthRoleAddRequest { name: root() };
                 context.within_timeout(client.role_add(add)).await?;

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
+use coracle_api::error::Error;
 use serde_json::json;
 
 use super::{Context, Exit, Failure, UNIMPLEMENTED};
 use crate::args::Command;
+use crate::client::RpcError;
 use crate::findings::observation::{Observation, Observer};
 use crate::findings::warnings::{Severity, Warning, warnings};
 use crate::findings::words::{names, plural};
@@ -35,25 +37,16 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
     };
     let seen = match observe(context).await {
         Ok(seen) => seen,
-        Err(Failure { mut message, .. }) => {
-            if let Some(text) = message.as_mut().filter(|it| it.ends_with("deadline exceeded")) {
-                *text += match context.parsed.text("user") {
-                    "" => "; the member is down or cannot be reached. Try another with --endpoints",
-                    _ => {
-                        "; the member has no leader to confirm the login, or is down. Its /health \
-                         needs no login; or try another member with --endpoints"
-                    }
-                };
-            }
-            if let Some(text) = message.as_mut().filter(|it| it.ends_with("user name is empty")) {
-                *text += "; the cluster has authentication enabled. Log in with --user";
+        Err(Failure { mut message, rpc, .. }) => {
+            if let (Some(text), Some(error)) = (&mut message, &rpc) {
+                *text += advice(context, error);
             }
             if is_json {
                 let unknown =
                     json!({"status": "unknown", "error": message, "findings": [], "unchecked": []});
                 context.print(&unknown.to_string());
             }
-            return Err(Failure { exit: Exit::Program(3), message });
+            return Err(Failure { exit: Exit::Program(3), message, rpc });
         }
     };
     let (findings, unchecked) = (warnings(&seen), unchecked(&seen));
@@ -81,7 +74,21 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
             context.print(&line.replace(char::is_control, "\u{fffd}"));
         }
     }
-    if code == 0 { Ok(()) } else { Err(Failure { exit: Exit::Program(code), message: None }) }
+    if code == 0 { Ok(()) } else { Err(Failure { exit: Exit::Program(code), ..Failure::silent() }) }
+}
+
+/// What to append to the text of `error`.
+fn advice(context: &Context<'_>, error: &RpcError) -> &'static str {
+    if error.is(Error::UserEmpty) {
+        "; the cluster has authentication enabled. Log in with --user"
+    } else if !error.is_deadline() {
+        ""
+    } else if context.parsed.text("user").is_empty() {
+        "; the member is down or cannot be reached. Try another with --endpoints"
+    } else {
+        "; the member has no leader to confirm the login, or is down. Its /health needs no login; \
+         or try another member with --endpoints"
+    }
 }
 
 async fn observe(context: &Context<'_>) -> Result<Observation, Failure> {

@@ -1,5 +1,6 @@
 //! `endpoint health`, `endpoint status`, `endpoint hashkv`: one result for each endpoint.
 
+use coracle_api::error::Error;
 use coracle_api::etcdserverpb::{
     AlarmMember, AlarmType, HashKvRequest, MemberListRequest, RangeRequest, StatusRequest,
 };
@@ -109,7 +110,7 @@ async fn health_of(
         let client = context.connect(connection.to(&endpoint)).await?;
         let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
         match context.within_timeout(client.range(request)).await {
-            Err(error) if error.message != "etcdserver: permission denied" => Err(error),
+            Err(error) if !error.is(Error::PermissionDenied) => Err(error),
             _ => Ok(client),
         }
     };

@@ -5,7 +5,7 @@ use coracle_api::etcdserverpb::{RangeRequest, RangeResponse};
 use futures_util::StreamExt;
 
 use super::revision;
-use super::{Context, Exit, Failure, UNIMPLEMENTED, range};
+use super::{Context, Exit, Failure, range};
 use crate::args::{Command, Flag, Kind, Parsed};
 use crate::client::{Client, RpcError};
 use crate::format::{Format, Output, Style};
@@ -83,7 +83,7 @@ async fn read_stream(
         let piece = match piece {
             // Only for "unknown method". A stream also answers UNIMPLEMENTED to requests with a
             // sort order or filters, and the caller gets that error.
-            Err(error) if error.code == UNIMPLEMENTED && error.message.starts_with("unknown") => {
+            Err(error) if error.is_unknown_rpc() => {
                 return client.range(request).await;
             }
             piece => piece?.range_response.unwrap_or_default(),

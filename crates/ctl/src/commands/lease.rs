@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use coracle_api::error::Error;
 use coracle_api::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseLeasesRequest,
     LeaseRevokeRequest, LeaseTimeToLiveRequest,
@@ -77,8 +78,6 @@ static KEEP_ALIVE_FLAGS: [Flag; 1] = [Flag::switch(
 )];
 static TIME_TO_LIVE_FLAGS: [Flag; 1] = [Flag::switch("keys", "Get keys attached to this lease")];
 
-const NOT_FOUND: &str = "etcdserver: requested lease not found";
-
 /// Pause before a broken stream is opened again.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
@@ -146,7 +145,7 @@ async fn once(client: &dyn Client, id: i64) -> Result<LeaseKeepAliveResponse, Rp
     stream.requests.send(LeaseKeepAliveRequest { id })?;
     match stream.replies.next().await {
         Some(Ok(response)) if response.ttl <= 0 => {
-            Err(RpcError { code: 5, message: NOT_FOUND.into() })
+            Err(RpcError { code: 5, message: Error::LeaseNotFound.to_string() })
         }
         Some(answer) => answer,
         None => Err(RpcError { code: UNAVAILABLE, message: "EOF".into() }),
@@ -180,7 +179,7 @@ pub(super) async fn renew(
                 told(response)?;
                 environment.sleep(ttl / 3).await;
             }
-            Err(error) if error.message == NOT_FOUND => return Ok(()),
+            Err(error) if error.is(Error::LeaseNotFound) => return Ok(()),
             Err(_) if environment.now() >= deadline => return Ok(()),
             Err(_) => {
                 environment.sleep(RETRY_PAUSE).await;

@@ -172,11 +172,17 @@ pub(crate) struct Failure {
     pub(crate) exit: Exit,
     /// Printed as `Error: ...`; `None` if the command has printed its reasons.
     pub(crate) message: Option<String>,
+    /// The failed RPC that the message reports.
+    pub(crate) rpc: Option<RpcError>,
 }
 
 impl Failure {
     pub(crate) fn new(exit: Exit, message: impl Into<String>) -> Failure {
-        Failure { exit, message: Some(message.into()) }
+        Failure { exit, message: Some(message.into()), rpc: None }
+    }
+
+    fn of_rpc(exit: Exit, error: RpcError) -> Failure {
+        Failure { exit, message: Some(told(error.clone())), rpc: Some(error) }
     }
 
     pub(crate) fn arguments(message: impl Into<String>) -> Failure {
@@ -185,23 +191,23 @@ impl Failure {
 
     /// A failure whose reasons were printed already.
     pub(crate) fn silent() -> Failure {
-        Failure { exit: Exit::Error, message: None }
+        Failure { exit: Exit::Error, message: None, rpc: None }
     }
 }
 
 impl From<RpcError> for Failure {
     fn from(error: RpcError) -> Failure {
-        Failure::new(Exit::Error, told(error))
+        Failure::of_rpc(Exit::Error, error)
     }
 }
 
 /// An error as Go's client prints it, which shows the code of errors that it does not know.
 fn told(error: RpcError) -> String {
     match error.code {
-        UNKNOWN if !error.message.starts_with("etcdserver: ") => {
+        UNKNOWN if !error.is_from_store() => {
             format!("rpc error: code = Unknown desc = {}", error.message)
         }
-        RESOURCE_EXHAUSTED if !error.message.starts_with("etcdserver: ") => {
+        RESOURCE_EXHAUSTED if !error.is_from_store() => {
             format!("rpc error: code = ResourceExhausted desc = {}", error.message)
         }
         _ => error.message,
@@ -273,7 +279,7 @@ impl Context<'_> {
     ) -> Result<Box<dyn Client>, Failure> {
         self.connect(connection).await.map_err(|error| match error.code {
             DEADLINE_EXCEEDED => error.into(),
-            _ => Failure::new(Exit::BadConnection, told(error)),
+            _ => Failure::of_rpc(Exit::BadConnection, error),
         })
     }
 
@@ -285,7 +291,7 @@ impl Context<'_> {
     ) -> Result<Result<Box<dyn Client>, RpcError>, Failure> {
         match self.connect(connection).await {
             Err(error) if !matches!(error.code, UNAVAILABLE | DEADLINE_EXCEEDED) => {
-                Err(Failure::new(Exit::BadConnection, told(error)))
+                Err(Failure::of_rpc(Exit::BadConnection, error))
             }
             outcome => Ok(outcome),
         }
@@ -331,7 +337,7 @@ impl Context<'_> {
                 Ok(client) => return Ok(client),
                 // This attempt has already taken its full time, so no pause is needed.
                 Err(error) if error.code == DEADLINE_EXCEEDED => tell(error),
-                Err(error) => return Err(Failure::new(Exit::BadConnection, told(error))),
+                Err(error) => return Err(Failure::of_rpc(Exit::BadConnection, error)),
             }
         }
     }

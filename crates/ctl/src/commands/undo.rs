@@ -68,10 +68,12 @@ async fn undo(context: &Context<'_>) -> Result<(), Failure> {
             None => parsed.int64("rev"),
         };
         let undone = context.environment.undo(Undo { client, parsed, range, revision, time }).await;
-        undone.map_err(|error| Failure::new(Exit::Error, error))
+        undone
+            .map_err(|error| Failure { rpc: error.rpc, ..Failure::new(Exit::Error, error.message) })
     };
     undone.await.map_err(|mut failure| {
-        if let Some(text) = failure.message.as_mut().filter(|it| *it == Error::Compacted.message())
+        if let (Some(text), Some(error)) = (&mut failure.message, &failure.rpc)
+            && error.is(Error::Compacted)
         {
             text.push_str("; --from-backup reads it from a backup");
         }

@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use coracle_api::error::Error;
 use coracle_api::etcdserverpb::watch_request::RequestUnion;
 use coracle_api::etcdserverpb::{
     WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
@@ -43,9 +44,6 @@ static FLAGS: [Flag; 6] = [
     Flag::new("rev", Kind::Int64, "0", "Revision to start watching"),
     revision::TIME,
 ];
-
-/// The error of a member that has lost its leader.
-const NO_LEADER: &str = "etcdserver: no leader";
 
 /// Pause before a broken stream is opened again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -302,7 +300,7 @@ impl<'a> Watches<'a> {
 
     fn is_final(&self, error: &RpcError) -> bool {
         !matches!(error.code, UNAVAILABLE | INTERNAL)
-            || self.needs_leader && error.message == NO_LEADER
+            || self.needs_leader && error.is(Error::NoLeader)
     }
 
     async fn reopen(&mut self) {

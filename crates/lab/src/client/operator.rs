@@ -7,7 +7,7 @@ use std::time::Duration;
 use coracle_core::api::etcdserverpb::{
     Member, MemberAddRequest, MemberListRequest, MemberPromoteRequest, MemberRemoveRequest,
 };
-use coracle_core::error::Error;
+use coracle_core::error::{Code, Error};
 use coracle_core::platform::step::StepRuntime;
 use coracle_ctl::client::{Client, RpcError};
 use futures_util::future::{Either, select};
@@ -85,14 +85,12 @@ pub(super) async fn operate(
             Ok(()) => return Ok(()),
             // Authentication is enabled. The client uses its rights only from here on, so that
             // saved experiments without users take the same course as before.
-            Err(Refusal::Final(reason))
-                if reason == Error::UserEmpty.message() && !client.is_operator() =>
-            {
+            Err(Refusal::Final(Error::UserEmpty)) if !client.is_operator() => {
                 client = client.with_operators_rights();
                 continue;
             }
-            Err(Refusal::Final(reason)) => return Err(reason),
-            Err(Refusal::NotNow(reason)) => last = reason,
+            Err(Refusal::Final(reason)) => return Err(reason.to_string()),
+            Err(Refusal::NotNow(reason)) => last = reason.to_string(),
         }
         StepRuntime::sleep(PAUSE).await;
     }
@@ -102,16 +100,17 @@ pub(super) async fn operate(
 enum Refusal {
     /// Another attempt may succeed: there is no leader, the cluster is unhealthy, or a learner has
     /// not caught up.
-    NotNow(String),
-    Final(String),
+    NotNow(Error),
+    Final(Error),
 }
 
 impl From<RpcError> for Refusal {
     fn from(error: RpcError) -> Refusal {
+        let reason = Error::from_wire(error.code, error.message);
         // FailedPrecondition, Unavailable and DeadlineExceeded.
         match error.code {
-            4 | 9 | 14 => Refusal::NotNow(error.message),
-            _ => Refusal::Final(error.message),
+            4 | 9 | 14 => Refusal::NotNow(reason),
+            _ => Refusal::Final(reason),
         }
     }
 }
@@ -143,7 +142,10 @@ impl TimedClient {
     ) -> Result<T, Refusal> {
         match select(pin!(answer), StepRuntime::sleep(timeout)).await {
             Either::Left((answer, _)) => Ok(answer?),
-            Either::Right(_) => Err(Refusal::NotNow("no member answered in time".to_owned())),
+            Either::Right(_) => {
+                let text = "no member answered in time".to_owned();
+                Err(Refusal::NotNow(Error::Other(Code::DeadlineExceeded, text)))
+            }
         }
     }
 }
@@ -170,7 +172,10 @@ async fn attempt(
                     Ok(())
                 }
                 Some(_) => Ok(()),
-                None => Err(Refusal::Final(format!("{} is no member", node_name(node)))),
+                None => {
+                    let text = format!("{} is no member", node_name(node));
+                    Err(Refusal::Final(Error::Other(Code::NotFound, text)))
+                }
             }
         }
         Operation::Remove { node } => remove(asked, node, leaving).await,
@@ -203,11 +208,9 @@ async fn add_voter(asked: &TimedClient, node: NodeNumber) -> Result<(), Refusal>
     let request = MemberAddRequest { peer_ur_ls, is_learner: false };
     match asked.change(asked.client.member_add(request)).await {
         // The member that has not started may be the one of an earlier attempt.
-        Err(Refusal::Final(reason)) if reason == Error::MemberNotEnoughStarted.message() => {
-            Err(Refusal::NotNow(reason))
-        }
+        Err(Refusal::Final(reason @ Error::MemberNotEnoughStarted)) => Err(Refusal::NotNow(reason)),
         // The member of an earlier attempt has started meanwhile, and so has a name.
-        Err(Refusal::NotNow(reason)) if reason == Error::PeerURLExist.message() => Ok(()),
+        Err(Refusal::NotNow(Error::PeerURLExist)) => Ok(()),
         answer => answer.map(drop),
     }
 }

@@ -150,7 +150,7 @@ pub(super) struct LabClient {
 
 /// Whether a node rejected the request because it is a learner. Another node may accept it.
 fn is_of_learner(error: &RpcError) -> bool {
-    error.message == Error::NotSupportedForLearner.message()
+    error.is(Error::NotSupportedForLearner)
 }
 
 impl LabClient {
@@ -175,7 +175,7 @@ impl LabClient {
                 let request = AuthenticateRequest { name, password }.encode_to_vec();
                 match self.call(Effect::Writes, Method::Authenticate, request).await {
                     Ok(answer) => Some(Who::User(decode::<AuthenticateResponse>(answer)?.token)),
-                    Err(error) if error.message == Error::AuthNotEnabled.message() => None,
+                    Err(error) if error.is(Error::AuthNotEnabled) => None,
                     Err(error) => return Err(error),
                 }
             }

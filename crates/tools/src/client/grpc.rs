@@ -114,7 +114,7 @@ impl GrpcClient {
         let answer = self.attempt(None, None, "Authenticate", request);
         let token = match answer.await {
             // Without authentication there is no token, and none is needed.
-            Err(status) if status.message() == Error::AuthNotEnabled.message() => return Ok(()),
+            Err(status) if store_error(&status) == Error::AuthNotEnabled => return Ok(()),
             answer => decode::<AuthenticateResponse>(answer.map_err(status_error))?.token,
         };
         self.take_token(&token)
@@ -151,11 +151,11 @@ impl GrpcClient {
     /// have changed since the call arrived. The latter also happens to clients that certificates
     /// identify.
     fn is_retryable(&self, status: &Status) -> bool {
-        let text = status.message();
-        let is_aged = || {
-            [Error::InvalidAuthToken, Error::UserEmpty].iter().any(|error| text == error.message())
-        };
-        text == Error::AuthOldRevision.message() || (self.user.is_some() && is_aged())
+        match store_error(status) {
+            Error::AuthOldRevision => true,
+            Error::InvalidAuthToken | Error::UserEmpty => self.user.is_some(),
+            _ => false,
+        }
     }
 
     /// Makes a unary call, on other endpoints too if that is safe. A call that was never sent is
@@ -209,6 +209,10 @@ fn with_token<Q>(message: Q, token: Option<&Token>) -> Request<Q> {
 
 pub fn rpc_error(code: Code, message: String) -> RpcError {
     RpcError { code: code as u32, message }
+}
+
+fn store_error(status: &Status) -> Error {
+    Error::from_wire(status.code() as u32, status.message().to_owned())
 }
 
 /// The error with its causes, which tonic's own text leaves out.

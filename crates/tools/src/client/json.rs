@@ -116,7 +116,7 @@ impl JsonClient {
                 ) {
                     Ok(reply) => reply.token,
                     // Without authentication there is no token, and none is needed.
-                    Err(error) if error.message == Error::AuthNotEnabled.message() => {
+                    Err(error) if error.is(Error::AuthNotEnabled) => {
                         return Ok(client);
                     }
                     Err(error) => return Err(error),

@@ -8,7 +8,7 @@ mod grpc;
 mod json;
 mod upstream;
 
-pub use self::channels::NO_GRPC;
+pub(crate) use self::channels::no_grpc;
 pub use self::dial::{Dialers, is_hosted};
 pub use self::fetch::get;
 pub use self::grpc::{GrpcClient, rpc_error};

@@ -19,8 +19,8 @@ use std::time::{Duration, Instant};
 use crate::client::{Dialers, GrpcClient, JsonClient};
 use bytes::Bytes;
 use coracle_ctl::client::{Client, RpcError};
-use coracle_ctl::environment::Undo;
 use coracle_ctl::environment::{Connection, Environment, FileWriter, Tls};
+use coracle_ctl::environment::{Undo, UndoError};
 use coracle_net::srv;
 use futures_util::future::LocalBoxFuture;
 use tokio::signal::unix::{SignalKind, signal};
@@ -169,7 +169,7 @@ impl Environment for Native {
             let first = connection.endpoints.first();
             if !first.is_some_and(|endpoint| crate::client::is_hosted(endpoint)) {
                 match GrpcClient::connect(connection.clone()).await {
-                    Err(error) if error.message == crate::client::NO_GRPC => {}
+                    Err(error) if error == crate::client::no_grpc() => {}
                     client => return Ok(Box::new(client?) as Box<dyn Client>),
                 }
             }
@@ -218,8 +218,12 @@ impl Environment for Native {
         coracle_backup::time::show(unix_millis)
     }
 
-    fn undo<'a>(&'a self, undo: Undo<'a>) -> LocalBoxFuture<'a, Result<(), String>> {
-        Box::pin(async move { undo::run(self, undo).await.map_err(|error| format!("{error:#}")) })
+    fn undo<'a>(&'a self, undo: Undo<'a>) -> LocalBoxFuture<'a, Result<(), UndoError>> {
+        let failed = |error: anyhow::Error| UndoError {
+            message: format!("{error:#}"),
+            rpc: error.chain().next().and_then(|outermost| outermost.downcast_ref()).cloned(),
+        };
+        Box::pin(async move { undo::run(self, undo).await.map_err(failed) })
     }
 
     fn interrupted(&self) -> LocalBoxFuture<'static, ()> {

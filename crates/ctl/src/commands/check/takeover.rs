@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use coracle_api::error::Error;
 use coracle_api::etcdserverpb::{
     AuthStatusRequest, HashKvRequest, Member, MemberListRequest, StatusRequest, StatusResponse,
 };
@@ -79,9 +80,8 @@ async fn run(context: &Context<'_>) -> Result<(), Failure> {
     let has_auth = match context.within_timeout(client.auth_status(AuthStatusRequest {})).await {
         Ok(status) => status.enabled,
         Err(error) => {
-            connection.credentials.is_some()
-                || error.message.starts_with("etcdserver: user")
-                || error.message.contains("permission")
+            let refusals = [Error::UserEmpty, Error::UserNotFound, Error::PermissionDenied];
+            connection.credentials.is_some() || refusals.into_iter().any(|it| error.is(it))
         }
     };
     findings

@@ -11,7 +11,6 @@ use coracle_api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest, TxnResponse
 use coracle_api::go::quote;
 use coracle_api::mvccpb::KeyValue;
 use coracle_api::undo::{LEASE_ENDED, Outcome, Step};
-use coracle_ctl::client::RpcError;
 
 use super::Session;
 use super::kubernetes::Metadata;
@@ -133,13 +132,13 @@ impl Session<'_> {
                 Ok(Outcome::WrittenMeanwhile) => {
                     (&mut tally.skipped, Some("it was written after the preview"))
                 }
-                Err(error) if error.message == Error::LeaseNotFound.message() => {
+                Err(error) if error.is(Error::LeaseNotFound) => {
                     (&mut tally.skipped, Some(LEASE_ENDED))
                 }
-                Err(error) if is_too_large(&error) => {
+                Err(error) if error.is_too_large() => {
                     (&mut tally.too_large, Some("it needs a higher --max-request-bytes"))
                 }
-                Err(error) if error.message == Error::PermissionDenied.message() => {
+                Err(error) if error.is(Error::PermissionDenied) => {
                     (&mut tally.denied, Some("you may not write it, or another key of its lease"))
                 }
                 Err(error) => return Err(error).with_context(|| quote(&step.key)),
@@ -195,12 +194,6 @@ impl Session<'_> {
 
 fn read(plan: &mut PlanReader, offsets: &[u64]) -> Result<Vec<Step>> {
     offsets.iter().map(|offset| Ok(plan.read_at(*offset)?.step)).collect()
-}
-
-/// The member, its gRPC server and this client each have a limit, with its own error.
-fn is_too_large(error: &RpcError) -> bool {
-    error.message == Error::RequestTooLarge.message()
-        || ["larger than max", "length too large"].iter().any(|it| error.message.contains(it))
 }
 
 fn found(response: TxnResponse) -> Option<KeyValue> {
