@@ -73,9 +73,9 @@ impl Flag {
 
     fn check(&self, value: &str) -> Result<(), String> {
         match self.kind {
-            Kind::Bool => parse_bool(value).map(drop),
-            Kind::Int64 => parse_i64(value, 0).map(drop),
-            Kind::Uint64 => parse_u64(value, 0).map(drop),
+            Kind::Bool => parse_bool(value).map(drop).map_err(String::from),
+            Kind::Int64 => parse_i64(value, 0).map(drop).map_err(String::from),
+            Kind::Uint64 => parse_u64(value, 0).map(drop).map_err(String::from),
             Kind::Duration => parse_duration(value).map(drop),
             Kind::Text | Kind::List => Ok(()),
         }

@@ -49,7 +49,9 @@ impl Flag {
                 let number = go::parse_u64(value, 0).map_err(parse_error)?;
                 u32::try_from(number).map(drop).map_err(|_| "value out of range".to_owned())
             }
-            Kind::Duration => parse_duration(self.name, value).map(drop).map_err(parse_error),
+            Kind::Duration => {
+                parse_duration(self.name, value).map(drop).map_err(|_| "parse error".to_owned())
+            }
             Kind::Urls if value.is_empty() => Ok(()),
             Kind::Urls => Url::parse_list(value).map(drop).map_err(|error| error.to_string()),
             Kind::Gates => gates::parse(value).map(drop),
@@ -71,9 +73,11 @@ pub(super) fn parse_duration(name: &str, value: &str) -> Result<Duration, String
 }
 
 /// Go's flag package reduces strconv's errors to these two.
-fn parse_error(error: String) -> String {
-    let range = "value out of range";
-    if error.ends_with(range) { range.to_owned() } else { "parse error".to_owned() }
+fn parse_error(error: go::NumberError) -> String {
+    match error.fault {
+        go::NumberFault::Range => "value out of range".to_owned(),
+        go::NumberFault::Syntax => "parse error".to_owned(),
+    }
 }
 
 /// The environment variable of the flag `name`.

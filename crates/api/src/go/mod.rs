@@ -11,6 +11,6 @@ mod quote;
 
 pub use duration::{format_duration, parse_duration};
 pub use exit::exit_text;
-pub use number::{parse_bool, parse_i64, parse_u64};
+pub use number::{NumberError, NumberFault, parse_bool, parse_i64, parse_u64};
 pub use quote::quote;
 pub use quote::scan_quoted;

@@ -1,11 +1,13 @@
 //! Numbers: `strconv.ParseInt` and its relatives.
 
+use std::fmt;
+
 use super::quote::quote;
 
 /// Parses a signed integer; `radix` 0 means that a prefix (`0x`, `0o`, `0b`, `0`) chooses it.
 ///
-/// The error is Go's text: `strconv.ParseInt: parsing "zz": invalid syntax`.
-pub fn parse_i64(text: &str, radix: u32) -> Result<i64, String> {
+/// The error has Go's text: `strconv.ParseInt: parsing "zz": invalid syntax`.
+pub fn parse_i64(text: &str, radix: u32) -> Result<i64, NumberError> {
     let (negative, digits) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),
         Some(b'+') => (false, &text[1..]),
@@ -14,38 +16,67 @@ pub fn parse_i64(text: &str, radix: u32) -> Result<i64, String> {
     let failed = |what| error("ParseInt", text, what);
     let magnitude = magnitude(digits, radix).map_err(failed)?;
     let value = if negative { -i128::from(magnitude) } else { i128::from(magnitude) };
-    i64::try_from(value).map_err(|_| failed(OUT_OF_RANGE))
+    i64::try_from(value).map_err(|_| failed(NumberFault::Range))
 }
 
 /// Parses an unsigned integer, with the rules of [`parse_i64`].
-pub fn parse_u64(text: &str, radix: u32) -> Result<u64, String> {
+pub fn parse_u64(text: &str, radix: u32) -> Result<u64, NumberError> {
     magnitude(text, radix).map_err(|what| error("ParseUint", text, what))
 }
 
 /// Parses a Go boolean: `1 t T true TRUE True` and their opposites.
-pub fn parse_bool(text: &str) -> Result<bool, String> {
+pub fn parse_bool(text: &str) -> Result<bool, NumberError> {
     match text {
         "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
         "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(error("ParseBool", text, INVALID_SYNTAX)),
+        _ => Err(error("ParseBool", text, NumberFault::Syntax)),
     }
 }
 
-const INVALID_SYNTAX: &str = "invalid syntax";
-const OUT_OF_RANGE: &str = "value out of range";
-
-fn error(function: &str, text: &str, what: &str) -> String {
-    format!("strconv.{function}: parsing {}: {what}", quote(text.as_bytes()))
+/// `strconv.NumError`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NumberError {
+    function: &'static str,
+    input: String,
+    pub fault: NumberFault,
 }
 
-fn magnitude(digits: &str, radix: u32) -> Result<u64, &'static str> {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NumberFault {
+    Syntax,
+    Range,
+}
+
+impl fmt::Display for NumberError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let fault = match self.fault {
+            NumberFault::Syntax => "invalid syntax",
+            NumberFault::Range => "value out of range",
+        };
+        write!(f, "strconv.{}: parsing {}: {fault}", self.function, quote(self.input.as_bytes()))
+    }
+}
+
+impl std::error::Error for NumberError {}
+
+impl From<NumberError> for String {
+    fn from(error: NumberError) -> String {
+        error.to_string()
+    }
+}
+
+fn error(function: &'static str, input: &str, fault: NumberFault) -> NumberError {
+    NumberError { function, input: input.to_owned(), fault }
+}
+
+fn magnitude(digits: &str, radix: u32) -> Result<u64, NumberFault> {
     let is_grouped = radix == 0 && !digits.split('_').any(str::is_empty);
     let (digits, radix) = if radix == 0 { prefixed(digits) } else { (digits, radix) };
     let digits = &if is_grouped { digits.replace('_', "") } else { digits.to_owned() };
     if digits.is_empty() || !digits.chars().all(|c| c.is_digit(radix)) {
-        return Err(INVALID_SYNTAX);
+        return Err(NumberFault::Syntax);
     }
-    u64::from_str_radix(digits, radix).map_err(|_| OUT_OF_RANGE)
+    u64::from_str_radix(digits, radix).map_err(|_| NumberFault::Range)
 }
 
 fn prefixed(digits: &str) -> (&str, u32) {
@@ -78,15 +109,15 @@ mod tests {
         assert_eq!(parse_i64("0", 0), Ok(0));
         assert_eq!(parse_i64("-9223372036854775808", 10), Ok(i64::MIN));
         assert_eq!(
-            parse_i64("zz", 16),
+            parse_i64("zz", 16).map_err(String::from),
             Err(r#"strconv.ParseInt: parsing "zz": invalid syntax"#.into())
         );
         assert_eq!(
-            parse_i64("9999999999999999999", 16),
+            parse_i64("9999999999999999999", 16).map_err(String::from),
             Err(r#"strconv.ParseInt: parsing "9999999999999999999": value out of range"#.into())
         );
         assert_eq!(
-            parse_u64("-1", 16),
+            parse_u64("-1", 16).map_err(String::from),
             Err(r#"strconv.ParseUint: parsing "-1": invalid syntax"#.into())
         );
         assert_eq!(parse_u64("ffffffffffffffff", 16), Ok(u64::MAX));
