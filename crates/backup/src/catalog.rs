@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 use crate::destination::Destination;
 use crate::encoding::Layers;
 use crate::format::{End, FORKED, History, Position, Span};
+use crate::problem::Problem;
 
 /// The limit for an end marker, which has about 250 bytes for each snapshot.
 const END_BYTES: u64 = 64 << 20;
@@ -175,8 +176,8 @@ impl Catalog {
         periods
     }
 
-    /// A sentence for each file that is missing, and for each damaged end marker.
-    pub fn problems(&self) -> Vec<String> {
+    /// A problem for each file that is missing, and for each damaged end marker.
+    pub fn problems(&self) -> Vec<Problem> {
         let (history, periods) = (self.history, self.periods());
         let before = |index: u64| {
             let last = periods.iter().rfind(|period| period.from.index < index);
@@ -188,33 +189,35 @@ impl Catalog {
             }
         };
         let damaged = self.damaged_ends.iter();
-        let mut problems: Vec<_> =
-            damaged.map(|name| format!("{name} is damaged; {}", before(u64::MAX))).collect();
+        let mut problems: Vec<_> = damaged
+            .map(|name| Problem::of_file(name, "is damaged").with_advice(&before(u64::MAX)))
+            .collect();
         if let Some(first) = self.strays.first() {
             let layers = self.layers;
             let count = self.strays.len();
-            problems.push(format!(
-                "{first} is not {layers} like its history (such files: {count}); move it away"
-            ));
+            let fault = format!("is not {layers} like its history (such files: {count})");
+            problems.push(Problem::of_file(first, &fault).with_advice("move it away"));
         }
         // The empty first marker of format 2 lists no files.
         let Some(end) = self.end.as_ref().filter(|end| end.position.index > 0) else {
             if self.damaged_ends.is_empty() {
-                problems.push(format!(
+                let text = format!(
                     "the end marker in {history}/end is missing, so newer files may be missing \
                      too; {}",
                     before(u64::MAX)
-                ));
+                );
+                problems.push(Problem::of_history(text));
             }
             return problems;
         };
         let listed = || end.snapshots.iter().map(|snapshot| snapshot.position);
         for lost in listed().filter(|position| self.snapshots.binary_search(position).is_err()) {
             let name = self.snapshot_name(lost);
-            problems.push(format!("{name} is missing; {}", before(lost.index)));
+            problems.push(Problem::missing(&name).with_advice(&before(lost.index)));
         }
         if periods.is_empty() && end.snapshots.is_empty() {
-            problems.push(format!("{history} has no snapshot; {}", last_moment(None)));
+            let text = format!("{history} has no snapshot; {}", last_moment(None));
+            problems.push(Problem::of_history(text));
         }
         // The marker is behind the logs if the destination has refused to replace it.
         let is_reached =
@@ -229,7 +232,7 @@ impl Catalog {
                 let starts = starts.chain(end.snapshots.iter().filter_map(|it| it.gap_from));
                 let to = starts.filter(|start| start.index > from.index).min().unwrap_or(last);
                 let name = self.log_name(Span { from, to });
-                problems.push(format!("{name} is missing; {}", last_moment(Some(from))));
+                problems.push(Problem::missing(&name).with_advice(&last_moment(Some(from))));
             }
         }
         problems

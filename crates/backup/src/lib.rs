@@ -10,5 +10,6 @@ pub mod destination;
 pub mod encoding;
 pub mod format;
 pub mod log_file;
+pub mod problem;
 pub mod time;
 pub mod writer;

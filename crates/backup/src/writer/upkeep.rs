@@ -215,7 +215,7 @@ impl Upkeep {
 fn audit(writer: &Writer, history: History, position: Position, oldest: u64) -> Result<Audit> {
     let catalog = Catalog::read(&*writer.destination, history)?;
     for problem in catalog.problems() {
-        tracing::warn!(problem, "the backup has lost a file");
+        tracing::warn!(problem = problem.to_string(), "the backup has lost a file");
     }
     let is_restorable = catalog.periods().iter().any(|it| it.to.index >= position.index);
     let deletion = match is_restorable {

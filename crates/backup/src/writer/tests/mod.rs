@@ -46,7 +46,7 @@ fn complete(cluster: &mut Cluster, destination: &dyn Destination) -> usize {
     let catalog = catalog(cluster, destination);
     let last = cluster.shared().applied.position;
     assert_eq!(catalog.periods().last().map(|period| period.to), Some(last));
-    assert_eq!(catalog.problems(), [""; 0]);
+    assert_eq!(catalog.problems(), []);
     let (status, _) = cluster.status(cluster.writer());
     assert_eq!((status.lag_ms, status.error), (0, None));
     catalog.periods().len() - 1

@@ -46,7 +46,7 @@ fn as_json(catalog: &Catalog) -> serde_json::Value {
         "is_encrypted": catalog.layers.is_encrypted,
         "public_keys": public_keys(catalog),
         "is_forked": catalog.is_forked,
-        "problems": catalog.problems(),
+        "problems": Vec::from_iter(catalog.problems().iter().map(ToString::to_string)),
     })
 }
 

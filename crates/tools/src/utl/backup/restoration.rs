@@ -12,6 +12,7 @@ use coracle_backup::destination::{Destination, Reader};
 use coracle_backup::encoding::Layers;
 use coracle_backup::format::{Position, Span, hex};
 use coracle_backup::log_file::Decoder;
+use coracle_backup::problem::Problem;
 use coracle_backup::time;
 use coracle_core::snapshot::{NewCluster, Replay, Sha256};
 use coracle_native::disk::NativeDisk;
@@ -28,7 +29,7 @@ const HASH_BYTES: usize = 32;
 /// A file of the backup cannot be used. Unlike after other errors, another file may help.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct BadFile(pub(super) String);
+pub(super) struct BadFile(pub(super) Problem);
 
 /// The state at one position.
 pub(crate) struct Restoration {
@@ -84,7 +85,7 @@ impl<'a> Restorer<'a> {
         let cause = cause.into();
         let from_system = cause.downcast_ref().and_then(std::io::Error::raw_os_error).is_some();
         let kind = if from_system { "cannot be read" } else { "is damaged" };
-        BadFile(format!("{name} {kind} ({cause:#})")).into()
+        BadFile(Problem::of_file(name, &format!("{kind} ({cause:#})"))).into()
     }
 
     pub(super) fn restore(&mut self, target: Target) -> Result<Restoration> {
@@ -92,7 +93,7 @@ impl<'a> Restorer<'a> {
         self.backup.check_key(catalog)?;
         let period = target.period(catalog).context("the backup does not have that moment")?;
         let forked = catalog.is_forked.then(|| super::list::FORKED.to_owned());
-        for problem in catalog.problems().into_iter().chain(forked) {
+        for problem in catalog.problems().iter().map(Problem::to_string).chain(forked) {
             print_error(&format!("Warning: {problem}"));
         }
         let mut restoration = self.import_before(period.from, target.resolve(catalog))?;
@@ -176,7 +177,7 @@ impl<'a> Restorer<'a> {
     /// The plain content of the file `name`, after it was `opened`.
     fn decode(&self, name: &str, opened: Result<Option<Reader>>) -> Result<Reader> {
         let file = opened.with_context(|| format!("cannot read {name}"))?;
-        let file = file.ok_or_else(|| BadFile(format!("{name} is missing")))?;
+        let file = file.ok_or_else(|| BadFile(Problem::missing(name)))?;
         let decoded = self.catalog.layers.decode(file, self.backup.identity.as_ref());
         decoded.map_err(|it| self.unreadable(name, it))
     }
@@ -238,7 +239,7 @@ impl<'a> Restorer<'a> {
                 continue;
             }
             if before != (at.index, at.command) {
-                bail!(BadFile(format!("{name} is from a copy of the cluster")));
+                bail!(BadFile(Problem::of_file(name, "is from a copy of the cluster")));
             }
             if target.precedes(index, command.unix_millis) {
                 if let Target::Time(asked) = target {
@@ -279,7 +280,7 @@ impl<'a> Restorer<'a> {
 
 pub(super) fn with_last_moment(error: anyhow::Error, last: Option<Position>) -> anyhow::Error {
     match error.downcast() {
-        Ok(BadFile(text)) => BadFile(format!("{text}; {}", last_moment(last))).into(),
+        Ok(BadFile(problem)) => BadFile(problem.with_advice(&last_moment(last))).into(),
         Err(other) => other,
     }
 }

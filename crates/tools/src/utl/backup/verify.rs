@@ -7,6 +7,7 @@ use anyhow::{Result, bail};
 use coracle_api::go::format_duration;
 use coracle_backup::catalog::Catalog;
 use coracle_backup::format::{Hash, Position, Span};
+use coracle_backup::problem::Problem;
 use coracle_backup::time;
 use coracle_core::mvcc::HashKvSteps;
 use coracle_ctl::args::Parsed;
@@ -39,7 +40,7 @@ pub(in crate::utl) fn verify(parsed: &Parsed) -> Result<String, Failure> {
         for (place, log) in unread.iter().enumerate() {
             let checked = verification.restorer.check_log(*log, &unread[place + 1..]);
             let name = catalog.log_name(*log);
-            if checked.is_err() && !verification.problems.iter().any(|it| it.starts_with(&name)) {
+            if checked.is_err() && !verification.problems.iter().any(|it| it.concerns(&name)) {
                 verification.note(checked)?;
             }
         }
@@ -49,9 +50,9 @@ pub(in crate::utl) fn verify(parsed: &Parsed) -> Result<String, Failure> {
         }
         let current = Catalog::read(&backup.destination, catalog.history)?;
         for problem in verification.problems {
-            match problem.split_once(" is missing").filter(|(name, _)| current.has_expired(name)) {
-                Some((name, _)) => _ = print(&format!("  {name} has expired during the check\n")),
-                None => problems.push(problem),
+            match problem.missing_file().filter(|name| current.has_expired(name)) {
+                Some(name) => _ = print(&format!("  {name} has expired during the check\n")),
+                None => problems.push(problem.to_string()),
             }
         }
     }
@@ -66,7 +67,7 @@ struct Verification<'a> {
     restorer: Restorer<'a>,
     /// The cluster's hash, until it has been compared.
     hash: Option<Hash>,
-    problems: Vec<String>,
+    problems: Vec<Problem>,
 }
 
 impl Verification<'_> {
@@ -103,8 +104,8 @@ impl Verification<'_> {
             match &state {
                 Some(replayed) if hashes(replayed)? != hashes(&imported)? => {
                     let name = self.catalog.snapshot_name(snapshot);
-                    self.problems
-                        .push(format!("{name} differs from the result of the logs before it"));
+                    let fault = "differs from the result of the logs before it";
+                    self.problems.push(Problem::of_file(&name, fault));
                 }
                 Some(_) => {
                     _ = print(&format!(
