@@ -1,24 +1,26 @@
 //! The servers under test: etcd or Coracle, with one member or three. All are started with the same
 //! flags on free ports, and their data is deleted afterwards.
 
-use std::fmt;
-use std::fs::{self, File};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::{self, Path, PathBuf};
+use std::process::Command;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+use std::{fmt, fs, io};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use coracle_api::etcdserverpb::{RangeRequest, RangeResponse};
 use coracle_api::sync::Mutex;
+use coracle_harness::cluster::{Kind, initial_cluster};
+use coracle_harness::member::Member;
+use coracle_harness::relay::{Relay, RoundTrip};
+use coracle_harness::running::free_address;
 use prost::Message;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use crate::client::{Connection, Rpc, framed};
 use crate::load::block_on;
-use crate::relay::Relay;
 
 const START_LIMIT: Duration = Duration::from_secs(300);
 /// A backend quota that no benchmark reaches; the two servers' defaults may differ.
@@ -50,13 +52,13 @@ impl fmt::Display for System {
 #[derive(Clone, clap::Args)]
 pub(crate) struct Programs {
     /// The binary of a real etcd.
-    #[arg(long)]
+    #[arg(long, value_parser = program)]
     etcd: PathBuf,
     /// Our binary.
-    #[arg(long)]
+    #[arg(long, value_parser = program)]
     coracle: PathBuf,
     /// Folder for the members' data and logs; emptied at the start.
-    #[arg(long)]
+    #[arg(long, value_parser = absolute)]
     folder: PathBuf,
 }
 
@@ -108,25 +110,16 @@ impl Programs {
             }
         }
     }
+}
 
-    fn command(&self, system: System, cores: Cores) -> Command {
-        let program = match system {
-            System::Etcd => &self.etcd,
-            System::Coracle => &self.coracle,
-        };
-        let mut command = match cores {
-            Cores::All => Command::new(program),
-            Cores::First => {
-                let mut command = Command::new("taskset");
-                command.args(["--cpu-list", "0"]).arg(program);
-                command
-            }
-        };
-        if system == System::Coracle {
-            command.arg("serve");
-        }
-        command
-    }
+/// Members run in their own folder, so paths must not depend on the current one.
+fn absolute(text: &str) -> io::Result<PathBuf> {
+    path::absolute(text)
+}
+
+/// Like [`absolute`], but leaves a name that is looked up in `PATH`.
+fn program(text: &str) -> io::Result<PathBuf> {
+    if text.contains('/') { absolute(text) } else { Ok(text.into()) }
 }
 
 /// The cores that a member may use. The member is bound to them before it starts, because it starts
@@ -167,23 +160,15 @@ pub(crate) struct Cluster {
     programs: Programs,
     system: System,
     setup: Setup,
-    /// The peer addresses of all members, by their numbers.
-    peers: Vec<SocketAddr>,
-    /// The relays at these addresses, if the members are apart.
+    /// Contains the members' data and logs.
+    folder: PathBuf,
+    /// The relays at the peer URLs, if the members are apart.
     relays: Vec<Relay>,
     members: Vec<Member>,
+    /// The members' addresses for clients without TLS.
+    endpoints: Vec<SocketAddr>,
+    secure_endpoint: Option<SocketAddr>,
     roster: Roster,
-}
-
-struct Member {
-    /// Starts the process, also again after it has ended.
-    command: Command,
-    process: Child,
-    client: SocketAddr,
-    /// The address for clients with TLS.
-    secure: Option<SocketAddr>,
-    data: PathBuf,
-    log: PathBuf,
 }
 
 impl Cluster {
@@ -226,27 +211,27 @@ impl Cluster {
         setup: Setup,
         round_trip: Option<Duration>,
     ) -> Result<Cluster> {
-        let mut addresses = free_addresses(size * 4)?;
-        let behind_relays = addresses.split_off(size * 3);
-        let (peers, clients) = addresses.split_at(size);
-        let mut relays = Vec::new();
-        if let Some(round_trip) = round_trip {
-            for (peer, target) in peers.iter().zip(behind_relays) {
-                relays.push(Relay::start(TcpListener::bind(peer)?, target, round_trip)?);
-            }
-        }
+        let folder = programs.folder.join(format!("{system:?}-{size}").to_lowercase());
+        fs::create_dir_all(&folder)?;
         let mut cluster = Cluster {
             programs: programs.clone(),
             system,
             setup,
-            peers: peers.to_vec(),
-            relays,
+            folder,
+            relays: Vec::new(),
             members: Vec::new(),
+            endpoints: Vec::new(),
+            secure_endpoint: None,
             roster: Roster::default(),
         };
-        for pair in clients.chunks(2) {
-            cluster.start_member(pair[0], pair[1], "new")?;
+        for _ in 0..size {
+            let mut member = cluster.next_member()?;
+            if let Some(round_trip) = round_trip {
+                cluster.relays.push(member.put_behind_relay(RoundTrip(round_trip))?);
+            }
+            cluster.members.push(member);
         }
+        (0..size).try_for_each(|number| cluster.start_member(number, "new"))?;
         cluster.wait_until_ready()?;
         Ok(cluster)
     }
@@ -257,50 +242,45 @@ impl Cluster {
         &mut self,
         announce: impl FnOnce(String) -> Result<()>,
     ) -> Result<SocketAddr> {
-        let addresses = free_addresses(3)?;
-        announce(format!("http://{}", addresses[0]))?;
-        self.peers.push(addresses[0]);
-        self.start_member(addresses[1], addresses[2], "existing")?;
-        Ok(addresses[1])
+        let number = self.members.len();
+        let member = self.next_member()?;
+        announce(member.peer_url.clone())?;
+        self.members.push(member);
+        self.start_member(number, "existing")?;
+        Ok(self.endpoints[number])
     }
 
-    /// Starts the first member of `peers` that has no process yet.
-    fn start_member(&mut self, client: SocketAddr, secure: SocketAddr, state: &str) -> Result<()> {
-        let number = self.members.len();
-        let label = format!("{:?}-{}-{number}", self.system, self.peers.len()).to_lowercase();
-        let data = self.programs.folder.join(&label);
-        let log = self.programs.folder.join(format!("{label}.log"));
-        let output = File::create(&log)?;
-        let secure = self.setup.tls.then_some(secure);
-        let clients = match secure {
-            Some(secure) => format!("http://{client},https://{secure}"),
-            None => format!("http://{client}"),
+    /// Describes one more member, and notes its endpoints.
+    fn next_member(&mut self) -> Result<Member> {
+        let (kind, program) = match self.system {
+            System::Etcd => (Kind::Etcd, &self.programs.etcd),
+            System::Coracle => (Kind::Coracle, &self.programs.coracle),
         };
-        let peer = self.peers[number];
-        let listen = self.relays.get(number).map_or(peer, Relay::target);
-        let initial: Vec<String> = self
-            .peers
-            .iter()
-            .enumerate()
-            .map(|(at, peer)| format!("m{at}=http://{peer}"))
-            .collect();
-        let mut command = self.programs.command(self.system, self.setup.cores);
-        command
-            .arg(format!("--name=m{number}"))
-            .arg(format!("--data-dir={}", data.display()))
-            .arg(format!("--listen-client-urls={clients}"))
-            .arg(format!("--advertise-client-urls={clients}"))
-            .arg(format!("--listen-peer-urls=http://{listen}"))
-            .arg(format!("--initial-advertise-peer-urls=http://{peer}"))
-            .arg(format!("--initial-cluster={}", initial.join(",")))
-            .arg(format!("--initial-cluster-state={state}"))
-            .arg(format!("--quota-backend-bytes={}", self.setup.quota))
-            .args(&self.setup.flags)
-            .stdin(Stdio::null())
-            .stdout(output.try_clone()?)
-            .stderr(output);
-        let process = spawn(&mut command, self.system)?;
-        self.members.push(Member { command, process, client, secure, data, log });
+        let name = format!("m{}", self.members.len());
+        let quota = format!("--quota-backend-bytes={}", self.setup.quota);
+        let mut member = Member::new(kind, &self.folder, &name, &[&quota])?;
+        member.program = Some(program.clone());
+        member.keeps_defaults = true;
+        member.flags.extend_from_slice(&self.setup.flags);
+        if self.setup.cores == Cores::First {
+            member.wrapper = ["taskset", "--cpu-list", "0"].map(String::from).into();
+        }
+        self.endpoints.push(member.client_address().parse()?);
+        if self.setup.tls {
+            let secure = free_address()?;
+            member.client_url += &format!(",https://{secure}");
+            self.secure_endpoint.get_or_insert(secure);
+        }
+        Ok(member)
+    }
+
+    /// Starts a member for the first time.
+    fn start_member(&mut self, number: usize, state: &str) -> Result<()> {
+        let initial = initial_cluster(&self.members);
+        let member = &mut self.members[number];
+        member.flags.push(format!("--initial-cluster={initial}"));
+        member.flags.push(format!("--initial-cluster-state={state}"));
+        member.start()?;
         self.roster.set(self.processes());
         Ok(())
     }
@@ -319,8 +299,8 @@ impl Cluster {
         self.check_running()?;
         self.roster.set(Vec::new());
         for member in &mut self.members {
-            kill_process(Pid::from_child(&member.process), signal)?;
-            member.process.wait()?;
+            member.signal(signal)?;
+            member.wait_for_exit()?;
         }
         Ok(())
     }
@@ -328,7 +308,7 @@ impl Cluster {
     /// Starts the members after [`Cluster::end`], and waits until each answers a linearizable read.
     pub(crate) fn resume(&mut self) -> Result<()> {
         for member in &mut self.members {
-            member.process = spawn(&mut member.command, self.system)?;
+            member.start()?;
         }
         self.roster.set(self.processes());
         self.wait_until_ready()
@@ -337,20 +317,19 @@ impl Cluster {
     /// Sends a signal to one member.
     pub(crate) fn signal(&mut self, number: usize, signal: Signal) -> Result<()> {
         self.check_running()?;
-        Ok(kill_process(Pid::from_child(&self.members[number].process), signal)?)
+        self.members[number].signal(signal)
     }
 
     pub(crate) fn has_ended(&mut self, number: usize) -> Result<bool> {
-        Ok(self.members[number].process.try_wait()?.is_some())
+        self.members[number].has_exited()
     }
 
     /// Kills one member unless it has ended, starts it again on its data, and waits until each
     /// member answers a linearizable read.
     pub(crate) fn restart_member(&mut self, number: usize) -> Result<()> {
         let member = &mut self.members[number];
-        member.process.kill()?;
-        member.process.wait()?;
-        member.process = spawn(&mut member.command, self.system)?;
+        member.kill();
+        member.start()?;
         self.roster.set(self.processes());
         self.wait_until_ready()
     }
@@ -358,21 +337,21 @@ impl Cluster {
     /// Fails if the process of a member has ended.
     pub(crate) fn check_running(&mut self) -> Result<()> {
         for member in &mut self.members {
-            if let Some(status) = member.process.try_wait()? {
-                bail!("{} has ended ({status}); see {}", self.system, member.log.display());
-            }
+            member.ensure_running().with_context(|| {
+                format!("{} has ended; see {}", self.system, member.log_path().display())
+            })?;
         }
         Ok(())
     }
 
     /// The bytes that the members' files take on the disk.
     pub(crate) fn disk(&self) -> Result<u64> {
-        self.members.iter().map(|member| taken(&member.data)).sum()
+        self.members.iter().map(|member| taken(&member.data_dir)).sum()
     }
 
     /// The data directory of the first member.
     pub(crate) fn data_dir(&self) -> &Path {
-        &self.members[0].data
+        &self.members[0].data_dir
     }
 
     pub(crate) fn system(&self) -> System {
@@ -389,15 +368,15 @@ impl Cluster {
 
     /// The first member's address for clients with TLS, if it has one.
     pub(crate) fn secure_endpoint(&self) -> Option<SocketAddr> {
-        self.members.first()?.secure
+        self.secure_endpoint
     }
 
     pub(crate) fn endpoints(&self) -> Vec<SocketAddr> {
-        self.members.iter().map(|member| member.client).collect()
+        self.endpoints.clone()
     }
 
     pub(crate) fn processes(&self) -> Vec<u32> {
-        self.members.iter().map(|member| member.process.id()).collect()
+        self.members.iter().filter_map(Member::process_id).collect()
     }
 
     fn wait_until_ready(&mut self) -> Result<()> {
@@ -406,10 +385,9 @@ impl Cluster {
         for number in 0..self.members.len() {
             loop {
                 self.check_running()?;
-                let member = &self.members[number];
-                let Err(error) = revision(member.client) else { break };
+                let Err(error) = revision(self.endpoints[number]) else { break };
                 if start.elapsed() > START_LIMIT {
-                    let log = member.log.display();
+                    let log = self.members[number].log_path().display().to_string();
                     return Err(error.context(format!("{system} does not get ready; see {log}")));
                 }
                 std::thread::sleep(Duration::from_millis(10));
@@ -422,17 +400,11 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for member in &mut self.members {
-            // `kill` fails when the process has already ended; what remains in the folder is
-            // deleted by the next run.
-            let _ = member.process.kill();
-            let _ = member.process.wait();
-            let _ = fs::remove_dir_all(&member.data);
+            member.kill();
+            // The next run deletes what remains in the folder.
+            let _ = fs::remove_dir_all(&member.data_dir);
         }
     }
-}
-
-fn spawn(command: &mut Command, system: System) -> Result<Child> {
-    command.spawn().with_context(|| format!("{system} does not start"))
 }
 
 /// The bytes that a folder and all files in it take on the disk. A file that a running member
@@ -463,13 +435,4 @@ pub(crate) fn revision(endpoint: SocketAddr) -> Result<i64> {
         let header = RangeResponse::decode(answer)?.header.context("a response without header")?;
         Ok(header.revision)
     })
-}
-
-/// Loopback addresses with free ports. All of them are held at once, so that they differ, and then
-/// released.
-pub(crate) fn free_addresses(number: usize) -> Result<Vec<SocketAddr>> {
-    let listeners: Vec<TcpListener> = (0..number)
-        .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))
-        .collect::<std::io::Result<_>>()?;
-    Ok(listeners.iter().map(TcpListener::local_addr).collect::<Result<_, _>>()?)
 }

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use coracle_api::console::{GetChanges, GetCluster, GetDeletions, GetUsage, ListKeys, PATH, Route};
+use coracle_harness::running::free_address;
 
 use crate::cluster::{self, Cluster, Cores, Programs, Setup, System};
 use crate::load::{self, Load, Operation};
@@ -99,7 +100,7 @@ impl Member {
     fn start(programs: &Programs, console: Console) -> Result<Member> {
         let programs = programs.inside(&format!("{console:?}"));
         programs.prepare()?;
-        let address = cluster::free_addresses(1)?[0];
+        let address = free_address()?;
         let listen = format!("--listen-console-urls=http://{address}");
         let flags = (console != Console::Off).then_some(listen).into_iter().collect();
         let setup = Setup { cores: Cores::All, quota: cluster::QUOTA, tls: false, flags };

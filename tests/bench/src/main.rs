@@ -43,7 +43,6 @@ mod load;
 mod machine;
 mod meter;
 mod process;
-mod relay;
 mod report;
 mod scale;
 mod schedule;

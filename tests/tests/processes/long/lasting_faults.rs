@@ -9,18 +9,18 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::Kind;
+use coracle_tests::cluster::{Kind, initial_cluster};
 use coracle_tests::http::HttpClient;
 use coracle_tests::member::{DEFAULT_ELECTIONS, Member};
-use coracle_tests::running::{Running, free_port};
+use coracle_tests::relay::Relay;
+use coracle_tests::running::Running;
 use coracle_tests::wait::eventually_async;
 use futures_util::future::join_all;
 use rustix::process::Signal;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
-use super::relay::{LinkFault, Network};
+use super::network::{LinkFault, LinksTo, Network};
 
 /// Each healthy member gets this many puts, one every [`INTERVAL`].
 const PUTS: u32 = 150;
@@ -84,7 +84,7 @@ fn the_majority_serves_under_every_lasting_fault() -> Result<()> {
 #[tokio::main(flavor = "current_thread")]
 async fn measure(kind: Kind, on_leader: bool, fault: Fault) -> Result<Option<Duration>> {
     let (folder, network) = (TempDir::new()?, Arc::new(Network::default()));
-    let members = start(kind, &folder, &network).await?;
+    let (members, _relays) = start(kind, &folder, &network).await?;
     let mut faulty = None;
     for (index, member) in members.iter().enumerate() {
         let mut client = HttpClient::new(&member.client_address());
@@ -107,29 +107,31 @@ async fn measure(kind: Kind, on_leader: bool, fault: Fault) -> Result<Option<Dur
 }
 
 /// Starts three members behind relays, and waits until each confirms a write.
-async fn start(kind: Kind, folder: &TempDir, network: &Arc<Network>) -> Result<Vec<Member>> {
-    let url = |port: u16| format!("http://127.0.0.1:{port}");
-    let relays = [free_port()?, free_port()?, free_port()?];
-    let initial = [0, 1, 2].map(|index| format!("n{index}={}", url(relays[index]))).join(",");
+async fn start(
+    kind: Kind,
+    folder: &TempDir,
+    network: &Arc<Network>,
+) -> Result<(Vec<Member>, Vec<Relay>)> {
     let mut members = Vec::new();
-    for (index, relay) in relays.into_iter().enumerate() {
-        let peer = free_port()?;
-        let listener = TcpListener::bind(("127.0.0.1", relay)).await?;
-        tokio::spawn(network.clone().relay(listener, index, peer));
+    let mut relays = Vec::new();
+    for index in 0..3 {
         let mut member =
             Member::new(kind, folder.path(), &format!("n{index}"), &[DEFAULT_ELECTIONS])?;
-        (member.peer_url, member.is_alone) = (url(relay), false);
-        member.flags.push(format!("--listen-peer-urls={}", url(peer)));
+        member.is_alone = false;
+        relays.push(member.put_behind_relay(LinksTo { network: network.clone(), member: index })?);
+        members.push(member);
+    }
+    let initial = initial_cluster(&members);
+    for member in &mut members {
         member.flags.push(format!("--initial-cluster={initial}"));
         member.start()?;
-        members.push(member);
     }
     network.processes.get_or_init(|| members.iter().filter_map(Member::process_id).collect());
     for member in &members {
         let address = member.client_address();
         eventually_async("a write", async || Ok(put(&mut HttpClient::new(&address)).await)).await?;
     }
-    Ok(members)
+    Ok((members, relays))
 }
 
 /// Attaches strace to the process; the disk is broken until the result is dropped.

@@ -3,5 +3,5 @@
 mod applications;
 mod largest_requests;
 mod lasting_faults;
-mod relay;
+mod network;
 mod rust_clients;

@@ -7,13 +7,14 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
+use coracle_harness::relay::{Relay, RoundTrip};
+use coracle_harness::running::{Running, free_address};
 
 use super::super::maintenance::run_utility;
-use super::{Helper, KEY_FILE, Options, encoded_flags, run, setup, wait_for_backup, wait_until};
-use crate::cluster::{Cluster, Setup, System, free_addresses};
+use super::{KEY_FILE, Options, encoded_flags, run, setup, wait_for_backup, wait_until};
+use crate::cluster::{Cluster, Setup, System};
 use crate::console;
 use crate::load::{self, Load};
-use crate::relay::Relay;
 use crate::report::Unit;
 
 const ROUND_TRIP: Duration = Duration::from_millis(50);
@@ -30,7 +31,7 @@ pub(super) fn table(options: &Options) -> Result<String> {
     let logs = upload(&folder.join("backup"), address)?;
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let far = listener.local_addr()?;
-    let _relay = Relay::start(listener, address, ROUND_TRIP)?;
+    let _relay = Relay::start(listener, address, RoundTrip(ROUND_TRIP))?;
     let mut text = format!(
         "| command | {logs} logs | for each log | at that rate | memory |\n|---|--:|--:|--:|--:|\n"
     );
@@ -64,7 +65,7 @@ fn write_logs(options: &Options, backup: &Path) -> Result<()> {
     wait_for_backup(&cluster)
 }
 
-fn start_server(options: &Options) -> Result<(Helper, SocketAddr)> {
+fn start_server(options: &Options) -> Result<(Running, SocketAddr)> {
     let folder = options.programs.folder().join("s3");
     fs::create_dir(&folder)?;
     let mut command = Command::new(&options.seaweedfs);
@@ -77,13 +78,13 @@ fn start_server(options: &Options) -> Result<(Helper, SocketAddr)> {
         "-volume.max=50",
         "-s3.port.iceberg=0",
     ]);
-    let addresses = free_addresses(8)?;
+    let addresses = (0..8).map(|_| free_address()).collect::<Result<Vec<_>>>()?;
     for (service, pair) in ["s3", "master", "volume", "filer"].iter().zip(addresses.chunks(2)) {
         command.arg(format!("-{service}.port={}", pair[0].port()));
         command.arg(format!("-{service}.port.grpc={}", pair[1].port()));
     }
     let log = File::create(folder.with_extension("log"))?;
-    let server = Helper(command.stdout(log.try_clone()?).stderr(log).spawn()?);
+    let server = Running(command.stdout(log.try_clone()?).stderr(log).spawn()?);
     let bucket = format!("http://{}/backups", addresses[0]);
     wait_until("the S3 server", || run(curl().args(["-X", "PUT", &bucket])).is_ok())?;
     Ok((server, addresses[0]))

@@ -7,7 +7,7 @@ mod size;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -79,17 +79,6 @@ pub(crate) fn main(options: &Options) -> Result<()> {
         }
     }
     options.programs.prepare().map(drop)
-}
-
-/// A program that is killed when this is dropped.
-struct Helper(Child);
-
-impl Drop for Helper {
-    fn drop(&mut self) {
-        // It may have ended by itself.
-        _ = self.0.kill();
-        _ = self.0.wait();
-    }
 }
 
 fn run(command: &mut Command) -> Result<String> {

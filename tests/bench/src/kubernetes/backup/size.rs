@@ -7,9 +7,10 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use coracle_harness::running::{Running, free_address};
 
-use super::{Helper, Options, encoded_flags, run, setup, wait_for_backup, wait_until};
-use crate::cluster::{Cluster, Setup, System, free_addresses};
+use super::{Options, encoded_flags, run, setup, wait_for_backup, wait_until};
+use crate::cluster::{Cluster, Setup, System};
 
 const MANIFEST: &str = "tests/data/backups/shop.yaml";
 const NAMESPACES: usize = 100;
@@ -53,9 +54,9 @@ fn fill(options: &Options, backup: &Path, mut flags: Vec<String>) -> Result<()> 
     };
     let spawn = |name: &str, flags: &str| {
         let log = File::create(folder.join(format!("{name}.log")))?;
-        anyhow::Ok(Helper(shell(&format!("exec {name} {flags}")).stderr(log).spawn()?))
+        anyhow::Ok(Running(shell(&format!("exec {name} {flags}")).stderr(log).spawn()?))
     };
-    let address = free_addresses(1)?[0];
+    let address = free_address()?;
     run(&mut shell(&format!(
         "openssl genrsa -out key; echo example,admin,1,system:masters > tokens
          kubectl config set-cluster c --server=https://{address} --insecure-skip-tls-verify

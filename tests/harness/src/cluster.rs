@@ -4,7 +4,7 @@
 //!
 //! ```no_run
 //! # fn main() -> anyhow::Result<()> {
-//! use coracle_tests::cluster::{Cluster, Kind};
+//! use coracle_harness::cluster::{Cluster, Kind};
 //! let mut cluster = Cluster::start(Kind::Coracle, 3)?;
 //! cluster.kill(0)?;      // SIGKILL: acknowledged writes must survive
 //! cluster.restart(0)?;
@@ -98,7 +98,7 @@ impl Cluster {
             member.is_alone = size == 1;
             members.push(member);
         }
-        let initial_cluster = peers(&members);
+        let initial_cluster = initial_cluster(&members);
         for member in &mut members {
             member.flags.push(format!("--initial-cluster={initial_cluster}"));
         }
@@ -251,7 +251,7 @@ impl Cluster {
         let index = self.members.len();
         let mut member = Member::new(self.kind, self.folder(), &format!("n{}", index + 1), &[])?;
         announce(&member.peer_url)?;
-        let all = format!("{},{}={}", peers(&self.members), member.name, member.peer_url);
+        let all = format!("{},{}={}", initial_cluster(&self.members), member.name, member.peer_url);
         member.flags = vec![format!("--initial-cluster={all}"), EXISTING.to_owned()];
         member.flags.extend_from_slice(&self.extra_flags);
         member.is_alone = false;
@@ -325,7 +325,7 @@ impl Drop for Cluster {
 }
 
 /// The value of `--initial-cluster` for these members.
-fn peers(members: &[Member]) -> String {
+pub fn initial_cluster(members: &[Member]) -> String {
     let peers = members.iter().map(|member| format!("{}={}", member.name, member.peer_url));
     peers.collect::<Vec<_>>().join(",")
 }

@@ -1,14 +1,12 @@
-//! A TCP relay that delays what passes through it, as a network with a given round trip does.
+//! A TCP relay that delays or loses what passes through it, as its [`Links`] decide.
 //!
-//! Bytes and closes take half a round trip. A new connection carries nothing for one round trip.
 //! The kernel accepts connections for the relay at once, so the relay cannot refuse one later: if
-//! the target refuses, it resets the connection after that round trip.
+//! the target refuses, it resets the connection after the time of the handshake.
 //!
 //! The relay uses threads, because tokio's timers tick in milliseconds.
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
@@ -21,35 +19,81 @@ const PIECE_BYTES: usize = 64 << 10;
 /// The most reads that are under way in one direction of a connection.
 const PIECES: usize = 4096;
 
+/// The network between a relay's callers and its target.
+pub trait Links: Send + Sync + 'static {
+    /// What tells the callers apart.
+    type Caller: Copy + Send;
+
+    /// Identifies the caller of a new connection; `None` closes it.
+    fn accept(&self, connection: &TcpStream) -> Option<Self::Caller>;
+
+    /// For how long a new connection carries nothing.
+    fn handshake(&self) -> Duration;
+
+    /// What happens to the bytes that the relay has just read.
+    fn passage(&self, caller: Self::Caller, direction: Direction) -> Passage;
+}
+
+#[derive(Clone, Copy)]
+pub enum Direction {
+    ToTarget,
+    ToCaller,
+}
+
+pub enum Passage {
+    Delayed(Duration),
+    /// The bytes are dropped, and the connection stays open. A close still arrives.
+    Lost,
+    /// The bytes are dropped, and the connection is closed.
+    Cut,
+}
+
+/// A network without faults. A handshake takes this time; bytes and closes take half of it.
+pub struct RoundTrip(pub Duration);
+
+impl Links for RoundTrip {
+    type Caller = ();
+
+    fn accept(&self, _: &TcpStream) -> Option<()> {
+        Some(())
+    }
+
+    fn handshake(&self) -> Duration {
+        self.0
+    }
+
+    fn passage(&self, (): (), _: Direction) -> Passage {
+        Passage::Delayed(self.0 / 2)
+    }
+}
+
 /// Accepts connections until it is dropped. Each lasts until both of its ends have closed it.
-pub(crate) struct Relay {
+pub struct Relay {
     address: SocketAddr,
-    target: SocketAddr,
     stopped: Arc<AtomicBool>,
 }
 
 impl Relay {
     /// Passes the connections of `listener` on to `target`.
-    pub(crate) fn start(
+    pub fn start(
         listener: TcpListener,
         target: SocketAddr,
-        round_trip: Duration,
+        links: impl Links,
     ) -> io::Result<Relay> {
-        let relay = Relay { address: listener.local_addr()?, target, stopped: Arc::default() };
+        let relay = Relay { address: listener.local_addr()?, stopped: Arc::default() };
         let stopped = relay.stopped.clone();
+        let links = Arc::new(links);
         thread::spawn(move || {
             // By default, Linux lets a sleep take 50 µs longer. New threads inherit the setting.
-            let _ = rustix::thread::set_current_timer_slack(NonZeroU64::new(1));
+            #[cfg(target_os = "linux")]
+            let _ = rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1));
             let accepted = listener.incoming().take_while(|_| !stopped.load(Ordering::SeqCst));
             for near in accepted.flatten() {
-                thread::spawn(move || connect(&near, target, round_trip / 2));
+                let links = links.clone();
+                thread::spawn(move || connect(&near, target, &*links));
             }
         });
         Ok(relay)
-    }
-
-    pub(crate) fn target(&self) -> SocketAddr {
-        self.target
     }
 }
 
@@ -61,11 +105,12 @@ impl Drop for Relay {
     }
 }
 
-/// Serves one connection, with `delay` in each direction.
-fn connect(near: &TcpStream, target: SocketAddr, delay: Duration) -> io::Result<()> {
-    thread::sleep(delay);
+/// Serves one connection.
+fn connect(near: &TcpStream, target: SocketAddr, links: &impl Links) -> io::Result<()> {
+    let Some(caller) = links.accept(near) else { return Ok(()) };
+    thread::sleep(links.handshake() / 2);
     let far = TcpStream::connect(target);
-    thread::sleep(delay);
+    thread::sleep(links.handshake() / 2);
     let Ok(far) = far else {
         // Makes the close a reset.
         return SockRef::from(near).set_linger(Some(Duration::ZERO));
@@ -73,9 +118,11 @@ fn connect(near: &TcpStream, target: SocketAddr, delay: Duration) -> io::Result<
     near.set_nodelay(true)?;
     far.set_nodelay(true)?;
     thread::scope(|scope| {
-        for (from, to) in [(near, &far), (&far, near)] {
+        for (from, to, direction) in
+            [(near, &far, Direction::ToTarget), (&far, near, Direction::ToCaller)]
+        {
             let (sender, pieces) = mpsc::sync_channel(PIECES);
-            scope.spawn(move || receive(from, &sender, delay));
+            scope.spawn(move || receive(from, &sender, || links.passage(caller, direction)));
             scope.spawn(move || deliver(pieces, to));
         }
     });
@@ -88,11 +135,20 @@ struct Piece {
     bytes: Vec<u8>,
 }
 
-fn receive(mut from: &TcpStream, pieces: &mpsc::SyncSender<Piece>, delay: Duration) {
+fn receive(mut from: &TcpStream, pieces: &mpsc::SyncSender<Piece>, passage: impl Fn() -> Passage) {
     let mut buffer = vec![0; PIECE_BYTES];
     loop {
         // A reset is passed on as a close.
         let length = from.read(&mut buffer).unwrap_or(0);
+        let delay = match passage() {
+            Passage::Delayed(delay) => delay,
+            Passage::Lost if length > 0 => continue,
+            Passage::Lost => return,
+            Passage::Cut => {
+                let _ = from.shutdown(Shutdown::Both);
+                return;
+            }
+        };
         let piece = Piece { due: Instant::now() + delay, bytes: buffer[..length].to_vec() };
         if pieces.send(piece).is_err() || length == 0 {
             return;
@@ -123,7 +179,8 @@ mod tests {
     #[test]
     fn connections_bytes_and_closes_are_delayed() {
         let target = listener();
-        let relay = Relay::start(listener(), target.local_addr().unwrap(), ROUND_TRIP).unwrap();
+        let relay =
+            Relay::start(listener(), target.local_addr().unwrap(), RoundTrip(ROUND_TRIP)).unwrap();
         let (start, mut buffer) = (Instant::now(), [0; 2]);
         let mut near = TcpStream::connect(relay.address).unwrap();
         near.write_all(b"ab").unwrap();
@@ -144,7 +201,7 @@ mod tests {
         let closed = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         closed.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
         let target = closed.local_addr().unwrap().as_socket().unwrap();
-        let relay = Relay::start(listener(), target, ROUND_TRIP).unwrap();
+        let relay = Relay::start(listener(), target, RoundTrip(ROUND_TRIP)).unwrap();
         let start = Instant::now();
         let read = TcpStream::connect(relay.address).and_then(|mut near| near.read(&mut [0]));
         assert_eq!(read.unwrap_err().kind(), io::ErrorKind::ConnectionReset);

@@ -6,6 +6,7 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 
@@ -13,7 +14,8 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::{Kind, http_get};
-use crate::running::{Running, free_port};
+use crate::relay::{Links, Relay};
+use crate::running::{Running, free_address, free_port};
 use crate::wait::eventually;
 use crate::{commands, programs};
 
@@ -30,6 +32,8 @@ const LOG_TAIL_LINES: usize = 60;
 /// kills the process.
 pub struct Member {
     pub kind: Kind,
+    /// The binary; by default the one that [`programs`] finds for `kind`.
+    pub program: Option<PathBuf>,
     pub name: String,
     pub data_dir: PathBuf,
     pub client_url: String,
@@ -42,6 +46,8 @@ pub struct Member {
     pub health_address: String,
     /// Whether its cluster has no other member.
     pub is_alone: bool,
+    /// Whether it has the program's own timeouts and cost of passwords, as benchmarks need.
+    pub keeps_defaults: bool,
     folder: PathBuf,
     process: Option<Running>,
     /// The length of the log before the last start.
@@ -55,6 +61,7 @@ impl Member {
         let client = format!("127.0.0.1:{}", free_port()?);
         Ok(Member {
             kind,
+            program: None,
             name: name.to_owned(),
             data_dir: folder.join(format!("{name}.data")),
             client_url: format!("http://{client}"),
@@ -63,6 +70,7 @@ impl Member {
             wrapper: Vec::new(),
             health_address: client,
             is_alone: true,
+            keeps_defaults: false,
             folder: folder.to_owned(),
             process: None,
             log_offset: 0,
@@ -73,18 +81,12 @@ impl Member {
     pub fn start(&mut self) -> Result<()> {
         ensure!(self.process.is_none(), "member {} is running", self.name);
         let mut words: Vec<OsString> = self.wrapper.iter().map(OsString::from).collect();
-        match self.kind {
-            Kind::Etcd => words.push(programs::etcd()?.into()),
-            Kind::Etcd34 => words.push(programs::etcd34()?.into()),
-            Kind::Coracle => words.extend([programs::coracle()?.into(), "serve".into()]),
-            Kind::Released => words.extend([programs::released()?.into(), "serve".into()]),
+        words.push(self.binary()?.into());
+        if matches!(self.kind, Kind::Coracle | Kind::Released) {
+            words.push("serve".into());
         }
-        let timing: &[&str] = match self.kind {
-            Kind::Etcd | Kind::Etcd34 if self.is_alone => &SINGLE_ETCD,
-            _ => &[LONG_ELECTIONS],
-        };
         let log = File::options().create(true).append(true).open(self.log_path())?;
-        self.log_offset = self.log().len();
+        self.log_offset = log.metadata()?.len().try_into()?;
         let (client, peer) = (&self.client_url, &self.peer_url);
         let child = commands::isolated(&words[0])
             .args(&words[1..])
@@ -92,9 +94,7 @@ impl Member {
             .arg(&self.data_dir)
             .args(["--listen-client-urls", client, "--advertise-client-urls", client])
             .args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer])
-            .args(timing)
-            // The default cost takes 64 times as long for each login.
-            .arg("--bcrypt-cost=4")
+            .args(self.flags_for_tests())
             .args(&self.flags)
             .current_dir(&self.folder)
             .stdin(Stdio::null())
@@ -104,6 +104,35 @@ impl Member {
             .with_context(|| format!("cannot start {words:?}"))?;
         self.process = Some(Running(child));
         Ok(())
+    }
+
+    fn binary(&self) -> Result<PathBuf> {
+        match (&self.program, self.kind) {
+            (Some(program), _) => Ok(program.clone()),
+            (None, Kind::Etcd) => programs::etcd(),
+            (None, Kind::Etcd34) => programs::etcd34(),
+            (None, Kind::Coracle) => programs::coracle(),
+            (None, Kind::Released) => programs::released(),
+        }
+    }
+
+    fn flags_for_tests(&self) -> Vec<&'static str> {
+        if self.keeps_defaults {
+            return Vec::new();
+        }
+        let timing: &[&str] = match self.kind {
+            Kind::Etcd | Kind::Etcd34 if self.is_alone => &SINGLE_ETCD,
+            _ => &[LONG_ELECTIONS],
+        };
+        // The default cost takes 64 times as long for each login.
+        [timing, &["--bcrypt-cost=4"]].concat()
+    }
+
+    /// Puts a relay at the peer URL. The member listens on another port from its next start on.
+    pub fn put_behind_relay(&mut self, links: impl Links) -> Result<Relay> {
+        let target = free_address()?;
+        self.flags.push(format!("--listen-peer-urls=http://{target}"));
+        Ok(Relay::start(TcpListener::bind(self.peer_address())?, target, links)?)
     }
 
     /// Waits until `/health` reports true; fails if the member exits.
@@ -196,7 +225,7 @@ impl Member {
         format!("--- {:?} {}, last lines:\n{tail}\n", self.kind, self.name)
     }
 
-    fn log_path(&self) -> PathBuf {
+    pub fn log_path(&self) -> PathBuf {
         self.folder.join(format!("{}.log", self.name))
     }
 }

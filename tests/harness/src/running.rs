@@ -1,14 +1,14 @@
 //! Reserves ports for processes, and ends the processes with the test.
 
 use std::fs;
-use std::net::{TcpStream, UdpSocket};
+use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::ops::Range;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::{Child, Command};
 
 use anyhow::{Context, Result};
-use coracle_core::sync::Mutex;
+use coracle_api::sync::Mutex;
 
 use crate::programs;
 
@@ -36,6 +36,11 @@ pub fn free_port() -> Result<u16> {
         });
         blocks.push(block.context("other tests have reserved all ports")?);
     }
+}
+
+/// The loopback address with a [`free_port`].
+pub fn free_address() -> Result<SocketAddr> {
+    Ok(SocketAddr::from(([127, 0, 0, 1], free_port()?)))
 }
 
 /// A process that is killed when it is dropped.
