@@ -26,7 +26,8 @@ const START_LIMIT: Duration = Duration::from_secs(300);
 /// A backend quota that no benchmark reaches; the two servers' defaults may differ.
 pub(crate) const QUOTA: u64 = 8 << 30;
 
-/// The version of the etcd under test, for reports. [`Programs::prepare`] sets it.
+/// The releases under test, for reports. [`Programs::prepare`] sets them.
+static CORACLE_RELEASE: OnceLock<String> = OnceLock::new();
 static ETCD_VERSION: OnceLock<String> = OnceLock::new();
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -63,9 +64,11 @@ pub(crate) struct Programs {
 }
 
 impl Programs {
-    /// Asks etcd for its version, and empties the folder of what an earlier run left.
+    /// Asks both programs for their releases, and empties the folder of what an earlier run left.
     pub(crate) fn prepare(&self) -> Result<&Path> {
-        let version = self.etcd_version()?;
+        let release = version(&self.coracle, "Git SHA: coracle-")?;
+        CORACLE_RELEASE.get_or_init(|| release);
+        let version = version(&self.etcd, "etcd Version: ")?;
         ETCD_VERSION.get_or_init(|| version);
         if self.folder.exists() {
             fs::remove_dir_all(&self.folder)
@@ -74,15 +77,6 @@ impl Programs {
         fs::create_dir_all(&self.folder)
             .with_context(|| format!("cannot create {}", self.folder.display()))?;
         Ok(&self.folder)
-    }
-
-    fn etcd_version(&self) -> Result<String> {
-        let etcd = self.etcd.display();
-        let output = Command::new(&self.etcd).arg("--version").output();
-        let output = output.with_context(|| format!("{etcd} does not start"))?;
-        let text = String::from_utf8_lossy(&output.stdout);
-        let version = text.lines().find_map(|line| line.strip_prefix("etcd Version: "));
-        Ok(version.with_context(|| format!("`{etcd} --version` names no version of etcd"))?.into())
     }
 
     pub(crate) fn folder(&self) -> &Path {
@@ -110,6 +104,21 @@ impl Programs {
             }
         }
     }
+}
+
+/// The release that the measured binary of Coracle reports.
+pub(crate) fn coracle_release() -> Result<&'static str> {
+    Ok(CORACLE_RELEASE.get().context("no binary of Coracle was asked for its release")?)
+}
+
+/// What follows `label` in the output of `program --version`.
+fn version(program: &Path, label: &str) -> Result<String> {
+    let name = program.display();
+    let output = Command::new(program).arg("--version").output();
+    let output = output.with_context(|| format!("{name} does not start"))?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    let version = text.lines().find_map(|line| line.strip_prefix(label));
+    Ok(version.with_context(|| format!("`{name} --version` prints no {label:?}"))?.into())
 }
 
 /// Members run in their own folder, so paths must not depend on the current one.

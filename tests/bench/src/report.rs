@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use hdrhistogram::Histogram;
 
-use crate::cluster::{SYSTEMS, System};
+use crate::cluster::{SYSTEMS, System, coracle_release};
 use crate::load::{Outcome, quantile};
 
 /// The part of the document with the comparison under our own loads.
@@ -152,8 +152,14 @@ impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [etcd, coracle] = self.figures.map(|figure| self.unit.show(figure));
         let Comparison { name, load, .. } = self;
-        write!(f, "| {name} | {etcd} | {coracle} | **{:.1}** | {load} |", self.ratio())
+        let ratio = marked(format!("{:.1}", self.ratio()), self.ratio() < 1.0);
+        write!(f, "| {name} | {etcd} | {coracle} | {ratio} | {load} |")
     }
+}
+
+/// In all tables, bold type means that etcd is better, and nothing else.
+pub(crate) fn marked(text: String, is_etcd_better: bool) -> String {
+    if is_etcd_better { format!("**{text}**") } else { text }
 }
 
 /// Comparisons as a Markdown table.
@@ -206,17 +212,19 @@ fn table(section: &Section) -> String {
     text += "|---|--:|--:|--:|--:|--:|--:|--:|--:|\n";
     for Row { name, figures, .. } in &section.rows {
         let [etcd, coracle] = figures.as_slice() else { continue };
+        let rate = coracle.per_second() / etcd.per_second();
+        let cpu = coracle.cpu() / etcd.cpu();
         let _ = writeln!(
             text,
-            "| {name} | {:.0} | {:.0} | {:.2} | {} | {} | {:.1} | {:.1} | {:.2} |",
+            "| {name} | {:.0} | {:.0} | {} | {} | {} | {:.1} | {:.1} | {} |",
             etcd.per_second(),
             coracle.per_second(),
-            coracle.per_second() / etcd.per_second(),
+            marked(format!("{rate:.2}"), rate < 1.0),
             etcd.latencies(),
             coracle.latencies(),
             etcd.cpu(),
             coracle.cpu(),
-            coracle.cpu() / etcd.cpu()
+            marked(format!("{cpu:.2}"), cpu > 1.0)
         );
     }
     text +=
@@ -239,13 +247,20 @@ pub(crate) fn milliseconds(value: f64) -> String {
     }
 }
 
-/// Replaces what is between the part's markers in the document with `text`.
+/// Replaces what is between the part's markers in the document with the measured release and
+/// `text`.
 pub(crate) fn write(document: &Path, part: &str, text: &str) -> Result<()> {
     let old = fs::read_to_string(document)
         .with_context(|| format!("cannot read {}", document.display()))?;
-    let new = replaced(&old, part, text)
+    let new = replaced(&old, part, &with_release(coracle_release()?, text))
         .with_context(|| format!("{} has no place for the part {part}", document.display()))?;
     fs::write(document, new).with_context(|| format!("cannot write {}", document.display()))
+}
+
+/// Adds the release to the list of circumstances with which most parts begin.
+fn with_release(release: &str, text: &str) -> String {
+    let gap = if text.starts_with("- ") { "" } else { "\n" };
+    format!("- Release: Coracle {release}.\n{gap}{text}")
 }
 
 /// The document with `text` between the part's markers; `None` when it has no such markers.
@@ -267,6 +282,20 @@ mod tests {
         assert_eq!(new, "Before\n<!-- begin one -->\nnew\n<!-- end one -->\nAfter\n");
         assert_eq!(replaced(&new, "one", "new").unwrap(), new);
         assert!(replaced(old, "two", "new").is_none());
+    }
+
+    #[test]
+    fn a_part_begins_with_the_release() {
+        assert_eq!(with_release("1.2.3", "- Machine"), "- Release: Coracle 1.2.3.\n- Machine");
+        assert_eq!(with_release("1.2.3", "| a |"), "- Release: Coracle 1.2.3.\n\n| a |");
+    }
+
+    #[test]
+    fn a_ratio_is_bold_only_if_etcd_is_better() {
+        let row =
+            |unit| Comparison { name: "put".into(), unit, figures: [4.0, 2.0], load: "0".into() };
+        assert_eq!(row(Unit::Time).to_string(), "| put | 4.00 s | 2.00 s | 2.0 | 0 |");
+        assert_eq!(row(Unit::Rate).to_string(), "| put | 4/s | 2/s | **0.5** | 0 |");
     }
 
     #[test]

@@ -96,7 +96,7 @@ fn cells(outcome: &Outcome, sizes: &Sizes) -> [String; 7] {
     let (time, counts, memory) = match end {
         End::Killed(time) => {
             let cap = sizes.cap_megabytes as f64 / 1e3;
-            let memory = format!("**over {cap} GB: killed after {}**", seconds(time));
+            let memory = format!("over {cap} GB: killed after {}", seconds(time));
             (time, ["–"; 3].map(String::from), memory)
         }
         End::Elections(elections) => {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::cluster::SYSTEMS;
 use crate::meter::Usage;
-use crate::report::Unit;
+use crate::report::{Unit, marked};
 
 /// A figure of which less is better, and how it is shown.
 pub(super) struct Figure {
@@ -56,8 +56,8 @@ fn is_behind([etcd, coracle]: &[Figure; 2]) -> bool {
 
 /// Two cells; etcd's is bold if it is visibly better.
 fn pair(figures @ [etcd, coracle]: &[Figure; 2]) -> String {
-    let mark = if is_behind(figures) && etcd.text != coracle.text { "**" } else { "" };
-    format!("{mark}{}{mark} | {}", etcd.text, coracle.text)
+    let is_visible = is_behind(figures) && etcd.text != coracle.text;
+    format!("{} | {}", marked(etcd.text.clone(), is_visible), coracle.text)
 }
 
 fn ratio(figures @ [etcd, coracle]: &[Figure; 2]) -> String {
