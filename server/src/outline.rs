@@ -1,7 +1,9 @@
 //! `coracle outline`: prints all programs, commands and flags as JSON. `xtask/generate` makes
-//! manual pages and completions from it, so that they match the program.
+//! manual pages and completions from it, and a test makes `docs/commands.md`.
 
+use coracle_ctl::args::Flag;
 use coracle_ctl::{FlagOutline, Outline, completion_script, describe_flag};
+use coracle_tools::tcp_gateway;
 use serde_json::{Value, json};
 
 use crate::{config, proxy};
@@ -13,14 +15,14 @@ pub fn programs() -> String {
         flags: [vec![version.clone()], config::outline().flags].concat(),
         ..config::outline()
     };
-    let gateway =
-        command("gateway", "Forwards TCP connections to members: see `coracle gateway --help`");
-    let start = Outline {
-        flags: proxy::flags::FLAGS.iter().map(describe_flag).collect(),
-        ..command("start", "Starts the proxy")
+    let gateway = Outline {
+        commands: vec![start("Starts the gateway", &tcp_gateway::FLAGS)],
+        ..command("gateway", "Forwards TCP connections to members")
     };
-    let proxy =
-        Outline { commands: vec![start], ..command("grpc-proxy", "Passes calls on to members") };
+    let proxy = Outline {
+        commands: vec![start("Starts the proxy", proxy::flags::FLAGS)],
+        ..command("grpc-proxy", "Passes calls on to members")
+    };
     let links = Outline {
         usage: "[FOLDER]",
         long: "Makes links to this program called etcd, etcdctl and etcdutl, in FOLDER or beside \
@@ -67,6 +69,10 @@ const SHELLS: [&str; 3] = ["bash", "zsh", "fish"];
 
 fn command(name: &'static str, short: &'static str) -> Outline {
     Outline { name, short, ..Outline::default() }
+}
+
+fn start(short: &'static str, flags: &[Flag]) -> Outline {
+    Outline { flags: flags.iter().map(describe_flag).collect(), ..command("start", short) }
 }
 
 fn switch(name: &'static str, help: &'static str) -> FlagOutline {

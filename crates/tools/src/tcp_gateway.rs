@@ -56,15 +56,20 @@ pub struct GatewayConfig {
     pub trusted_ca_file: String,
 }
 
-/// [`USAGE`] describes them.
-static FLAGS: [Flag; 7] = [
-    Flag::new("discovery-srv", Kind::Text, "", ""),
-    Flag::new("discovery-srv-name", Kind::Text, "", ""),
-    Flag::new("endpoints", Kind::List, "127.0.0.1:2379", ""),
-    Flag::switch("insecure-discovery", ""),
-    Flag::new("listen-addr", Kind::Text, "127.0.0.1:23790", ""),
-    Flag::new("retry-delay", Kind::Duration, "1m", ""),
-    Flag::new("trusted-ca-file", Kind::Text, "", ""),
+/// The descriptions are for the manual; `--help` prints [`USAGE`].
+pub static FLAGS: [Flag; 7] = [
+    Flag::new("discovery-srv", Kind::Text, "", "the domain whose SRV records name the members"),
+    Flag::new("discovery-srv-name", Kind::Text, "", "the suffix of the service in those records"),
+    Flag::new("endpoints", Kind::List, "127.0.0.1:2379", "the members, separated by commas"),
+    Flag::switch("insecure-discovery", "accept SRV records without TLS"),
+    Flag::new("listen-addr", Kind::Text, "127.0.0.1:23790", "the address for clients"),
+    Flag::new("retry-delay", Kind::Duration, "1m", "the time until a failed member is tried again"),
+    Flag::new(
+        "trusted-ca-file",
+        Kind::Text,
+        "",
+        "the authorities of discovered members' certificates",
+    ),
 ];
 
 /// An invalid command line, with cobra's text.

@@ -5,55 +5,7 @@ use std::fmt::Write;
 
 use coracle_api::go;
 
-/// etcd's name for the maturity of a feature.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stage {
-    Alpha,
-    Beta,
-}
-
-impl Stage {
-    /// The label in the metric `etcd_server_feature_enabled`.
-    pub fn label(self) -> &'static str {
-        match self {
-            Stage::Alpha => "ALPHA",
-            Stage::Beta => "BETA",
-        }
-    }
-}
-
-/// One feature: its name, its stage, and whether it is on by default.
-#[derive(Debug)]
-pub struct Gate {
-    pub name: &'static str,
-    pub stage: Stage,
-    default: bool,
-    /// Why turning the gate on or off has no effect here, if it has none.
-    idle: Option<&'static str>,
-}
-
-const fn gate(name: &'static str, stage: Stage, default: bool) -> Gate {
-    Gate { name, stage, default, idle: None }
-}
-
-impl Gate {
-    const fn idle(self, reason: &'static str) -> Gate {
-        Gate { idle: Some(reason), ..self }
-    }
-}
-
-/// The gates of etcd 3.7.
-pub const GATES: &[Gate] = &[
-    gate("CompactHashCheck", Stage::Alpha, false),
-    gate("FastLeaseKeepAlive", Stage::Beta, true),
-    gate("InitialCorruptCheck", Stage::Alpha, false),
-    gate("LeaseCheckpoint", Stage::Alpha, false).idle("leases are always checkpointed"),
-    gate("LeaseCheckpointPersist", Stage::Alpha, false).idle("leases are always checkpointed"),
-    gate("PriorityRequest", Stage::Alpha, false).idle("revocations do not wait behind requests"),
-    gate("SetMemberLocalAddr", Stage::Alpha, false),
-    gate("StopGRPCServiceOnDefrag", Stage::Alpha, false).idle("defragmentation blocks no request"),
-    gate("TxnModeWriteWithSharedBuffer", Stage::Beta, true).idle("the backend is not bbolt"),
-];
+pub use super::gate_table::{GATES, Gate, GateEffect, Stage};
 
 pub(super) fn find(name: &str) -> Option<&'static Gate> {
     GATES.iter().find(|gate| gate.name == name)
@@ -88,7 +40,7 @@ impl FeatureGates {
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         let idle = GATES.iter().filter(|gate| self.is_given(gate.name));
         idle.filter_map(|gate| {
-            let reason = gate.idle?;
+            let GateEffect::Idle(reason) = gate.effect else { return None };
             Some(format!("the feature gate {} has no effect: {reason}", gate.name))
         })
     }

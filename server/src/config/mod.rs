@@ -10,6 +10,7 @@ mod build;
 mod cluster;
 mod file;
 mod flags;
+mod gate_table;
 pub mod gates;
 mod getters;
 mod log;

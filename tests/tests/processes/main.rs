@@ -38,6 +38,7 @@ mod proxy;
 mod quota;
 mod recorded_snapshot;
 mod recovery;
+mod references;
 mod released;
 mod rolling;
 mod services;

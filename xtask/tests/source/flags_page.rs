@@ -1,5 +1,8 @@
 //! Generates and checks `docs/flags.md`.
 
+#[path = "../../../server/src/config/gate_table.rs"]
+#[expect(unreachable_pub, reason = "the server exports these types")]
+mod gate_table;
 #[path = "../../../server/src/config/row.rs"]
 #[expect(dead_code, reason = "the page does not show the types of values")]
 mod row;
@@ -8,6 +11,7 @@ mod table;
 
 use std::fmt::Write;
 
+use self::gate_table::{GATES, Gate, GateEffect};
 use self::row::{Effect, Flag, SECTIONS};
 use self::table::FLAGS;
 
@@ -35,6 +39,23 @@ fn markdown() -> String {
         )
     };
     table("Accepted with a warning", &mut FLAGS.iter().filter(is_old));
+    text + &gates()
+}
+
+fn gates() -> String {
+    let mut text = String::from(
+        "\n## Feature gates\n\nSet them as `--feature-gates=A=true,B=false`. `AllAlpha` and \
+         `AllBeta` set all gates of a stage that are not named themselves.\n\n\
+         | gate | stage | default | |\n|---|---|---|---|\n",
+    );
+    for Gate { name, stage, default, effect } in GATES {
+        let effect = match effect {
+            GateEffect::Acts(meaning) => meaning.to_string(),
+            GateEffect::Idle(reason) => format!("No effect: {reason}."),
+        };
+        let stage = stage.label().to_lowercase();
+        _ = writeln!(text, "| `{name}` | {stage} | `{default}` | {effect} |");
+    }
     text
 }
 

@@ -1,0 +1,76 @@
+//! The table of feature gates. The test that generates `docs/flags.md` compiles this file too, so
+//! it uses no other module.
+
+use self::GateEffect::{Acts, Idle};
+use self::Stage::{Alpha, Beta};
+
+/// etcd's name for the maturity of a feature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    Alpha,
+    Beta,
+}
+
+impl Stage {
+    /// The label in the metric `etcd_server_feature_enabled`.
+    pub fn label(self) -> &'static str {
+        match self {
+            Alpha => "ALPHA",
+            Beta => "BETA",
+        }
+    }
+}
+
+/// One feature: its name, its stage, and whether it is on by default.
+#[derive(Debug)]
+pub struct Gate {
+    pub name: &'static str,
+    pub stage: Stage,
+    pub default: bool,
+    pub effect: GateEffect,
+}
+
+#[derive(Debug)]
+pub enum GateEffect {
+    /// What a member does while the gate is on.
+    Acts(&'static str),
+    /// Why turning the gate on or off has no effect here.
+    Idle(&'static str),
+}
+
+const fn gate(name: &'static str, stage: Stage, default: bool, effect: GateEffect) -> Gate {
+    Gate { name, stage, default, effect }
+}
+
+/// The gates of etcd 3.7.
+pub const GATES: &[Gate] = &[
+    gate(
+        "CompactHashCheck",
+        Alpha,
+        false,
+        Acts("The leader compares the members' compaction hashes every --compact-hash-check-time."),
+    ),
+    gate(
+        "FastLeaseKeepAlive",
+        Beta,
+        true,
+        Acts("A known lease is renewed without waiting until all committed entries are applied."),
+    ),
+    gate(
+        "InitialCorruptCheck",
+        Alpha,
+        false,
+        Acts("A member compares the hash of its keys with its peers' before it serves clients."),
+    ),
+    gate("LeaseCheckpoint", Alpha, false, Idle("leases are always checkpointed")),
+    gate("LeaseCheckpointPersist", Alpha, false, Idle("leases are always checkpointed")),
+    gate("PriorityRequest", Alpha, false, Idle("revocations do not wait behind requests")),
+    gate(
+        "SetMemberLocalAddr",
+        Alpha,
+        false,
+        Acts("A member dials its peers from the IP address in its own peer URL."),
+    ),
+    gate("StopGRPCServiceOnDefrag", Alpha, false, Idle("defragmentation blocks no request")),
+    gate("TxnModeWriteWithSharedBuffer", Beta, true, Idle("the backend is not bbolt")),
+];

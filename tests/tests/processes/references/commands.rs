@@ -1,0 +1,161 @@
+//! `docs/commands.md`, from the output of `coracle outline`.
+
+use anyhow::{Context, Result, ensure};
+use coracle_tests::{commands, programs};
+use regex::Regex;
+use serde::Deserialize;
+
+const INTRODUCTION: &str = "\
+# Commands
+
+This page lists the commands that etcd's tools lack, and the gateway and the proxy.
+A test generates it from the program's own definitions.
+`coracle serve` has [its own page](flags.md).
+`coracle ctl` and `coracle utl` also have the commands of `etcdctl` and `etcdutl`.
+All their commands take the global flags of those tools, such as `--endpoints` for `ctl`.
+`--help` lists them.
+";
+
+/// etcd's commands in each group. The page has all others, so a new command cannot be left out.
+const IN_ETCD: &[(&str, &str)] = &[
+    ("", "ctl serve utl"),
+    ("ctl", "alarm auth check compaction completion defrag del downgrade elect endpoint get help"),
+    ("ctl", "lease lock make-mirror member move-leader options put role snapshot txn user"),
+    ("ctl", "version watch"),
+    ("ctl alarm", "disarm list"),
+    ("ctl auth", "disable enable status"),
+    ("ctl check", "datascale perf"),
+    ("ctl downgrade", "cancel enable validate"),
+    ("ctl endpoint", "hashkv health status"),
+    ("ctl lease", "grant keep-alive list revoke timetolive"),
+    ("ctl member", "add list promote remove update"),
+    ("ctl role", "add delete get grant-permission list revoke-permission"),
+    ("ctl snapshot", "restore save status"),
+    ("ctl user", "add delete get grant-role list passwd revoke-role"),
+    ("utl", "completion defrag hashkv help migrate snapshot version"),
+    ("utl snapshot", "restore status"),
+];
+/// How the help marks Coracle's own flags.
+const OWN: &str = " (not in etcd)";
+
+#[derive(Deserialize)]
+struct Command {
+    name: String,
+    usage: String,
+    short: String,
+    long: String,
+    flags: Vec<Flag>,
+    commands: Vec<Command>,
+}
+
+#[derive(Deserialize)]
+struct Flag {
+    name: String,
+    help: String,
+    default: String,
+    takes_value: bool,
+}
+
+impl Flag {
+    fn row(&self) -> String {
+        let value = if self.takes_value { "=…" } else { "" };
+        let default = if self.default.is_empty() { "" } else { &format!("`{}`", self.default) };
+        let help = sentence(&self.help).replace('|', "\\|");
+        format!("| `--{}{value}` | {default} | {help} |\n", self.name)
+    }
+}
+
+#[derive(Default)]
+struct Page {
+    index: String,
+    sections: String,
+    /// The rows for Coracle's own flags of etcd's commands.
+    added_flags: String,
+}
+
+impl Page {
+    /// Adds the commands below `group`, which the words in `path` select.
+    fn add_group(&mut self, path: &str, group: &Command) {
+        for command in &group.commands {
+            let full_name = format!("{path} {}", command.name).trim_start().to_owned();
+            let known = IN_ETCD.iter().filter(|(group, _)| *group == path);
+            let is_in_etcd =
+                known.flat_map(|(_, names)| names.split(' ')).any(|it| it == command.name);
+            if is_in_etcd && full_name != "serve" {
+                for flag in command.flags.iter().filter(|flag| flag.help.contains(OWN)) {
+                    self.added_flags += &format!("| `{full_name}` {}", flag.row());
+                }
+            } else if !is_in_etcd && command.commands.is_empty() {
+                // The description of `gateway` says more than that of `gateway start`.
+                let short = if command.name == "start" { &group.short } else { &command.short };
+                self.add_command(&full_name, &sentence(short), command);
+            }
+            self.add_group(&full_name, command);
+        }
+    }
+
+    fn add_command(&mut self, name: &str, summary: &str, command: &Command) {
+        self.index += &format!("| [`{name}`](#coracle-{}) | {summary} |\n", name.replace(' ', "-"));
+        self.sections += &format!("\n## coracle {name}\n\n{summary}\n");
+        if !command.long.is_empty() {
+            self.sections += &format!("{}\n", sentence(&command.long));
+        }
+        let flags = if command.flags.is_empty() { "" } else { " [flags]" };
+        let arguments = command.usage.trim_start_matches("[options]").trim_start();
+        let usage = format!("coracle {name}{flags} {arguments}");
+        self.sections += &format!("\n```text\n{}\n```\n", usage.trim_end());
+        if !command.flags.is_empty() {
+            self.sections += "\n| flag | default | |\n|---|---|---|\n";
+            self.sections.extend(command.flags.iter().map(Flag::row));
+        }
+    }
+}
+
+/// A help text in one line, with a capital letter and a full stop.
+fn sentence(help: &str) -> String {
+    let mut text = help.replace(OWN, "").replace('\n', " ");
+    text[..1].make_ascii_uppercase();
+    format!("{}.", text.trim_end_matches('.'))
+}
+
+fn output(arguments: &[&str]) -> Result<String> {
+    let output = commands::isolated(programs::coracle()?).args(arguments).output()?;
+    ensure!(output.status.success(), "{arguments:?}: {output:?}");
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+fn outline() -> Result<Command> {
+    let programs: Vec<Command> = serde_json::from_str(&output(&["outline"])?)?;
+    programs.into_iter().find(|it| it.name == "coracle").context("the outline of coracle")
+}
+
+#[test]
+fn the_page_of_commands_is_the_outline() -> Result<()> {
+    let mut page = Page::default();
+    page.add_group("", &outline()?);
+    let Page { index, sections, added_flags } = page;
+    let text = format!(
+        "{INTRODUCTION}\n| command | |\n|---|---|\n{index}{sections}\n\
+         ## Flags added to etcd's commands\n\n\
+         | command | flag | default | |\n|---|---|---|---|\n{added_flags}"
+    );
+    super::expect_page("commands.md", &text)
+}
+
+/// The help of the program itself, of the demo and of the gateway is not made from the outline.
+#[test]
+fn the_outline_has_what_the_help_lists() -> Result<()> {
+    let listed = |arguments: &[&str], pattern| -> Result<Vec<String>> {
+        let help = output(arguments)?;
+        Ok(Regex::new(pattern)?.captures_iter(&help).map(|found| found[1].to_owned()).collect())
+    };
+    let commands = outline()?.commands;
+    let names = Vec::from_iter(commands.iter().map(|command| command.name.as_str()));
+    assert_eq!(listed(&["--help"], r"(?m)^  (\S+)")?, names);
+    for command in commands.iter().filter(|it| matches!(&*it.name, "demo" | "gateway")) {
+        let flags = &command.commands.first().unwrap_or(command).flags;
+        let names = Vec::from_iter(flags.iter().map(|flag| flag.name.as_str()));
+        assert_eq!(listed(&[&command.name, "--help"], r"(?m)^ +--(\S+)")?, names);
+    }
+    Ok(())
+}

@@ -1,0 +1,103 @@
+//! `docs/metrics.md`, from `/metrics` of a member with a backup and from the edge's source text.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use coracle_tests::cluster::{Cluster, Kind, http_get};
+use coracle_tests::wait::eventually;
+use regex::Regex;
+
+const INTRODUCTION: &str = "\
+# Metrics
+
+A member serves metrics in Prometheus' format, on its client URLs and on `--listen-metrics-urls`:
+
+```text
+curl http://127.0.0.1:2379/metrics
+```
+
+Most have etcd's names and meanings, so etcd's dashboards and alerts apply.
+This page lists those that etcd lacks. A test generates it from the program's own definitions.
+";
+const BACKUP: &str = "coracle_backup_";
+
+struct Metric {
+    name: String,
+    kind: String,
+    labels: String,
+    help: String,
+}
+
+/// Coracle's own metrics in a page of Prometheus' text format.
+fn served(page: &str) -> Result<Vec<Metric>> {
+    let family = Regex::new(r"# HELP (coracle_\w+) (.*)\n# TYPE \w+ (\w+)\n([^#]*)")?;
+    let label = Regex::new(r#"(\w+)="([^"]*)""#)?;
+    let mut metrics = Vec::new();
+    for (_, [name, help, kind, samples]) in family.captures_iter(page).map(|it| it.extract()) {
+        let mut values: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        for (_, [label, value]) in label.captures_iter(samples).map(|it| it.extract()) {
+            values.entry(label).or_default().insert(value);
+        }
+        let labels = values
+            .into_iter()
+            .map(|(label, values)| format!("`{label}`: `{}`", Vec::from_iter(values).join("`, `")));
+        let labels = Vec::from_iter(labels).join("; ");
+        metrics.push(Metric { name: name.into(), kind: kind.into(), labels, help: help.into() });
+    }
+    Ok(metrics)
+}
+
+/// The metrics that only the edge has. Running it would need a build for WebAssembly.
+fn of_edge() -> Result<Vec<Metric>> {
+    let call = Regex::new(r#"\.(gauge|counter)\(\s*"(coracle_\w+)",[^"]*"([^"]*)""#)?;
+    let source = source_text(Path::new("../edge/src"))?;
+    let metrics = call.captures_iter(&source).map(|found| {
+        let (_, [kind, name, help]) = found.extract();
+        Metric { name: name.into(), kind: kind.into(), labels: String::new(), help: help.into() }
+    });
+    Ok(metrics.collect())
+}
+
+/// The text of all files below `path`.
+fn source_text(path: &Path) -> Result<String> {
+    if path.is_dir() {
+        return fs::read_dir(path)?.map(|entry| source_text(&entry?.path())).collect();
+    }
+    Ok(String::from_utf8_lossy(&fs::read(path)?).into_owned())
+}
+
+fn section(title: &str, mut metrics: Vec<Metric>) -> String {
+    metrics.sort_by(|one, other| one.name.cmp(&other.name));
+    let mut text = format!("\n## {title}\n\n| metric | type | labels | |\n|---|---|---|---|\n");
+    for Metric { name, kind, labels, help } in metrics {
+        text += &format!("| `{name}` | {kind} | {labels} | {help} |\n");
+    }
+    text
+}
+
+#[test]
+fn the_page_of_metrics_has_all_of_coracles_own() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let flag = format!("--backup-to={}", folder.path().display());
+    let cluster = Cluster::start_with(Kind::Coracle, 1, &[&flag])?;
+    let page = eventually("the backup's metrics", || {
+        let page = http_get(&cluster.client_address(0), "/metrics")?;
+        Ok(page.contains(BACKUP).then_some(page))
+    })?;
+    let (backup, general) = served(&page)?.into_iter().partition(|it| it.name.starts_with(BACKUP));
+    let text = INTRODUCTION.to_owned()
+        + &section("Storage and repairs", general)
+        + &section("Only in a cluster with a backup", backup)
+        + &section("Only at the edge", of_edge()?);
+
+    // Finds a metric that a member serves only in another state, or with other flags.
+    let name = Regex::new(r#""(coracle_\w+)["{]"#)?;
+    for folder in ["../crates/gateway/src", "../edge/src", "../server/src"] {
+        for found in name.captures_iter(&source_text(Path::new(folder))?) {
+            ensure!(text.contains(&found[1]), "this test's member does not serve {}", &found[1]);
+        }
+    }
+    super::expect_page("metrics.md", &text)
+}

@@ -1,0 +1,20 @@
+//! Generates the manual's references from the running program, and checks that they are current.
+//! Run these tests with `CORACLE_BLESS=1` to write the pages again.
+
+mod commands;
+mod metrics;
+
+use std::path::Path;
+use std::{env, fs};
+
+use anyhow::{Result, ensure};
+
+fn expect_page(name: &str, generated: &str) -> Result<()> {
+    let path = Path::new("../docs").join(name);
+    if env::var_os("CORACLE_BLESS").is_some() {
+        fs::write(&path, generated)?;
+    }
+    let is_current = fs::read_to_string(path)? == generated;
+    ensure!(is_current, "docs/{name} is old: run this test with CORACLE_BLESS=1");
+    Ok(())
+}
