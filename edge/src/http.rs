@@ -170,7 +170,7 @@ fn metrics_page(context: &Context, node: &EdgeNode) -> Response<Bytes> {
     let memory = (context.memory.gauge.size)() as u64;
     page.gauge("process_resident_memory_bytes", memory, "Memory of the member's module in bytes.");
     let live = (context.memory.gauge.live)() as u64;
-    page.gauge("coracle_memory_live_bytes", live, "The part of that memory that is in use.");
+    page.gauge("coracle_memory_live_bytes", live, "Bytes in use in the module's memory.");
     let start = context.began_millis / 1000;
     page.gauge("process_start_time_seconds", start, "Start, in Unix seconds.");
     metrics::answer(page)
