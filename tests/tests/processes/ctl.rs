@@ -273,12 +273,27 @@ fn ctl_06_a_watch_and_a_lease_continue_at_another_member() {
     });
 }
 
+/// Moves the leadership to member `index`, and waits until all members know that.
+fn make_leader(cluster: &Cluster, index: usize) -> Result<()> {
+    let statuses = || -> Result<Vec<serde_json::Value>> {
+        let output = Program::Coracle.run(cluster, &["endpoint", "status", "-w", "json"])?;
+        Ok(serde_json::from_slice(&output.stdout)?)
+    };
+    let id = statuses()?[index]["Status"]["header"]["member_id"].as_u64().context("an ID")?;
+    let moved = Program::Coracle.run(cluster, &["move-leader", &format!("{id:x}")])?;
+    ensure!(moved.status.success(), "{}", text(&moved.stderr));
+    eventually("the new leader", || Ok(statuses()?.iter().all(|it| it["Status"]["leader"] == id)))
+}
+
 fn goes_on_elsewhere(program: Program) -> Result<()> {
-    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
+    let mut cluster = Cluster::start(Kind::Coracle, 3)?;
     let granted = text(&program.run(&cluster, &["lease", "grant", "15"])?.stdout);
     let lease = granted.split(' ').nth(1).context("a lease")?.to_owned();
     let mut keeper = program.start(&cluster, &["lease", "keep-alive", &lease])?;
     keeper.line()?;
+    // A watch ends if it reconnects during an election (see the next test), so the member that is
+    // killed must not lead.
+    make_leader(&cluster, 1)?;
     let mut watch = program.start(&cluster, &["watch", "w", "--rev=1"])?;
     for value in ["before", "after"] {
         put(program, &cluster, "w", value)?;
