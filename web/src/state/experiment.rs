@@ -1,0 +1,48 @@
+//! The beginning of another experiment, and what the page then forgets.
+
+use std::rc::Rc;
+
+use coracle_lab::protocol::{NodeNumber, StorageKind};
+
+use super::State;
+use crate::classroom::tour::Tour;
+
+/// An experiment to begin, which deletes the current data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Beginning {
+    New {
+        seed: u64,
+        nodes: NodeNumber,
+        storage: StorageKind,
+    },
+    /// A saved experiment.
+    Saved(String),
+}
+
+impl State {
+    pub(super) fn begin_anew(&mut self) {
+        self.runs.abandon();
+        self.forget();
+        self.found = None;
+        self.selection = None;
+        self.playing = None;
+        self.guide = None;
+        self.attempt += 1;
+        self.fatal = None;
+        self.asked = None;
+        // The remaining notices are about the loaded experiment.
+        self.notices.retain(|notice| notice.expires);
+    }
+
+    /// Removes the data of the previous run.
+    pub(super) fn forget(&mut self) {
+        self.flights.clear();
+        self.feed.clear();
+        self.past.clear();
+        self.runs.begin_anew();
+        self.contents = Rc::default();
+        self.actions = 0;
+        self.classroom.tour = Tour::default();
+        self.present = None;
+    }
+}

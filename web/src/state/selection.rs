@@ -1,0 +1,53 @@
+//! What the visitor has selected in the picture, and the popover beside it.
+
+use coracle_lab::protocol::{Flight, NodeNumber};
+
+use super::{State, Tab, presets};
+use crate::classroom::state::View;
+use crate::classroom::tour::{Tour, needs_repair};
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Selection {
+    Node(NodeNumber),
+    /// A client in the picture, except the terminal.
+    Client(NodeNumber),
+    /// The smaller number is first.
+    Link(NodeNumber, NodeNumber),
+    /// A command in the terminal, by its number.
+    Command(u64),
+    /// The whole message, because it may arrive while the visitor reads it.
+    Message(Flight),
+}
+
+/// How much the popover beside the selected element shows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Popover {
+    #[default]
+    Closed,
+    Actions,
+    /// Also the state and the rare actions of a node.
+    Details,
+}
+
+impl State {
+    pub(super) fn select(&mut self, selection: Option<Selection>) {
+        self.is_greeted |= matches!(selection, Some(Selection::Node(_)));
+        if selection.is_some() {
+            self.open(Tab::Inspect);
+        }
+        self.popover = if selection.is_some() { Popover::Actions } else { Popover::Closed };
+        (self.selection, self.is_keyed) = (selection, false);
+    }
+
+    /// The leader, if the page asks the visitor to click it.
+    pub(crate) fn invited(&self) -> Option<NodeNumber> {
+        match (&self.classroom.view, &self.classroom.tour) {
+            _ if self.is_read_only() => None,
+            (View::Tour, Tour::Written { leader, .. }) if !needs_repair(self) => Some(*leader),
+            (View::Closed, _) if !self.is_greeted && self.guide.is_none() => {
+                presets::leader(&self.lab)
+            }
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Tests of how messages change the state.
+
+use coracle_lab::protocol::{Answer, Frame, MILLISECOND, Report};
+
+use super::*;
+
+fn frame(time: u64, speed: Speed) -> Msg {
+    let nodes = vec![NodeView { id: 1, ..NodeView::default() }];
+    let lab = Lab { time, speed, nodes, ..Lab::default() };
+    Msg::Reported(Report::Frame(Box::new(Frame { lab, ..Frame::default() })), 100.0)
+}
+
+#[test]
+fn time_advances_slightly_between_frames() {
+    let mut state = State::default();
+    state.reduce(Msg::Speed(Speed::Rate(0.5)));
+    state.reduce(frame(MILLISECOND, Speed::Rate(0.5)));
+    assert_eq!(state.now(110.0).time, 6 * MILLISECOND);
+    assert_eq!(state.now(9_999.0).time, MILLISECOND + 17 * MILLISECOND / 2);
+    state.reduce(Msg::Speed(Speed::Paused));
+    assert_eq!(state.now(110.0).time, MILLISECOND);
+}
+
+#[test]
+fn a_pause_remembers_the_speed() {
+    let mut state = State::default();
+    state.reduce(Msg::Speed(Speed::Rate(0.1)));
+    state.reduce(Msg::Speed(Speed::Paused));
+    assert_eq!(state.resume, Speed::Rate(0.1));
+}
+
+#[test]
+fn the_page_adopts_the_engines_speed() {
+    let mut state = State::default();
+    state.reduce(frame(0, Speed::Full));
+    assert_eq!(state.speed, Speed::Full);
+    state.reduce(frame(100, Speed::Paused));
+    assert_eq!((state.speed, state.resume), (Speed::Paused, Speed::Full));
+}
+
+#[test]
+fn selecting_a_node_opens_its_panel_and_hides_the_hint() {
+    let mut state = State::default();
+    state.reduce(frame(0, Speed::Rate(1.0)));
+    state.reduce(Msg::Tab(Tab::Feed));
+    state.reduce(Msg::Select(Some(Selection::Node(1))));
+    assert!(state.is_greeted);
+    assert_eq!((state.tab, state.side), (Tab::Inspect, Tab::Inspect));
+    state.reduce(Msg::Tab(Tab::Terminal));
+    assert_eq!((state.tab, state.side), (Tab::Terminal, Tab::Inspect));
+}
+
+#[test]
+fn failures_are_shown() {
+    let mut state = State::default();
+    let result = Err("node 9 does not exist".to_string());
+    state.reduce(Msg::Reported(Report::Done { id: 1, result }, 0.0));
+    assert_eq!(state.notices[0].text, "node 9 does not exist");
+    state.reduce(Msg::Unnotice(state.notices[0].number));
+    assert!(state.notices.is_empty());
+}
+
+#[test]
+fn the_notice_about_another_course_remains_until_it_is_closed() {
+    let mut state = State::default();
+    let result = Ok(Answer::OtherCourse("it differs".to_string()));
+    state.reduce(Msg::Reported(Report::Done { id: 1, result }, 0.0));
+    assert_eq!((state.notices[0].text.as_str(), state.notices[0].expires), ("it differs", false));
+    state.reduce(Msg::Restarted);
+    assert!(state.notices.is_empty());
+}
