@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::console::UndoAction;
 use crate::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use crate::etcdserverpb::request_op::Request;
 use crate::etcdserverpb::response_op::Response;
@@ -68,11 +69,20 @@ pub enum Outcome {
 }
 
 impl Step {
-    pub fn verb(&self) -> &'static str {
+    pub fn action(&self) -> UndoAction {
         match (&self.value, self.seen) {
-            (None, _) => "delete",
-            (_, 0) => "create",
-            _ => "change",
+            (None, _) => UndoAction::Delete,
+            (_, 0) => UndoAction::Create,
+            _ => UndoAction::Change,
+        }
+    }
+
+    pub fn verb(&self) -> &'static str {
+        match self.action() {
+            UndoAction::Create => "create",
+            UndoAction::Change => "change",
+            UndoAction::Delete => "delete",
+            UndoAction::Skip => "skip",
         }
     }
 

@@ -33,6 +33,7 @@ mod format;
 mod help;
 mod outline;
 
+pub use commands::prefix_range;
 pub use completion::completion_script;
 pub use format::draw_table;
 

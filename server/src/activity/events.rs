@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use coracle_api::console::Occurrence;
+use coracle_api::console::{Occurrence, OccurrenceKind};
 use coracle_core::api::etcdserverpb::{AlarmMember, MemberListRequest};
 use coracle_core::auth::Caller;
 use coracle_core::node::NodeInfo;
@@ -22,8 +22,8 @@ pub(super) struct Events<'a> {
 }
 
 impl Events<'_> {
-    fn note(&self, kind: &str, text: String) {
-        let event = Occurrence { at_ms: now_ms(), kind: kind.to_owned(), text, deletion: None };
+    fn note(&self, kind: OccurrenceKind, text: String) {
+        let event = Occurrence { at_ms: now_ms(), kind, text, deletion: None };
         lock(&self.recorder.history).note(event);
     }
 
@@ -37,21 +37,21 @@ impl Events<'_> {
 
     pub(super) fn started(&self) {
         let history = lock(&self.recorder.history);
-        let last = |kind| history.of_kind(kind).last().map(|event| event.at_ms);
-        let how = match last("start").max(history.last_ms()) {
+        let last = |kind| history.of_kind(&kind).last().map(|event| event.at_ms);
+        let how = match last(OccurrenceKind::Start).max(history.last_ms()) {
             None => "started",
-            running if last("stop") >= running => "restarted",
+            running if last(OccurrenceKind::Stop) >= running => "restarted",
             _ => AFTER_CRASH,
         };
         drop(history);
         self.note(
-            "start",
+            OccurrenceKind::Start,
             format!("{} {how}, with release {}", self.name, env!("CARGO_PKG_VERSION")),
         );
     }
 
     pub(super) fn stopped(&self) {
-        self.note("stop", format!("{} stopped", self.name));
+        self.note(OccurrenceKind::Stop, format!("{} stopped", self.name));
     }
 
     pub(super) fn look_at_leader(&self) {
@@ -67,14 +67,14 @@ impl Events<'_> {
         if earlier.is_some() {
             let text =
                 format!("{} became the leader of term {}", self.name_of(leader), progress.term);
-            self.note("election", text);
+            self.note(OccurrenceKind::Election, text);
         }
     }
 
     pub(super) fn compare(&self, before: &NodeInfo, now: &NodeInfo) {
         if now.compact_revision > before.compact_revision {
             self.note(
-                "compaction",
+                OccurrenceKind::Compaction,
                 format!("Revisions before {} were compacted", now.compact_revision),
             );
         }
@@ -83,11 +83,12 @@ impl Events<'_> {
                 to.alarms.iter().filter(|it| !from.alarms.contains(it))
             {
                 let (alarm, name) = (alarm.alarm().as_str_name(), self.name_of(*member_id));
-                self.note("alarm", format!("The alarm {alarm} of {name} {verb}"));
+                self.note(OccurrenceKind::Alarm, format!("The alarm {alarm} of {name} {verb}"));
             }
         }
         for entry in self.member.platform().journal().latest().into_iter().rev() {
-            let (at_ms, kind) = (entry.unix_millis, entry.action.name().to_owned());
+            let at_ms = entry.unix_millis;
+            let kind = OccurrenceKind::from(entry.action.name().to_owned());
             let event = Occurrence {
                 at_ms,
                 kind,
@@ -114,7 +115,7 @@ impl Events<'_> {
             {
                 let verb = if is_active { "regained" } else { "lost" };
                 self.note(
-                    "connection",
+                    OccurrenceKind::Connection,
                     format!("{} {verb} its connection to {}", self.name, self.name_of(id)),
                 );
             }

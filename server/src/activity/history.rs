@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-use coracle_api::console::{GetTimeline, Occurrence, Sample, Timeline};
+use coracle_api::console::{GetTimeline, Occurrence, OccurrenceKind, Sample, Timeline};
 use serde::{Deserialize, Serialize};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -39,7 +39,7 @@ pub(super) struct History {
     fine: VecDeque<Sample>,
     /// The sample whose interval has not ended.
     open: Option<Sample>,
-    events: BTreeMap<String, Vec<Occurrence>>,
+    events: BTreeMap<OccurrenceKind, Vec<Occurrence>>,
     /// `None` if the file has to be replaced.
     pub(super) unsaved: Option<Vec<Record>>,
 }
@@ -66,7 +66,7 @@ impl History {
         self.insert(Record::Event(event));
     }
 
-    pub(super) fn of_kind(&self, kind: &str) -> &[Occurrence] {
+    pub(super) fn of_kind(&self, kind: &OccurrenceKind) -> &[Occurrence] {
         self.events.get(kind).map_or(&[], Vec::as_slice)
     }
 
@@ -140,13 +140,19 @@ impl History {
 
     /// The events for a report.
     pub(super) fn notable(&self, now_ms: u64) -> Vec<Occurrence> {
-        let recent =
-            |kind| self.of_kind(kind).iter().rev().filter(|it| now_ms.abs_diff(it.at_ms) < HOUR_MS);
-        let mut deletions: Vec<_> = recent("deletion").collect();
+        let recent = |kind| {
+            self.of_kind(&kind).iter().rev().filter(|it| now_ms.abs_diff(it.at_ms) < HOUR_MS)
+        };
+        let mut deletions: Vec<_> = recent(OccurrenceKind::Deletion).collect();
         deletions.sort_by_key(|event| Reverse(deleted(event)));
         deletions.truncate(NOTABLE_DELETIONS);
-        let crash = recent("start").find(|event| event.text.contains(AFTER_CRASH));
-        recent("election").take(NOTABLE_ELECTIONS).chain(deletions).chain(crash).cloned().collect()
+        let crash = recent(OccurrenceKind::Start).find(|event| event.text.contains(AFTER_CRASH));
+        recent(OccurrenceKind::Election)
+            .take(NOTABLE_ELECTIONS)
+            .chain(deletions)
+            .chain(crash)
+            .cloned()
+            .collect()
     }
 }
 

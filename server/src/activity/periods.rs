@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-use coracle_api::console::{Clients, Counts, GetClients, Load, Recent, Who};
+use coracle_api::console::{Clients, Counts, GetClients, Grouping, Load, Recent, Who};
 
 use super::matches;
-use super::tally::{Tally, add, add_to, take_smallest};
+use super::tally::{Tally, add_to, take_smallest};
 
 /// The milliseconds and the number of the intervals of each period.
 const PERIODS: [(u64, usize); 3] = [(10_000, 7), (300_000, 13), (3_600_000, 25)];
@@ -69,7 +69,7 @@ impl Periods {
                     continue;
                 }
                 if let Some(who) = who {
-                    add_to(&mut callers, grouped(who, &asked.group), counts);
+                    add_to(&mut callers, grouped(who, asked.group), counts);
                 }
                 if let Some(prefix) =
                     prefix.filter(|_| counts.reads + counts.writes + counts.failed > 0)
@@ -156,7 +156,7 @@ fn load(who: &Who, mut rows: Rows<'_>, measure: Measure) -> Load {
         rows.retain(|(own, _)| own.starts_with(prefix));
     }
     let mut counts = Counts::default();
-    rows.iter().for_each(|(_, more)| add(&mut counts, more));
+    rows.iter().for_each(|(_, more)| counts.add(more));
     Load { who: who.clone(), prefix: prefix.into(), counts }
 }
 
@@ -166,11 +166,11 @@ fn child<'a>(parent: &[u8], prefix: &'a [u8]) -> &'a [u8] {
     slash.map_or(prefix, |at| &prefix[..=at])
 }
 
-fn grouped<'a>(who: &'a Who, group: &str) -> [&'a str; 3] {
+fn grouped(who: &Who, group: Grouping) -> [&str; 3] {
     match group {
-        "user" => [&who.user, "", ""],
-        "certificate" => ["", &who.certificate, ""],
-        "address" => ["", "", &who.address],
-        _ => [&who.user, &who.certificate, &who.address],
+        Grouping::User => [&who.user, "", ""],
+        Grouping::Certificate => ["", &who.certificate, ""],
+        Grouping::Address => ["", "", &who.address],
+        Grouping::Each => [&who.user, &who.certificate, &who.address],
     }
 }

@@ -10,13 +10,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use coracle_api::console::{Counts, Deletion, Occurrence, Sample, Timing, Who};
+use coracle_api::console::{Counts, Deletion, Occurrence, OccurrenceKind, Sample, Timing, Who};
 use coracle_core::api::etcdserverpb::{DeleteRangeResponse, LeaseGrantResponse, TxnResponse};
 use coracle_core::auth::Caller;
 use coracle_net::socket::Remote;
 
 use super::operations::{self, Kind, Operation, folder};
-use super::tally::{self, Pair, Tally};
+use super::tally::{Pair, Tally};
 use super::{Recorder, history, lock, now_ms, port};
 
 /// Threads beyond this number share their tables.
@@ -90,7 +90,7 @@ impl Recorder {
                 None if all.failed > 0 => return,
                 None => Counts { failed: 1, ..Counts::default() },
             };
-            tally::add(&mut all, &counts);
+            all.add(&counts);
             self.add(shard, ended, folder(key), Counts { port: port(ended.remote), ..counts });
         };
         let mut writes = false;
@@ -125,7 +125,7 @@ impl Recorder {
             Some(Kind::Txn) if writes => &mut sample.txns,
             Some(Kind::Txn | Kind::Range) => &mut sample.reads,
         };
-        *timing = timing.plus(Timing(1, micros));
+        *timing = timing.plus(Timing { count: 1, micros });
         sample.longest_us = sample.longest_us.max(micros);
         sample.slow += u64::from(ended.is_slow);
         sample.read_bytes += all.read_bytes;
@@ -144,7 +144,7 @@ impl Recorder {
     fn add(&self, shard: &mut Shard, ended: &Ended<'_>, prefix: &[u8], counts: Counts) {
         let hash = self.hash(ended, prefix);
         if let Some((_, known)) = shard.rows.get_mut(&hash) {
-            return tally::add(known, &counts);
+            return known.add(&counts);
         }
         if shard.rows.len() >= ROWS {
             lock(&self.requests.collected).extend(take(&mut shard.rows).into_values());
@@ -178,7 +178,7 @@ impl Recorder {
         let revision = header.map_or(0, |header| header.revision);
         lock(&self.history).note(Occurrence {
             at_ms: now_ms(),
-            kind: "deletion".to_owned(),
+            kind: OccurrenceKind::Deletion,
             text: format!("A request deleted {keys} keys"),
             deletion: Some(Deletion { who: who.clone(), prefix: prefix.into(), keys, revision }),
         });

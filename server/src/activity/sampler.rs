@@ -165,7 +165,9 @@ impl Sampler<'_> {
         let Some((took, committed)) = answer else { return trips.clear() };
         trips.truncate(RECENT_TRIPS - 1);
         trips.push_front(took.as_secs_f64() * 1e3);
-        self.pending.round_trips.push((format!("{peer:x}"), Timing(1, took.as_micros() as u64)));
+        self.pending
+            .round_trips
+            .push((format!("{peer:x}"), Timing { count: 1, micros: took.as_micros() as u64 }));
         self.pending.lag = self.pending.lag.max(committed.saturating_sub(applied));
     }
 
@@ -182,10 +184,10 @@ impl Sampler<'_> {
         let mut sample = Sample {
             at_ms: until_ms,
             millis,
-            syncs: Timing(
-                syncs.count.saturating_sub(earlier.count),
-                ((syncs.sum - earlier.sum) * 1e6) as u64,
-            ),
+            syncs: Timing {
+                count: syncs.count.saturating_sub(earlier.count),
+                micros: ((syncs.sum - earlier.sum) * 1e6) as u64,
+            },
             cpu_us,
             node_cpu_us,
             node_wait_us,

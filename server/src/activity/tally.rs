@@ -96,18 +96,5 @@ fn weight(it: &Counts) -> u64 {
 }
 
 pub(super) fn add_to<K: Ord>(table: &mut BTreeMap<K, Counts>, key: K, counts: &Counts) {
-    add(table.entry(key).or_default(), counts);
-}
-
-pub(super) fn add(sum: &mut Counts, more: &Counts) {
-    sum.reads += more.reads;
-    sum.read_bytes += more.read_bytes;
-    sum.writes += more.writes;
-    sum.written_bytes += more.written_bytes;
-    sum.deleted_keys += more.deleted_keys;
-    sum.lists += more.lists;
-    sum.list_bytes += more.list_bytes;
-    sum.others += more.others;
-    sum.failed += more.failed;
-    sum.port = more.port;
+    table.entry(key).or_default().add(counts);
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use coracle_api::console::{
-    Counts, Deletion, GetClients, GetTimeline, Occurrence, Sample, Timing, Who,
+    Counts, Deletion, GetClients, GetTimeline, Occurrence, OccurrenceKind, Sample, Timing, Who,
 };
 
 use super::file::HistoryFile;
@@ -22,7 +22,7 @@ fn write(address: &str, prefix: &str) -> (Pair, Counts) {
 
 fn deletion(at_ms: u64, keys: u64) -> Occurrence {
     let deletion = Some(Deletion { keys, ..Deletion::default() });
-    Occurrence { at_ms, kind: "deletion".into(), text: String::new(), deletion }
+    Occurrence { at_ms, kind: OccurrenceKind::Deletion, text: String::new(), deletion }
 }
 
 const DAY: GetTimeline = GetTimeline { seconds: u64::MAX, until_ms: None };
@@ -88,7 +88,11 @@ fn the_history_and_its_file_keep_a_day() {
         (Mutex::new(History::default()), HistoryFile::new(path.clone(), 1, 2));
     lock(&history).note(deletion(0, 5));
     for at_ms in (0..2 * DAY_MS).step_by(5_000) {
-        lock(&history).measure(&Sample { at_ms, puts: Timing(1, 7), ..Sample::default() });
+        lock(&history).measure(&Sample {
+            at_ms,
+            puts: Timing { count: 1, micros: 7 },
+            ..Sample::default()
+        });
     }
     file.save(&history, false);
     lock(&history).close();
@@ -96,7 +100,7 @@ fn the_history_and_its_file_keep_a_day() {
     file.save(&history, false);
     let day = lock(&history).timeline(&DAY, 2 * DAY_MS);
     assert_eq!((day.samples.len(), &day.events[..]), (360, &[deletion(DAY_MS + 1, 6)][..]));
-    assert!(day.samples.iter().all(|sample| sample.puts == Timing(48, 48 * 7)));
+    assert!(day.samples.iter().all(|sample| sample.puts == Timing { count: 48, micros: 48 * 7 }));
 
     let written = std::fs::read(&path).unwrap();
     assert!(written.len() < 1_000_000);
@@ -116,7 +120,7 @@ fn small_deletions_do_not_displace_a_large_one() {
     let mut history = History::default();
     history.note(deletion(0, 900));
     (1..1_000).for_each(|at_ms| history.note(deletion(at_ms, 2)));
-    assert_eq!(history.of_kind("deletion").len(), EVENTS);
+    assert_eq!(history.of_kind(&OccurrenceKind::Deletion).len(), EVENTS);
     assert_eq!(history.notable(1_000)[..2], [deletion(0, 900), deletion(999, 2)]);
 }
 
@@ -146,4 +150,18 @@ fn phases_never_exceed_the_request() {
 fn long_names_stay_different() {
     let [one, other] = ["a", "b"].map(|end| short_name(&("€".repeat(500) + end)));
     assert!(one != other && one.len() < 150);
+}
+
+#[test]
+fn records_keep_the_format_of_other_releases() {
+    assert_eq!(serde_json::to_string(&Timing { count: 2, micros: 9 }).unwrap(), "[2,9]");
+    let unknown = OccurrenceKind::Other("eclipse".into());
+    for (name, kind) in [("start", OccurrenceKind::Start), ("eclipse", unknown)] {
+        let stored = format!(r#"{{"at_ms":1,"kind":"{name}","text":"","deletion":null}}"#);
+        let event: Occurrence = serde_json::from_str(&stored).unwrap();
+        assert_eq!(event.kind, kind);
+        assert_eq!(serde_json::to_string(&event).unwrap(), stored);
+    }
+    let asked: GetClients = serde_json::from_str(r#"{"group":"planet"}"#).unwrap();
+    assert_eq!(serde_json::to_value(asked).unwrap()["group"], "");
 }

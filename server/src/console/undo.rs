@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
-use coracle_api::console::{Data, PlanUndo, Search, Undo, UndoPlan, UndoStep};
+use coracle_api::console::{Data, PlanUndo, Search, Undo, UndoAction, UndoPlan, UndoStep};
 use coracle_api::undo::{Decision, Outcome, Step, decide};
 use coracle_core::api::etcdserverpb::{LeaseTimeToLiveRequest, RangeRequest};
 use coracle_core::auth::Caller;
@@ -34,12 +34,12 @@ impl Console {
                 match self.decide(by, &key, plan.revision, &mut leases).await? {
                     Decision::Unchanged => continue,
                     Decision::Change(_) if is_denied(&key) => {
-                        ("skip", Some("you may not write it".to_owned()), 0)
+                        (UndoAction::Skip, Some("you may not write it".to_owned()), 0)
                     }
-                    Decision::Change(step) => (step.verb(), None, step.seen),
-                    Decision::Skip(reason) => ("skip", Some(reason.to_owned()), 0),
+                    Decision::Change(step) => (step.action(), None, step.seen),
+                    Decision::Skip(reason) => (UndoAction::Skip, Some(reason.to_owned()), 0),
                 };
-            steps.push(UndoStep { key, action: action.to_owned(), reason, seen });
+            steps.push(UndoStep { key, action, reason, seen });
         }
         Ok(UndoPlan { steps, next })
     }

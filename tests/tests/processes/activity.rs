@@ -190,8 +190,8 @@ async fn the_history_outlasts_a_restart_and_the_command_reports_a_dead_member() 
     })
     .await?;
     let Timeline { samples, events, .. } = first(&all);
-    assert_eq!(samples.iter().map(|sample| sample.puts.0).sum::<u64>(), 1);
-    let count = |kind| events.iter().filter(|event| event.kind == kind).count();
+    assert_eq!(samples.iter().map(|sample| sample.puts.count).sum::<u64>(), 1);
+    let count = |kind| events.iter().filter(|event| event.kind.name() == kind).count();
     assert_eq!(["start", "stop", "compaction"].map(count), [2, 1, 1]);
     assert!(events.iter().all(|event| !event.text.contains("crash")));
 

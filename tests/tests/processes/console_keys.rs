@@ -45,7 +45,7 @@ async fn pages_of_an_export_and_an_undo_have_each_key_once() -> Result<()> {
         actions.extend(page.steps.into_iter().map(|step| step.action));
         from = page.next;
     }
-    assert_eq!(actions, [vec!["delete"; 150], vec!["create"; 200]].concat());
+    assert_eq!(actions, [vec![UndoAction::Delete; 150], vec![UndoAction::Create; 200]].concat());
     Ok(())
 }
 
@@ -129,7 +129,8 @@ async fn an_undo_names_the_keys_that_its_user_may_not_write() -> Result<()> {
     let login = LogIn { name: "ann".into(), password: "a".into() };
     let ann = console.with("authorization", &console.ask(&login).await?.token);
     let plan = ann.ask(&PlanUndo { revision: 3, ..<_>::default() }).await?;
-    assert!(plan.steps.iter().map(|step| &step.action).eq(["skip", "create"]), "{plan:?}");
+    let actions = plan.steps.iter().map(|step| step.action);
+    assert!(actions.eq([UndoAction::Skip, UndoAction::Create]), "{plan:?}");
     let both = Undo { revision: 3, keys: vec![(data("a1"), 0), (data("a2"), 0)] };
     assert_eq!(ann.ask(&both).await?, [data("a1")]);
     assert_eq!(crate::backup::ctl(&cluster, "--user=ann:a get --prefix a")?, "a2\nv\n");

@@ -32,7 +32,7 @@ pub struct Grant {
 }
 
 /// One RPC that changes a user, a role or a lease. The response has the ID of a new lease. IDs are
-/// hexadecimal text, because JavaScript would round them as numbers.
+/// hexadecimal text, as etcdctl prints them.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Manage {

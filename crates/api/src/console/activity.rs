@@ -83,17 +83,36 @@ pub struct Sample {
     pub watchers: u64,
 }
 
-/// A number of operations, and their microseconds together.
+/// A number of operations, and their microseconds together. In JSON it is a list of the two.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Timing(pub u64, pub u64);
+#[serde(from = "[u64; 2]", into = "[u64; 2]")]
+pub struct Timing {
+    pub count: u64,
+    pub micros: u64,
+}
 
 impl Timing {
     pub fn plus(self, other: Timing) -> Timing {
-        Timing(self.0.saturating_add(other.0), self.1.saturating_add(other.1))
+        Timing {
+            count: self.count.saturating_add(other.count),
+            micros: self.micros.saturating_add(other.micros),
+        }
     }
 
     pub fn mean_ms(self) -> f64 {
-        self.1 as f64 / 1e3 / self.0.max(1) as f64
+        self.micros as f64 / 1e3 / self.count.max(1) as f64
+    }
+}
+
+impl From<[u64; 2]> for Timing {
+    fn from([count, micros]: [u64; 2]) -> Timing {
+        Timing { count, micros }
+    }
+}
+
+impl From<Timing> for [u64; 2] {
+    fn from(timing: Timing) -> [u64; 2] {
+        [timing.count, timing.micros]
     }
 }
 
@@ -108,12 +127,71 @@ impl Sample {
 #[serde(default)]
 pub struct Occurrence {
     pub at_ms: u64,
-    /// `election`, `start`, `stop`, `connection`, `alarm`, `compaction`, `deletion`, or the name of
-    /// an action in the member's journal.
-    pub kind: String,
+    pub kind: OccurrenceKind,
     /// A whole sentence, without keys and users. Members word an event of the cluster alike.
     pub text: String,
     pub deletion: Option<Deletion>,
+}
+
+/// What has happened. In JSON it is its [name](OccurrenceKind::name).
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub enum OccurrenceKind {
+    Election,
+    Start,
+    Stop,
+    Connection,
+    Alarm,
+    Compaction,
+    Deletion,
+    Backup,
+    /// Another action in the member's journal, or a kind that only a later release knows. Its name
+    /// is stored and passed on unchanged.
+    Other(String),
+}
+
+impl OccurrenceKind {
+    pub fn name(&self) -> &str {
+        match self {
+            OccurrenceKind::Election => "election",
+            OccurrenceKind::Start => "start",
+            OccurrenceKind::Stop => "stop",
+            OccurrenceKind::Connection => "connection",
+            OccurrenceKind::Alarm => "alarm",
+            OccurrenceKind::Compaction => "compaction",
+            OccurrenceKind::Deletion => "deletion",
+            OccurrenceKind::Backup => "backup",
+            OccurrenceKind::Other(name) => name,
+        }
+    }
+}
+
+impl Default for OccurrenceKind {
+    fn default() -> OccurrenceKind {
+        OccurrenceKind::Other(String::new())
+    }
+}
+
+impl From<String> for OccurrenceKind {
+    fn from(name: String) -> OccurrenceKind {
+        match name.as_str() {
+            "election" => OccurrenceKind::Election,
+            "start" => OccurrenceKind::Start,
+            "stop" => OccurrenceKind::Stop,
+            "connection" => OccurrenceKind::Connection,
+            "alarm" => OccurrenceKind::Alarm,
+            "compaction" => OccurrenceKind::Compaction,
+            "deletion" => OccurrenceKind::Deletion,
+            "backup" => OccurrenceKind::Backup,
+            _ => OccurrenceKind::Other(name),
+        }
+    }
+}
+
+impl From<OccurrenceKind> for String {
+    fn from(kind: OccurrenceKind) -> String {
+        kind.name().to_owned()
+    }
 }
 
 /// A request that has deleted several keys.
@@ -149,10 +227,22 @@ pub struct GetClients {
     pub prefix: Data,
     /// Only callers with those of these names that are not empty.
     pub who: Who,
-    /// `user`, `certificate` or `address` combines the callers that share this name.
-    pub group: String,
+    pub group: Grouping,
     /// Only the leases whose ID in hexadecimal contains this.
     pub lease: String,
+}
+
+/// The name by which callers are combined.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Grouping {
+    User,
+    Certificate,
+    Address,
+    /// Callers are not combined. A grouping that only a later release knows has this effect too.
+    #[default]
+    #[serde(rename = "", other)]
+    Each,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -190,6 +280,22 @@ pub struct Counts {
     pub failed: u64,
     /// The client's port in one of the latest requests.
     pub port: u16,
+}
+
+impl Counts {
+    /// Adds later requests.
+    pub fn add(&mut self, more: &Counts) {
+        self.reads += more.reads;
+        self.read_bytes += more.read_bytes;
+        self.writes += more.writes;
+        self.written_bytes += more.written_bytes;
+        self.deleted_keys += more.deleted_keys;
+        self.lists += more.lists;
+        self.list_bytes += more.list_bytes;
+        self.others += more.others;
+        self.failed += more.failed;
+        self.port = more.port;
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

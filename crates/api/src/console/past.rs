@@ -75,14 +75,23 @@ pub struct UndoPlan {
     pub next: Option<Data>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UndoStep {
     pub key: Data,
-    /// `create`, `change`, `delete`, or `skip` with a reason.
-    pub action: String,
+    pub action: UndoAction,
+    /// Why the key is skipped.
     pub reason: Option<String>,
     /// The key's `mod_revision` now; 0 if it does not exist.
     pub seen: i64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum UndoAction {
+    Create,
+    Change,
+    Delete,
+    Skip,
 }
 
 /// Brings keys back to `revision`. The response has those that have changed since their preview.

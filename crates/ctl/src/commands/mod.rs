@@ -533,7 +533,7 @@ fn parse_member(text: &str) -> Result<u64, Failure> {
 
 /// The range of all keys that start with `prefix`. The empty prefix is written as the range from
 /// `\0`.
-fn prefix_range(prefix: &[u8]) -> (Vec<u8>, Vec<u8>) {
+pub fn prefix_range(prefix: &[u8]) -> (Vec<u8>, Vec<u8>) {
     if prefix.is_empty() {
         return (vec![0], vec![0]);
     }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use coracle_api::console::{Load, Member, Recent, Timing, Who};
+use coracle_api::console::{Load, Member, OccurrenceKind, Recent, Timing, Who};
 
 use super::STARVED_PERCENT;
 use super::observation::Observation;
@@ -106,7 +106,7 @@ fn busy_processor(member: &Member, Recent { sample, cores, .. }: &Recent) -> Opt
         () if waiting >= 50 => format!("It waits for a free core {waiting} % of the time"),
         () => return None,
     };
-    let effect = match requests.0 {
+    let effect = match requests.count {
         0 => String::new(),
         _ => format!(", and its requests take {}", millis(requests.mean_ms())),
     };
@@ -221,7 +221,7 @@ fn slow_watcher(seen: &Observation) -> Option<Warning> {
 
 fn elections(seen: &Observation) -> Option<Warning> {
     let events = seen.recents().flat_map(|(_, recent)| &recent.events);
-    let mut all: Vec<_> = events.filter(|event| event.kind == "election").collect();
+    let mut all: Vec<_> = events.filter(|event| event.kind == OccurrenceKind::Election).collect();
     all.sort_by_key(|event| (&event.text, event.at_ms));
     all.dedup_by_key(|event| &event.text);
     let ages = || all.iter().map(|event| seen.cluster.now_ms.saturating_sub(event.at_ms));
@@ -239,7 +239,7 @@ fn elections(seen: &Observation) -> Option<Warning> {
 /// A report has the event of a start only if it followed a crash.
 fn crashes(seen: &Observation) -> Option<Warning> {
     let started = |(member, recent): (&Member, &Recent)| {
-        let at_ms = recent.events.iter().find(|event| event.kind == "start")?.at_ms;
+        let at_ms = recent.events.iter().find(|event| event.kind == OccurrenceKind::Start)?.at_ms;
         let age = duration(seen.cluster.now_ms.saturating_sub(at_ms) / 1_000);
         Some(format!("{} {age} ago", name(member)))
     };
@@ -301,6 +301,9 @@ fn deletions(seen: &Observation) -> Vec<Warning> {
 
 /// A caller at the beginning of a sentence.
 fn subject(who: &Who) -> String {
+    if who.user.is_empty() && who.certificate.is_empty() {
+        return format!("The client at {}", caller(who));
+    }
     let mut text = caller(who);
     text[..1].make_ascii_uppercase();
     text

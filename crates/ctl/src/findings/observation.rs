@@ -126,7 +126,7 @@ impl Observer {
         let lag = self.samples.iter().any(is_missed).then(|| committed - report.applied);
 
         if let Some(Recent { sample, .. }) = &report.recent {
-            return Trend { lag, syncs: sample.syncs.0, sync_ms: sample.syncs.mean_ms() };
+            return Trend { lag, syncs: sample.syncs.count, sync_ms: sample.syncs.mean_ms() };
         }
         let now = (report.disk.syncs, report.disk.sync_seconds);
         let mut first = now;

@@ -12,7 +12,7 @@ const NOW_MS: u64 = 1_800_000_000_000;
 fn found(change: impl FnOnce(&mut Recent)) -> Vec<Warning> {
     let sample = Sample {
         millis: 10_000,
-        puts: Timing(10_000, 20_000_000),
+        puts: Timing { count: 10_000, micros: 20_000_000 },
         written_bytes: 3_000_000,
         ..Sample::default()
     };
@@ -26,7 +26,12 @@ fn found(change: impl FnOnce(&mut Recent)) -> Vec<Warning> {
     };
     change(&mut recent);
     let other = Recent {
-        events: recent.events.iter().filter(|it| it.kind == "election").cloned().collect(),
+        events: recent
+            .events
+            .iter()
+            .filter(|it| it.kind == OccurrenceKind::Election)
+            .cloned()
+            .collect(),
         ..Recent::default()
     };
     let member = |id, name: &str, role, recent| {
@@ -64,14 +69,14 @@ fn a_link_is_slow_only_if_all_its_round_trips_are() {
 
 #[test]
 fn one_report_shows_a_slow_disk() {
-    let title = only(|it| it.sample.syncs = Timing(10, 800_000)).title;
+    let title = only(|it| it.sample.syncs = Timing { count: 10, micros: 800_000 }).title;
     assert_eq!(title, "The disk of a takes 80 ms for a sync");
 }
 
 #[test]
 fn a_busy_processor_matters_only_while_requests_are_slow() {
     assert_eq!(found(|it| it.sample.node_wait_us = 7_000_000), []);
-    let slow = only(|it| (it.sample.node_wait_us, it.sample.puts.0) = (7_000_000, 100));
+    let slow = only(|it| (it.sample.node_wait_us, it.sample.puts.count) = (7_000_000, 100));
     assert!(slow.advice.starts_with("It waits for a free core 70 % of the time"), "{slow:?}");
 }
 
@@ -92,10 +97,10 @@ fn many_writes_cause_a_warning_only_if_they_do_harm() {
     assert_eq!(found(|it| it.writers = writes(10_000, 300)), []);
     assert_eq!(only(|it| it.writers = writes(29_000, 300)).severity, Severity::Note);
     assert_eq!(only(|it| it.writers = writes(80, 100_000)).severity, Severity::Note);
-    let delaying = only(|it| (it.writers, it.sample.puts.0) = (writes(29_000, 300), 100));
+    let delaying = only(|it| (it.writers, it.sample.puts.count) = (writes(29_000, 300), 100));
     assert_eq!(delaying.severity, Severity::Warning);
     let distant = only(|it| {
-        (it.writers, it.sample.puts.0) = (writes(29_000, 300), 300);
+        (it.writers, it.sample.puts.count) = (writes(29_000, 300), 300);
         it.round_trips = vec![RoundTrip { peer: 2, count: 5, least_ms: 30.0, median_ms: 30.0 }];
     });
     assert_eq!(distant.severity, Severity::Note);
@@ -109,7 +114,7 @@ fn elections_count_once_and_become_a_note() {
     let ago = |age_ms: u64| {
         let event = |term: u8| Occurrence {
             at_ms: NOW_MS - age_ms,
-            kind: "election".into(),
+            kind: OccurrenceKind::Election,
             text: term.to_string(),
             deletion: None,
         };
@@ -121,7 +126,8 @@ fn elections_count_once_and_become_a_note() {
 
 #[test]
 fn a_crash_is_a_note() {
-    let start = Occurrence { at_ms: NOW_MS - 600_000, kind: "start".into(), ..<_>::default() };
+    let start =
+        Occurrence { at_ms: NOW_MS - 600_000, kind: OccurrenceKind::Start, ..<_>::default() };
     let Warning { severity, title, .. } = only(|it| it.events = vec![start]);
     assert_eq!(title, "Restarted after a crash or a kill: a 10 min ago");
     assert_eq!(severity, Severity::Note);

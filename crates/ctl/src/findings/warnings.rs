@@ -389,7 +389,7 @@ fn slow_requests(seen: &Observation) -> Option<Warning> {
     // Up to one in a hundred is usual on a busy machine.
     let are_rare = recent.iter().all(|(member, _)| {
         let sample = member.report.as_ref().and_then(|it| it.recent.as_ref()).map(|it| &it.sample);
-        sample.is_some_and(|it| it.slow <= it.reads.plus(it.writes()).0 / 100)
+        sample.is_some_and(|it| it.slow <= it.reads.plus(it.writes()).count / 100)
     });
     Some(warning("slow-requests", title, advice).note_if(are_rare))
 }

@@ -60,15 +60,16 @@ pub fn plural(count: u64, noun: &str) -> String {
     if count == 1 { format!("1 {noun}") } else { format!("{count} {noun}s") }
 }
 
-/// A caller, such as `user ada at 10.0.0.7`.
+/// A caller by the names that it has, such as `user ada at 10.0.0.7`, `user ada` or `10.0.0.7`.
 pub fn caller(who: &Who) -> String {
     let Who { user, certificate, address } = who;
-    match (user.is_empty(), certificate.is_empty() || certificate == user) {
-        (true, true) => format!("the client at {address}"),
-        (true, false) => format!("certificate {certificate} at {address}"),
-        (false, true) => format!("user {user} at {address}"),
-        (false, false) => format!("user {user} (certificate {certificate}) at {address}"),
-    }
+    let name = match (user.is_empty(), certificate.is_empty() || certificate == user) {
+        (true, true) => return address.clone(),
+        (true, false) => format!("certificate {certificate}"),
+        (false, true) => format!("user {user}"),
+        (false, false) => format!("user {user} (certificate {certificate})"),
+    };
+    if address.is_empty() { name } else { format!("{name} at {address}") }
 }
 
 /// Where the time of a slow request went.
