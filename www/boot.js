@@ -1,5 +1,5 @@
-// Starts the laboratory, or explains in a sentence why it cannot run. The page and the workers run
-// the same program, which the browser compiles once, during the download.
+// Starts the laboratory or the console, or explains in a sentence why it cannot run. The
+// laboratory's page and its workers run the same program, which the browser compiles once.
 
 // Shows a sentence of index.html with this name.
 const problem = async (name, reason = "") => {
@@ -16,8 +16,9 @@ const download = async (file) => {
   return response;
 };
 
-const program = async () => {
-  const response = await download("coracle.wasm");
+/** @type {(file: string) => Promise<WebAssembly.Module>} */
+const program = async (file) => {
+  const response = await download(file);
   // Some servers send another media type. Browsers then do not compile during the download.
   const isKnown = response.headers.get("content-type") === "application/wasm";
   return isKnown
@@ -118,10 +119,27 @@ const keepOffline = async () => {
   await navigator.serviceWorker.register(new URL("offline.js", import.meta.url));
 };
 
+/**
+ * Loads a style sheet after those of index.html, so that its rules take precedence.
+ * @type {(href: string) => Promise<void>}
+ */
+const addStyles = async (href) => {
+  await parsed;
+  const link = Object.assign(document.createElement("link"), { rel: "stylesheet", href });
+  await new Promise((resolve, reject) => {
+    link.onload = resolve;
+    link.onerror = () => reject(new Error(`there is no ${href}`));
+    document.head.append(link);
+  });
+};
+
 // The console needs no workers, and no copy for visits without a network.
 const startConsole = async () => {
-  const [{ default: init }, module] = await Promise.all([import("./coracle.js"), program()]);
-  await parsed;
+  const [{ default: init }, module] = await Promise.all([
+    import("./console.js"),
+    program("console.wasm"),
+    ...["activity", "console", "values"].map((name) => addStyles(`styles/${name}.css`)),
+  ]);
   await init({ module_or_path: module });
 };
 
@@ -136,7 +154,7 @@ const start = async () => {
     window.engine = engine(script);
     return script;
   });
-  const [script, module] = await Promise.all([prepared, program()]);
+  const [script, module] = await Promise.all([prepared, program("coracle.wasm")]);
   if (window.engine.worker) startConductor(window.engine.worker, script, module);
   const { default: init } = await glue;
   await parsed;
@@ -154,31 +172,6 @@ window.readLesson = async (markdown) => {
 
 // Loads a script that the first picture does not need, and calls it (web/src/dom/site.rs).
 window.callScript = async (name, argument) => (await import(`./${name}.js`)).default(argument);
-
-// Loads a panel of the console, and lets it draw into an element (web/src/console/panel.rs).
-window.showPanel = (element, name, input, post) => {
-  const life = new AbortController();
-  const { signal } = life;
-  const call = async (route, request) => {
-    signal.throwIfAborted();
-    const response = await post(route, JSON.stringify(request));
-    signal.throwIfAborted();
-    return JSON.parse(response);
-  };
-  const show = async () => {
-    try {
-      const script = await import(`./panels/${name}.js`);
-      signal.throwIfAborted();
-      await script.default({ element, call, signal }, JSON.parse(input));
-    } catch ({ message }) {
-      if (signal.aborted) return;
-      element.textContent = `This cannot be shown: ${message}`;
-      setTimeout(show, 2_000);
-    }
-  };
-  show();
-  return () => life.abort();
-};
 
 if (typeof WebAssembly !== "object") problem("noWasm");
 else start().catch((error) => problem("notStarted", error));

@@ -15,7 +15,7 @@ test("the console decodes values on demand, and shows secrets only on request", 
   await shows("value", '"<img>": "<img src=x>"');
   await shows("difference", "size");
   assert.deepEqual(await page.locator(".difference mark, img").allTextContents(), ["0", "2"]);
-  assert.doesNotMatch(loaded.join(), /kubernetes|yaml/);
+  assert.doesNotMatch(loaded.join(), /kubernetes|yaml|coracle\.wasm/);
   await isUsable();
 
   const isHidden = async () => assert.doesNotMatch(await page.content(), /hunter|aHVudGVy/);
@@ -36,6 +36,9 @@ test("the console decodes values on demand, and shows secrets only on request", 
   await isHidden();
   await page.getByTestId("reveal").first().press("Enter");
   await shows("value", "hunter2");
+  await put("s", object("Secret", field(2, field(1, "b"), field(2, "hunter3"))));
+  await shows("value", "b: •••••• hidden");
+  await isHidden();
 
   await put("large", JSON.stringify(["x".repeat(100_000), "end"]));
   await go("keys&key=large");
@@ -165,4 +168,54 @@ test("the console manages leases, users and roles with the caller's rights", asy
     await button.waitFor({ state: "detached" });
   }
   assert.equal(await ctl(["--user=root:r", "user", "list"]), "root\n");
+});
+
+test("typed text, the focus and the scroll position survive the console's polls", async (t) => {
+  const { page, put, ctl, go, shows, click } = await operator(t);
+  const focusedText = () => page.locator("input:focus").inputValue();
+  const [, lease] = (await ctl(["lease", "grant", "600"])).split(" ");
+  await go("leases");
+  await click("choose-key");
+  await page.keyboard.type("half");
+  await ctl(["put", "held", "x", `--lease=${lease}`]);
+  await shows("leases", "held");
+  assert.equal(await focusedText(), "half");
+
+  await click("to-clients");
+  await page.getByRole("searchbox", { name: "Prefix" }).pressSequentially("/\\x61/");
+  await put("/a/b/c", "x");
+  await shows("prefixes", "/a/b/");
+  assert.equal(await focusedText(), "/\\x61/");
+  assert.match(page.url(), /#clients&prefix=\/a\/$/);
+
+  const list = (word) => JSON.stringify(Array(200).fill(word));
+  await put("list", list("old"));
+  await go("keys&key=list");
+  await page.getByTestId("search").fill("li");
+  await page.getByTestId("value").evaluate((it) => it.scrollTo(0, 500));
+  await put("list", list("new"));
+  await shows("value", "new");
+  assert.equal(await page.getByTestId("value").evaluate((it) => it.scrollTop), 500);
+  assert.equal(await focusedText(), "li");
+});
+
+test("the console moves the focus to what replaces the pressed button", async (t) => {
+  const { page, put, go } = await operator(t);
+  const press = (id) => page.getByTestId(id).press("Enter");
+  const hasFocus = (tag, hasText) => page.locator(`${tag}:focus`, { hasText }).waitFor();
+  for (let number = 100; number < 210; number++) await put(`k${number}`, "x");
+  await go("history&revision=110");
+  await press("earlier");
+  await hasFocus("summary", "revision 90");
+  await page.getByRole("link", { name: "Keys as they were" }).press("Enter");
+  await hasFocus("h2", "History");
+  await press("next-found");
+  await hasFocus("ul", "k208");
+  await page.getByRole("link", { name: "Bring back…" }).press("Enter");
+  await press("apply");
+  await hasFocus("p", "Done: changed 1 key.");
+  await press("to-users");
+  await page.getByTestId("add-role").getByLabel("Name").fill("app");
+  await page.keyboard.press("Enter");
+  await hasFocus("h2", "Roles");
 });

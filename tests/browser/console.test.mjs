@@ -103,7 +103,10 @@ test("a static host has no link to a console, and gets no request for one", asyn
   context.on("request", (request) => asked.push(request.url()));
   const page = await open(context, "#laboratory");
   assert.equal(await page.getByTestId("to-console").count(), 0);
-  assert.deepEqual(asked.filter((url) => url.includes("/console/")), []);
+  const stored = await (await fetch(new URL("files.json", page.url()))).json();
+  assert.ok("coracle.wasm" in stored);
+  const isOfConsole = (file) => /console|values|activity/.test(file);
+  assert.deepEqual([...asked, ...Object.keys(stored)].filter(isOfConsole), []);
 });
 
 test("a member's console says only what it knows, and recovers from its own crash", async (t) => {

@@ -94,8 +94,8 @@ test("the console shows Kubernetes' objects as kubectl does", LONG, async (t) =>
     await page.evaluate(() => {
       const switches = document.querySelector(".switches").querySelectorAll("button, label");
       for (const it of switches) if (/Show secrets|Managed/.test(it.textContent)) it.click();
-      document.querySelector("[data-testid=show-all]")?.click();
     });
+    await page.evaluate(() => document.querySelector("[data-testid=show-all]")?.click());
     shown.push(`---\n${await page.getByTestId("value").textContent()}\n`);
   }
   // kubectl converts the page's text to JSON, without the server.

@@ -25,16 +25,17 @@ use crate::components::timeline::Timeline;
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::state::Tab;
 use crate::words::labels;
-use crate::{console, dom, paint, pictures};
+use crate::{dom, paint, pictures};
 
 const ROOT: &str = "app";
 
-/// Replaces the placeholder of `index.html` with the page.
-pub(crate) fn start() {
-    if dom::is_console() { render::<console::App>() } else { render::<App>() }
+/// Shows the laboratory.
+pub fn start() {
+    render::<App>();
 }
 
-fn render<C: BaseComponent<Properties = ()>>() {
+/// Replaces the placeholder of `index.html` with a component.
+pub fn render<C: BaseComponent<Properties = ()>>() {
     match dom::element(ROOT) {
         Some(root) => yew::Renderer::<C>::with_root(root).render(),
         None => yew::Renderer::<C>::new().render(),

@@ -1,4 +1,4 @@
-// Converts between bytes and text, with the escapes of web/src/console/escapes.rs.
+// Converts between bytes and text, with the escapes of web/console/src/escapes.rs.
 
 /** Characters that are invisible or change the direction of the text, except tab and line feed. */
 export const HIDDEN = /[^\P{Cc}\n\t]|[\u061c\u200b\u200e\u200f\ufeff\u2028-\u202e\u2060-\u2069]/gu;
@@ -51,14 +51,3 @@ export const escaped = (bytes) =>
 
 /** @type {(bytes: Bytes) => string} */
 export const inOneLine = (bytes) => escaped(bytes).replace(/[\n\t]/g, (byte) => hex(byte));
-
-/**
- * The bytes that a user has typed. An unfinished escape stands for itself.
- * @type {(text: string) => Bytes}
- */
-export const typed = (text) =>
-  Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte))
-    .join("")
-    .replace(/\\(?:x([\da-fA-F]{2})|[r\\])/g, (all, digits) =>
-      digits ? String.fromCharCode(Number.parseInt(digits, 16)) : JSON.parse(`"${all}"`),
-    );

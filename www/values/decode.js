@@ -56,7 +56,7 @@ export const managedFields = ({ tree, source }) =>
 /**
  * The tree as kubectl shows it, if it is an object that Kubernetes has stored: with the key's
  * revision as its `resourceVersion`, and with `managedFields` only on request.
- * @type {(decoded: Decoded, hasManaged: boolean, revision?: number) => Tree}
+ * @type {(decoded: Decoded, hasManaged: boolean, revision?: bigint) => Tree}
  */
 export function likeKubectl(decoded, hasManaged, revision) {
   const [{ tree }, managed] = [decoded, managedFields(decoded)];

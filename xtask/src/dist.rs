@@ -193,7 +193,8 @@ fn notices(target: &str, dist: &Path) -> Result<()> {
     fs::copy(paths::root().join("LICENSE"), folder.join("copyright"))?;
     let products = [
         ("coracle-server", &*format!("{ARCH}-{target}")),
-        ("coracle-web", texts::WASM),
+        ("coracle-laboratory", texts::WASM),
+        ("coracle-console", texts::WASM),
         ("coracle-yaml", texts::WASM),
     ];
     Ok(fs::write(folder.join(texts::NOTICES), texts::notices(&products)?)?)

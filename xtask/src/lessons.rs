@@ -27,7 +27,10 @@ pub(crate) fn files(compiled: &Path, work: &Path) -> Result<Vec<(PathBuf, PathBu
     }
     let (mut command, program) = build::command(PACKAGE);
     // The page turns on the feature `play`, with which this program would need a native core.
-    run(command.args(["--exclude", "coracle-web"]))?;
+    for package in ["coracle-web", "coracle-laboratory", "coracle-console"] {
+        command.args(["--exclude", package]);
+    }
+    run(&mut command)?;
     run(Command::new(program).arg(&sources).arg(&read)).context("a lesson has to be corrected")?;
     let mut files = Vec::new();
     for language in fs::read_dir(&read)? {

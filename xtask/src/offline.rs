@@ -11,14 +11,12 @@ use sha2::{Digest, Sha256};
 /// The path of the list in the site.
 const LIST: &str = "files.json";
 const PREVIEW: &str = "preview.png";
-/// Folders that only the console loads. It needs its server, so they are not stored.
-const NOT_STORED: [&str; 2] = ["panels/", "values/"];
 /// The attributes of the element in each page that receives the name of the release.
 const UNNAMED: &str = r#"name="coracle-release" content="""#;
 /// How many bytes of a hash are listed.
 const HASH_BYTES: usize = 8;
 
-/// Takes the files of the site, each with its path in the site. Returns them with the name of the
+/// Takes the laboratory's files, each with its path in the site. Returns them with the name of the
 /// release in all pages, and with the list. The name is a hash of all files, and is listed in place
 /// of a page's hash.
 pub(crate) fn release(
@@ -44,7 +42,6 @@ pub(crate) fn release(
             hashes.insert(place.display().to_string(), release.clone());
         }
     }
-    hashes.retain(|place, _| !NOT_STORED.iter().any(|folder| place.starts_with(folder)));
     let list = work.join(LIST);
     fs::write(&list, serde_json::to_string_pretty(&hashes)? + "\n")?;
     files.push((list, PathBuf::from(LIST)));

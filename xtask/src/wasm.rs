@@ -29,8 +29,14 @@ const DEBIAN_LINKER: &str = "wasm-ld-19";
 
 /// Quick builds select all packages with WebAssembly, so that cargo gives their dependencies the
 /// same features and compiles them once.
-const PACKAGES: [&str; 5] =
-    ["coracle-web", "coracle-yaml", "coracle-lessons", "coracle-edge", "coracle-sim"];
+const PACKAGES: [&str; 6] = [
+    "coracle-laboratory",
+    "coracle-console",
+    "coracle-yaml",
+    "coracle-lessons",
+    "coracle-edge",
+    "coracle-sim",
+];
 
 /// How much time a build spends on optimisation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

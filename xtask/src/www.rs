@@ -1,7 +1,7 @@
-//! `cargo xtask www`: builds the page and its workers into `www/dist`. Any web server can serve
-//! this folder: all addresses are relative, and no special headers are needed.
+//! `cargo xtask www`: builds the laboratory and the console into `www/dist`. Any web server can
+//! serve this folder: all addresses are relative, and no special headers are needed.
 //!
-//! cargo compiles the program to WebAssembly, wasm-bindgen generates the script that loads it, and
+//! cargo compiles each program to WebAssembly, wasm-bindgen generates the script that loads it, and
 //! `wasm-opt` makes it smaller and faster. The static files of `www` are copied. Files that are
 //! newer than their sources are not built again. `--dev` omits the slow steps.
 
@@ -17,16 +17,24 @@ use crate::run::run;
 use crate::wasm::Build;
 use crate::{lessons, offline, paths, setup, site, wasm};
 
-/// The package of the page and its workers, and the name of its files in the site.
-const PACKAGE: &str = "coracle-web";
-const NAME: &str = "coracle";
-/// The package that parses YAML for the console, and the name of its files.
-const YAML: &str = "coracle-yaml";
+/// A WebAssembly program of the site.
+struct Program {
+    package: &'static str,
+    /// The path of its module and its script in the site, without `.wasm` and `.js`.
+    place: &'static str,
+}
 
-/// The name of the program in the site.
-const MODULE: &str = "coracle.wasm";
+const LABORATORY: Program = Program { package: "coracle-laboratory", place: "coracle" };
+const CONSOLE: Program = Program { package: "coracle-console", place: "console" };
+/// Parses YAML for the console.
+const YAML: Program = Program { package: "coracle-yaml", place: "values/coracle-yaml" };
+const PACKAGES: [&str; 4] = [LABORATORY.package, lessons::PACKAGE, CONSOLE.package, YAML.package];
 
-/// The maximum size of the program, about twice its normal size. A larger program has probably got
+/// The files and folders of `www` that only the console loads.
+const CONSOLE_PATHS: [&str; 4] =
+    ["styles/activity.css", "styles/console.css", "styles/values.css", "values"];
+
+/// The maximum size of a program, about twice the laboratory's. A larger program has probably got
 /// a new dependency with large tables.
 const MODULE_BYTES_MAX: u64 = 8_000_000;
 
@@ -84,32 +92,78 @@ pub(crate) fn www(options: &Options) -> Result<()> {
 
 /// Builds the parts of the site that are older than their sources. Returns the site's folder.
 pub(crate) fn build(build: Build) -> Result<PathBuf> {
-    let dev = build == Build::Quick;
-    let targets = ["--bin", PACKAGE, "--bin", lessons::PACKAGE, "--bin", YAML];
-    let compiled = match build {
-        Build::Quick => wasm::compile_quickly(&targets)?,
-        Build::Published => wasm::compile("web", &[PACKAGE, lessons::PACKAGE, YAML], &targets)?,
-    };
-    let work = paths::target().join("www").join(if dev { "quick" } else { "published" });
-    let dist = paths::root().join("www").join(DIST);
-    fs::create_dir_all(&work)?;
-    let input = compiled.join(format!("{PACKAGE}.wasm"));
-    let (glue, module) = bind(&input, &work, NAME)?;
-    let module = if dev { module } else { optimize(&module, &work)? };
-    let bytes = fs::metadata(&module)?.len();
-    ensure!(
-        dev || bytes <= MODULE_BYTES_MAX,
-        "the program has {bytes} bytes, but its maximum is {MODULE_BYTES_MAX}"
-    );
+    let compiled = compile(build, &PACKAGES)?;
+    publish(&[laboratory_files(build, &compiled)?, console_files(build, &compiled)?].concat())
+}
+
+/// Builds the site without the console. Returns the site's folder.
+pub(crate) fn build_laboratory(build: Build) -> Result<PathBuf> {
+    let compiled = compile(build, &[LABORATORY.package, lessons::PACKAGE])?;
+    publish(&laboratory_files(build, &compiled)?)
+}
+
+/// Completes the site of [`build_laboratory`]. It changes no file that an open laboratory uses.
+pub(crate) fn add_console(build: Build, dist: &Path) -> Result<()> {
+    let compiled = compile(build, &[CONSOLE.package, YAML.package])?;
+    copy(&console_files(build, &compiled)?, dist)
+}
+
+/// Returns the folder with the programs' modules.
+fn compile(build: Build, programs: &[&str]) -> Result<PathBuf> {
+    let targets: Vec<_> = programs.iter().flat_map(|name| ["--bin", name]).collect();
+    match build {
+        Build::Quick => wasm::compile_quickly(&targets),
+        Build::Published => wasm::compile("web", &PACKAGES, &targets),
+    }
+}
+
+/// The files that browsers store for visits without a network, each with its path in the site.
+fn laboratory_files(build: Build, compiled: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
+    let work = work_folder(build)?;
     let mut files = static_files()?;
-    files.push((glue, PathBuf::from(format!("{NAME}.js"))));
-    files.push((module, PathBuf::from(MODULE)));
-    let (glue, module) = bind(&compiled.join(format!("{YAML}.wasm")), &work, YAML)?;
-    files.push((glue, PathBuf::from(format!("values/{YAML}.js"))));
-    files.push((module, PathBuf::from(format!("values/{YAML}.wasm"))));
-    files.extend(lessons::files(&compiled, &work)?);
-    publish(&offline::release(files, &work)?, &dist)?;
-    Ok(dist)
+    files.retain(|(_, place)| !is_for_console(place));
+    files.extend(LABORATORY.files(build, compiled)?);
+    files.extend(lessons::files(compiled, &work)?);
+    offline::release(files, &work)
+}
+
+/// The console needs its server, so browsers do not store these files.
+fn console_files(build: Build, compiled: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
+    let mut files = static_files()?;
+    files.retain(|(_, place)| is_for_console(place));
+    files.extend(CONSOLE.files(build, compiled)?);
+    files.extend(YAML.files(build, compiled)?);
+    Ok(files)
+}
+
+fn is_for_console(place: &Path) -> bool {
+    CONSOLE_PATHS.iter().any(|path| place.starts_with(path))
+}
+
+/// Creates the folder for generated files.
+fn work_folder(build: Build) -> Result<PathBuf> {
+    let name = if build == Build::Quick { "quick" } else { "published" };
+    let work = paths::target().join("www").join(name);
+    fs::create_dir_all(&work)?;
+    Ok(work)
+}
+
+impl Program {
+    /// Its script and its module, each with its path in the site.
+    fn files(&self, build: Build, compiled: &Path) -> Result<[(PathBuf, PathBuf); 2]> {
+        let Program { package, place } = self;
+        let input = compiled.join(format!("{package}.wasm"));
+        let (glue, mut module) = bind(&input, &work_folder(build)?, package)?;
+        if build == Build::Published {
+            module = optimize(&module)?;
+            let bytes = fs::metadata(&module)?.len();
+            ensure!(
+                bytes <= MODULE_BYTES_MAX,
+                "{package} has {bytes} bytes, but its maximum is {MODULE_BYTES_MAX}"
+            );
+        }
+        Ok([(glue, format!("{place}.js").into()), (module, format!("{place}.wasm").into())])
+    }
 }
 
 /// Generates the script that loads the program. Returns its path and that of the program.
@@ -123,8 +177,8 @@ fn bind(input: &Path, work: &Path, name: &str) -> Result<(PathBuf, PathBuf)> {
 }
 
 /// Optimises the program with `wasm-opt`.
-fn optimize(module: &Path, work: &Path) -> Result<PathBuf> {
-    let optimized = work.join(MODULE);
+fn optimize(module: &Path) -> Result<PathBuf> {
+    let optimized = module.with_extension("optimized.wasm");
     if !is_newer(&optimized, module)? {
         let program = setup::wasm_opt()?;
         let mut command = Command::new("node");
@@ -167,8 +221,20 @@ fn files_below(root: &Path, except: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Makes `dist` contain exactly these files. A web server can serve the folder meanwhile.
-fn publish(files: &[(PathBuf, PathBuf)], dist: &Path) -> Result<()> {
+/// Makes the site's folder contain exactly these files, and returns it. A web server can serve the
+/// folder meanwhile.
+fn publish(files: &[(PathBuf, PathBuf)]) -> Result<PathBuf> {
+    let dist = paths::root().join("www").join(DIST);
+    copy(files, &dist)?;
+    for place in files_below(&dist, Path::new(""))? {
+        if !files.iter().any(|(_, wanted)| *wanted == place) {
+            fs::remove_file(dist.join(place))?;
+        }
+    }
+    Ok(dist)
+}
+
+fn copy(files: &[(PathBuf, PathBuf)], dist: &Path) -> Result<()> {
     for (from, place) in files {
         let to = dist.join(place);
         if let Some(folder) = to.parent() {
@@ -176,11 +242,6 @@ fn publish(files: &[(PathBuf, PathBuf)], dist: &Path) -> Result<()> {
         }
         fs::copy(from, &to)
             .with_context(|| format!("cannot copy {} to {}", from.display(), to.display()))?;
-    }
-    for place in files_below(dist, Path::new(""))? {
-        if !files.iter().any(|(_, wanted)| *wanted == place) {
-            fs::remove_file(dist.join(place))?;
-        }
     }
     Ok(())
 }

@@ -60,6 +60,10 @@ declare module "*/coracle.js" {
   export default function init(options: { module_or_path: WebAssembly.Module }): Promise<void>;
 }
 
+declare module "*/console.js" {
+  export default function init(options: { module_or_path: WebAssembly.Module }): Promise<void>;
+}
+
 declare module "*/lessons.js";
 
 /** The result of `coracle.diagram()` (docs/laboratory-api.md), and that of `coracle.clients()`. */

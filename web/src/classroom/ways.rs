@@ -2,7 +2,7 @@
 
 use yew::prelude::*;
 
-use crate::console;
+use crate::dom;
 use crate::hooks::use_slice;
 use crate::words::classroom as words;
 
@@ -26,7 +26,7 @@ pub(crate) fn Ways() -> Html {
             { way(Way::Learn, "#course", words::LEARN) }
             { way(Way::Experiment, "#laboratory", words::EXPERIMENT) }
             { way(Way::Serve, "#server", words::SERVE) }
-            if console::is_in_demo() {
+            if dom::is_in_demo() {
                 <a href="./?console" title={words::CONSOLE.1} data-testid="to-console">
                     { words::CONSOLE.0 }
                 </a>

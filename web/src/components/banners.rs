@@ -11,7 +11,7 @@ use crate::words::labels::{self, banners as text};
 use crate::words::{classroom, engine};
 
 #[component]
-pub(crate) fn Banners() -> Html {
+pub fn Banners() -> Html {
     let visitor = use_visitor();
     let (fatal, note, notices) = use_slice((), |state, ()| {
         (state.fatal.clone(), state.storage.clone(), state.notices.clone())

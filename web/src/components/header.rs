@@ -56,7 +56,7 @@ pub(crate) fn Header() -> Html {
     }
 }
 
-pub(crate) fn logo() -> Html {
+pub fn logo() -> Html {
     html! {
         <svg class="logo" viewBox="0 0 32 32" aria-hidden="true">
             <path class="logo-boat" d="M3 12h26a13 11 0 0 1-26 0z" />
@@ -92,7 +92,7 @@ fn storage_chip(note: Option<StorageReason>) -> Html {
     }
 }
 
-pub(crate) fn theme_button(visitor: &Visitor, theme: Theme) -> Html {
+pub fn theme_button(visitor: &Visitor, theme: Theme) -> Html {
     let (next, sign, label) = match theme {
         Theme::Auto => (Theme::Light, Icon::Auto, text::THEME_AUTO),
         Theme::Light => (Theme::Dark, Icon::Sun, text::THEME_LIGHT),

@@ -3,7 +3,7 @@
 use yew::prelude::*;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Icon {
+pub enum Icon {
     Play,
     Pause,
     StepBack,
@@ -59,7 +59,7 @@ impl Icon {
 }
 
 /// The icon as it is drawn.
-pub(crate) fn icon(icon: Icon) -> Html {
+pub fn icon(icon: Icon) -> Html {
     html! {
         <svg class="icon" viewBox="0 0 24 24" aria-hidden="true"><path d={icon.path()} /></svg>
     }

@@ -4,16 +4,16 @@ use coracle_lab::protocol::{Action, NetworkChange, NodeNumber};
 use yew::prelude::*;
 
 use crate::hooks::{use_slice, use_visitor};
-use crate::words::{console, labels::link as text, panels};
+use crate::words::{labels::link as text, live, panels};
 
 #[derive(Properties, PartialEq)]
-pub(crate) struct Props {
-    pub(crate) a: NodeNumber,
-    pub(crate) b: NodeNumber,
+pub struct Props {
+    pub a: NodeNumber,
+    pub b: NodeNumber,
 }
 
 #[component]
-pub(crate) fn LinkPanel(props: &Props) -> Html {
+pub fn LinkPanel(props: &Props) -> Html {
     let visitor = use_visitor();
     let Props { a, b } = *props;
     let (there, back) = use_slice((a, b), |state, (a, b)| (state.way(*a, *b), state.way(*b, *a)));
@@ -34,7 +34,7 @@ pub(crate) fn LinkPanel(props: &Props) -> Html {
                 <span class="role">{ panels::link_condition(there, back) }</span>
             </h2>
             if is_live {
-                <p>{ console::about_relay(there) }</p>
+                <p>{ live::about_relay(there) }</p>
             } else {
                 <p>{ panels::about_way(there) }</p>
                 <p>{ panels::about_way(back) }</p>

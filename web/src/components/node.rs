@@ -85,7 +85,7 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
     let is_short = props.is_dense || face.is_focused;
     let votes = tally(&face).filter(|_| !props.is_crowded);
     let label = match &face.live {
-        Some(label) => words::console::node_label(view, label),
+        Some(label) => words::live::node_label(view, label),
         None => {
             let facts = if face.has_facts { panels::facts(view, is_short) } else { String::new() };
             format!("{} {facts} {}", panels::node_label(view), votes.clone().unwrap_or_default())

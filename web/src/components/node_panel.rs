@@ -11,8 +11,8 @@ use crate::state::{Msg, Popover, Selection, State};
 use crate::words::{self, labels::node as text, panels};
 
 #[derive(Properties, PartialEq)]
-pub(crate) struct Props {
-    pub(crate) node: NodeNumber,
+pub struct Props {
+    pub node: NodeNumber,
 }
 
 /// The node, and the ids of those [`roles`] that the step needs at once.
@@ -62,7 +62,7 @@ fn button(
 }
 
 #[component]
-pub(crate) fn NodeActions(props: &Props) -> Html {
+pub fn NodeActions(props: &Props) -> Html {
     let visitor = use_visitor();
     let (has_details, is_live) =
         use_slice((), |state, ()| (state.popover == Popover::Details, state.live.is_some()));

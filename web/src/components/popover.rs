@@ -26,14 +26,14 @@ const OBSTACLES: [(&str, f64); 6] = [
 ];
 
 #[derive(Properties, PartialEq)]
-pub(crate) struct Props {
+pub struct Props {
     /// Draws the content instead of the laboratory's panels.
     #[prop_or_default]
-    pub(crate) content: Option<Callback<Selection, Html>>,
+    pub content: Option<Callback<Selection, Html>>,
 }
 
 #[component]
-pub(crate) fn Popover(props: &Props) -> Html {
+pub fn Popover(props: &Props) -> Html {
     let visitor = use_visitor();
     let (selection, extent, client) = use_slice((), |state, ()| {
         let is_selected = |id| state.selection == Some(Selection::Client(id));
@@ -102,10 +102,10 @@ fn anchor(state: &State) -> Option<Rect> {
 /// The place of the popover. It is checked before each repaint, because its content can change its
 /// size, and the page can scroll or rearrange its pictures.
 #[derive(Default)]
-pub(crate) struct Placer(Option<(Rect, (f64, f64))>);
+pub struct Placer(Option<(Rect, (f64, f64))>);
 
 impl Placer {
-    pub(crate) fn place(&mut self, state: &State) {
+    pub fn place(&mut self, state: &State) {
         let Some(popover) = dom::element(POPOVER) else { return self.0 = None };
         let Some(anchor) = anchor(state) else { return };
         let own = layout::rect(&popover);

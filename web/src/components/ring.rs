@@ -35,7 +35,7 @@ struct Drag {
 }
 
 #[component]
-pub(crate) fn RingArea() -> Html {
+pub fn RingArea() -> Html {
     let visitor = use_visitor();
     let zoom = use_slice((), |state, ()| state.geometry.zoom);
     use_effect_with((), {

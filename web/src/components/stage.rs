@@ -89,7 +89,7 @@ fn caption(state: &State) -> String {
 }
 
 #[component]
-pub(crate) fn Caption() -> Html {
+pub fn Caption() -> Html {
     let (caption, is_plain, invited) = use_slice((), |state, ()| {
         (caption(state), state.is_focused() || state.live.is_some(), state.invited())
     });

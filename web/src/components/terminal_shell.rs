@@ -7,7 +7,6 @@ use std::rc::Rc;
 use coracle_lab::protocol::{Condition, NodeNumber, Report, Stream};
 use coracle_lab::shell::{self, Insertion, Kind, Next, Variables};
 use coracle_lab::{ShellCommand, split_words};
-use serde_json::{Value, json};
 use wasm_bindgen_futures::spawn_local;
 
 use crate::dom;
@@ -166,16 +165,16 @@ impl Shell {
             let Some(run) = self.visitor.store.read().runs.get(id) else { return };
             let now = (run.stdout(), !run.is_running());
             if known.as_ref() != Some(&now) {
-                let question = json!([filters, now.0, now.1]).to_string();
-                let answer = dom::call_script("filters", &question).await;
+                let answer = dom::filter(&filters, &now.0, now.1).await;
                 let answer = if run.is_truncated { Err(text::TOO_LONG.into()) } else { answer };
-                let answer: Value = match answer {
-                    Ok(answer) => serde_json::from_str(&answer).unwrap_or_default(),
-                    Err(sentence) => json!(["", sentence + "\n", REFUSED]),
-                };
-                [piped.stdout, piped.stderr] =
-                    [0, 1].map(|at| answer[at].as_str().unwrap_or_default().into());
-                piped.code = answer[2].as_i64().map(|code| code as i32);
+                let answer = answer.unwrap_or_else(|sentence| dom::Filtered {
+                    stdout: String::new(),
+                    stderr: sentence + "\n",
+                    code: Some(REFUSED),
+                });
+                piped.stdout = answer.stdout;
+                piped.stderr = answer.stderr;
+                piped.code = answer.code;
                 self.visitor.dispatch(Msg::Piped(id, piped.clone()));
                 known = Some(now);
             }

@@ -7,12 +7,12 @@ use web_sys::Url;
 use super::{Listener, window};
 
 /// The part of the address that begins with `#`.
-pub(crate) fn fragment() -> String {
+pub fn fragment() -> String {
     window().location().hash().unwrap_or_default()
 }
 
 /// Goes to another fragment, as a link does.
-pub(crate) fn go(fragment: &str) {
+pub fn go(fragment: &str) {
     let _ = window().location().set_hash(fragment);
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn with_fragment(fragment: &str) -> String {
 
 /// Shows another address of this page. The Back button then returns to the present one. The browser
 /// also stores that this page has created the address.
-pub(crate) fn push(address: &str) {
+pub fn push(address: &str) {
     if let Ok(history) = window().history() {
         // Browsers reject the call if there were hundreds within seconds. The address then does not
         // change.
@@ -44,7 +44,7 @@ pub(crate) fn push(address: &str) {
 }
 
 /// Changes the fragment without a new entry in the history, and without an event.
-pub(crate) fn replace(fragment: &str) {
+pub fn replace(fragment: &str) {
     if let Ok(history) = window().history() {
         // Browsers reject it like `push`.
         let _ = history.replace_state_with_url(&JsValue::NULL, "", Some(&with_fragment(fragment)));
@@ -57,7 +57,7 @@ pub(crate) fn is_own() -> bool {
 }
 
 /// Copies a text to the clipboard. Returns whether the browser permitted it.
-pub(crate) async fn copy(text: &str) -> bool {
+pub async fn copy(text: &str) -> bool {
     // Only pages with HTTPS or from this machine have a clipboard.
     if !window().is_secure_context() {
         return false;
@@ -66,7 +66,7 @@ pub(crate) async fn copy(text: &str) -> bool {
 }
 
 /// Calls back after every change of the fragment.
-pub(crate) fn on_fragment(callback: impl Fn() + 'static) -> Listener {
+pub fn on_fragment(callback: impl Fn() + 'static) -> Listener {
     Listener::new(window().into(), "hashchange", move |_| callback())
 }
 

@@ -46,7 +46,7 @@ pub(crate) fn rect(element: &Element) -> Rect {
     Rect { x: place.left(), y: place.top(), width: place.width(), height: place.height() }
 }
 
-pub(crate) fn find(selector: &str) -> Option<Element> {
+pub fn find(selector: &str) -> Option<Element> {
     document().query_selector(selector).ok().flatten()
 }
 

@@ -7,22 +7,18 @@
 //! | [`canvas`] | drawing shapes |
 //! | [`drawing`] | waiting until a change is drawn |
 //! | [`layout`] | measuring elements |
-//! | [`panel`] | the console's panels that scripts draw, and the browser's questions |
-//! | [`post`] | requests to the console's server |
 //! | [`site`] | files, what the browser remembers, the page around this one |
 //! | this file | time, sizes, focus, storage, files, listeners |
 
-pub(crate) mod address;
+pub mod address;
 pub(crate) mod bubble;
 pub(crate) mod canvas;
 mod drawing;
-pub(crate) mod layout;
-pub(crate) mod panel;
-pub(crate) mod post;
+pub mod layout;
 mod site;
 
 pub(crate) use self::drawing::{after_rendering, animation_frame, painted, rendered};
-pub(crate) use self::site::*;
+pub use self::site::*;
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -44,7 +40,7 @@ use crate::state::Theme;
 use crate::state::geometry::Point;
 
 /// Every page has a window and a document.
-fn window() -> Window {
+pub fn window() -> Window {
     web_sys::window().expect("the page runs in a window")
 }
 
@@ -58,12 +54,12 @@ fn root() -> HtmlElement {
 }
 
 /// Real time in milliseconds.
-pub(crate) fn now() -> f64 {
+pub fn now() -> f64 {
     window().performance().map_or(0.0, |performance| performance.now())
 }
 
 /// A random seed, short enough to be read aloud.
-pub(crate) fn random_seed() -> u64 {
+pub fn random_seed() -> u64 {
     (Math::random() * 1e6) as u64
 }
 
@@ -77,7 +73,7 @@ pub(crate) fn focus(id: &str) {
     }
 }
 
-pub(crate) fn focus_element(element: &Element) {
+pub fn focus_element(element: &Element) {
     // Elements of SVG have the same method. It fails if the element is hidden, which has no
     // consequences.
     let _ = element.unchecked_ref::<HtmlElement>().focus();
@@ -154,13 +150,13 @@ pub(crate) fn is_at_end(element: &Element) -> bool {
 
 /// The number in the field of an event. The browser parses it, because Rust's parser needs large
 /// tables.
-pub(crate) fn number(event: &Event) -> Option<f64> {
+pub fn number(event: &Event) -> Option<f64> {
     let field: HtmlInputElement = event.target()?.dyn_into().ok()?;
     Some(field.value_as_number()).filter(|number| number.is_finite())
 }
 
 /// The value of the field of an event.
-pub(crate) fn value(event: &Event) -> String {
+pub fn value(event: &Event) -> String {
     let Some(target) = event.target() else { return String::new() };
     let target: JsValue = target.into();
     if let Some(field) = target.dyn_ref::<HtmlInputElement>() {
@@ -185,7 +181,7 @@ pub(crate) fn replace_text(event: &Event, text: String) -> String {
 }
 
 /// Whether the checkbox of an event is ticked.
-pub(crate) fn is_checked(event: &Event) -> bool {
+pub fn is_checked(event: &Event) -> bool {
     let target = event.target().and_then(|target| target.dyn_into::<HtmlInputElement>().ok());
     target.is_some_and(|field| field.checked())
 }
@@ -217,7 +213,7 @@ pub(crate) fn capture(event: &PointerEvent, id: &str) {
 }
 
 /// Whether the tab is hidden.
-pub(crate) fn is_hidden() -> bool {
+pub fn is_hidden() -> bool {
     document().hidden()
 }
 
@@ -272,7 +268,7 @@ pub(crate) fn stored_theme() -> Theme {
 }
 
 /// Shows a theme, and stores the choice if the browser permits it.
-pub(crate) fn apply_theme(theme: Theme) {
+pub fn apply_theme(theme: Theme) {
     let name = match theme {
         Theme::Auto => None,
         Theme::Light => Some("light"),
@@ -292,9 +288,13 @@ pub(crate) fn apply_theme(theme: Theme) {
 }
 
 /// Offers data as a download.
-pub(crate) fn download(name: &str, data: &[u8]) -> Result<(), JsValue> {
+pub fn download(name: &str, data: &[u8]) -> Result<(), JsValue> {
     let blob = Blob::new_with_u8_array_sequence(&Array::of1(&Uint8Array::from(data)))?;
-    let url = Url::create_object_url_with_blob(&blob)?;
+    download_blob(name, &blob)
+}
+
+pub fn download_blob(name: &str, blob: &Blob) -> Result<(), JsValue> {
+    let url = Url::create_object_url_with_blob(blob)?;
     let link: HtmlAnchorElement = document().create_element("a")?.unchecked_into();
     link.set_href(&url);
     link.set_download(name);
@@ -329,7 +329,7 @@ pub(crate) fn after(millis: u32, callback: impl FnOnce() + 'static) {
 }
 
 /// Waits for this number of milliseconds.
-pub(crate) async fn rest(millis: u32) {
+pub async fn rest(millis: u32) {
     TimeoutFuture::new(millis).await;
 }
 
@@ -344,10 +344,10 @@ pub(crate) async fn ends_within(millis: u32, work: impl Future) -> bool {
 }
 
 /// Calls back before each repaint, until this value is dropped.
-pub(crate) struct Frames(Rc<Cell<bool>>);
+pub struct Frames(Rc<Cell<bool>>);
 
 impl Frames {
-    pub(crate) fn new(mut callback: impl FnMut() + 'static) -> Frames {
+    pub fn new(mut callback: impl FnMut() + 'static) -> Frames {
         let is_wanted = Rc::new(Cell::new(true));
         let frames = Frames(is_wanted.clone());
         spawn_local(async move {
@@ -367,14 +367,14 @@ impl Drop for Frames {
 }
 
 /// A listener that is removed when this value is dropped.
-pub(crate) struct Listener {
+pub struct Listener {
     target: EventTarget,
     name: &'static str,
     callback: Closure<dyn FnMut(Event)>,
 }
 
 impl Listener {
-    fn new(
+    pub fn new(
         target: EventTarget,
         name: &'static str,
         callback: impl FnMut(Event) + 'static,
@@ -400,7 +400,7 @@ pub(crate) fn on_scroll(id: &str, callback: impl Fn() + 'static) -> Option<Liste
 
 /// Calls back for each key that is not typed into a field. The callback returns whether it used the
 /// key.
-pub(crate) fn on_key(callback: impl Fn(&str) -> bool + 'static) -> (Listener, Listener) {
+pub fn on_key(callback: impl Fn(&str) -> bool + 'static) -> (Listener, Listener) {
     // Whether a pointer has set the focus, and not the Tab key.
     let is_pointed = Rc::new(Cell::new(false));
     let pointed = is_pointed.clone();
@@ -453,7 +453,7 @@ const FIELDS: &str = "input:not([type=range], [type=checkbox], [type=radio]), te
 const BUTTONS: &str = "button, summary, input:is([type=checkbox], [type=range], [type=radio])";
 
 /// Whether the focused element matches.
-pub(crate) fn is_at(selector: &str) -> bool {
+pub fn is_at(selector: &str) -> bool {
     let active = document().active_element();
     active.is_some_and(|active| active.matches(selector).unwrap_or(false))
 }

@@ -2,7 +2,10 @@
 
 use std::cell::Cell;
 
+use coracle_api::console::DEMO_TOKEN;
 use js_sys::{Function, Promise, Reflect};
+use serde::Deserialize;
+use serde_json::json;
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 use web_sys::{AbortSignal, RequestInit, Response};
@@ -22,12 +25,12 @@ pub(crate) fn is_embedded() -> bool {
     root().has_attribute("data-embed")
 }
 
-/// Whether the page shows the console. `www/index.html` sets the attribute.
-pub(crate) fn is_console() -> bool {
-    root().has_attribute("data-console")
+/// Whether this tab has opened the console of `coracle demo`.
+pub fn is_in_demo() -> bool {
+    stored_in_tab(DEMO_TOKEN).is_some()
 }
 
-pub(crate) fn reload() {
+pub fn reload() {
     let _ = window().location().reload();
 }
 
@@ -53,8 +56,34 @@ pub(crate) async fn read_lesson(markdown: &str) -> Result<String, String> {
     call(READER, markdown, "").await.map_err(|_| text::NO_READER.to_owned())
 }
 
+/// Defines the element `space-time` of `www/diagram.js`. An error is a sentence.
+pub(crate) async fn define_diagram() -> Result<(), String> {
+    call_script("diagram", "").await.map(drop)
+}
+
+/// The result of [`filter`]. The script returns the fields as a list, in this order.
+#[derive(Deserialize)]
+pub(crate) struct Filtered {
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
+    /// `None` while the last program waits for more input.
+    pub(crate) code: Option<i32>,
+}
+
+/// Passes `input` through programs of `www/filters.js`, each given as its words. An error is a
+/// sentence.
+pub(crate) async fn filter(
+    programs: &[Vec<String>],
+    input: &str,
+    is_complete: bool,
+) -> Result<Filtered, String> {
+    let question = json!([programs, input, is_complete]).to_string();
+    let answer = call_script("filters", &question).await?;
+    serde_json::from_str(&answer).map_err(|error| error.to_string())
+}
+
 /// Loads a script of the site, and calls its default export. An error is a sentence.
-pub(crate) async fn call_script(name: &str, argument: &str) -> Result<String, String> {
+async fn call_script(name: &str, argument: &str) -> Result<String, String> {
     call("callScript", name, argument).await.map_err(|_| text::unreachable(&format!("{name}.js")))
 }
 
@@ -90,12 +119,12 @@ pub(crate) fn store(name: &str, text: &str) -> bool {
 }
 
 /// The text that this tab has stored under a name.
-pub(crate) fn stored_in_tab(name: &str) -> Option<String> {
+pub fn stored_in_tab(name: &str) -> Option<String> {
     window().session_storage().ok()??.get_item(name).ok()?
 }
 
 /// Stores a text until the tab is closed, or removes it, if the browser permits that.
-pub(crate) fn store_in_tab(name: &str, text: Option<&str>) {
+pub fn store_in_tab(name: &str, text: Option<&str>) {
     if let Ok(Some(storage)) = window().session_storage() {
         let _ = match text {
             Some(text) => storage.set_item(name, text),

@@ -8,13 +8,14 @@ mod store;
 mod visitor;
 
 pub(crate) use looks::{Answers, use_looks};
-pub(crate) use store::use_slice;
-pub(crate) use visitor::{SCENARIO, Visitor, seed_of};
+pub use store::use_slice;
+pub use visitor::Visitor;
+pub(crate) use visitor::{SCENARIO, seed_of};
 
 use yew::prelude::*;
 
 /// The visitor's actions.
 #[hook]
-pub(crate) fn use_visitor() -> Visitor {
+pub fn use_visitor() -> Visitor {
     use_context::<Visitor>().expect("the app provides the visitor to all that is in it")
 }

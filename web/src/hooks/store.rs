@@ -28,10 +28,10 @@ struct Inner {
 }
 
 #[derive(Clone, Default)]
-pub(crate) struct Store(Rc<Inner>);
+pub struct Store(Rc<Inner>);
 
 impl Store {
-    pub(crate) fn read(&self) -> Ref<'_, State> {
+    pub fn read(&self) -> Ref<'_, State> {
         self.0.state.borrow()
     }
 
@@ -100,7 +100,7 @@ impl Drop for Subscription {
 /// Returns what `select` finds in the state for `key`. The component is rendered again when the
 /// result changes.
 #[hook]
-pub(crate) fn use_slice<K, T>(key: K, select: fn(&State, &K) -> T) -> T
+pub fn use_slice<K, T>(key: K, select: fn(&State, &K) -> T) -> T
 where
     K: PartialEq + Clone + 'static,
     T: PartialEq + Clone + 'static,

@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{
-    Action, Answer, Nanos, Network, NodeNumber, Report, Request, Settings, SlowMotion, Speed, Step,
-    StorageKind, StorageReason,
+    Action, Answer, Lab, Nanos, Network, NodeNumber, Report, Request, Settings, SlowMotion, Speed,
+    Step, StorageKind, StorageReason,
 };
 use futures_channel::oneshot;
 use yew::Callback;
@@ -20,6 +20,7 @@ use crate::components::popover::{self, POPOVER};
 use crate::components::terminal;
 use crate::dom::{self, address, layout};
 use crate::state::keys::Command;
+use crate::state::live::Live;
 use crate::state::moment;
 use crate::state::presets::{Playing, Preset};
 use crate::state::scenarios::{Play, Scenario};
@@ -37,8 +38,8 @@ pub(crate) const SCENARIO: &str = "#scenario=";
 
 /// What a visitor can do. Components get it from `use_visitor`.
 #[derive(Clone)]
-pub(crate) struct Visitor {
-    pub(crate) store: Store,
+pub struct Visitor {
+    pub store: Store,
     engine: Engine,
     /// The scenario that stands at a stop; none while it is on the way to one.
     pub(super) scenario: Rc<RefCell<Option<Play>>>,
@@ -94,7 +95,7 @@ impl Visitor {
     }
 
     /// A visitor of the console, which has no engine and no `window.coracle`.
-    pub(crate) fn of_console(on_action: Callback<(Visitor, Action)>) -> Visitor {
+    pub fn of_console(on_action: Callback<(Visitor, Action)>) -> Visitor {
         let store = Store::default();
         store.dispatch(Msg::Theme(dom::stored_theme()));
         let engine = Engine::new(drop);
@@ -104,6 +105,11 @@ impl Visitor {
 
     pub(crate) fn engine(&self) -> &Engine {
         &self.engine
+    }
+
+    /// Shows a new state of the console's cluster.
+    pub fn show_live(&self, lab: Lab, live: Live) {
+        self.dispatch(Msg::Live(Box::new((lab, live))));
     }
 
     pub(crate) fn dispatch(&self, msg: Msg) {
@@ -132,7 +138,7 @@ impl Visitor {
         is_past
     }
 
-    pub(crate) fn act(&self, action: Action) {
+    pub fn act(&self, action: Action) {
         if let Some(on_action) = &self.on_action {
             self.close_popover();
             return on_action.emit((self.clone(), action));
@@ -421,7 +427,7 @@ impl Visitor {
         self.dispatch(Msg::Linked);
     }
 
-    pub(crate) fn notice(&self, sentence: &str) {
+    pub fn notice(&self, sentence: &str) {
         let before = self.store.read().notices.last().map(|notice| notice.number);
         self.dispatch(Msg::Notice(sentence.into()));
         expire_notice(&self.store, before);
@@ -453,7 +459,7 @@ impl Visitor {
         }
     }
 
-    pub(crate) fn select(&self, selection: Option<Selection>) {
+    pub fn select(&self, selection: Option<Selection>) {
         self.dispatch(Msg::Select(selection));
     }
 
@@ -496,7 +502,7 @@ impl Visitor {
     }
 
     /// Handles a pressed key. Returns whether it has a function.
-    pub(crate) fn key(&self, key: &str) -> bool {
+    pub fn key(&self, key: &str) -> bool {
         if self.turn_page_by_key(key) {
             return true;
         }

@@ -30,7 +30,7 @@ pub(super) fn Diagram() -> Html {
         let visitor = visitor.clone();
         move |()| {
             spawn_local(async move {
-                if let Err(sentence) = dom::call_script("diagram", "").await {
+                if let Err(sentence) = dom::define_diagram().await {
                     visitor.notice(&sentence);
                 }
             })

@@ -10,26 +10,26 @@ use super::logs::{self, Slot};
 const NAME_MAX: usize = 13;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Live {
+pub struct Live {
     /// Whether actions cause faults.
-    pub(crate) is_demo: bool,
-    pub(crate) caption: String,
+    pub is_demo: bool,
+    pub caption: String,
     /// In the order of the nodes.
-    pub(crate) labels: Vec<Label>,
+    pub labels: Vec<Label>,
     /// For two nodes, the smaller number first: their round trip, and whether it is slow.
-    pub(crate) round_trips: Vec<((NodeNumber, NodeNumber), (String, bool))>,
+    pub round_trips: Vec<((NodeNumber, NodeNumber), (String, bool))>,
 }
 
 /// The texts below the node of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Label {
-    pub(crate) name: String,
+pub struct Label {
+    pub name: String,
     /// Its role, or what is wrong with it.
-    pub(crate) status: String,
-    pub(crate) is_trouble: bool,
+    pub status: String,
+    pub is_trouble: bool,
     /// Whether it has no report, although its process may be running.
-    pub(crate) is_unknown: bool,
-    pub(crate) is_lagging: bool,
+    pub is_unknown: bool,
+    pub is_lagging: bool,
 }
 
 impl Label {
@@ -45,7 +45,7 @@ impl Label {
 }
 
 /// The demo's fault for an action, if it has one.
-pub(crate) fn fault(action: &Action) -> Option<Fault> {
+pub fn fault(action: &Action) -> Option<Fault> {
     Some(match *action {
         Action::Crash(node) => Fault::Crash(node),
         Action::Restart(node) => Fault::Restart(node),

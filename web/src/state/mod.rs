@@ -37,7 +37,7 @@ pub(crate) mod flights;
 pub(crate) mod geometry;
 pub(crate) mod groups;
 pub(crate) mod keys;
-pub(crate) mod live;
+pub mod live;
 pub(crate) mod logs;
 pub(crate) mod moment;
 mod notices;
@@ -72,13 +72,13 @@ use self::presets::Playing;
 pub(crate) use self::reduce::Msg;
 use self::runs::Runs;
 use self::scenarios::Guide;
-pub(crate) use self::selection::{Popover, Selection};
+pub use self::selection::{Popover, Selection};
 pub(crate) use self::tabs::Tab;
 use crate::classroom::state::Classroom;
 use crate::pictures::contents::Contents;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Theme {
+pub enum Theme {
     /// The theme of the operating system.
     #[default]
     Auto,
@@ -87,7 +87,7 @@ pub(crate) enum Theme {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct State {
+pub struct State {
     /// The visible moment: the present, or an earlier one.
     pub(crate) lab: Lab,
     /// Set in the console, where `lab` describes a real cluster.
@@ -116,7 +116,7 @@ pub(crate) struct State {
     pub(crate) selection: Option<Selection>,
     /// Whether it was selected with the keyboard.
     pub(crate) is_keyed: bool,
-    pub(crate) popover: Popover,
+    pub popover: Popover,
     pub(crate) display: Display,
     /// The cluster as the learner found it, in an incident.
     pub(crate) found: Option<Rc<Lab>>,
@@ -138,7 +138,7 @@ pub(crate) struct State {
     pub(crate) is_help_open: bool,
     /// The experiment that begins if the visitor agrees to delete the data.
     pub(crate) asked: Option<Beginning>,
-    pub(crate) theme: Theme,
+    pub theme: Theme,
     pub(crate) playing: Option<Playing>,
     pub(crate) guide: Option<Guide>,
     /// How many experiments have begun: a late answer belongs to an earlier one.

@@ -7,7 +7,7 @@ use crate::classroom::state::View;
 use crate::classroom::tour::{Tour, needs_repair};
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Selection {
+pub enum Selection {
     Node(NodeNumber),
     /// A client in the picture, except the terminal.
     Client(NodeNumber),
@@ -21,7 +21,7 @@ pub(crate) enum Selection {
 
 /// How much the popover beside the selected element shows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Popover {
+pub enum Popover {
     #[default]
     Closed,
     Actions,

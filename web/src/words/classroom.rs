@@ -18,8 +18,8 @@ pub(crate) const FRONT: &str = "Each step asks a question, and you find the answ
 pub(crate) const PARTS: [&str; 3] = ["Use it", "How it works", "Run it"];
 pub(crate) const WAYS: &str = "What to do here";
 /// The choices: their names and descriptions.
-pub(crate) const LEARN: (&str, &str) = ("Learn", "Lessons that are done on the cluster");
-pub(crate) const EXPERIMENT: (&str, &str) = ("Experiment", "The cluster with all tools, no lesson");
+pub const LEARN: (&str, &str) = ("Learn", "Lessons that are done on the cluster");
+pub const EXPERIMENT: (&str, &str) = ("Experiment", "The cluster with all tools, no lesson");
 pub(crate) const SERVE: (&str, &str) = ("Run a server", "The same store as a native server");
 pub(crate) const CONSOLE: (&str, &str) = ("Console", "The real members that the demo has started");
 pub(crate) const TABLE: &str = "The table of all differences";

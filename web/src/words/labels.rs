@@ -88,8 +88,8 @@ pub(crate) mod consent {
     pub(crate) const YES: &str = "Delete it and continue";
 }
 
-pub(crate) mod stage {
-    pub(crate) const TITLE: &str = "The cluster";
+pub mod stage {
+    pub const TITLE: &str = "The cluster";
     pub(crate) const CLIENT: &str = "client";
     pub(crate) const STOPPED: &str = "The cluster is not running.";
     pub(crate) const CLICK_THE_LEADER: &str = " Click the leader.";
@@ -189,8 +189,8 @@ pub(crate) mod message {
     pub(crate) const RESUME: &str = "Continue";
 }
 
-pub(crate) mod faults {
-    pub(crate) const HEAL: &str = "Repair everything";
+pub mod faults {
+    pub const HEAL: &str = "Repair everything";
     pub(crate) const HEAL_HINT: &str =
         "Reconnects all links, starts all nodes, repairs disks and clocks (h)";
     pub(crate) const ADD_NODE: &str = "Add a node";

@@ -1,4 +1,4 @@
-//! All texts of the page, in plain words for learners.
+//! The labels and sentences of this library's components, in plain words for learners.
 //!
 //! | module | holds |
 //! |---|---|
@@ -21,29 +21,31 @@
 //! | [`situation`] | the sentence above the cluster |
 //! | [`engine`] | the place of the data, and the end of the engine |
 //! | [`classroom`] | the texts around lessons |
-//! | [`console`] | the texts of the console |
+//! | [`live`] | the picture of a real cluster |
 //! | [`incident`] | the texts around incidents |
 //! | this file | names of nodes, roles and messages |
 //!
-//! `www/index.html` contains the texts that are visible before this program runs.
+//! Other texts are elsewhere: the console's in `web/console/src/words`, the lessons in
+//! `www/lessons`, and those that are visible before the program runs in `www/index.html`.
+//! `www/diagram.js`, `www/filters.js` and `window.coracle` contain their own.
 
 pub(crate) mod actions;
-pub(crate) mod classroom;
-pub(crate) mod console;
+pub mod classroom;
 pub(crate) mod directed;
 pub(crate) mod engine;
 pub(crate) mod glossary;
 pub(crate) mod incident;
-pub(crate) mod labels;
+pub mod labels;
+pub(crate) mod live;
 pub(crate) mod logs;
 pub(crate) mod messages;
 pub(crate) mod moments;
 mod notes;
-pub(crate) mod panels;
+pub mod panels;
 pub(crate) mod pictures;
 pub(crate) mod raft;
 pub(crate) mod scenarios;
-pub(crate) mod situation;
+pub mod situation;
 pub(crate) mod steps;
 pub(crate) mod stores;
 pub(crate) mod teachers;
@@ -116,7 +118,7 @@ pub(crate) fn node(number: NodeNumber) -> String {
 }
 
 /// The name of a node at the beginning of a sentence.
-pub(crate) fn node_first(number: NodeNumber) -> String {
+pub fn node_first(number: NodeNumber) -> String {
     match number {
         CLIENT => "The client".into(),
         FIRST_CLIENT.. => format!("Client {number}"),
@@ -130,7 +132,7 @@ pub(crate) fn nodes(numbers: &[NodeNumber]) -> String {
     format!("{} {}", if numbers.len() == 1 { "node" } else { "nodes" }, list(&names))
 }
 
-fn role(role: Role) -> &'static str {
+pub fn role(role: Role) -> &'static str {
     match role {
         Role::Leader => "leader",
         Role::Candidate => "candidate",
@@ -186,7 +188,7 @@ fn cut(line: &str, max: usize) -> String {
     }
 }
 
-pub(crate) fn and_more(count: usize) -> String {
+pub fn and_more(count: usize) -> String {
     format!("and {count} more")
 }
 

@@ -108,7 +108,7 @@ pub(crate) fn about_way(way: LinkView) -> String {
     )
 }
 
-pub(crate) fn link(a: NodeNumber, b: NodeNumber) -> String {
+pub fn link(a: NodeNumber, b: NodeNumber) -> String {
     format!("Link {a} – {b}")
 }
 

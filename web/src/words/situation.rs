@@ -8,7 +8,7 @@ use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView, Refusal};
 use super::nodes;
 
 /// Describes the state of the whole cluster in a few short sentences.
-pub(crate) fn situation(lab: &Lab) -> String {
+pub fn situation(lab: &Lab) -> String {
     if is_starting(lab) {
         return "The nodes are starting.".into();
     }

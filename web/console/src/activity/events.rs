@@ -1,0 +1,160 @@
+//! Combines the members' events into one list, and draws it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use coracle_api::console::{Deletion, Gathered, Occurrence, OccurrenceKind, Timeline};
+use yew::prelude::*;
+
+use crate::parts;
+use crate::place::{Place, Show, View};
+use crate::words::activity as text;
+use crate::words::keys::keys;
+
+/// Members that report the same text within this time have seen the same event.
+const SAME_MS: u64 = 60_000;
+const LISTED_MAX: usize = 200;
+
+/// The latest event with some text, and the members that have reported it.
+struct Sighting<'a> {
+    at_ms: u64,
+    members: BTreeSet<&'a str>,
+}
+
+/// Each event once, the newest first.
+pub(super) fn merged(all: &Gathered<Timeline>) -> Vec<Occurrence> {
+    let mut reports = Vec::new();
+    for member in &all.members {
+        let events = member.answer.iter().flat_map(|timeline| &timeline.events);
+        reports.extend(events.map(|event| (member.id.as_str(), event)));
+    }
+    reports.sort_by_key(|(_, event)| event.at_ms);
+    let mut known = BTreeMap::<&str, Sighting>::new();
+    let mut events = Vec::new();
+    for (member, event) in reports {
+        // The text of an election has its term, so it is the same event at any distance.
+        if let Some(same) = known.get_mut(event.text.as_str())
+            && (event.kind == OccurrenceKind::Election || event.at_ms - same.at_ms < SAME_MS)
+            && event.deletion.is_none()
+            && same.members.insert(member)
+        {
+            continue;
+        }
+        known.insert(&event.text, Sighting { at_ms: event.at_ms, members: [member].into() });
+        events.push(event.clone());
+    }
+    events.reverse();
+    events
+}
+
+pub(super) fn of_chosen_kind<'a>(events: &'a [Occurrence], place: &Place) -> Vec<&'a Occurrence> {
+    events.iter().filter(|it| place.kind.as_ref().is_none_or(|kind| *kind == it.kind)).collect()
+}
+
+pub(super) fn sign(kind: &OccurrenceKind) -> &'static str {
+    match kind {
+        OccurrenceKind::Election => "◆",
+        OccurrenceKind::Start => "▲",
+        OccurrenceKind::Stop => "▼",
+        OccurrenceKind::Deletion => "✕",
+        OccurrenceKind::Alarm => "!",
+        OccurrenceKind::Backup => "■",
+        OccurrenceKind::Connection | OccurrenceKind::Compaction | OccurrenceKind::Other(_) => "●",
+    }
+}
+
+pub(super) fn sign_class(kind: &OccurrenceKind) -> String {
+    format!("sign is-{}", kind.name())
+}
+
+#[derive(Properties, PartialEq)]
+pub(super) struct Props {
+    pub(super) events: Rc<Vec<Occurrence>>,
+    pub(super) place: Place,
+    /// Gets the time of an event.
+    pub(super) onchoose: Callback<u64>,
+}
+
+#[component]
+pub(super) fn EventList(Props { events, place, onchoose }: &Props) -> Html {
+    let kinds: BTreeMap<_, _> = events.iter().map(|it| (it.kind.name(), &it.kind)).collect();
+    let filter = |kind: Option<&OccurrenceKind>| {
+        let label = kind.map_or(text::ALL_KINDS, OccurrenceKind::name).replace('_', " ");
+        let target = Place { kind: kind.cloned(), ..place.clone() };
+        parts::choice(&target, &label, target.kind == place.kind)
+    };
+    let item = |event: &&Occurrence| {
+        let at_ms = event.at_ms;
+        html! {
+            <li>
+                <button onclick={onchoose.reform(move |_| at_ms)}>{ text::clock(at_ms) }</button>
+                <span class={sign_class(&event.kind)} aria-hidden="true">
+                    { sign(&event.kind) }
+                </span>
+                <span>
+                    if let Some(it) = &event.deletion { { deletion(it) } } else { { &event.text } }
+                </span>
+            </li>
+        }
+    };
+    let shown = of_chosen_kind(events, place);
+    let content = html! {
+        <>
+            <nav class="pills" aria-label={text::KINDS}>
+                { filter(None) }<>{ for kinds.into_values().map(Some).map(filter) }</>
+            </nav>
+            <ol class="occurrences">{ for shown.iter().take(LISTED_MAX).map(item) }</ol>
+            if shown.is_empty() { { parts::faint(text::NO_EVENTS) } }
+            if shown.len() > LISTED_MAX { { parts::faint(&text::latest_events(LISTED_MAX)) } }
+        </>
+    };
+    parts::section("events", text::EVENTS, content)
+}
+
+fn deletion(deletion: &Deletion) -> Html {
+    let prefix = &deletion.prefix;
+    let before = match deletion.revision {
+        0 => Place::new(View::History, prefix),
+        revision => Place::at_revision(prefix, revision - 1, Show::Keys),
+    };
+    html! {
+        <>
+            { keys(deletion.keys) }
+            if !prefix.is_empty() {
+                { text::BELOW }{ parts::link(&Place::new(View::Keys, prefix), parts::key(prefix)) }
+            }
+            { text::were_deleted(deletion) }
+            { parts::link(&before, text::SHOW_DELETED) }
+        </>
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_api::console::Part;
+
+    use super::*;
+
+    /// The times in the list if two members report `event` at the given times.
+    fn listed(event: &Occurrence, first: &[u64], second: &[u64]) -> Vec<u64> {
+        let member = |id: &str, times: &[u64]| {
+            let events = times.iter().map(|&at_ms| Occurrence { at_ms, ..event.clone() }).collect();
+            let answer = Some(Timeline { events, ..Timeline::default() });
+            Part { id: id.into(), answer, ..Part::default() }
+        };
+        let members = vec![member("a", first), member("b", second)];
+        merged(&Gathered { members, ..Gathered::default() }).iter().map(|it| it.at_ms).collect()
+    }
+
+    #[test]
+    fn an_event_that_several_members_report_is_listed_once() {
+        let mut event = Occurrence { kind: OccurrenceKind::Alarm, ..Occurrence::default() };
+        assert_eq!(listed(&event, &[1, 5], &[2, 6]), [5, 1]);
+        assert_eq!(listed(&event, &[0], &[SAME_MS]), [SAME_MS, 0]);
+        event.kind = OccurrenceKind::Election;
+        assert_eq!(listed(&event, &[0], &[SAME_MS]), [0]);
+        event.kind = OccurrenceKind::Deletion;
+        event.deletion = Some(Deletion::default());
+        assert_eq!(listed(&event, &[1], &[2]), [2, 1]);
+    }
+}

@@ -1,0 +1,209 @@
+//! The structure of the console, its address, and the poll of the cluster.
+
+use std::rc::Rc;
+
+use coracle_api::console::{GetCluster, GetSession, Session};
+use coracle_ctl::findings::observation::{Observation, Observer};
+use coracle_lab::protocol::Action;
+use coracle_web::components::banners::Banners;
+use coracle_web::dom::{self, address};
+use coracle_web::hooks::{Visitor, use_visitor};
+use coracle_web::state::live;
+use yew::platform::spawn_local;
+use yew::prelude::*;
+
+use crate::accounts::AccountsView;
+use crate::activity::{Charts, ClientsView};
+use crate::api::{Api, Error};
+use crate::header::Header;
+use crate::keys::{Browser, ChangeList, Leases, unsaved};
+use crate::login::Login;
+use crate::overview::Overview;
+use crate::past::PastView;
+use crate::place::{Place, View};
+use crate::poll::{use_api, use_poll, use_poller};
+use crate::{browser, parts, picture, words};
+
+/// The pause between two requests for the cluster, and for the session.
+const CLUSTER_MS: u32 = 500;
+const SESSION_MS: u32 = 2_000;
+
+#[component]
+pub(crate) fn App() -> Html {
+    let logins = use_mut_ref(|| 0_u32);
+    let update = use_force_update();
+    let api = use_memo((), |()| {
+        let logins = logins.clone();
+        Api::new(Callback::from(move |()| {
+            *logins.borrow_mut() += 1;
+            update.force_update();
+        }))
+    });
+    let visitor = use_memo((), |()| {
+        let api = Api::clone(&api);
+        Visitor::of_console(Callback::from(move |(visitor, action)| act(&api, visitor, &action)))
+    });
+    html! {
+        <ContextProvider<Visitor> context={Visitor::clone(&visitor)}>
+            <ContextProvider<Api> context={Api::clone(&api)}>
+                // With another token, the page forgets all that it has read.
+                <><Page key={*logins.borrow()} /></>
+            </ContextProvider<Api>>
+        </ContextProvider<Visitor>>
+    }
+}
+
+fn act(api: &Api, visitor: Visitor, action: &Action) {
+    let Some(fault) = live::fault(action) else { return };
+    let api = api.clone();
+    spawn_local(async move {
+        if let Err(error) = api.call(&fault).await {
+            visitor.notice(&error.sentence());
+        }
+    });
+}
+
+#[component]
+fn Page() -> Html {
+    let api = use_api();
+    let place = use_state_eq(|| Place::parse(&address::fragment()));
+    let shown = use_mut_ref(Place::default);
+    shown.replace(Place::clone(&place));
+    use_memo((), |()| browser::guard_unload(unsaved::exists));
+    use_effect_with((), {
+        let place = place.setter();
+        move |()| {
+            let listener = address::on_fragment(move || {
+                // A demo that has started again on the same port prints another token.
+                if api.take_demo_token() {
+                    dom::reload();
+                }
+                let (next, shown) = (Place::parse(&address::fragment()), shown.borrow().clone());
+                let keeps_editor = (next.view, &next.key) == (shown.view, &shown.key);
+                match keeps_editor || unsaved::may_leave() {
+                    true => place.set(next),
+                    false => address::push(&shown.fragment()),
+                }
+            });
+            move || drop(listener)
+        }
+    });
+    let onplace = use_callback(place.setter(), |next: Place, place| {
+        address::replace(&next.fragment());
+        place.set(next);
+    });
+    let polled = use_poll(GetSession {}, 0, |_, _| Some(SESSION_MS));
+    polled.value.iter().filter_map(|it| it.user.as_deref()).for_each(unsaved::note_user);
+    let is_locked = polled.value.as_ref().is_some_and(|it| it.auth_enabled && it.user.is_none());
+    html! {
+        <div class="console">
+            <Header session={polled.value.clone()} view={(!is_locked).then_some(place.view)} />
+            <Banners />
+            <main>
+                if let Some(session) = polled.value.filter(|_| !is_locked) {
+                    <Views {session} place={Place::clone(&place)} {onplace} />
+                } else {
+                    if let Some(error) = &polled.error { { outage(error, None) } }
+                    if is_locked {
+                        <Login />
+                    } else if polled.error.is_none() {
+                        { parts::loading(None) }
+                    }
+                }
+            </main>
+        </div>
+    }
+}
+
+#[derive(Properties, PartialEq)]
+struct ViewsProps {
+    session: Rc<Session>,
+    place: Place,
+    /// Changes the address without a new entry in the browser's history.
+    onplace: Callback<Place>,
+}
+
+#[component]
+fn Views(props: &ViewsProps) -> Html {
+    let ViewsProps { session, place, onplace } = props;
+    let onprefix = use_callback((place.clone(), onplace.clone()), |prefix, (place, onplace)| {
+        onplace.emit(Place { prefix, ..place.clone() });
+    });
+    let Followed { seen, error, age } = use_cluster();
+    let is_old = error.is_some();
+    let is_stale =
+        place.view != View::Overview && seen.as_ref().is_some_and(|it| it.may_be_stale());
+    let content = match (place.view, seen) {
+        (View::Overview, Some(seen)) => html! { <Overview {seen} {is_old} {session} /> },
+        (View::Overview, None) => parts::loading(None),
+        (View::Charts, _) => html! { <Charts place={place.clone()} /> },
+        (View::Clients, _) => html! { <ClientsView place={place.clone()} {onplace} /> },
+        (View::Keys, _) => {
+            html! { <Browser place={place.clone()} can_write={session.can_write} {onprefix} /> }
+        }
+        (View::Changes, _) => html! { <ChangeList prefix={place.prefix.clone()} {onprefix} /> },
+        (View::History, _) => {
+            html! { <PastView place={place.clone()} can_write={session.can_write} /> }
+        }
+        (View::Leases, _) => html! { <Leases can_write={session.can_write} /> },
+        (View::Users, _) => html! { <AccountsView {session} /> },
+    };
+    html! {
+        <>
+            if let Some(error) = &error { { outage(error, age) } }
+            if is_stale && !is_old {
+                <p class="banner is-bad outage" role="alert">{ words::MAY_BE_STALE }</p>
+            }
+            <div class={classes!("views", is_old.then_some("is-old"))}>{ content }</div>
+        </>
+    }
+}
+
+/// The latest state of the cluster.
+#[derive(Clone, Default)]
+struct Followed {
+    seen: Option<Rc<Observation>>,
+    /// Why it is old, and its age in seconds.
+    error: Option<Error>,
+    age: Option<u64>,
+}
+
+/// Polls the cluster, and passes it to the picture.
+#[hook]
+fn use_cluster() -> Followed {
+    let visitor = use_visitor();
+    let followed = use_state(Followed::default);
+    let setter = followed.setter();
+    use_poller((), async move |poller| {
+        let (mut observer, mut seen, mut seen_at) = (Observer::default(), None, 0.0);
+        while let Some(result) = poller.ask(&GetCluster::default()).await {
+            let error = result.as_ref().err().cloned();
+            if let Ok(cluster) = result {
+                seen_at = dom::now();
+                seen = Some(Rc::new(observer.observe(cluster, seen_at)));
+            }
+            if let Some(seen) = &seen {
+                let (lab, mut live) = picture::picture(seen);
+                if error.is_some() {
+                    live.caption = words::old_caption(&live.caption);
+                }
+                visitor.show_live(lab, live);
+            }
+            let age = seen.is_some().then(|| ((dom::now() - seen_at) / 1e3).ceil() as u64);
+            setter.set(Followed { seen: seen.clone(), error, age });
+            dom::rest(CLUSTER_MS).await;
+        }
+    });
+    Followed::clone(&followed)
+}
+
+fn outage(error: &Error, age: Option<u64>) -> Html {
+    html! {
+        <div class="banner is-bad outage" data-testid="outage">
+            // Screen readers would repeat the age with each attempt.
+            <strong role="alert">{ error.sentence() }</strong>
+            if let Some(age) = age { <span>{ words::old(age) }</span> }
+            <span>{ words::RETRIES }</span>
+        </div>
+    }
+}

@@ -1,0 +1,78 @@
+//! Saves the keys of a prefix at one revision, in the form of `etcdctl get --prefix -w json`.
+
+use coracle_api::console::{Data, Export};
+use serde::Serialize;
+use yew::prelude::*;
+
+use super::FILE_BYTES_MAX;
+use crate::api::{Api, Error};
+use crate::browser::Download;
+use crate::load::use_progress;
+use crate::parts;
+use crate::words::bulk as text;
+
+/// How many bytes of the prefix are used for the file's name.
+const NAME_BYTES_MAX: usize = 80;
+
+#[derive(Properties, PartialEq)]
+pub(crate) struct Props {
+    pub(crate) prefix: Data,
+    /// 0 is the current one.
+    pub(crate) revision: i64,
+}
+
+#[derive(Serialize)]
+struct Entry {
+    key: Data,
+    value: Data,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    leased: bool,
+}
+
+#[component]
+pub(crate) fn Exporter(props: &Props) -> Html {
+    let request = Export { prefix: props.prefix.clone(), revision: props.revision, from: None };
+    use_progress(async move |api, report| export(&api, request, &report).await)
+}
+
+async fn export(api: &Api, mut request: Export, report: &Callback<String>) -> Result<Html, Error> {
+    report.emit(text::READING.into());
+    let file = Download::default();
+    let mut keys = 0;
+    let mut bytes = 0;
+    loop {
+        let page = api.call(&request).await?;
+        let mut lines = String::new();
+        for kv in page.kvs {
+            let entry = Entry { key: kv.key, value: kv.value, leased: kv.lease != 0 };
+            lines += if keys == 0 { "\n" } else { ",\n" };
+            lines += &serde_json::to_string(&entry).expect("texts and a flag are valid JSON");
+            keys += 1;
+        }
+        bytes += lines.len();
+        if bytes > FILE_BYTES_MAX {
+            return Err(Error::InPage(text::TOO_LARGE.into()));
+        }
+        file.append(&lines)?;
+        report.emit(text::read(keys));
+        request.revision = page.revision;
+        request.from = page.next;
+        if request.from.is_none() {
+            break;
+        }
+    }
+    let revision = request.revision;
+    file.prepend(&format!(r#"{{"header":{{"revision":{revision}}},"count":{keys},"kvs":["#));
+    file.append("\n]}\n")?;
+    file.offer(&file_name(&request.prefix, revision))?;
+    Ok(html! {
+        <>{ parts::status(&text::exported(keys, revision)) }{ parts::faint(text::HAS_SECRETS) }</>
+    })
+}
+
+fn file_name(prefix: &[u8], revision: i64) -> String {
+    let start = String::from_utf8_lossy(&prefix[..prefix.len().min(NAME_BYTES_MAX)]);
+    let words = start.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    let name = words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-");
+    format!("{}-{revision}.json", if name.is_empty() { "keys" } else { &name })
+}

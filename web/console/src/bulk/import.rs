@@ -1,0 +1,145 @@
+//! Reads an exported file, and compares it with the store before anything is written.
+
+use std::collections::HashSet;
+use std::rc::Rc;
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use coracle_api::console::{CompareKeys, Data};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::Value;
+use web_sys::File;
+use yew::prelude::*;
+
+use super::FILE_BYTES_MAX;
+use super::plan::{Effect, Plan, Source, Step, batches};
+use super::preview::Preview;
+use crate::api::{Api, Error};
+use crate::browser;
+use crate::load::use_progress;
+use crate::parts::faint;
+use crate::words::bulk as text;
+
+#[derive(Properties, PartialEq)]
+pub(crate) struct Props {
+    pub(crate) file: File,
+}
+
+#[component]
+pub(crate) fn Importer(props: &Props) -> Html {
+    let file = props.file.clone();
+    use_progress(async move |api, report| preview(&api, &file, &report).await)
+}
+
+async fn preview(api: &Api, file: &File, report: &Callback<String>) -> Result<Html, Error> {
+    if file.size() > FILE_BYTES_MAX as f64 {
+        return Err(Error::InPage(text::TOO_LARGE.into()));
+    }
+    let entries = parse(&browser::read(file).await?)
+        .map_err(|reason| Error::InPage(text::no_export(&file.name(), &reason)))?;
+    let count = entries.len();
+    report.emit(text::comparing_file(count));
+    let mut compared = Vec::new();
+    for batch in batches(&entries, |it| it.key.len() + it.value.len()) {
+        let pairs = batch.iter().map(|it| (it.key.clone(), it.value.clone())).collect();
+        compared.extend(api.call(&CompareKeys { pairs }).await?);
+    }
+    // etcdctl omits an empty value, so such a file may also be a complete export.
+    let has_only_keys = entries.iter().all(|it| it.value.is_empty());
+    let mut steps = Vec::new();
+    let mut leased = 0;
+    for (entry, stored) in entries.into_iter().zip(compared).filter(|(_, it)| !it.is_equal) {
+        let effect = match stored.mod_revision {
+            0 => Effect::Create,
+            _ if entry.value.is_empty() => Effect::Empty,
+            _ => Effect::Change,
+        };
+        leased += usize::from(entry.is_leased && effect == Effect::Create);
+        steps.push(Step { key: entry.key, value: entry.value, seen: stored.mod_revision, effect });
+    }
+    let changed = steps.len();
+    Ok(html! {
+        <Preview plan={Rc::new(Plan { source: Source::File, steps })} can_write=true>
+            { faint(&text::about_file(&file.name(), count, count - changed)) }
+            if has_only_keys && changed > 0 { { faint(text::ONLY_KEYS) } }
+            if leased > 0 { { faint(&text::lose_leases(leased)) } }
+        </Preview>
+    })
+}
+
+#[derive(Debug)]
+struct Entry {
+    key: Data,
+    value: Data,
+    is_leased: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(expecting = "an object with a list \"kvs\"")]
+struct Written {
+    header: Option<IgnoredAny>,
+    /// etcdctl omits an empty list.
+    kvs: Option<Vec<WrittenEntry>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, expecting = "an object with a key and a value")]
+struct WrittenEntry {
+    key: String,
+    value: String,
+    /// A number from etcdctl, or a text from the JSON gateway.
+    lease: Value,
+    /// The console writes this instead.
+    leased: bool,
+}
+
+/// An error is the reason for the user.
+fn parse(json: &str) -> Result<Vec<Entry>, String> {
+    let Written { header, kvs } = serde_json::from_str(json).map_err(|error| error.to_string())?;
+    let kvs = kvs.or(header.map(|_| Vec::new())).ok_or(text::NO_LIST)?;
+    let mut keys = HashSet::new();
+    let mut entries = Vec::new();
+    for (written, number) in kvs.into_iter().zip(1..) {
+        let key = BASE64_STANDARD.decode(&written.key).ok().filter(|key| !key.is_empty());
+        let value = BASE64_STANDARD.decode(&written.value).ok();
+        let (key, value) = key.zip(value).ok_or_else(|| text::not_base64(number))?;
+        if !keys.insert(written.key) {
+            return Err(text::repeated_key(number));
+        }
+        let has_lease = !written.lease.is_null() && written.lease != 0 && written.lease != "0";
+        entries.push(Entry {
+            key: Data(key),
+            value: Data(value),
+            is_leased: has_lease || written.leased,
+        });
+    }
+    Ok(entries)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_of_etcdctl_the_gateway_and_the_console_are_read() {
+        let json = r#"{"kvs":[{"key":"YQ==","lease":7587869753155676165},{"key":"Yg==","lease":"7"},
+            {"key":"Yw==","leased":true},{"key":"ZA==","lease":"0"},{"key":"ZQ=="}]}"#;
+        let leased: Vec<_> = parse(json).unwrap().iter().map(|it| it.is_leased).collect();
+        assert_eq!(leased, [true, true, true, false, false]);
+        assert!(parse(r#"{"header":{}}"#).unwrap().is_empty());
+    }
+
+    #[test]
+    fn other_files_are_refused_with_a_reason() {
+        for (json, reason) in [
+            ("{}", "no list"),
+            ("null", "expected an object"),
+            (r#"{"kvs":[{"value":"YQ=="}]}"#, "entry 1 needs a key"),
+            (r#"{"kvs":[{"key":"YQ==","value":"YQ"}]}"#, "entry 1 needs a key"),
+            (r#"{"kvs":[{"key":"YQ=="},{"key":"YQ=="}]}"#, "entry 2 repeats a key"),
+        ] {
+            assert!(parse(json).unwrap_err().contains(reason), "{json}");
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! The head of the console: its views, the demo's other pages, the user.
+
+use std::rc::Rc;
+
+use coracle_api::console::Session;
+use coracle_web::components::header::{logo, theme_button};
+use coracle_web::dom;
+use coracle_web::hooks::{use_slice, use_visitor};
+use coracle_web::words::classroom;
+use yew::prelude::*;
+
+use super::keys::unsaved;
+use super::place::{Place, View};
+use super::poll::use_api;
+use crate::words;
+
+#[derive(Properties, PartialEq)]
+pub(super) struct Props {
+    pub(super) session: Option<Rc<Session>>,
+    /// `None` until the user has logged in.
+    pub(super) view: Option<View>,
+}
+
+#[component]
+pub(super) fn Header(props: &Props) -> Html {
+    let (visitor, api) = (use_visitor(), use_api());
+    let theme = use_slice((), |state, ()| state.theme);
+    use_effect_with(theme, |theme| dom::apply_theme(*theme));
+    let session = props.session.clone().unwrap_or_default();
+    let link = |view: View| {
+        html! {
+            <a href={Place::new(view, b"").fragment()} data-testid={format!("to-{}", view.id())}
+                aria-current={(props.view == Some(view)).then_some("page")}>
+                { words::view(view) }
+            </a>
+        }
+    };
+    // The user of a client certificate cannot log out.
+    let can_log_out = api.has_user_token() && session.user.is_some();
+    let log_out = Callback::from(move |_| {
+        if unsaved::may_leave() {
+            api.set_user_token(None);
+        }
+    });
+    html! {
+        <header class="header">
+            { logo() }
+            <h1>{ "Coracle" }</h1>
+            if props.view.is_some() {
+                <nav class="ways" aria-label={words::VIEWS}>{ for View::ALL.map(link) }</nav>
+            }
+            <p class="tagline">
+                { if session.is_demo { words::DEMO_TAGLINE } else { words::TAGLINE } }
+            </p>
+            if session.is_demo {
+                <nav class="other-pages" aria-label={words::WAYS}>
+                    <a href="./#course" title={classroom::LEARN.1}>{ classroom::LEARN.0 }</a>
+                    <a href="./#laboratory" title={classroom::EXPERIMENT.1}>
+                        { classroom::EXPERIMENT.0 }
+                    </a>
+                </nav>
+            }
+            if let Some(user) = &session.user {
+                <span class="user" data-testid="user">{ user }</span>
+            }
+            if can_log_out {
+                <button data-testid="log-out" onclick={log_out}>{ words::LOG_OUT }</button>
+            }
+            { theme_button(&visitor, theme) }
+        </header>
+    }
+}

@@ -1,0 +1,127 @@
+//! The latest changes of the keys with a prefix.
+
+use std::collections::VecDeque;
+
+use coracle_api::console::{Changes, Data, Event, GetChanges};
+use coracle_web::dom;
+use yew::prelude::*;
+
+use super::prefix::{PrefixField, Props};
+use crate::api::Error;
+use crate::poll::use_poller;
+use crate::words::keys as text;
+use crate::{escapes, parts};
+
+const ROWS_MAX: usize = 200;
+const PAUSE_MS: u32 = 500;
+
+#[derive(Default)]
+struct Feed {
+    /// The newest first, each with its number. `None` is a gap.
+    rows: VecDeque<(u64, Option<Event>)>,
+    /// The revision up to which changes are known.
+    revision: Option<i64>,
+    error: Option<Error>,
+}
+
+impl Feed {
+    fn absorb(&mut self, changes: Changes) {
+        // The demo may ask a member that is behind the previous one.
+        self.revision = self.revision.max(Some(changes.revision));
+        let follows_gap = matches!(self.rows.front(), Some((_, None)));
+        let gap = (changes.has_gap && !follows_gap).then_some(None);
+        for row in gap.into_iter().chain(changes.events.into_iter().map(Some)) {
+            self.rows.push_front((self.rows.front().map_or(0, |(number, _)| number + 1), row));
+        }
+        self.rows.truncate(ROWS_MAX);
+    }
+}
+
+#[component]
+pub(crate) fn ChangeList(Props { prefix, onprefix }: &Props) -> Html {
+    let is_paused = use_state(|| false);
+    let label = if *is_paused { text::RESUME } else { text::PAUSE };
+    let toggle = {
+        let is_paused = is_paused.clone();
+        move || is_paused.set(!*is_paused)
+    };
+    html! {
+        <section class="box" aria-label={text::CHANGES}>
+            <div class="tools">
+                <PrefixField prefix={prefix.clone()} {onprefix} />
+                { parts::button("pause-changes", label, toggle) }
+            </div>
+            <><Rows key={escapes::line(prefix)} prefix={prefix.clone()} is_paused={*is_paused} /></>
+        </section>
+    }
+}
+
+#[derive(Properties, PartialEq)]
+struct RowsProps {
+    prefix: Data,
+    is_paused: bool,
+}
+
+#[component]
+fn Rows(props: &RowsProps) -> Html {
+    let (feed, update) = (use_mut_ref(Feed::default), use_force_update());
+    let (shared, prefix, is_paused) = (feed.clone(), props.prefix.clone(), props.is_paused);
+    use_poller(is_paused, async move |poller| {
+        if is_paused {
+            return;
+        }
+        loop {
+            let request = GetChanges { prefix: prefix.clone(), after: shared.borrow().revision };
+            let Some(result) = poller.ask(&request).await else { return };
+            let error = result.map(|changes| shared.borrow_mut().absorb(changes)).err();
+            shared.borrow_mut().error = error;
+            update.force_update();
+            dom::rest(PAUSE_MS).await;
+        }
+    });
+    let feed = feed.borrow();
+    if feed.revision.is_none() {
+        return parts::loading(feed.error.as_ref());
+    }
+    html! {
+        <>
+            { parts::failure(feed.error.as_ref()) }
+            if feed.rows.is_empty() {
+                <p class="faint" data-testid="no-changes">{ text::NO_CHANGES }</p>
+            } else {
+                { parts::table("changes", &text::CHANGE_COLUMNS, feed.rows.iter().map(row)) }
+            }
+            if feed.rows.len() == ROWS_MAX { <p class="faint">{ text::kept_changes(ROWS_MAX) }</p> }
+        </>
+    }
+}
+
+fn row((number, event): &(u64, Option<Event>)) -> Html {
+    html! {
+        <tr key={*number}>
+            if let Some(Event { is_deletion, kv }) = event {
+                <td>{ kv.mod_revision }</td>
+                <td>{ if *is_deletion { text::DELETED } else { text::PUT } }</td>
+                <td>{ parts::key_link(&kv.key) }</td>
+                <td class="bytes preview">{ escapes::preview(&kv.value) }</td>
+            } else {
+                <td colspan="4" class="gap" data-testid="gap">{ text::GAP }</td>
+            }
+        </tr>
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_list_is_bounded_and_shows_its_gaps() {
+        let mut feed = Feed::default();
+        for revision in [100, 300, 200] {
+            feed.absorb(Changes { revision, events: vec![Event::default(); 100], has_gap: true });
+        }
+        assert_eq!((feed.rows.len(), feed.revision), (ROWS_MAX, Some(300)));
+        assert_eq!(feed.rows.iter().position(|(_, event)| event.is_none()), Some(100));
+    }
+}

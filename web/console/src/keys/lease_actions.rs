@@ -1,0 +1,95 @@
+//! The form that grants a lease, and the buttons of each lease.
+
+use coracle_api::console::Manage;
+use yew::prelude::*;
+
+use crate::controls::{Button, Field, Form, job};
+use crate::words::keys as text;
+use crate::{browser, escapes, parts};
+
+/// The time to live that the form suggests, in seconds.
+const USUAL_TTL: &str = "600";
+
+#[component]
+pub(super) fn NewLease() -> Html {
+    let ttl = use_node_ref();
+    let granted = use_state(|| None::<String>);
+    use_effect_with(ttl.clone(), |ttl| browser::set_text(ttl, USUAL_TTL));
+    let job = {
+        let ttl = ttl.clone();
+        let granted = granted.setter();
+        job(async move |api| {
+            let ttl = browser::number_of(&ttl).unwrap_or_default();
+            granted.set(api.call(&Manage::GrantLease { ttl }).await?);
+            Ok(())
+        })
+    };
+    html! {
+        <div class="region">
+            <Form id="grant-lease" label={text::GRANT_LEASE} {job}>
+                <label class="entry-field">{ text::TTL }
+                    <input type="number" min="1" max="9000000000" required=true autocomplete="off"
+                        ref={ttl} />
+                </label>
+            </Form>
+            if let Some(lease) = &*granted { { parts::status(&text::granted(lease)) } }
+        </div>
+    }
+}
+
+#[derive(Properties, PartialEq)]
+pub(super) struct Props {
+    /// The ID in hexadecimal.
+    pub(super) lease: String,
+    pub(super) keys: u64,
+}
+
+#[component]
+pub(super) fn LeaseActions(Props { lease, keys }: &Props) -> Html {
+    let input = use_node_ref();
+    let is_attaching = use_state_eq(|| false);
+    let renewal = Manage::RenewLease { lease: lease.clone() };
+    let renew = job(async move |api| api.call(&renewal).await.map(drop));
+    let question = text::confirm_revocation(lease, *keys);
+    let revocation = Manage::RevokeLease { lease: lease.clone() };
+    let revoke = job(async move |api| {
+        if browser::confirm(&question) {
+            api.call(&revocation).await?;
+        }
+        Ok(())
+    });
+    let attach = {
+        let lease = lease.clone();
+        let input = input.clone();
+        let is_attaching = is_attaching.setter();
+        job(async move |api| {
+            let key = escapes::typed(&browser::text_of(&input));
+            api.call(&Manage::AttachKey { lease: lease.clone(), key }).await?;
+            is_attaching.set(false);
+            Ok(())
+        })
+    };
+    let open = {
+        let input = input.clone();
+        let is_attaching = is_attaching.setter();
+        move || {
+            is_attaching.set(true);
+            // The form may be open already.
+            browser::focus(&input);
+        }
+    };
+    html! {
+        <div class="region">
+            <div class="actions switches">
+                <Button id="renew-lease" label={text::RENEW} job={renew} />
+                { parts::button("choose-key", text::ATTACH_KEY, open) }
+                <Button id="revoke-lease" label={text::REVOKE} job={revoke} />
+            </div>
+            if *is_attaching {
+                <Form id="attach-key" label={text::ATTACH} job={attach} takes_focus=true>
+                    <Field label={text::ATTACHED_KEY} class="bytes" {input} />
+                </Form>
+            }
+        </div>
+    }
+}

@@ -1,0 +1,22 @@
+//! The field in which the user types a prefix.
+
+use coracle_api::console::Data;
+use yew::prelude::*;
+
+use crate::controls::{Typed, use_typed};
+use crate::words::keys as text;
+
+#[derive(Properties, PartialEq)]
+pub(crate) struct Props {
+    pub(crate) prefix: Data,
+    pub(crate) onprefix: Callback<Data>,
+}
+
+#[component]
+pub(super) fn PrefixField(props: &Props) -> Html {
+    let Typed { value, oninput } = use_typed(&props.prefix, &props.onprefix);
+    html! {
+        <input class="prefix-field bytes" data-testid="prefix" aria-label={text::PREFIX} {value}
+            placeholder={text::PREFIX_HINT} autocapitalize="off" spellcheck="false" {oninput} />
+    }
+}

@@ -1,0 +1,74 @@
+//! The tools above the list of keys: search in names, export and import.
+
+use coracle_api::console::{Data, Search};
+use coracle_web::dom;
+use web_sys::File;
+use yew::prelude::*;
+
+use super::Found;
+use crate::bulk::{Exporter, Importer};
+use crate::place::{Place, View};
+use crate::words::keys as text;
+use crate::{browser, escapes, parts};
+
+#[derive(Properties, PartialEq)]
+pub(super) struct Props {
+    pub(super) prefix: Data,
+    pub(super) can_write: bool,
+}
+
+enum Transfer {
+    Export,
+    Import(File),
+}
+
+#[component]
+pub(super) fn Tools(Props { prefix, can_write }: &Props) -> Html {
+    let sought = use_state_eq(Data::default);
+    let transfer = use_state(|| None);
+    // Each transfer has another key, so that it ends the previous one.
+    let transfers = use_state(|| 0_u32);
+    let file_field = use_node_ref();
+    let key = *transfers;
+    let work = match &*transfer {
+        None => Html::default(),
+        Some(Transfer::Export) => html! { <Exporter {key} prefix={prefix.clone()} revision=0 /> },
+        Some(Transfer::Import(file)) => html! { <Importer {key} file={file.clone()} /> },
+    };
+    let begin = Callback::from(move |next| {
+        transfers.set(key + 1);
+        transfer.set(next);
+    });
+    let onchange = begin.reform(|event: Event| browser::take_file(&event).map(Transfer::Import));
+    let export = move || begin.emit(Some(Transfer::Export));
+    let choose_file = {
+        let file_field = file_field.clone();
+        move || browser::click(&file_field)
+    };
+    let item = use_callback(prefix.clone(), |key: Data, prefix| {
+        let name = parts::key(&key);
+        parts::link(&Place { key, ..Place::new(View::Keys, prefix) }, name)
+    });
+    let search = Search { prefix: prefix.clone(), text: Data::clone(&sought), ..Search::default() };
+    let oninput = move |event: InputEvent| sought.set(escapes::typed(&dom::value(&event)));
+    let label = if prefix.is_empty() { text::SEARCH_ALL } else { text::SEARCH_PREFIX };
+    html! {
+        <div class="region">
+            <div class="actions">
+                <input type="search" data-testid="search" aria-label={label} {oninput}
+                    placeholder={text::SEARCH} autocapitalize="off" autocomplete="off"
+                    spellcheck="false" />
+                { parts::button("export", text::EXPORT, export) }
+                if *can_write {
+                    { parts::button("import", text::IMPORT, choose_file) }
+                    <input type="file" hidden=true data-testid="import-file" ref={file_field}
+                        {onchange} />
+                }
+            </div>
+            <div class="stack">{ work }</div>
+            if !search.text.is_empty() {
+                <div class="stack is-searching"><Found {search} {item} /></div>
+            }
+        </div>
+    }
+}

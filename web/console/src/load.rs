@@ -1,0 +1,96 @@
+//! Runs a sequence of requests for a component, and ends it when the component is removed.
+
+use std::rc::Rc;
+
+use coracle_web::dom;
+use futures_util::future::{LocalBoxFuture, abortable};
+use yew::platform::spawn_local;
+use yew::prelude::*;
+
+use crate::api::{Api, Error};
+use crate::parts;
+use crate::poll::{RETRY_MS, use_api};
+
+/// Starts `run`, and again whenever `key` changes. The previous run then ends where it waits.
+#[hook]
+pub(crate) fn use_task<K, F>(key: K, run: F)
+where
+    K: PartialEq + 'static,
+    F: AsyncFnOnce(Api) + 'static,
+{
+    let api = use_api();
+    use_effect_with(key, move |_| start(Box::pin(async move { run(api).await })));
+}
+
+/// Returns the function that ends the task.
+fn start(task: LocalBoxFuture<'static, ()>) -> impl FnOnce() {
+    let (task, handle) = abortable(task);
+    spawn_local(async move { _ = task.await });
+    move || handle.abort()
+}
+
+/// The latest result of [`use_load`].
+pub(crate) struct Loaded<T> {
+    pub(crate) result: Option<Result<T, Error>>,
+    /// How many results have arrived.
+    pub(crate) count: u32,
+}
+
+impl<T> Loaded<T> {
+    pub(crate) fn value(&self) -> Option<&T> {
+        self.result.as_ref()?.as_ref().ok()
+    }
+
+    /// Draws the value or the error, and nothing before the first result.
+    pub(crate) fn draw(&self, draw: impl FnOnce(&T) -> Html) -> Html {
+        match &self.result {
+            None => Html::default(),
+            Some(Ok(value)) => draw(value),
+            Some(Err(error)) => parts::error(error),
+        }
+    }
+}
+
+/// Loads a value for `key`, and tries again after a failure that may pass. The result for the
+/// previous key remains until the new one has arrived, so that the page does not flicker.
+#[hook]
+pub(crate) fn use_load<K, T, F>(key: K, load: F) -> Rc<Loaded<T>>
+where
+    K: Clone + PartialEq + 'static,
+    T: 'static,
+    F: AsyncFn(&Api, &K) -> Result<T, Error> + 'static,
+{
+    let latest = use_mut_ref(|| Rc::new(Loaded { result: None, count: 0 }));
+    let update = use_force_update();
+    let shown = latest.borrow().clone();
+    use_task(key.clone(), async move |api| {
+        loop {
+            let result = load(&api, &key).await;
+            let may_pass = result.as_ref().is_err_and(Error::is_uncertain);
+            latest.replace_with(|it| Rc::new(Loaded { result: Some(result), count: it.count + 1 }));
+            update.force_update();
+            if !may_pass {
+                return;
+            }
+            dom::rest(RETRY_MS).await;
+        }
+    });
+    shown
+}
+
+/// Runs long `work` once. Returns the latest sentence that the work has passed to its callback, and
+/// in the end its result or its error.
+#[hook]
+pub(crate) fn use_progress<F>(work: F) -> Html
+where
+    F: AsyncFnOnce(Api, Callback<String>) -> Result<Html, Error> + 'static,
+{
+    let shown = use_state(Html::default);
+    let setter = shown.setter();
+    use_task((), async move |api| {
+        let status = setter.clone();
+        let report = Callback::from(move |sentence: String| status.set(parts::status(&sentence)));
+        setter.set(work(api, report).await.unwrap_or_else(|error| parts::error(&error)));
+    });
+    Html::clone(&shown)
+}

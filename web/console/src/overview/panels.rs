@@ -1,0 +1,111 @@
+//! The content of the popover for a real member or link.
+
+use coracle_api::console::{Data, Edit, Edited, Member};
+use coracle_ctl::findings::observation::Observation;
+use coracle_ctl::findings::standing::misses;
+use coracle_lab::protocol::NodeNumber;
+use coracle_web::components::link_panel::LinkPanel;
+use coracle_web::components::node_panel::NodeActions;
+use coracle_web::dom;
+use coracle_web::state::Selection;
+use coracle_web::words::panels;
+use yew::platform::spawn_local;
+use yew::prelude::*;
+
+use crate::poll::use_api;
+use crate::words::{self, overview as text};
+
+pub(super) fn panel(seen: &Observation, selection: &Selection, can_write: bool) -> Html {
+    let member = |node: NodeNumber| seen.cluster.members.get(usize::from(node).checked_sub(1)?);
+    match *selection {
+        Selection::Node(node) if let Some(member) = member(node) => html! {
+            <>
+                if member.process.is_some() { <NodeActions {node} /> }
+                <div class="inspect" data-testid="member-panel">
+                    if member.process.is_some() && can_write { <><TryWrite key={node} {node} /></> }
+                    <h2>{ words::name(member) }</h2>
+                    { facts(member) }
+                </div>
+            </>
+        },
+        Selection::Link(a, b) if seen.is_demo() => html! { <LinkPanel {a} {b} /> },
+        Selection::Link(a, b) if let Some((one, other)) = member(a).zip(member(b)) => {
+            let ways = [(one, other), (other, one)].into_iter();
+            let missing: Vec<_> = ways
+                .filter(|(from, to)| misses(&seen.cluster, from, to))
+                .map(|(from, to)| text::no_connection(&words::name(from), &words::name(to)))
+                .collect();
+            html! {
+                <div class="inspect" data-testid="link-panel">
+                    <h2>{ panels::link(a, b) }</h2>
+                    <p>if missing.is_empty() { { text::CONNECTED } }{ missing.join(" ") }</p>
+                    if let Some(trip) = seen.round_trip(one, other) {
+                        <p>{ text::round_trip(trip.median_ms) }</p>
+                    }
+                </div>
+            }
+        }
+        _ => html! {},
+    }
+}
+
+fn facts(member: &Member) -> Html {
+    let report = member.report.as_ref();
+    let facts = [
+        (text::ID, Some(format!("{:x}", member.id))),
+        (text::PROCESS, member.process.as_ref().and_then(text::process_id)),
+        (text::CLIENT_URLS, Some(member.client_urls.join(" "))),
+        (text::PEER_URLS, Some(member.peer_urls.join(" "))),
+        (text::RELEASE, report.map(|it| it.release.clone())),
+        (text::LOG, report.map(|it| text::log(it.last_index, it.committed))),
+        (text::IN_USE, report.map(|it| words::size(it.disk.size_in_use))),
+        (text::LEADER_CHANGES, report.map(|it| words::count(it.leader_changes))),
+    ];
+    let fact = |(name, value): (&str, Option<String>)| {
+        Some(html! { <><dt>{ name }</dt><dd data-fact={name.to_owned()}>{ value? }</dd></> })
+    };
+    html! { <dl class="facts">{ for facts.into_iter().filter_map(fact) }</dl> }
+}
+
+#[derive(Properties, PartialEq)]
+struct TryWriteProps {
+    node: NodeNumber,
+}
+
+/// Writes a new key through one of the demo's members.
+#[component]
+fn TryWrite(props: &TryWriteProps) -> Html {
+    let (api, node) = (use_api(), props.node);
+    // The name of the outcome, for style sheets and tests, and its sentence.
+    let outcome = use_state(|| ("none", String::new()));
+    let onclick = {
+        let outcome = outcome.clone();
+        Callback::from(move |_| {
+            if outcome.0 == "waiting" {
+                return;
+            }
+            outcome.set(("waiting", text::WRITING.into()));
+            let (api, outcome) = (api.clone(), outcome.setter());
+            spawn_local(async move {
+                let (key, began) = (format!("/demo/{}", dom::random_seed()), dom::now());
+                let value = Some(Data(format!("through node {node}").into_bytes()));
+                let edit = Edit { key: key.as_bytes().into(), value, mod_revision: 0 };
+                let result = api.call_member(Some(node), &edit).await;
+                let took_ms = dom::now() - began;
+                outcome.set(match result {
+                    Ok(Edited::Done { revision }) => {
+                        ("done", text::written(&key, revision, took_ms))
+                    }
+                    Ok(Edited::Conflict(_)) => ("failed", text::not_written(text::EXISTS, took_ms)),
+                    Err(error) => ("failed", text::not_written(&error.sentence(), took_ms)),
+                });
+            });
+        })
+    };
+    html! {
+        <div class="try-write">
+            <button data-testid="try-write" {onclick}>{ text::TRY_WRITE }</button>
+            <p role="status" data-testid="write-result" data-outcome={outcome.0}>{ &outcome.1 }</p>
+        </div>
+    }
+}

@@ -1,0 +1,89 @@
+//! The prefixes with the most bytes and writes.
+
+use coracle_api::console::{GetUsage, Prefix, Usage};
+use yew::prelude::*;
+
+use crate::place::{Place, View};
+use crate::poll::{pause_of, use_poll};
+use crate::words::{self, keys, overview as text};
+use crate::{escapes, parts};
+
+/// The length of each list.
+const PREFIXES_MAX: usize = 5;
+/// The pause after a failure, and the least one after a response.
+const RETRY_MS: u32 = 5_000;
+const PAUSE_MIN_MS: u32 = 1_000;
+
+fn pause(request: &GetUsage, usage: Option<&Usage>) -> Option<u32> {
+    let wanted = |usage: &Usage| pause_of(usage.refresh_after_ms);
+    // An exact count is costly, so only a click asks for it.
+    (!request.is_exact).then(|| usage.map_or(RETRY_MS, wanted).max(PAUSE_MIN_MS))
+}
+
+#[component]
+pub(super) fn Prefixes() -> Html {
+    let is_exact = use_state(|| false);
+    let polled = use_poll(GetUsage { is_exact: *is_exact }, 0, pause);
+    let toggle = |id, label| {
+        let is_exact = is_exact.clone();
+        parts::button(id, label, move || is_exact.set(!*is_exact))
+    };
+    let usage = polled.value.as_deref();
+    html! {
+        <section class="box prefixes" aria-label={text::PREFIXES} data-testid="usage">
+            if let Some(usage) = usage {
+                { lists(usage) }
+                { parts::failure(polled.error.as_ref()) }
+            } else {
+                <h2>{ text::PREFIXES }</h2>
+                { parts::loading(polled.error.as_ref()) }
+            }
+            if *is_exact {
+                <p class="faint">
+                    { text::COUNTED }{ " " }{ toggle("estimate", text::FOLLOW_AGAIN) }
+                </p>
+            } else if let Some(usage) = usage.filter(|usage| !usage.by_bytes.is_empty()) {
+                <p class="faint">
+                    { text::about_usage(usage) }{ " " }
+                    if usage.is_estimate { { toggle("exact", text::COUNT_EXACTLY) } }
+                </p>
+            }
+        </section>
+    }
+}
+
+fn lists(usage: &Usage) -> Html {
+    if usage.by_bytes.is_empty() {
+        return html! { <><h2>{ text::PREFIXES }</h2><p class="faint">{ text::NO_KEYS }</p></> };
+    }
+    let about = if usage.is_estimate { "≈ " } else { "" };
+    let bytes = usage
+        .by_bytes
+        .iter()
+        .map(|it| row(it, about.to_owned() + &words::size(it.bytes), it.bytes, usage.total.bytes));
+    let written = usage.by_writes.iter().filter(|it| it.writes > 0);
+    let writes = written.map(|it| row(it, words::count(it.writes), it.writes, usage.total.writes));
+    html! {
+        <div class="rankings">
+            <div><h2>{ text::MOST_BYTES }</h2><ol>{ for bytes.take(PREFIXES_MAX) }</ol></div>
+            <div><h2>{ text::MOST_WRITES }</h2><ol>{ for writes.take(PREFIXES_MAX) }</ol></div>
+        </div>
+    }
+}
+
+fn row(prefix: &Prefix, amount: String, part: u64, whole: u64) -> Html {
+    let name = match prefix.prefix.is_empty() {
+        true => text::NO_PREFIX.to_owned(),
+        false => escapes::line(&prefix.prefix),
+    };
+    let title = format!("{name}: {}", keys::keys(prefix.keys));
+    html! {
+        <li>
+            <a class="bytes" href={Place::new(View::Keys, &prefix.prefix).fragment()} {title}>
+                { name }
+            </a>
+            <span>{ amount }</span>
+            { parts::meter(part.saturating_mul(100) / whole.max(1), false) }
+        </li>
+    }
+}

@@ -1,0 +1,209 @@
+//! Tests of what the console concludes from reports: trends, captions and warnings.
+
+use coracle_api::console::{
+    Certificate, Cluster, Disk, Link, Member, Process, Report, SlowRequest,
+};
+use coracle_core::trace::Role;
+use coracle_ctl::findings::observation::{Observation, Observer};
+
+use super::picture::picture;
+use crate::words::warnings::{Warning, warnings};
+
+const NOW_MS: u64 = 1_800_000_000_000;
+
+/// Healthy members `m1`, `m2` and so on. The first one leads, and has answered.
+fn cluster(size: u64) -> Cluster {
+    let member = |id| {
+        let report = Report {
+            role: if id == 1 { Role::Leader } else { Role::Follower },
+            term: 2,
+            leader: Some(1),
+            committed: 100,
+            applied: 100,
+            revision: 90,
+            disk: Disk { size: 1_000, quota: Some(10_000), ..Disk::default() },
+            ..Report::default()
+        };
+        let (name, client_urls) = (format!("m{id}"), vec![format!("http://m{id}:2379")]);
+        Member { id, name, client_urls, report: Some(report), ..Member::default() }
+    };
+    Cluster {
+        viewpoint: 1,
+        now_ms: NOW_MS,
+        heartbeat_ms: 100,
+        election_ms: 1_000,
+        members: (1..=size).map(member).collect(),
+        ..Cluster::default()
+    }
+}
+
+fn report(cluster: &mut Cluster, id: usize) -> &mut Report {
+    cluster.members[id - 1].report.as_mut().unwrap()
+}
+
+fn silence(cluster: &mut Cluster, id: usize) {
+    let member = &mut cluster.members[id - 1];
+    (member.report, member.error) = (None, Some("timed out".into()));
+}
+
+fn observe(cluster: &Cluster) -> Observation {
+    Observer::default().observe(cluster.clone(), 0.0)
+}
+
+fn caption(cluster: &Cluster) -> String {
+    picture(&observe(cluster)).1.caption
+}
+
+fn kinds(seen: &Observation) -> Vec<&'static str> {
+    warnings(seen).iter().map(|warning| warning.kind).collect()
+}
+
+fn only_warning(cluster: &Cluster) -> Warning {
+    let [warning] = warnings(&observe(cluster)).try_into().unwrap();
+    warning
+}
+
+#[test]
+fn a_healthy_cluster_has_no_warnings() {
+    for size in [1, 3, 5, 7] {
+        assert_eq!(warnings(&observe(&cluster(size))), []);
+        assert!(caption(&cluster(size)).ends_with(": writes work."));
+    }
+}
+
+#[test]
+fn a_silent_member_is_not_called_dead() {
+    let mut cluster = cluster(3);
+    silence(&mut cluster, 3);
+    assert_eq!(
+        caption(&cluster),
+        "m1 is the leader of term 2. It reaches 2 of 3 voting members, a majority: writes work. \
+         m3 does not answer m1."
+    );
+    assert_eq!(
+        only_warning(&cluster).commands[1],
+        "etcdctl --endpoints=http://m1:2379 member remove 3"
+    );
+}
+
+#[test]
+fn a_minority_speaks_only_for_itself_and_learners_do_not_count() {
+    let mut cluster = cluster(4);
+    cluster.members[3].is_learner = true;
+    silence(&mut cluster, 2);
+    silence(&mut cluster, 3);
+    assert_eq!(
+        caption(&cluster),
+        "m1 reaches no majority, only 1 of 3 voting members: writes through it can fail. It cannot \
+         tell whether the others still work. m2 and m3 do not answer m1."
+    );
+    let found = warnings(&observe(&cluster));
+    assert_eq!(found[0].title, "m1 reaches no majority");
+    assert!(found.iter().flat_map(|it| &it.commands).all(|it| !it.contains("remove")));
+}
+
+#[test]
+fn a_leader_that_does_not_answer_is_not_trusted() {
+    let mut cluster = Cluster { viewpoint: 2, ..cluster(3) };
+    silence(&mut cluster, 1);
+    assert!(caption(&cluster).starts_with("m1 was the last known leader"));
+    [2, 3].into_iter().for_each(|id| report(&mut cluster, id).leader = None);
+    assert!(caption(&cluster).starts_with("No member reports a leader"));
+}
+
+#[test]
+fn a_member_of_an_older_release_counts_as_working() {
+    let mut cluster = Cluster { viewpoint: 2, ..cluster(3) };
+    cluster.members[0].report = None;
+    let wanted = "m1 is the leader of term 2. It reaches all 3 voting members: writes work.";
+    assert_eq!(caption(&cluster), wanted);
+    assert_eq!(only_warning(&cluster).kind, "release");
+}
+
+#[test]
+fn the_demo_names_a_member_that_is_cut_off() {
+    let mut cluster = Cluster { viewpoint: 0, ..cluster(3) };
+    cluster.members.iter_mut().for_each(|member| member.process = Some(Process::Running(9)));
+    cluster.links = [1, 2].map(|a| Link { a, b: 3, is_cut: true, delay_ms: 0 }).into();
+    report(&mut cluster, 3).unreachable = vec![1, 2];
+    let end = "through nodes 1 and 2. Node 3 is cut off and reaches no majority: writes through it \
+               fail.";
+    assert!(caption(&cluster).ends_with(end), "{}", caption(&cluster));
+    assert_eq!(only_warning(&cluster).title, "m3 has no connection to m1 and m2");
+}
+
+#[test]
+fn different_indexes_under_load_are_no_lag() {
+    let (mut observer, mut cluster) = (Observer::default(), cluster(3));
+    for round in 1..30 {
+        for id in 1..=3 {
+            let report = report(&mut cluster, id);
+            // The third member stops in round 20.
+            report.applied = if id == 3 { round.min(20) } else { round } * 5_000 - 300 * id as u64;
+            report.committed = report.applied;
+        }
+        let seen = observer.observe(cluster.clone(), round as f64 * 500.0);
+        assert_eq!(kinds(&seen), if round < 22 { vec![] } else { vec!["lag"] }, "{round}");
+    }
+}
+
+#[test]
+fn the_speed_of_a_disk_is_that_of_its_recent_syncs() {
+    let (mut observer, mut cluster) = (Observer::default(), cluster(1));
+    let mut after = |at_ms, syncs, sync_seconds| {
+        report(&mut cluster, 1).disk = Disk { syncs, sync_seconds, ..Disk::default() };
+        let seen = observer.observe(cluster.clone(), at_ms);
+        (seen.trends[0].sync_ms, kinds(&seen))
+    };
+    assert_eq!(after(0.0, 1_000_000, 1_000.0), (0.0, vec![]));
+    assert_eq!(after(500.0, 1_000_010, 1_000.5), (50.0, vec!["slow-disk"]));
+    assert_eq!(after(1_000.0, 4, 0.25), (0.0, vec![]), "it has restarted");
+    assert_eq!(after(1_500.0, 254, 0.5), (1.0, vec![]));
+}
+
+#[test]
+fn a_full_quota_comes_with_the_commands_that_free_it() {
+    let mut cluster = cluster(1);
+    report(&mut cluster, 1).disk.size = 8_500;
+    assert_eq!(only_warning(&cluster).title, "m1 uses 85 % of its quota");
+    report(&mut cluster, 1).alarms = vec![(1, "NOSPACE".into())];
+    cluster.members[0].client_urls = vec!["http://m1/$(id)".into()];
+    let commands = ["compact --physical 90", "defrag --cluster", "alarm disarm"];
+    assert_eq!(only_warning(&cluster).commands, commands.map(|it| format!("etcdctl {it}")));
+    assert!(caption(&cluster).ends_with("puts are refused."));
+}
+
+#[test]
+fn critical_warnings_come_first() {
+    let mut cluster = cluster(3);
+    let certificate = |days: i64| Certificate {
+        flag: "--cert-file".into(),
+        expires: (NOW_MS / 1_000) as i64 + days * 86_400,
+    };
+    let slow = |age_ms| SlowRequest { at_ms: NOW_MS - age_ms, ..SlowRequest::default() };
+    report(&mut cluster, 1).certificates = vec![certificate(12), certificate(300)];
+    report(&mut cluster, 1).slow_requests = vec![slow(5_000), slow(600_000)];
+    report(&mut cluster, 2).disk.free = Some(1_000_000);
+    report(&mut cluster, 3).disk.stalled_ms = 3_000;
+    let seen = observe(&cluster);
+    assert_eq!(kinds(&seen), ["stalled", "free-space", "certificate", "slow-requests"]);
+    assert_eq!(warnings(&seen)[2].title, "The certificate in --cert-file of m1 expires in 12 days");
+    assert!(warnings(&seen)[3].title.starts_with("At least 1 slow request "));
+}
+
+#[test]
+fn a_member_that_was_removed_from_the_demo_does_not_count() {
+    let mut cluster = Cluster { viewpoint: 0, ..cluster(3) };
+    cluster.members.iter_mut().for_each(|member| member.process = Some(Process::Running(9)));
+    (cluster.members[1].process, cluster.members[1].report) = (Some(Process::Removed), None);
+    assert!(caption(&cluster).contains("It reaches all 2 voting"), "{}", caption(&cluster));
+    assert_eq!(warnings(&observe(&cluster)), []);
+}
+
+#[test]
+fn keys_may_be_stale_if_the_answering_member_has_no_leader() {
+    let mut cluster = cluster(3);
+    report(&mut cluster, 2).leader = None;
+    assert!(!observe(&cluster).may_be_stale());
+    assert!(observe(&Cluster { viewpoint: 2, ..cluster }).may_be_stale());
+}

@@ -1,0 +1,95 @@
+//! The texts of the view "Users".
+
+use coracle_api::console::Grant;
+use coracle_ctl::prefix_range;
+use yew::{Html, html};
+
+use crate::parts;
+
+/// By the numbers of [`Grant::access`].
+pub(crate) const ACCESSES: [&str; 3] = ["read", "write", "read and write"];
+pub(crate) const OWN_RIGHTS: &str =
+    "These are your own rights. Only the role root sees and changes all.";
+pub(crate) const READ_ONLY: &str = "This console is read-only. --console-write permits changes.";
+pub(crate) const HAS_MORE: &str = "Only the first 100 names are listed. Search to find others.";
+pub(crate) const USERS: &str = "Users";
+pub(crate) const ROLES: &str = "Roles";
+pub(crate) const AUTH_IS_OFF: &str = "Authentication is off, so every client may do everything. \
+                                      To turn it on, add the user root with the role root, and \
+                                      run: coracle ctl auth enable";
+pub(crate) const SEARCH: &str = "Search users and roles";
+pub(crate) const DELETE: &str = "Delete";
+pub(crate) const REVOKE: &str = "Revoke";
+pub(crate) const GRANT_ROLE: &str = "Grant a role";
+pub(crate) const CHANGE_PASSWORD: &str = "Change password";
+pub(crate) const NO_ROLE: &str = "has no role";
+pub(crate) const NAME: &str = "Name";
+pub(crate) const NO_PASSWORD: &str =
+    "Without a password, this user needs a client certificate. Add it?";
+pub(crate) const ADD_USER: &str = "Add user";
+pub(crate) const ROLE: &str = "Role";
+pub(crate) const GRANTED_ROLE: &str = "Granted the role.";
+pub(crate) const GRANT: &str = "Grant";
+pub(crate) const NEW_PASSWORD: &str = "New password";
+pub(crate) const PASSWORD_IS_SET: &str = "Set the password.";
+pub(crate) const SET: &str = "Set";
+pub(crate) const GRANT_PERMISSION: &str = "Grant a permission";
+pub(crate) const EVERYTHING: &str = "may do everything";
+pub(crate) const NO_PERMISSION: &str = "has no permission";
+pub(crate) const ADD_ROLE: &str = "Add role";
+pub(crate) const THE_PREFIX: &str = "the prefix";
+pub(crate) const THE_KEY: &str = "the key";
+pub(crate) const ALL_KEYS: &str = "all keys";
+pub(crate) const ACCESS: &str = "Access";
+pub(crate) const TO: &str = "To";
+pub(crate) const PREFIX_OR_KEY: &str = "Prefix or key";
+pub(crate) const GRANTED_PERMISSION: &str = "Granted the permission.";
+
+pub(crate) fn user(user: &str) -> String {
+    format!("the user {user}")
+}
+
+pub(crate) fn role(role: &str) -> String {
+    format!("the role {role}")
+}
+
+pub(crate) fn role_of(role: &str, user: &str) -> String {
+    format!("the role {role} of {user}")
+}
+
+pub(crate) fn has_role(role: &str) -> String {
+    format!("has the role {role}")
+}
+
+pub(crate) fn added(name: &str) -> String {
+    format!("Added {name}.")
+}
+
+pub(crate) fn deleted(what: &str) -> String {
+    format!("Deleted {what}.")
+}
+
+pub(crate) fn revoked(what: &str) -> String {
+    format!("Revoked {what}.")
+}
+
+pub(crate) fn right_of(role: &str, grant: &Grant) -> String {
+    format!("the right of {role} to {}", right(grant, parts::key_name).concat())
+}
+
+pub(crate) fn may(grant: &Grant) -> Html {
+    html! { <>{ "may " }{ for right(grant, parts::key) }</> }
+}
+
+/// The pieces of a text such as `read the prefix /app/`. `name` makes the piece for a key.
+fn right<T: From<&'static str>>(grant: &Grant, name: fn(&[u8]) -> T) -> Vec<T> {
+    let key = &*grant.key;
+    let access = ACCESSES.get(grant.access as usize).copied().unwrap_or("use").into();
+    match &*grant.range_end {
+        [] => vec![access, " the key ".into(), name(key)],
+        [0] if matches!(key, [] | [0]) => vec![access, " all keys".into()],
+        [0] => vec![access, " all keys from ".into(), name(key)],
+        end if end == prefix_range(key).1 => vec![access, " the prefix ".into(), name(key)],
+        end => vec![access, " the keys from ".into(), name(key), " to before ".into(), name(end)],
+    }
+}

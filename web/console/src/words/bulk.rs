@@ -1,0 +1,96 @@
+//! The texts of export, import and undo.
+
+use super::{count, counted};
+
+pub(crate) const READING: &str = "Reading the keys…";
+pub(crate) const TOO_LARGE: &str =
+    "The limit of a file is 256 MiB. Use longer prefixes, or a snapshot.";
+pub(crate) const HAS_SECRETS: &str = "The file contains all their values, including secrets.";
+pub(crate) const ONLY_KEYS: &str = "The file has no values. Was it made with --keys-only?";
+pub(crate) const NO_LIST: &str = "it has no list \"kvs\"";
+pub(crate) const NO_CHANGE: &str = "There is nothing to change.";
+pub(crate) const IMPORT: &str = "Import";
+pub(crate) const BRING_BACK: &str = "Bring back";
+pub(crate) const CANCEL: &str = "Cancel";
+pub(crate) const READ_ONLY: &str =
+    "This console is read-only. --console-write permits this change.";
+pub(crate) const CREATE: &str = "Create";
+pub(crate) const CHANGE: &str = "Change";
+pub(crate) const EMPTY: &str = "Empty";
+pub(crate) const DELETE: &str = "Delete";
+pub(crate) const WRITING: &str = "Writing…";
+pub(crate) const STAY: &str = "Leaving this view stops the work.";
+pub(crate) const COMPARING: &str = "Comparing…";
+pub(crate) const TOO_MANY: &str =
+    "Too many keys differ. Choose a longer prefix, or use coracle ctl undo.";
+pub(crate) const SKIP: &str = "Skip";
+
+fn keys(number: usize) -> String {
+    counted(number as u64, "key")
+}
+
+pub(crate) fn read(number: usize) -> String {
+    format!("Read {}…", keys(number))
+}
+
+pub(crate) fn exported(number: usize, revision: i64) -> String {
+    format!("Exported {} as of revision {revision}.", keys(number))
+}
+
+pub(crate) fn no_export(file: &str, reason: &str) -> String {
+    format!("{file} is not an export: {reason}. Nothing was written.")
+}
+
+pub(crate) fn not_base64(entry: usize) -> String {
+    format!("entry {entry} needs a key and a value in base64")
+}
+
+pub(crate) fn repeated_key(entry: usize) -> String {
+    format!("entry {entry} repeats a key")
+}
+
+pub(crate) fn comparing_file(number: usize) -> String {
+    format!("Comparing {} with the store…", keys(number))
+}
+
+pub(crate) fn about_file(file: &str, all: usize, equal: usize) -> String {
+    format!("{file} has {}. Already equal: {equal}.", keys(all))
+}
+
+pub(crate) fn lose_leases(number: usize) -> String {
+    format!("{} had a lease, and will be created without one.", keys(number))
+}
+
+pub(crate) fn differences(number: usize) -> String {
+    format!("Comparing: {} so far…", counted(number as u64, "difference"))
+}
+
+pub(crate) fn effect(verb: &str, number: usize) -> String {
+    format!("{verb} {}", keys(number))
+}
+
+/// Takes texts of [`effect`].
+pub(crate) fn would(effects: &[String]) -> String {
+    let all = if effects.is_empty() { "change no key".into() } else { effects.join(", ") };
+    format!("This would {}. Nothing is written yet.", all.to_ascii_lowercase())
+}
+
+pub(crate) fn writing(done: usize, all: usize) -> String {
+    format!("Writing: {} of {}…", count(done as u64), keys(all))
+}
+
+pub(crate) fn done(number: usize) -> String {
+    format!("Done: changed {}.", keys(number))
+}
+
+pub(crate) fn stopped(number: usize) -> String {
+    format!(
+        "Stopped after {}; some of the next keys may be written too. Start again to see what \
+         remains.",
+        keys(number)
+    )
+}
+
+pub(crate) fn skipped(number: usize) -> String {
+    format!("Skipped {} that changed after the preview, or that you may not write:", keys(number))
+}

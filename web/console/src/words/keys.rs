@@ -1,0 +1,141 @@
+//! The labels of the console's keys, changes and leases.
+
+use coracle_api::console::{KeyValue, Lease};
+
+use super::{counted, duration, size};
+
+pub(crate) const KEYS: &str = "Keys";
+pub(crate) const KEY: &str = "Key";
+pub(crate) const VALUE: &str = "Value";
+pub(crate) const PREFIX: &str = "Prefix";
+pub(crate) const PREFIX_HINT: &str = "Type the beginning of a key";
+pub(crate) const FOLDERS: &str = "Folders of the prefix";
+pub(crate) const ALL: &str = "All keys";
+pub(crate) const NO_KEYS: &str = "No key that you may read begins like this.";
+pub(crate) const PREVIOUS: &str = "Previous page";
+pub(crate) const NEXT: &str = "Next page";
+pub(crate) const FOLLOW: &str = "Follow changes";
+pub(crate) const PAST: &str = "Past changes";
+pub(crate) const DISCARD: &str = "Your edit is not saved. Discard it?";
+pub(crate) const CHOOSE: &str = "Choose a key to see its value and its history.";
+pub(crate) const READ_ONLY: &str = "This console is read-only. --console-write permits edits.";
+pub(crate) const BACK: &str = "Back to the list";
+pub(crate) const NO_KEY: &str = "This key does not exist now.";
+pub(crate) const ESCAPED: &str = "Not plain text: \\xNN is a byte, \\r a carriage return, and \\\\ \
+                                  a backslash.";
+pub(crate) const BAD_ESCAPE: &str = "A backslash must begin \\\\, \\r or \\xNN.";
+pub(crate) const NEEDS_KEY: &str = "The key must not be empty.";
+pub(crate) const NEW: &str = "New key";
+pub(crate) const EDIT: &str = "Edit";
+pub(crate) const SAVE: &str = "Save";
+pub(crate) const OVERWRITE: &str = "Replace it with my text";
+pub(crate) const CREATE_AGAIN: &str = "Create it again";
+pub(crate) const CANCEL: &str = "Cancel";
+pub(crate) const DELETE: &str = "Delete";
+pub(crate) const DELETED_MEANWHILE: &str = "Nothing was saved: the key was deleted meanwhile.";
+pub(crate) const NOT_DELETED: &str = "Nothing was deleted: the key has changed meanwhile.";
+pub(crate) const HISTORY: &str = "History";
+pub(crate) const HISTORY_COLUMNS: [&str; 3] = ["Revision", "From", "To"];
+pub(crate) const DELETED: &str = "deleted";
+pub(crate) const PUT: &str = "put";
+pub(crate) const CHANGES: &str = "Changes";
+pub(crate) const CHANGE_COLUMNS: [&str; 4] = ["Revision", "Change", "Key", "Value"];
+pub(crate) const NO_CHANGES: &str = "Waiting for changes. The newest one appears first.";
+pub(crate) const GAP: &str =
+    "Changes are missing here: there were too many, or they were compacted.";
+pub(crate) const PAUSE: &str = "Pause";
+pub(crate) const RESUME: &str = "Continue";
+pub(crate) const LEASES: &str = "Leases";
+pub(crate) const LEASE_COLUMNS: [&str; 3] = ["Lease", "Time left", "Keys"];
+pub(crate) const SEARCH_ALL: &str = "Search in names of keys";
+pub(crate) const SEARCH_PREFIX: &str = "Search in names with this prefix";
+pub(crate) const SEARCH: &str = "Search names";
+pub(crate) const EXPORT: &str = "Export prefix";
+pub(crate) const IMPORT: &str = "Import";
+pub(crate) const GRANT_LEASE: &str = "Grant a lease";
+pub(crate) const TTL: &str = "Time to live in seconds";
+pub(crate) const RENEW: &str = "Renew";
+pub(crate) const ATTACH_KEY: &str = "Attach a key";
+pub(crate) const REVOKE: &str = "Revoke";
+pub(crate) const ATTACH: &str = "Attach";
+pub(crate) const ATTACHED_KEY: &str = "Key to delete with it";
+
+pub(crate) fn keys(number: u64) -> String {
+    counted(number, "key")
+}
+
+pub(crate) fn more_keys(number: u64) -> String {
+    format!("and {}", counted(number, "more key"))
+}
+
+/// `page` is `None` if there is only one.
+pub(crate) fn found(number: u64, page: Option<usize>) -> String {
+    match page {
+        Some(page) => format!("{} on page {page}.", keys(number)),
+        None => format!("{} found.", keys(number)),
+    }
+}
+
+pub(crate) fn leases(number: u64) -> String {
+    counted(number, "lease")
+}
+
+pub(crate) fn granted(lease: &str) -> String {
+    format!("Granted the lease {lease}.")
+}
+
+pub(crate) fn confirm_revocation(lease: &str, number: u64) -> String {
+    format!("Revoke the lease {lease}? This deletes its {}.", keys(number))
+}
+
+pub(crate) fn between(from: i64, to: i64) -> String {
+    format!("From revision {from} to revision {to}")
+}
+
+pub(crate) fn bring_back(revision: i64) -> String {
+    format!("Bring back revision {revision}…")
+}
+
+pub(crate) fn about_key(kv: &KeyValue) -> String {
+    let KeyValue { version, mod_revision, create_revision, lease, .. } = kv;
+    let lease = if *lease == 0 { String::new() } else { format!(" · lease {lease:016x}") };
+    format!(
+        "{} · version {version} · changed in revision {mod_revision} · created in revision \
+         {create_revision}{lease}",
+        size(kv.size)
+    )
+}
+
+pub(crate) fn broken_json(reason: &str) -> String {
+    format!("The stored value is valid JSON, but your text is not: {reason}. Save it anyway?")
+}
+
+pub(crate) fn conflict(revision: i64) -> String {
+    format!("Nothing was saved: revision {revision} has given this key another value:")
+}
+
+pub(crate) fn confirm_deletion(revision: i64) -> String {
+    format!("Delete the key as of revision {revision}?")
+}
+
+pub(crate) fn failed_edit(reason: &str, is_uncertain: bool) -> String {
+    let outcome = if is_uncertain { "was not confirmed" } else { "was refused" };
+    format!("The change {outcome}: {reason}")
+}
+
+pub(crate) fn compacted(revision: i64) -> String {
+    format!("The history before revision {revision} is compacted.")
+}
+
+pub(crate) fn choice(column: &str, revision: i64) -> String {
+    format!("{column} revision {revision}")
+}
+
+pub(crate) fn kept_changes(number: usize) -> String {
+    format!("The list keeps the latest {number} changes.")
+}
+
+pub(crate) fn time_left(lease: &Lease) -> String {
+    let [left, granted] = [lease.ttl, lease.granted_ttl].map(|it| duration(it.max(0) as u64));
+    format!("{left} of {granted}")
+}

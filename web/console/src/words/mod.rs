@@ -1,0 +1,103 @@
+//! The texts of the console.
+//!
+//! | module | holds |
+//! |---|---|
+//! | [`caption`] | the sentence above the cluster |
+//! | [`overview`] | the labels of the first screen |
+//! | [`keys`] | the labels of keys, changes and leases |
+//! | [`accounts`], [`activity`], [`bulk`], [`past`], [`values`] | the texts of these modules |
+//! | this file | the texts around all views |
+
+pub(crate) mod accounts;
+pub(crate) mod activity;
+pub(crate) mod bulk;
+pub(crate) mod caption;
+pub(crate) mod keys;
+pub(crate) mod overview;
+pub(crate) mod past;
+pub(crate) mod values;
+
+use coracle_api::console::{Member, Process};
+use coracle_core::trace::Role;
+use coracle_ctl::findings::observation::Trend;
+pub(crate) use coracle_ctl::findings::warnings;
+pub(crate) use coracle_ctl::findings::words::{caller, count, duration, millis, name, names, size};
+use coracle_web::words::role;
+
+use crate::place::View;
+
+pub(crate) const WAYS: &str = "Other pages of the demo";
+pub(crate) const VIEWS: &str = "Views of the console";
+pub(crate) const TAGLINE: &str = "Console";
+pub(crate) const DEMO_TAGLINE: &str = "Three real processes on this machine";
+pub(crate) const LOADING: &str = "Loading…";
+pub(crate) const NONE: &str = "None.";
+pub(crate) const NO_SERVER: &str = "The console's server does not answer.";
+pub(crate) const RETRIES: &str = "The page keeps trying.";
+pub(crate) const LOG_IN: &str = "Log in";
+pub(crate) const LOG_OUT: &str = "Log out";
+pub(crate) const ABOUT_LOGIN: &str =
+    "This cluster has authentication enabled. The console shows what your user may read.";
+pub(crate) const LOGIN_NEEDS_LEADER: &str = "A log-in needs a leader, as in etcd. Check that a \
+                                             majority of the members runs and is connected.";
+pub(crate) const MAY_BE_STALE: &str = "The member that answers has no leader. What you see may be \
+                                       outdated, and edits fail.";
+pub(crate) const USER: &str = "User";
+pub(crate) const PASSWORD: &str = "Password";
+
+pub(crate) fn view(view: View) -> &'static str {
+    match view {
+        View::Overview => "Cluster",
+        View::Charts => "Charts",
+        View::Clients => "Clients",
+        View::Keys => "Keys",
+        View::Changes => "Changes",
+        View::History => "History",
+        View::Leases => "Leases",
+        View::Users => "Users",
+    }
+}
+
+/// Such as `1 key` and `1,200 keys`.
+pub(crate) fn counted(number: u64, noun: &str) -> String {
+    format!("{} {noun}{}", count(number), if number == 1 { "" } else { "s" })
+}
+
+pub(crate) fn browser_failed(reason: &str) -> String {
+    format!("This has failed in the browser: {reason}")
+}
+
+pub(crate) fn unexpected(status: u16) -> String {
+    format!(
+        "This address does not answer like a console of this release (status {status}). Reload the \
+         page, or open the address of `coracle demo` or of --listen-console-urls."
+    )
+}
+
+pub(crate) fn old(seconds: u64) -> String {
+    format!("What you see is from {} ago.", duration(seconds))
+}
+
+pub(crate) fn old_caption(caption: &str) -> String {
+    format!("The present state is unknown. The last report was: {caption}")
+}
+
+/// A member's role or problem in a few words, and whether it is a problem.
+pub(crate) fn status(member: &Member, trend: Trend) -> (String, bool) {
+    let problem = match (&member.process, &member.report) {
+        (Some(Process::Removed), _) => return ("removed".into(), false),
+        (Some(Process::Killed), _) => "killed",
+        (Some(Process::Paused(_)), _) => "paused",
+        (Some(Process::Stopped(_)), _) => "stopped",
+        (_, None) if member.error.is_none() => return ("no report".into(), false),
+        (_, None) if member.name.is_empty() => "not started",
+        (_, None) => "no answer",
+        (_, Some(it)) if it.leader.is_none() && it.role == Role::Leader => "no majority",
+        (_, Some(it)) if it.leader.is_none() && it.role != Role::Candidate => "no leader",
+        (_, Some(it)) if it.disk.stalled_ms >= warnings::STALLED_MS => "disk stalled",
+        (_, Some(_)) if trend.lag.is_some() => "lags",
+        (_, Some(_)) if member.is_learner => return (role(Role::Learner).into(), false),
+        (_, Some(it)) => return (role(it.role).into(), false),
+    };
+    (problem.into(), true)
+}

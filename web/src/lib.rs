@@ -1,0 +1,32 @@
+//! The laboratory's page, and the components that the console shares with it.
+//!
+//! Two programs use this library: `web/laboratory` calls [`app::start`], and `web/console` draws a
+//! real cluster with the other public items. Yew draws the parts that change seldom, and [`paint`]
+//! those that move. The laboratory's cluster runs in workers, which only [`client`] uses.
+//!
+//! | module | holds |
+//! |---|---|
+//! | [`api`] | `window.coracle` |
+//! | [`app`] | the structure of the page |
+//! | [`components`] | the parts of the page |
+//! | [`pictures`] | keys, revisions, leases and the other pictures of ideas |
+//! | [`classroom`] | the front page and the lessons |
+//! | [`paint`], [`shapes`] | message dots, arcs, the clock |
+//! | [`words`] | labels and sentences |
+//! | [`state`] | the page's state, and its changes |
+//! | [`hooks`] | connects components to the state and the engine |
+//! | [`dom`] | the browser |
+//! | [`client`] | the engine |
+
+mod api;
+pub mod app;
+mod classroom;
+mod client;
+pub mod components;
+pub mod dom;
+pub mod hooks;
+mod paint;
+mod pictures;
+mod shapes;
+pub mod state;
+pub mod words;
