@@ -1,11 +1,12 @@
 //! `cargo xtask demo`: builds the page and the server, and runs `coracle demo` with them.
 //!
-//! The page comes first and is served at once, so that the visitor can use it while the server is
-//! built. Both are built with little optimisation. This process then becomes the
-//! demo, which serves the page at the same address if it had the usual port.
+//! The laboratory comes first and is served at once, so that the visitor can use it while the
+//! server and the console are built. All are built with little optimisation. This process then
+//! becomes the demo, which serves the page at the same address if it had the usual port.
 
+use std::fs;
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -48,7 +49,15 @@ pub(crate) fn demo(options: &Options) -> Result<()> {
     let build = Beside::start(command, &log)?;
     println!("    its progress is in {}", paths::shown(&log));
     build.finish()?;
+    let binary = own_copy(&binary)?;
     println!("    it is built for a quick start; `cargo build --release` makes the fast one");
+
+    if let Some(page) = &page {
+        println!("\n==> Building the console");
+        if let Err(error) = www::add_console(Build::Quick, page) {
+            println!("\nThe console cannot be shown: {error:#}");
+        }
+    }
 
     println!("\n==> Starting three members\n");
     let folder = options.data_dir.clone().unwrap_or_else(|| paths::target().join("demo"));
@@ -59,9 +68,22 @@ pub(crate) fn demo(options: &Options) -> Result<()> {
     Err(error).with_context(|| format!("{} does not start", binary.display()))
 }
 
-/// Builds and serves the page; returns its folder.
+/// Copies the binary to a path that no build writes; returns that path. The demo starts its binary
+/// again when it restarts a member, and a test run replaces the one in `target/debug`.
+fn own_copy(binary: &Path) -> Result<PathBuf> {
+    let folder = paths::target().join("demo-bin");
+    fs::create_dir_all(&folder)?;
+    // Another demo may be running the earlier copy, which can then be replaced but not written.
+    let unfinished = folder.join(format!("coracle.{}", std::process::id()));
+    fs::copy(binary, &unfinished).with_context(|| format!("cannot copy {}", binary.display()))?;
+    let copy = folder.join("coracle");
+    fs::rename(unfinished, &copy)?;
+    Ok(copy)
+}
+
+/// Builds and serves the laboratory; returns its folder.
 fn page() -> Result<PathBuf> {
-    let page = www::build(Build::Quick)?;
+    let page = www::build_laboratory(Build::Quick)?;
     let address = site::serve(&page, PAGE_PORT).or_else(|_| site::serve(&page, 0))?;
     println!("\nThe laboratory, with its own cluster in a browser tab: http://{address}/");
     Ok(page)
