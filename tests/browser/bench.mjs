@@ -1,6 +1,6 @@
 // Measures the laboratory for `cargo xtask bench --www`. CORACLE_SITE is the folder of the built
 // site, and CORACLE_REPORT the file for the results.
-import { readFile, readdir, stat, writeFile } from "node:fs/promises";
+import { readFile, readdir, writeFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { cpus, loadavg, release } from "node:os";
 import { extname, join } from "node:path";
@@ -41,13 +41,12 @@ async function fresh(work) {
   }
 }
 
-/// The files of the site, uncompressed and compressed as by a web server.
+/// The laboratory's files, uncompressed and compressed as by a web server.
 async function siteFiles() {
   const files = new Map();
-  for (const name of (await readdir(CORACLE_SITE, { recursive: true })).sort()) {
-    const path = join(CORACLE_SITE, name);
-    if (!(await stat(path)).isFile()) continue;
-    const raw = await readFile(path);
+  const listed = JSON.parse(await readFile(join(CORACLE_SITE, "files.json"), "utf8"));
+  for (const name of [...Object.keys(listed), "files.json"].sort()) {
+    const raw = await readFile(join(CORACLE_SITE, name));
     files.set(name, { raw: raw.length, body: brotliCompressSync(raw) });
   }
   return files;
