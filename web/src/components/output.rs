@@ -27,7 +27,9 @@ pub(crate) fn Output(props: &Props) -> Html {
         let whole = String::from_utf8_lossy(data);
         let shown = if *is_whole { whole.to_string() } else { words::cut_lines(&whole) };
         is_cut |= shown.len() < whole.len();
-        html! { <span {class}>{ shown }</span> }
+        // A table scrolls sideways, because wrapped rows would mix its columns.
+        let is_table = shown.lines().any(|line| line.starts_with("+--") && line.ends_with("-+"));
+        html! { <span class={classes!(class, is_table.then_some("has-table"))}>{ shown }</span> }
     };
     let pieces: Vec<Html> = run.output.iter().map(&mut piece).collect();
     let onclick = {
