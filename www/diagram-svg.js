@@ -1,6 +1,9 @@
 // Draws a stretch of a run as a space-time diagram. The SVG has no classes and no outside styles,
 // so that a saved copy looks the same in slides.
 
+import { Room } from "./diagram-room.js";
+import { stretchesOf } from "./diagram-stretches.js";
+
 /**
  * @typedef {{ from: number, to: number, width: number, height: number, zoom: number }} View
  * @typedef {{ key: string, time: number, text: string, element: SVGElement }} Item
@@ -9,6 +12,8 @@
 
 /** The width of the lines' names, the width of a letter, and the height of a row of text. */
 export const [NAMES, LETTER, ROW] = [62, 6.4, 15];
+/** The distance at which the state of a line is written again. */
+const REPEAT = 400;
 const FIRST_CLIENT = 11;
 /** @type {Record<string, string>} */
 const COLORS = {
@@ -50,7 +55,7 @@ export function describe({ label, result, revision, writes }) {
 }
 
 /**
- * The operations that contradict each other.
+ * The operations that contradict each other. The last one is wrong, and the others are evidence.
  * @type {(run: Run) => number[]}
  */
 export function culprits({ verdict }) {
@@ -84,8 +89,7 @@ function withoutRepeats(messages) {
 export class Drawing {
   /** What can be selected, in the order of time. @type {Item[]} */
   items = [];
-  /** The texts so far: left, right and baseline. @type {number[][]} */
-  texts = [];
+  room = new Room();
   /** The height of each line. @type {Map<number, number>} */
   lines = new Map();
 
@@ -104,10 +108,11 @@ export class Drawing {
     this.layer = add(this.svg, "g");
     this.labels = add(this.svg, "g", { "pointer-events": "none" });
     this.names = this.frame(NAMES);
+    for (const message of this.messages) this.room.addArrow(this.arrowOf(message));
     this.drawAxis();
     for (const [id, y] of this.lines) this.drawLine(id, y);
-    this.drawFaults();
     this.drawOperations();
+    this.drawFaults();
     for (const message of this.messages) this.drawMessage(message);
     this.items.sort((one, other) => one.time - other.time);
   }
@@ -156,6 +161,7 @@ export class Drawing {
     const top = isClient(ids[0]) ? 3.6 * ROW : 2.6 * ROW;
     const room = (this.view.height - top - 26) / Math.max(ids.length - 1, 1);
     const step = Math.min(Math.max(room, 19), 110);
+    this.step = step;
     for (const [at, id] of ids.entries()) this.lines.set(id, top + at * step);
     this.height = Math.floor(top + Math.max(ids.length - 1, 0) * step + 26);
   }
@@ -170,19 +176,22 @@ export class Drawing {
   }
 
   /**
-   * Writes a text at the first of these heights where it covers no other one, or omits it.
-   * @type {(text: string, x: number, heights: number[], color?: string, isBare?: boolean) => void}
+   * Writes a text at the first place where it covers no other text and no arrow, or returns false.
+   * It may move right until it begins at `last`.
+   * @type {(text: string, x: number, heights: number[],
+   *   options?: { color?: string, isBare?: boolean, last?: number }) => boolean}
    */
-  write(text, x, heights, color = "ink", isBare = false) {
+  write(text, x, heights, { color = "ink", isBare = false, last = x } = {}) {
     const width = text.length * LETTER;
-    const left = Math.max(NAMES, Math.min(x, this.width - width));
-    const y = heights.find((y) => this.texts.every(([from, to, other]) =>
-      to < left || from > left + width || Math.abs(other - y) >= 12));
-    if (y === undefined) return;
-    this.texts.push([left, left + width, y]);
+    /** @type {(left: number) => number} */
+    const inside = (left) => Math.max(NAMES, Math.min(left, this.width - width));
+    const place = this.room.take({ first: inside(x), last: inside(last), heights, width });
+    if (place === undefined) return false;
+    const { left, y } = place;
     const halo = { stroke: this.color("panel"), "stroke-width": 3, "stroke-linejoin": "round" };
     if (!isBare) add(this.labels, "text", { x: left, y, ...halo }, text);
     add(this.labels, "text", { x: left, y, fill: this.color(color) }, text);
+    return true;
   }
 
   /** @type {(key: string, time: number, text: string) => SVGElement} */
@@ -201,7 +210,8 @@ export class Drawing {
         add(this.layer, "rect", { ...area, fill: this.color("sunken") });
       }
       const text = `|${seconds(time)}    `;
-      if (x + text.length * LETTER < this.width) this.write(text, x, [this.height - 3], "soft");
+      if (x + text.length * LETTER >= this.width) continue;
+      this.write(text, x, [this.height - 3], { color: "soft" });
     }
   }
 
@@ -210,22 +220,29 @@ export class Drawing {
     const name = clip(nameOf(this.run, id), 8);
     add(this.names, "text", { x: 6, y: y + 4, fill: this.color("ink"), "font-weight": "bold" }, name);
     add(this.layer, "path", { d: `M${NAMES} ${y}H${this.width}`, stroke: this.color("line") });
-    const states = this.run.states.filter((it) => it.id === id);
-    for (const [at, { time_ms: from, state, term }] of states.entries()) {
-      const to = states[at + 1]?.time_ms ?? this.view.to;
+    for (const { from, to, state, term, cut } of stretchesOf(this.run, id)) {
       const [x, width] = [this.x(from), this.x(to) - this.x(from)];
       if (width <= 0 || state === "removed") continue;
       const isOff = ["down", "stopped", "paused", "starting"].includes(state);
       const isFirst = /^(leader|holding|leading)/.test(state);
       const tint = this.color(isOff ? "soft" : isClient(id) ? "lease" : `term-${Number(term) % 7}`);
-      const border = { stroke: tint, "stroke-dasharray": isOff ? "2 3" : "none" };
+      const isBroken = Boolean(cut) || /down|paused/.test(state);
+      const stroke = isBroken ? this.color("bad") : tint;
+      const border = { stroke, "stroke-dasharray": isOff ? "2 3" : "none" };
       const fill = { fill: tint, "fill-opacity": isOff ? 0 : isFirst ? 0.5 : 0.16 };
       add(this.layer, "rect", { x, y: y - 7, width, height: 14, ...fill, ...border });
-      const texts = isOff || isClient(id) ? [state] : [`${state}, term ${term}`, `t${term}`];
-      const text = texts.find((it) => it.length * LETTER + 4 < width);
+      if (isBroken) {
+        const d = `M${x} ${y + 7}${"l7 -14m0 14".repeat(Math.floor(width / 7))}`;
+        add(this.layer, "path", { d, stroke, "stroke-opacity": 0.3, "data-broken": String(id) });
+      }
+      const own = isOff || isClient(id) ? [state] : [`${state}, term ${term}`, `t${term}`];
+      const texts = cut && !isOff ? [`${cut}: ${own[0]}`, cut] : own;
       // It is repeated, because only a part of a long diagram is visible.
-      for (let left = 3; text && left + text.length * LETTER < width; left += 300) {
-        this.write(text, x + left, [y + 4], "ink", true);
+      for (let left = x + 3; left < x + width; left += REPEAT) {
+        (left === x + 3 ? texts : texts.slice(0, 1)).some((text) => {
+          const last = Math.min(left + REPEAT, x + width) - text.length * LETTER - 1;
+          return last >= left && this.write(text, left, [y + 4], { isBare: true, last });
+        });
       }
     }
     const beats = this.run.heartbeats.filter(([time, of]) => of === id && this.overlaps(time, time));
@@ -240,42 +257,59 @@ export class Drawing {
       const item = this.item(`fault-${at}`, time, text);
       add(item, "path", { ...line, "stroke-dasharray": "4 3" });
       add(item, "path", { ...line, "stroke-width": 8, "stroke-opacity": 0 });
-      this.write(clip(text, 44), this.x(time) + 3, [12, 25], "bad");
+      this.write(clip(text, 44), this.x(time) + 3, [12, 25], { color: "bad" });
     }
   }
 
   drawOperations() {
-    const wrong = culprits(this.run);
+    const named = culprits(this.run);
     const order = this.run.verdict.order?.filter((at) => this.operations.some(([it]) => it === at));
-    const isWrong = (/** @type {[number, RunOperation]} */ [at]) => Number(wrong.includes(at));
-    for (const [at, it] of this.operations.toSorted((a, b) => isWrong(b) - isWrong(a))) {
+    // The operations of the verdict get the first places for their labels.
+    for (const [at, it] of this.operations.toSorted(([a], [b]) => named.indexOf(b) - named.indexOf(a))) {
       const open = this.operations.filter(([before, other]) =>
         before < at && other.client === it.client && (other.ended_ms ?? Infinity) > it.begun_ms);
       const [x, y] = [this.x(it.begun_ms), this.lines.get(it.client)];
       const width = Math.max(this.x(it.ended_ms ?? Infinity) - x, 3);
-      const color = wrong.includes(at) ? "bad" : "accent";
+      const color = named.at(-1) === at ? "bad" : order || named.includes(at) ? "accent" : "soft";
       const result = it.revision === "0" ? (it.result ?? "no answer yet") : `revision ${it.revision}`;
       const text = `${nameOf(this.run, it.client)} at node ${it.node}: ${describe(it)} (${result}).`;
       add(this.item(`operation-${at}`, it.ended_ms ?? it.begun_ms, text), "rect", {
         x, y: y - (it.client ? 13 : 8) + (open.length % 3) * 8, width, height: 7, rx: 2,
         stroke: this.color(color), fill: this.color(it.revision === "0" ? "panel" : color),
       });
-      const mark = order?.includes(at) ? `${order.indexOf(at) + 1}. ` : color === "bad" ? "✗ " : "";
-      this.write(mark + describe(it), x, [y - 15, y + 13, y - 28], color);
+      let mark = order?.includes(at) ? `${order.indexOf(at) + 1}. ` : "";
+      if (named.includes(at)) mark = color === "bad" ? "✗ " : "evidence: ";
+      const heights = [y - 15, y + 13, y - 28];
+      // The label may move as long as it stays beside its bar; then only its mark is tried.
+      [mark + describe(it), mark.replace(/:? $/, "")].filter(Boolean).some((label) =>
+        this.write(label, x, heights, { color, last: x + width }) ||
+        this.write(label, x - label.length * LETTER - 4, heights, { color, last: x }));
     }
   }
 
-  /** @type {(message: RunMessage) => void} */
-  drawMessage({ id, from, to, kind, answer, sent_ms, arrives_ms, lost, name, fields, text }) {
+  /**
+   * The visible part of a message's way. A lost one ends in the gap before its receiver, after it
+   * has passed all other lines.
+   * @type {(message: RunMessage) => import("./diagram-room.js").Arrow & { last: number }}
+   */
+  arrowOf({ from, to, sent_ms, arrives_ms, lost }) {
     const [start, end] = [this.lines.get(from), this.lines.get(to)];
     const rim = Math.sign(end - start) * 7;
-    const point = (/** @type {number} */ time) => [
-      this.x(time),
-      start + rim + (end - start - 2 * rim) * (time - sent_ms) / (arrives_ms - sent_ms || 1),
-    ];
+    const tip = end - (lost ? (Math.sign(rim) * this.step) / 2 : rim);
     const last = lost ? (sent_ms + arrives_ms) / 2 : arrives_ms;
-    const [[x1, y1], [x2, y2]] = [Math.max(sent_ms, this.view.from), Math.min(last, this.view.to)]
-      .map(point);
+    const begun = Math.max(sent_ms, this.view.from);
+    const ended = Math.min(last, this.view.to);
+    /** @type {(time: number) => number} */
+    const y = (time) => start + rim + (tip - start - rim) * (time - sent_ms) / (last - sent_ms || 1);
+    return { x1: this.x(begun), y1: y(begun), x2: this.x(ended), y2: ended < last ? y(ended) : tip, last };
+  }
+
+  /** @type {(message: RunMessage) => void} */
+  drawMessage(message) {
+    const { id, from, to, kind, answer, sent_ms, lost, name, fields, text } = message;
+    const { x1, y1, x2, y2, last } = this.arrowOf(message);
+    const start = this.lines.get(from);
+    const rim = Math.sign(this.lines.get(to) - start) * 7;
     const way = `${name} from ${nameOf(this.run, from)} to ${nameOf(this.run, to)}`;
     const content = fields.map((field) => field.join(" ")).join(", ");
     const about = `${way}: ${content}. ${text ?? ""}${lost ? " The message is lost." : ""}`;
@@ -295,7 +329,10 @@ export class Drawing {
     const label = isNo ? "no" : answer || kind === "client" ? "" : name;
     // A broadcast has one label.
     if (label && this.named !== `${from} ${sent_ms} ${label}`) {
-      this.write(label, x1 + 3, [start + 4 + 2 * rim, start + 4 - 2 * rim], isNo ? "bad" : "soft");
+      const heights = [start + 4 + 2 * rim, start + 4 - 2 * rim];
+      const look = { color: isNo ? "bad" : "soft" };
+      const before = x1 - label.length * LETTER - 4;
+      [x1 + 3, before, x1 + 12].some((x) => this.write(label, x, heights, look));
       this.named = `${from} ${sent_ms} ${label}`;
     }
   }

@@ -9,7 +9,8 @@ import { Drawing, culprits, describe, nameOf, seconds } from "./diagram-svg.js";
 /** The least pause between two drawings, in milliseconds. */
 const PAUSE_MS = 120;
 const LEGEND = "Time runs to the right, and is shortened in the shaded strips. " +
-  "Dashed arrows are answers, × is a lost message, and small ticks are heartbeats. " +
+  "Dashed arrows are answers, and small ticks are heartbeats. " +
+  "A lost message ends with × before its receiver. A hatched node is cut off, down or paused. " +
   "Probes, and repetitions of a lost message, are omitted.";
 const CONTENT = `
   <div class="diagram-bar">
@@ -33,8 +34,20 @@ const CONTENT = `
     aria-label="Space-time diagram. The left and right arrow keys go through its events."></div>
   <p data-testid="diagram-about" role="status"></p>`;
 
-/** @type {(run: Run) => string} */
-function verdict(run) {
+/**
+ * The time at which a drawing from `from` must begin to have the evidence for a wrong operation.
+ * @type {(run: Run, from: number) => number}
+ */
+function withEvidence(run, from) {
+  const found = culprits(run).map((at) => run.operations[at]);
+  return found.at(-1)?.ended_ms >= from ? Math.min(from, ...found.map((it) => it.begun_ms)) : from;
+}
+
+/**
+ * It names only operations in the stretch that is drawn.
+ * @type {(run: Run, stretch: { from: number, to: number }) => string}
+ */
+function verdict(run, { from, to }) {
   const { order, missed, reused } = run.verdict;
   if (order?.length === 0) return "";
   if (order) {
@@ -42,6 +55,9 @@ function verdict(run) {
     return `✓ Linearizable${scope}: the numbers are an order that explains all answers.`;
   }
   const found = culprits(run).map((at) => run.operations[at]);
+  if (found.some((it) => (it.ended_ms ?? Infinity) < from || it.begun_ms > to)) {
+    return "✗ Not linearizable, because of an operation outside this stretch of the run.";
+  }
   const names = found.map((it) => `“${describe(it)}”${it.client ? ` of ${nameOf(run, it.client)}` : ""}`);
   const [first, last] = [found[0], found.at(-1)];
   let reason = "has a value that no client wrote";
@@ -107,14 +123,19 @@ class SpaceTime extends HTMLElement {
     await Promise.resolve();
     while (this.isStale && this.isConnected && this.dataset.version) {
       this.isStale = false;
-      const [from, to] = [this.bound("from", Number(this.dataset.since)), this.bound("to", Infinity)];
+      const since = Number(this.dataset.since);
+      const from = this.bound("from", this.drawing ? withEvidence(this.drawing.run, since) : since);
+      const to = this.bound("to", Infinity);
       const asked = [window.coracle.diagram(from, to + 1), window.coracle.clients()];
       // The page says why if the engine has ended.
       const [run, clients] = await Promise.all(asked).catch(() => []);
       const begun = performance.now();
       // The page may have removed the element meanwhile, which then has no size.
       const isWanted = this.isConnected && this.dragged === undefined;
-      if (run && isWanted) this.draw({ ...run, clients }, from, to);
+      if (run && isWanted) {
+        this.draw({ ...run, clients }, from, to);
+        this.isStale ||= !Object.is(from, this.bound("from", withEvidence(run, since)));
+      }
       await new Promise((go) => setTimeout(go, PAUSE_MS + 4 * (performance.now() - begun)));
     }
     this.ariaBusy = "false";
@@ -132,7 +153,8 @@ class SpaceTime extends HTMLElement {
     const from = Math.min(to, Math.max(wanted, run.kept_from_ms, run.messages_from_ms));
     const hasBars = run.operations.some((it) => it.begun_ms >= from) || !run.verdict.order;
     const cut = from > wanted ? ` Too many messages: it begins at ${seconds(from)}.` : "";
-    this.find("verdict").textContent = ((hasBars && verdict(run)) || "The run over time. A click in it shows that moment.") + cut;
+    const text = hasBars && verdict(run, { from, to });
+    this.find("verdict").textContent = (text || "The run over time. A click in it shows that moment.") + cut;
     this.find("verdict").dataset.linearizable = String(Boolean(run.verdict.order));
     this.find("now").hidden = !moment;
     const { scrollLeft, clientWidth, clientHeight } = area;
@@ -235,7 +257,7 @@ class SpaceTime extends HTMLElement {
     const drawing = new Drawing(run, slide, (name) => style.getPropertyValue(`--${name}`).trim());
     const shown = drawing.operations.map(([at]) => at);
     const isJudged = shown.length > 0 && culprits(run).every((at) => shown.includes(at));
-    const file = drawing.toFile([isJudged ? verdict(run) : "", LEGEND]);
+    const file = drawing.toFile([isJudged ? verdict(run, view) : "", LEGEND]);
     const href = URL.createObjectURL(new Blob([file], { type: "image/svg+xml" }));
     Object.assign(document.createElement("a"), { href, download: "space-time.svg" }).click();
     setTimeout(() => URL.revokeObjectURL(href), 60_000);

@@ -115,6 +115,41 @@ test("the diagram names a stale read, goes to a message, and is saved", async (t
   assert.doesNotMatch(file, /var\(|RequestVote/);
 });
 
+/// Runs in the page: what a diagram shows, measured in its drawn elements.
+function drawn(area) {
+  const texts = [...area.querySelectorAll("text[fill]")];
+  const covers = (text, line) => {
+    const box = text.getBBox();
+    const points = Array.from({ length: line.getTotalLength() }, (_, at) => line.getPointAtLength(at));
+    return points.some(({ x, y }) =>
+      x > box.x && x < box.x + box.width && y > box.y + 2 && y < box.y + box.height - 2);
+  };
+  const lines = [...area.querySelectorAll("line")];
+  const heightOf = (name) => texts.find((it) => it.textContent === name).y.baseVal[0].value;
+  const lost = lines.filter((it) => /node 1 to node 3.*is lost/s.test(it.parentElement.textContent));
+  const isBefore3 = ({ y2 }) => y2.baseVal.value > heightOf("node 2") && y2.baseVal.value < heightOf("node 3");
+  return {
+    covering: texts.filter((text) => lines.some((line) => covers(text, line))).map((it) => it.textContent),
+    crosses: [...new Set(lost.map(isBefore3))],
+    broken: [...new Set([...area.querySelectorAll("[data-broken]")].map((it) => it.dataset.broken))],
+    marked: texts.flatMap((it) => it.textContent.match(/^(✗|evidence:) \w+/g) ?? []),
+  };
+}
+
+test("the diagram marks the cut node and the wrong read, and no label covers an arrow", async (t) => {
+  const link = "#lesson=challenges&step=stale-read&moves=isolate-3,write-1,peek-3";
+  const page = await open(await browser(t, { ...QUICK, viewport: { width: 1440, height: 900 } }), link);
+  await is(page, "stale-read", "done");
+  await id(page, "diagram-verdict").getByText("began after").waitFor();
+  const expected = { covering: [], crosses: [true], broken: ["3"], marked: ["✗ get", "evidence: put"] };
+  assert.deepEqual(await id(page, "diagram-area").evaluate(drawn), expected);
+  const { operations } = await page.evaluate(() => coracle.diagram());
+  await id(page, "diagram-tools").click();
+  await id(page, "diagram-from").fill(String((operations.at(-1).begun_ms + 1) / 1000));
+  await id(page, "diagram-from").blur();
+  await id(page, "diagram-verdict").getByText("outside this stretch").waitFor();
+});
+
 test("the grid shows terms, and what the leader knows of a node that is down", async (t) => {
   const page = await open(await browser(t), "#course");
   await begin(page, "raft-logs", "missing-entries");

@@ -74,6 +74,7 @@ interface Run {
   omitted_operations: number;
   clients: { id: number; name: string }[];
   states: { time_ms: number; id: number; state: string; term: string }[];
+  cuts: { time_ms: number; links: [number, number][] }[];
   heartbeats: [number, number][];
   faults: { time_ms: number; text: string }[];
   messages: RunMessage[];

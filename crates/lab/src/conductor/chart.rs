@@ -21,6 +21,13 @@ const RECENT: usize = 300;
 /// The maximum number of exchanges in a diagram.
 const SHOWN: usize = 600;
 
+/// The directions of links that are cut from a time on, each as its sender and its receiver.
+#[derive(serde::Serialize)]
+struct Cuts {
+    time_ms: f64,
+    links: Vec<[NodeNumber; 2]>,
+}
+
 #[derive(Default)]
 pub(super) struct Chart {
     exchanges: VecDeque<Exchange>,
@@ -31,6 +38,7 @@ pub(super) struct Chart {
     states: VecDeque<(Nanos, NodeNumber, String, u64)>,
     latest_states: BTreeMap<NodeNumber, (String, u64)>,
     faults: VecDeque<Record>,
+    cuts: VecDeque<Cuts>,
     /// The refused votes of this round, until their answers are sent.
     refusals: Vec<Record>,
     /// By leader and follower, with the leader's term.
@@ -216,6 +224,11 @@ impl Conductor {
         let mut lab = self.labelled_lab();
         let Some(chart) = self.recorder.as_mut().map(|it| &mut it.chart) else { return };
         chart.refusals.clear();
+        let links: Vec<_> =
+            lab.links.iter().filter(|it| it.cut).map(|it| [it.from, it.to]).collect();
+        if chart.cuts.back().is_none_or(|latest| latest.links != links) {
+            push(&mut chart.cuts, KEPT, Cuts { time_ms: millis(self.now), links });
+        }
         for node in &lab.nodes {
             let is_up = node.condition == Condition::Up;
             let state = if is_up { node.role.name() } else { node.condition.name() };
@@ -262,6 +275,7 @@ impl Conductor {
         json["kept_from_ms"] = millis(chart.begin()).into();
         json["messages_from_ms"] = millis(begin).into();
         json["states"] = chart.states.iter().map(state).collect();
+        json["cuts"] = json!(chart.cuts);
         json["heartbeats"] = beats.map(|(at, node)| json!([millis(*at), node])).collect::<Value>();
         let exchanges = inside[omitted..].iter().copied().cloned().collect();
         Diagram {
