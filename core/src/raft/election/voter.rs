@@ -62,7 +62,8 @@ impl<R: AsyncRuntime> Consensus<R> {
         let mut answer = vote_response(answer.await?);
         // This member may have begun to stand meanwhile.
         voter.stands = self.voter().stands;
-        if let Some(why) = voter.judge_pre_vote(&asked, &answer) {
+        let veto = || self.context.vetoes_pre_vote(&asked).then_some(VoteRefusal::MayLackEntries);
+        if let Some(why) = voter.judge_pre_vote(&asked, &answer).or_else(veto) {
             if asked.leader_ended && matches!(why, VoteRefusal::OlderLog { .. }) {
                 self.repeat_failover();
             }
