@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::condition::Condition;
 use crate::script::Instruction;
+use crate::symbol::{Focus, Symbol};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lesson {
@@ -20,6 +21,13 @@ pub struct Lesson {
     /// The text before the first step.
     pub intro: Vec<Text>,
     pub steps: Vec<Step>,
+}
+
+impl Lesson {
+    /// The symbols of a step, unless neither it nor a step before it has chosen any.
+    pub fn symbols(&self, step: usize) -> Option<&[Symbol]> {
+        self.steps[..=step].iter().rev().find_map(|step| step.task.symbols.as_deref())
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +55,11 @@ pub struct Task {
     /// The pictures that the author has chosen. It is empty if the page chooses them.
     #[serde(default)]
     pub show: Vec<Picture>,
+    /// Without them, it has those of the step before.
+    #[serde(default)]
+    pub symbols: Option<Vec<Symbol>>,
+    #[serde(default)]
+    pub focus: Focus,
     pub predict: Option<Prediction>,
     /// The learner reaches them one after the other, except those with [`Goal::any_order`].
     /// A step that is only read has none, and then no solution and no mistake.

@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | [`lesson`] | a lesson, its steps and its text | |
 //! | [`script`] | scripts | |
+//! | [`symbol`] | the parts of the picture that a step draws | |
 //! | [`condition`] | the conditions of goals | |
 //! | [`read`] | converts Markdown to a lesson, or to a list of mistakes | `read` |
 //! | [`play`] | prepares a step's cluster, and checks its goals | `play` |
@@ -20,5 +21,6 @@ pub mod play;
 #[cfg(feature = "read")]
 pub mod read;
 pub mod script;
+pub mod symbol;
 
 pub use lesson::Lesson;

@@ -18,6 +18,7 @@
 //! | [`facts`] | conditions that only the nodes can check: keys, leases, watches |
 //! | [`feedback`] | what an attempt did, in words |
 //! | [`story`], [`challenge`] | the stops of a story; the moves of a challenge |
+//! | [`recording`] | the recorded frames of a story |
 //! | [`check`] | plays a script as a learner, to check a lesson |
 
 pub mod challenge;
@@ -31,6 +32,7 @@ mod miss;
 mod nodes;
 mod output;
 mod reads;
+pub mod recording;
 mod service;
 pub mod story;
 mod transcript;

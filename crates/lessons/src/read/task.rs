@@ -14,10 +14,11 @@ use super::{Problem, json};
 use crate::condition::Condition;
 use crate::lesson::{Goal, PICTURES_MAX, Picture, Prediction, Stop, Task, Text};
 use crate::script::{Instruction, runs_on};
+use crate::symbol::{Focus, Symbol};
 
 const MARK: &str = "#|";
 const KNOWN: &str = "step, setup, incident, do, show, predict, goal, advice, stuck, wait, hint, \
-                     solution, mistake, play, expect, challenge";
+                     solution, mistake, play, expect, challenge, symbols, focus";
 /// The options that only a step with a goal can have.
 const OF_GOALS: &[&str] =
     &["challenge", "predict", "goal", "advice", "stuck", "wait", "hint", "solution", "mistake"];
@@ -49,6 +50,8 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
         incident: options.take_if_there("incident", incident, problems),
         scene: options.take_if_there("do", scene, problems).unwrap_or_default(),
         show: options.take_if_there("show", pictures, problems).unwrap_or_default(),
+        symbols: options.take_if_there("symbols", symbols, problems),
+        focus: options.take_if_there("focus", focus, problems).unwrap_or_default(),
         ..Task::default()
     };
     // A step without these options is only read.
@@ -108,6 +111,15 @@ fn pictures(value: Value) -> Result<Vec<Picture>, String> {
         true => Ok(pictures),
         false => Err(wanted),
     }
+}
+
+fn symbols(value: Value) -> Result<Vec<Symbol>, String> {
+    let wanted = "a list such as [you, roles, logs]";
+    typed(Value::Sequence(list(value))).map_err(|error| format!("{wanted}; {error}"))
+}
+
+fn focus(value: Value) -> Result<Focus, String> {
+    typed(value).map_err(|error| format!("{{nodes: [1, 2], part: logs}}, or one of both; {error}"))
 }
 
 /// Parses a script without commands that run until they are interrupted.

@@ -9,11 +9,13 @@ use coracle_lab::protocol::{
 };
 use coracle_lessons::play::check::Terminal;
 use coracle_lessons::play::goals::Ran;
+use coracle_lessons::play::recording::LatestCall;
 use coracle_lessons::play::{Laboratory, Transcript};
 use coracle_lessons::script::{Command, runs_on};
 use coracle_sim::laboratory;
 
 use crate::is_verbose;
+use crate::recordings::Recorder;
 
 /// The first number of the test's commands. The laboratory's own ones are lower.
 const FIRST_COMMAND: u64 = 1_000_000_000;
@@ -57,11 +59,35 @@ pub(crate) struct Bench {
     laboratory: RefCell<Option<laboratory::Laboratory>>,
     typed: RefCell<Vec<Typed>>,
     next: Cell<u64>,
+    boot: fn(Settings) -> laboratory::Laboratory,
+    /// While it is set, it gets a frame for each millisecond.
+    pub(crate) recorder: RefCell<Option<Recorder>>,
 }
 
 impl Bench {
     pub(crate) fn new() -> Bench {
-        Bench { laboratory: None.into(), typed: RefCell::default(), next: FIRST_COMMAND.into() }
+        Bench {
+            laboratory: None.into(),
+            typed: RefCell::default(),
+            next: FIRST_COMMAND.into(),
+            boot: laboratory::Laboratory::new,
+            recorder: None.into(),
+        }
+    }
+
+    /// Its entries and messages have the labels that the page shows.
+    pub(crate) fn with_pictures() -> Bench {
+        Bench { boot: laboratory::Laboratory::with_pictures, ..Bench::new() }
+    }
+
+    pub(crate) async fn record(&self) {
+        let call = LatestCall::of(self).await;
+        for report in self.with(|it| it.conductor.reports(true)) {
+            match (report, &mut *self.recorder.borrow_mut()) {
+                (Report::Frame(frame), Some(recorder)) => recorder.add(*frame, call.clone()),
+                (report, _) => self.take(report),
+            }
+        }
     }
 
     /// Uses the laboratory, and then passes its reports to the learner's commands.
@@ -124,7 +150,7 @@ impl Bench {
 impl Laboratory for Bench {
     async fn start(&self, settings: Settings) -> Result<(), String> {
         self.typed.take();
-        self.laboratory.replace(Some(laboratory::Laboratory::new(settings)));
+        self.laboratory.replace(Some((self.boot)(settings)));
         self.with(|it| it.conductor.request(Request::Lesson(LessonMode::Running)));
         self.say("start");
         Ok(())
@@ -147,7 +173,14 @@ impl Laboratory for Bench {
     }
 
     async fn run(&self, millis: u32) -> Result<(), String> {
-        self.with(|it| it.run(millis.into()));
+        if self.recorder.borrow().is_none() {
+            self.with(|it| it.run(millis.into()));
+            return Ok(());
+        }
+        for _ in 0..millis {
+            self.record().await;
+            self.with(|it| it.run(1));
+        }
         Ok(())
     }
 

@@ -6,6 +6,7 @@
 mod answers;
 mod bench;
 mod incidents;
+mod recordings;
 mod texts;
 
 use std::path::PathBuf;

@@ -1,0 +1,111 @@
+//! The recording of a story, from which the page shows any moment without running the nodes.
+//!
+//! A test records it from the real nodes, and fails if the committed file differs. Only the page of
+//! the same commit reads the file, so its format has no number: postcard, deflate and base64.
+
+use std::io::{Read, Write};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use coracle_lab::looks::activity::Call;
+use coracle_lab::looks::{Look, Seen};
+use coracle_lab::protocol::{Flight, Lab, Nanos};
+use flate2::Compression;
+use flate2::read::DeflateDecoder;
+use flate2::write::DeflateEncoder;
+use serde::{Deserialize, Serialize};
+
+use super::check::Terminal;
+use super::goals::Ran;
+use crate::lesson::{Lesson, Picture, Task};
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Recording {
+    /// The result of [`scripts`] in JSON.
+    pub scripts: String,
+    /// One for each stop.
+    pub clips: Vec<Clip>,
+}
+
+/// The movement of one stop.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Clip {
+    pub start: Nanos,
+    pub end: Nanos,
+    /// The state at the start, and after each millisecond in which it has changed.
+    pub stills: Vec<Still>,
+    pub flights: Vec<Flight>,
+}
+
+/// What the picture shows at one moment, without the messages.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Still {
+    pub lab: Lab,
+    pub call: Option<LatestCall>,
+}
+
+/// The latest call of the terminal.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct LatestCall {
+    pub call: Call,
+    /// Whether its command still runs.
+    pub is_running: bool,
+}
+
+/// The parts of a lesson that determine its run.
+pub fn scripts(lesson: &Lesson) -> Vec<Task> {
+    let scripts = |task: &Task| Task {
+        setup: task.setup.clone(),
+        scene: task.scene.clone(),
+        stop: task.stop.clone(),
+        ..Task::default()
+    };
+    lesson.steps.iter().map(|step| scripts(&step.task)).collect()
+}
+
+/// Whether a lesson is a story whose pictures need only what a recording has.
+pub fn can_be_recorded(lesson: &Lesson) -> bool {
+    let is_recorded = |picture: &Picture| matches!(picture, Picture::Cluster | Picture::Logs);
+    lesson.steps.iter().all(|it| it.task.stop.is_some() && it.task.show.iter().all(is_recorded))
+}
+
+impl Recording {
+    /// Returns `None` if the file is damaged, or if the scripts of `lesson` have been edited.
+    pub fn read(file: &str, lesson: &Lesson) -> Option<Recording> {
+        let compressed = STANDARD.decode(file.trim()).ok()?;
+        let mut bytes = Vec::new();
+        DeflateDecoder::new(compressed.as_slice()).read_to_end(&mut bytes).ok()?;
+        let recording: Recording = coracle_lab::decode(&bytes).ok()?;
+        let recorded: Vec<Task> = serde_json::from_str(&recording.scripts).ok()?;
+        (recorded == scripts(lesson)).then_some(recording)
+    }
+
+    /// The content of the file.
+    ///
+    /// # Errors
+    /// If the recording cannot be encoded.
+    pub fn write(&self) -> std::io::Result<String> {
+        let mut encoder = DeflateEncoder::new(Vec::new(), Compression::best());
+        encoder.write_all(&coracle_lab::encode(self).map_err(std::io::Error::other)?)?;
+        Ok(STANDARD.encode(encoder.finish()?) + "\n")
+    }
+}
+
+impl Clip {
+    /// The state at this time, or the first one if the time is before the start.
+    pub fn still(&self, time: Nanos) -> &Still {
+        let count = self.stills.partition_point(|still| still.lab.time <= time);
+        &self.stills[count.saturating_sub(1)]
+    }
+}
+
+impl LatestCall {
+    pub async fn of(terminal: &impl Terminal) -> Option<LatestCall> {
+        let Ok(Seen::Activity(activity)) = terminal.look(Look::Activity).await else { return None };
+        let runs = terminal.runs();
+        activity.calls.into_iter().rev().find_map(|call| {
+            let run = runs.iter().find(|run| Some(run.id()) == call.origin.command)?;
+            Some(LatestCall { call, is_running: run.code().is_none() })
+        })
+    }
+}
