@@ -11,7 +11,7 @@
 //! | [`components`] | the parts of the page |
 //! | [`pictures`] | keys, revisions, leases and the other pictures of ideas |
 //! | [`classroom`] | the front page and the lessons |
-//! | [`paint`], [`shapes`] | message dots, arcs, the clock |
+//! | [`paint`], [`shapes`], [`tags`] | messages and their labels, arcs, the clock |
 //! | [`words`] | labels and sentences |
 //! | [`state`] | the page's state, and its changes |
 //! | [`hooks`] | connects components to the state and the engine |
@@ -29,4 +29,5 @@ mod paint;
 mod pictures;
 mod shapes;
 pub mod state;
+mod tags;
 pub mod words;

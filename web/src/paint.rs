@@ -10,14 +10,13 @@ use crate::dom::canvas::{Canvas, Ink, Shape};
 use crate::hooks::Visitor;
 use crate::state::flights::{Dot, Moment, Placed};
 use crate::state::geometry::{Geometry, Point};
-use crate::state::{Selection, State};
-use crate::words::raft;
+use crate::state::held::Hold;
+use crate::state::playback::{Control, Playback};
+use crate::state::{Msg, Selection, State};
+use crate::tags::{self, Tag};
 use crate::{dom, shapes};
 
 pub(crate) const CANVAS: &str = "message-canvas";
-/// The element whose children show the messages with labels, and their number.
-pub(crate) const TAGS: &str = "message-tags";
-pub(crate) const TAGS_MAX: usize = 16;
 pub(crate) const CLOCK: &str = "clock";
 /// The minimum interval between two pictures at full speed, in milliseconds. Movements cannot be
 /// followed then, and the cluster needs the processor.
@@ -25,6 +24,8 @@ const RACING_MS: f64 = 95.0;
 /// The interval between two pictures while nothing moves, in milliseconds. They follow the system's
 /// colours and the screen's resolution, which are not part of the state.
 const STILL_MS: u32 = 500;
+/// A recording advances by at most this between two pictures, so it waits while its tab is hidden.
+const ADVANCE_MS_MAX: f64 = 100.0;
 /// The length of a complete arc, in its own units.
 pub(crate) const ARC_LENGTH: f64 = 1000.0;
 
@@ -40,6 +41,11 @@ struct Mark {
     kind: MessageKind,
     is_answer: bool,
     is_picked: bool,
+    /// The beginning of its way, and its direction in radians.
+    start: Point,
+    heading: f64,
+    /// Whether a label stands for it. The canvas then has the way that it has come.
+    has_tag: bool,
 }
 
 struct Painter {
@@ -80,6 +86,10 @@ pub(crate) fn start(visitor: Visitor) {
             let _ = dom::animation_frame().await;
             let change = visitor.store.next_change();
             visitor.react();
+            if visitor.store.read().playback().is_some_and(Playback::is_playing) {
+                let passed = (dom::now() - painter.painted).min(ADVANCE_MS_MAX);
+                visitor.store.dispatch_all([Msg::Hold(Hold::Control(Control::Advance(passed)))]);
+            }
             let is_moving = painter.repaint(&visitor.store.read());
             // Each animation frame costs processor time, even if it draws nothing.
             if !is_moving {
@@ -103,7 +113,7 @@ impl Painter {
         // A popover follows its element when the page scrolls.
         let has_popover = dom::element(POPOVER).is_some();
         let is_advancing = is_racing || now.time != soon.time;
-        is_advancing || has_popover || state.flights.dots(state.heartbeats).any(moves)
+        is_advancing || has_popover || state.dots().into_iter().any(moves)
     }
 
     fn paint(&mut self, state: &State, real: f64) {
@@ -135,26 +145,30 @@ impl Painter {
             Some(Selection::Message(flight)) => Some(flight.id),
             _ => None,
         };
-        let (mut marks, mut areas) = (Vec::new(), Vec::new());
-        let mut tagged: Vec<(&Dot, Placed, String)> = Vec::new();
-        for dot in state.flights.dots(state.heartbeats).rev() {
+        let mut marks = Vec::new();
+        let mut tagged: Vec<Tag> = Vec::new();
+        for dot in state.dots().into_iter().rev() {
+            let flight = &dot.flight;
             let Some(placed) = dot.place(now, ring) else { continue };
-            // Labels that overlap could not be read, so only the newest one of a lane is shown.
-            let lane = |dot: &Dot| (dot.flight.from, dot.flight.to);
-            let is_newest = tagged.iter().all(|(other, ..)| lane(other) != lane(dot));
-            let has_room = is_newest && tagged.len() < TAGS_MAX && !placed.is_lost;
-            if let Some(label) =
-                raft::tag(&dot.flight, &state.lab).filter(|_| has_room && now.rate <= 1.0)
-                && let Some(area) = ring.place_tag(placed.at, tag_size(&label), &areas)
-            {
-                let at = Point { x: area.x + area.width / 2.0, y: area.y + area.height / 2.0 };
-                areas.push(area);
-                tagged.push((dot, Placed { at, ..placed }, label));
-            }
-            let (message, is_picked) = (&dot.flight.message, picked == Some(dot.flight.id));
-            marks.push(Mark { placed, kind: message.kind, is_answer: message.answer, is_picked });
+            let Some((start, end)) = ring.lane(flight.from, flight.to) else { continue };
+            let tag = Tag::new(state, flight, placed, now, &tagged);
+            marks.push(Mark {
+                placed,
+                kind: flight.message.kind,
+                is_answer: flight.message.answer,
+                is_picked: picked == Some(flight.id),
+                start,
+                heading: start.heading(end),
+                has_tag: tag.is_some(),
+            });
+            tagged.extend(tag);
         }
-        tags(&tagged, self.tags, ring);
+        if state.is_focused() {
+            // Heartbeats would draw the eye away from a vote or an entry.
+            let is_calm = |mark: &Mark| tagged.is_empty() && !mark.placed.is_lost;
+            marks.retain(|mark| mark.kind != MessageKind::Heartbeat || is_calm(mark));
+        }
+        tags::show(&tagged, self.tags, ring);
         self.tags = tagged.len();
         self.draw(marks, ring);
     }
@@ -174,18 +188,24 @@ impl Painter {
             let drawn = kind.and_then(|kind| self.shapes.get(kind).zip(self.colors.get(kind)));
             let Some((Some(shape), color)) = drawn else { continue };
             let is_heartbeat = mark.kind == MessageKind::Heartbeat;
-            let size = if is_heartbeat { size * 0.8 } else { size };
+            let size = if is_heartbeat { size * 1.5 } else { size };
+            let turn = if is_heartbeat { mark.heading } else { 0.0 };
             let alpha = placed.alpha * if is_heartbeat { 0.75 } else { 1.0 };
             let ink = Ink { color, paper: &self.paper, is_filled: !mark.is_answer, alpha };
+            if mark.has_tag {
+                canvas.trail(mark.start, placed.at, color);
+            }
             if placed.is_lost {
                 let ink = Ink { color: &self.lost, ..ink };
                 if let Some(cross) = &self.cross {
-                    canvas.draw(cross, placed.at, size * 1.3, &ink);
+                    canvas.draw(cross, placed.at, size * 1.3, 0.0, &ink);
                 }
                 continue;
             }
             let size = if mark.is_picked { size * 1.7 } else { size };
-            canvas.draw(shape, placed.at, size, &ink);
+            if !mark.has_tag || mark.is_picked {
+                canvas.draw(shape, placed.at, size, turn, &ink);
+            }
         }
     }
 }
@@ -200,41 +220,6 @@ fn arcs(state: &State, now: Moment) {
             let value = format!("{} {ARC_LENGTH}", (part * ARC_LENGTH) as u32);
             dom::update_attribute(&arc, "stroke-dasharray", &value);
         }
-    }
-}
-
-/// The size of a label with the widest usual font (`www/styles/ring.css`).
-fn tag_size(label: &str) -> (f64, f64) {
-    let letters = label.lines().map(|line| line.chars().count()).max().unwrap_or(0);
-    (letters as f64 * 7.4 + 26.0, label.lines().count() as f64 * 13.0 + 7.0)
-}
-
-/// Shows the messages with labels, and hides the rest of the `before` tags of the last picture.
-fn tags(tagged: &[(&Dot, Placed, String)], before: usize, ring: &Geometry) {
-    let first = dom::element(TAGS).and_then(|tags| tags.first_element_child());
-    let elements = std::iter::successors(first, web_sys::Element::next_element_sibling);
-    for (number, element) in elements.take(before.max(tagged.len())).enumerate() {
-        let Some((dot, placed, label)) = tagged.get(number) else {
-            dom::set_attribute(&element, "class", "");
-            element.set_text_content(None);
-            continue;
-        };
-        let Dot { flight, .. } = dot;
-        let id = flight.id.to_string();
-        if element.get_attribute("data-message") != Some(id.clone())
-            || element.class_name().is_empty()
-        {
-            let answer = if flight.message.answer { " is-answer" } else { "" };
-            let class = format!("tag is-{}{answer}", shapes::kind_id(flight.message.kind));
-            dom::set_attribute(&element, "class", &class);
-            dom::set_attribute(&element, "data-message", &id);
-            element.set_text_content(Some(label));
-        }
-        let (x, y) = (placed.at.x * ring.zoom, placed.at.y * ring.zoom);
-        let lane = ring.lane(flight.from, flight.to);
-        let heading = lane.map_or(0.0, |(from, to)| (to.y - from.y).atan2(to.x - from.x));
-        let style = format!("translate:{x:.1}px {y:.1}px;--heading:{heading:.2}rad");
-        dom::update_attribute(&element, "style", &style);
     }
 }
 

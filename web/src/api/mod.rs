@@ -27,30 +27,41 @@ use crate::hooks::Visitor;
 
 type Reply = Result<JsValue, String>;
 
+/// The calls that change nothing, besides those of [`looks::CALLS`].
+const READS: [&str; 6] = ["state", "diagram", "holds", "trace_hash", "save", "link"];
+
 /// Makes the engine available to scripts of this page.
 pub(crate) fn install(visitor: &Visitor) {
-    let (api, engine, visitor) = (Object::new(), visitor.engine(), visitor.clone());
-    set_ready(&api, engine);
-    method(&api, "settled", engine, move |_, _, _| settled(visitor.clone()));
-    method(&api, "state", engine, |engine, _, _| state(engine));
+    let api = Object::new();
+    set_ready(&api, visitor.engine());
+    let own = visitor.clone();
+    method(&api, "settled", visitor, move |_, _, _| settled(own.clone()));
+    method(&api, "state", visitor, |engine, _, _| state(engine));
     for name in looks::CALLS {
-        method(&api, name, engine, move |engine, of, _| looks::look(engine, name, of));
+        method(&api, name, visitor, move |engine, of, _| looks::look(engine, name, of));
     }
-    method(&api, "diagram", engine, looks::diagram);
-    method(&api, "holds", engine, |engine, condition, _| looks::holds(engine, condition));
-    method(&api, "until", engine, looks::until);
-    method(&api, "act", engine, |engine, action, _| act(engine, action));
-    method(&api, "exec", engine, exec);
-    method(&api, "run", engine, |engine, millis, _| run(engine, millis));
-    method(&api, "trace_hash", engine, |engine, _, _| text(engine, |id| Request::TraceHash { id }));
-    method(&api, "save", engine, |engine, _, _| text(engine, |id| Request::Save { id }));
-    method(&api, "link", engine, |engine, _, _| async move { Ok(engine.link(None).await?.into()) });
-    method(&api, "load", engine, |engine, experiment, _| load(engine, experiment));
-    method(&api, "start", engine, |engine, settings, _| start(engine, settings));
-    method(&api, "speed", engine, |engine, rate, _| set_speed(engine, rate));
-    method(&api, "pause", engine, |engine, _, _| speed(engine, Speed::Paused));
-    method(&api, "play", engine, |engine, _, _| speed(engine, Speed::Rate(1.0)));
-    method(&api, "take_over", engine, |engine, _, _| take_over(engine));
+    method(&api, "diagram", visitor, looks::diagram);
+    method(&api, "holds", visitor, |engine, condition, _| looks::holds(engine, condition));
+    method(&api, "until", visitor, looks::until);
+    method(&api, "act", visitor, |engine, action, _| act(engine, action));
+    method(&api, "exec", visitor, exec);
+    method(&api, "run", visitor, |engine, millis, _| run(engine, millis));
+    method(&api, "trace_hash", visitor, |engine, _, _| {
+        text(engine, |id| Request::TraceHash { id })
+    });
+    method(&api, "save", visitor, |engine, _, _| text(engine, |id| Request::Save { id }));
+    method(
+        &api,
+        "link",
+        visitor,
+        |engine, _, _| async move { Ok(engine.link(None).await?.into()) },
+    );
+    method(&api, "load", visitor, |engine, experiment, _| load(engine, experiment));
+    method(&api, "start", visitor, |engine, settings, _| start(engine, settings));
+    method(&api, "speed", visitor, |engine, rate, _| set_speed(engine, rate));
+    method(&api, "pause", visitor, |engine, _, _| speed(engine, Speed::Paused));
+    method(&api, "play", visitor, |engine, _, _| speed(engine, Speed::Rate(1.0)));
+    method(&api, "take_over", visitor, |engine, _, _| take_over(engine));
     if let Some(window) = web_sys::window() {
         set(&window, "coracle", &api);
     }
@@ -84,18 +95,30 @@ fn promise(work: Pin<Box<dyn Future<Output = Reply>>>) -> Promise {
 fn method<F: Future<Output = Reply> + 'static>(
     api: &Object,
     name: &str,
-    engine: &Engine,
+    visitor: &Visitor,
     call: impl Fn(Engine, JsValue, JsValue) -> F + 'static,
 ) {
-    let engine = engine.clone();
+    let visitor = visitor.clone();
     let uses_cluster = name != "settled";
+    let only_reads = looks::CALLS.contains(&name) || READS.contains(&name);
     let function = Closure::<dyn Fn(JsValue, JsValue) -> Promise>::new(move |first, second| {
-        if uses_cluster {
-            engine.mark_scripted();
-        }
-        promise(Box::pin(call(engine.clone(), first, second)))
+        let work = Box::pin(call(visitor.engine().clone(), first, second));
+        if uses_cluster { with_cluster(visitor.clone(), only_reads, work) } else { promise(work) }
     });
     set(api, name, function.into_js_value().unchecked_ref::<Function>());
+}
+
+/// Runs `work` when the nodes are those of the open step.
+fn with_cluster(
+    visitor: Visitor,
+    only_reads: bool,
+    work: Pin<Box<dyn Future<Output = Reply>>>,
+) -> Promise {
+    visitor.engine().mark_scripted();
+    promise(Box::pin(async move {
+        visitor.catch_up_for_script(only_reads).await;
+        work.await
+    }))
 }
 
 async fn settled(visitor: Visitor) -> Reply {

@@ -4,7 +4,9 @@
 use std::cell::Cell;
 
 use coracle_lab::looks::{Look, Seen};
-use coracle_lab::protocol::{Action, Answer, Lab, NodeNumber, Request, Settings, Speed};
+use coracle_lab::protocol::{
+    Action, Answer, Lab, MILLISECOND, Nanos, NodeNumber, Request, Settings, Speed,
+};
 use coracle_lessons::play::Laboratory;
 use coracle_lessons::play::check::Terminal;
 use coracle_lessons::script::Command;
@@ -21,6 +23,8 @@ pub(super) struct Bench {
     pub(super) cluster: StepCluster,
     /// The real milliseconds in which a `run` is shown. Without them, it runs at full speed.
     pub(super) shown_ms: Cell<Option<f64>>,
+    /// A `run` that reaches this time clears it, and ends its script there with an empty error.
+    pub(super) until: Cell<Option<Nanos>>,
 }
 
 impl Bench {
@@ -29,6 +33,7 @@ impl Bench {
         Bench {
             cluster: StepCluster { visitor: visitor.clone(), attempt },
             shown_ms: Cell::new(None),
+            until: Cell::new(None),
         }
     }
 
@@ -41,6 +46,14 @@ impl Bench {
     }
 
     async fn show(&self, millis: u32, rate: Option<f64>) -> Result<(), String> {
+        if let Some(until) = self.until.get() {
+            let left = until.saturating_sub(self.state().await?.time) / MILLISECOND;
+            if left < millis.into() {
+                self.cluster.run(left as u32).await?;
+                self.until.set(None);
+                return Err(String::new());
+            }
+        }
         let is_skipped = {
             let state = self.cluster.visitor.store.read();
             state.prefers_reduced_motion

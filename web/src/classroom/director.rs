@@ -5,20 +5,21 @@
 
 use coracle_lab::protocol::{Action, Request, Speed};
 use coracle_lessons::lesson::Move;
-use coracle_lessons::play::{challenge, story};
+use coracle_lessons::play::goals::Progress;
+use coracle_lessons::play::recording::{LatestCall, Still};
+use coracle_lessons::play::{Laboratory, Player, challenge};
 use coracle_lessons::script::Instruction;
 use wasm_bindgen_futures::spawn_local;
 
 use super::bench::Bench;
-use super::load::{Place, link};
 use super::state::{Change, Open};
-use crate::dom;
+use super::stops::go_to;
 use crate::hooks::Visitor;
 use crate::state::Msg;
+use crate::state::held::{Hold, Turn};
 use crate::words::directed as words;
 
-/// The real milliseconds of a movement in a story, and of a turn.
-const MOVEMENT_MS: f64 = 3_000.0;
+/// The real milliseconds of a turn.
 const TURN_MS: f64 = 1_500.0;
 /// The terminal keeps no more commands.
 pub(super) const MOVES_MAX: usize = 100;
@@ -41,63 +42,64 @@ pub(crate) struct Direction {
     pub(super) skipped: usize,
     /// The chosen moves, and how many of them are played.
     pub(super) moves: Vec<String>,
-    played: usize,
+    pub(super) played: usize,
+    /// Whether the nodes are on their way to a recorded stop.
+    pub(super) is_catching_up: bool,
     /// Whether the rule is on that the challenge switches off.
     pub(super) has_rule: bool,
 }
 
 impl Visitor {
-    fn open(&self) -> Option<Open> {
+    pub(super) fn open(&self) -> Option<Open> {
         self.store.read().classroom.lesson().cloned()
     }
 
-    fn direct(&self, change: impl FnOnce(&mut Direction)) {
+    pub(super) fn direct(&self, change: impl FnOnce(&mut Direction)) {
         let Some(Open { mut direction, .. }) = self.open() else { return };
         change(&mut direction);
         self.change(Change::Direction(direction));
     }
 
-    /// Plays the open stop of a story. `before` is the step that was open until now.
-    pub(super) fn begin_stop(&self, before: Option<Open>) {
-        self.direct(|it| it.phase = Phase::Moving);
-        let bench = Bench::new(self);
-        spawn_local(async move { bench.finish(bench.play_stop(before).await).await });
-    }
-
-    /// Goes to the next stop of a story, or to the one before.
-    pub(super) fn turn_page(&self, is_forward: bool) {
-        let Some(open) = self.open() else { return };
-        // The address changes before the page does.
-        let Place::Lesson { step: name, .. } = Place::now() else { return };
-        let step = open.lesson.steps.iter().position(|it| it.id == name).unwrap_or(open.step);
-        if is_forward && step == open.step && open.direction.phase == Phase::Moving {
-            self.direct(|it| it.skipped += 1);
-            self.engine().send(Request::Hurry);
-        } else {
-            go_to(&open, if is_forward { step + 1 } else { step.saturating_sub(1) });
-        }
-    }
-
-    /// Returns whether the key has this function. Presenters send PageUp and PageDown.
-    pub(crate) fn turn_page_by_key(&self, key: &str) -> bool {
-        let is_forward = matches!(key, "ArrowRight" | "PageDown" | " ");
-        let is_story = self.store.read().classroom.is_story() && self.store.read().is_focused();
-        let turns = is_story && (is_forward || matches!(key, "ArrowLeft" | "PageUp"));
-        if turns {
-            self.turn_page(is_forward);
-        }
-        turns
-    }
-
     /// Begins the open challenge with these moves. With `is_shown`, the learner sees each turn.
     pub(super) fn replay(&self, moves: Vec<String>, has_rule: bool, is_shown: bool) {
         self.change(Change::Rewind);
-        self.direct(|it| *it = Direction { moves, has_rule, ..Direction::default() });
-        self.play_moves(is_shown);
+        self.dispatch(Msg::Hold(Hold::Forget));
+        let played = if is_shown { 0 } else { moves.len() };
+        self.direct(|it| *it = Direction { moves, played, has_rule, ..Direction::default() });
+        self.play_moves();
+    }
+
+    /// Takes the last move back. The picture of the turn before it is shown at once, while a new
+    /// cluster plays the moves up to there.
+    pub(super) fn undo(&self) {
+        let Some(Open { direction, .. }) = self.open() else { return };
+        let Direction { mut moves, has_rule, .. } = direction;
+        if moves.pop().is_none() {
+            return;
+        }
+        // The move has not begun yet.
+        if moves.len() > direction.played {
+            return self.direct(|it| it.moves = moves);
+        }
+        let played = moves.len();
+        let turn = self.store.read().turns.get(&played).filter(|_| !has_rule).cloned();
+        self.change(Change::Rewind);
+        self.direct(|it| *it = Direction { moves, played, ..Direction::default() });
+        if has_rule {
+            self.dispatch(Msg::Hold(Hold::Forget));
+        }
+        if let Some(Turn { still, progress }) = turn {
+            self.dispatch(Msg::Hold(Hold::Still(still.into())));
+            self.change(Change::Progress(progress.into()));
+        }
+        self.play_moves();
     }
 
     pub(super) fn make_move(&self, name: &str) {
-        let Some(open) = self.open().filter(|open| !open.is_over()) else { return };
+        let Some(open) = self.open() else { return };
+        if open.is_over() {
+            return self.notice(words::OVER);
+        }
         if open.direction.moves.len() == MOVES_MAX {
             return self.notice(words::TOO_MANY);
         }
@@ -105,14 +107,14 @@ impl Visitor {
         self.direct(|it| it.moves.push(name.to_owned()));
         match open.direction.phase {
             Phase::Moving => self.engine().send(Request::Hurry),
-            _ => self.play_moves(true),
+            _ => self.play_moves(),
         }
     }
 
-    fn play_moves(&self, is_shown: bool) {
+    fn play_moves(&self) {
         self.direct(|it| it.phase = Phase::Moving);
         let bench = Bench::new(self);
-        spawn_local(async move { bench.finish(bench.play_moves(is_shown).await).await });
+        spawn_local(async move { bench.finish(bench.play_moves().await).await });
     }
 
     /// Is called before the visitor changes the cluster or its time. A story then lets time run.
@@ -122,16 +124,13 @@ impl Visitor {
             return true;
         };
         let Some(rules) = &open.task().challenge else {
-            if self.store.read().classroom.is_preparing() {
-                return false;
-            }
             self.change(Change::Left);
             // This ends the movement, which would pause time later.
             self.engine().send(Request::Run { id: self.engine().next_id(), millis: 0.0 });
             self.speed(Speed::Rate(1.0));
             return true;
         };
-        let lab = self.store.read().present().clone();
+        let lab = self.store.read().lab.clone();
         let is_it = |it: &&Move| match &it.script[..] {
             [Instruction::Act(text)] => {
                 open.player.action(&lab, text).is_ok_and(|it| Some(&it) == action)
@@ -146,48 +145,56 @@ impl Visitor {
     }
 }
 
-fn go_to(open: &Open, step: usize) {
-    let steps = &open.lesson.steps;
-    dom::address::go(&link(&open.name, &steps[step.min(steps.len() - 1)].id));
-}
-
 impl Bench {
     /// The open step, unless the visitor has gone on.
-    fn open(&self) -> Result<Open, String> {
+    pub(super) fn open(&self) -> Result<Open, String> {
         self.cluster.visitor.open().filter(|_| self.cluster.is_current()).ok_or_else(String::new)
     }
 
-    async fn play_stop(&self, before: Option<Open>) -> Result<(), String> {
-        let (visitor, open) = (&self.cluster.visitor, self.open()?);
-        let continues = open.task().stop.as_ref().is_some_and(|stop| !stop.is_first);
-        let before =
-            before.filter(|it| continues && it.step + 1 == open.step && it.lesson == open.lesson);
-        let mut player = match before {
-            Some(it) if it.direction.fingerprint == self.fingerprint().await? => it.player,
-            _ => story::prepare(self, &open.lesson.steps[..=open.step]).await?,
-        };
+    pub(super) fn prepared(&self, result: Result<Player, String>) {
+        self.cluster.visitor.change(Change::Prepared { attempt: self.cluster.attempt, result });
+    }
+
+    /// Replaces a held picture by the present state of the nodes.
+    pub(super) async fn release(&self) -> Result<(), String> {
+        // If the engine has ended, the page says so.
+        let _ = self.cluster.engine()?.ask_quietly(|id| Request::Frame { id }).await;
         self.open()?;
-        visitor.dispatch(Msg::LookBack(None));
-        visitor.dispatch(Msg::ClearRuns);
-        visitor
-            .change(Change::Prepared { attempt: self.cluster.attempt, result: Ok(player.clone()) });
-        self.shown_ms.set(Some(MOVEMENT_MS));
-        story::play(self, &mut player, open.task()).await?;
-        visitor.change(Change::Prepared { attempt: self.cluster.attempt, result: Ok(player) });
+        self.cluster.visitor.dispatch(Msg::Hold(Hold::Release));
         Ok(())
     }
 
-    async fn play_moves(&self, is_shown: bool) -> Result<(), String> {
+    /// Keeps the present state for "Undo".
+    async fn keep_turn(&self, moves: usize, progress: &Progress) -> Result<(), String> {
+        let still = Still { lab: self.state().await?, call: LatestCall::of(self).await };
+        let turn = Box::new(Turn { still, progress: progress.clone() });
+        self.open()?;
+        self.cluster.visitor.dispatch(Msg::Hold(Hold::Keep { moves, turn }));
+        Ok(())
+    }
+
+    /// Plays the moves that the learner has seen on a new cluster, at full speed.
+    async fn repeat_moves(&self, open: &Open) -> Result<(Player, Progress), String> {
+        let Direction { ref moves, played, has_rule, .. } = open.direction;
+        let mut game = challenge::prepare(self, open.task(), has_rule).await?;
+        for (number, name) in moves[..played].iter().enumerate() {
+            self.keep_turn(number, &game.1).await?;
+            challenge::turn(self, open.task(), &mut game, name).await?;
+        }
+        self.keep_turn(played, &game.1).await?;
+        self.release().await?;
+        self.prepared(Ok(game.0.clone()));
+        Ok(game)
+    }
+
+    async fn play_moves(&self) -> Result<(), String> {
         let (visitor, open) = (&self.cluster.visitor, self.open()?);
-        let Direction { mut played, has_rule, ref fingerprint, .. } = open.direction;
+        let Direction { mut played, ref fingerprint, .. } = open.direction;
         let mut game = (open.player.clone(), open.progress.clone());
         if fingerprint.is_empty() || *fingerprint != self.fingerprint().await? {
-            (game, played) = (challenge::prepare(self, open.task(), has_rule).await?, 0);
-            visitor.change(Change::Prepared {
-                attempt: self.cluster.attempt,
-                result: Ok(game.0.clone()),
-            });
+            game = self.repeat_moves(&open).await?;
         }
+        self.shown_ms.set(Some(TURN_MS));
         loop {
             self.open()?;
             visitor.change(Change::Progress(game.1.clone().into()));
@@ -200,29 +207,29 @@ impl Bench {
                 }
                 return Ok(());
             };
-            let is_shown = is_shown && played >= open.direction.played;
-            self.shown_ms.set(is_shown.then_some(TURN_MS));
             let refusal = challenge::turn(self, open.task(), &mut game, name).await?;
-            if let Some(reason) = refusal.filter(|_| is_shown) {
+            if let Some(reason) = refusal {
                 visitor.notice(&words::no_effect(&reason));
             }
             played += 1;
+            self.keep_turn(played, &game.1).await?;
         }
     }
 
     /// Notes the end of a script, and continues with what the visitor has asked for meanwhile.
-    async fn finish(&self, result: Result<(), String>) {
+    pub(super) async fn finish(&self, result: Result<(), String>) {
         let fingerprint = self.fingerprint().await.unwrap_or_default();
         let (visitor, Ok(open)) = (&self.cluster.visitor, self.open()) else { return };
         visitor.engine().send(Request::Speed(Speed::Paused));
         visitor.direct(|it| (it.phase, it.fingerprint) = (Phase::Stopped, fingerprint));
         if let Err(reason) = result {
             visitor.direct(|it| it.fingerprint.clear());
-            visitor.change(Change::Prepared { attempt: self.cluster.attempt, result: Err(reason) });
+            visitor.dispatch(Msg::Hold(Hold::Release));
+            self.prepared(Err(reason));
         } else if open.direction.skipped > 0 {
             go_to(&open, open.step + open.direction.skipped);
         } else if open.direction.played < open.direction.moves.len() {
-            visitor.play_moves(true);
+            visitor.play_moves();
         }
     }
 }

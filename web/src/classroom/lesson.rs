@@ -228,9 +228,19 @@ fn hints(open: &Open) -> Html {
 #[component]
 fn Solution(props: &ButtonsProps) -> Html {
     use_effect_with((), |()| dom::focus(SOLUTION));
+    // The picture shows the names of clients, and not their numbers.
+    let buttons = use_slice(props.buttons.clone(), |state, buttons| {
+        let mut buttons = buttons.clone();
+        for (label, _) in &mut buttons {
+            for client in &state.lab.clients {
+                *label = label.replace(&crate::words::node(client.id), &client.name);
+            }
+        }
+        buttons
+    });
     html! {
         <div id={SOLUTION} class="is-revealed" tabindex="-1" data-testid="solution">
-            <Buttons buttons={props.buttons.clone()} />
+            <Buttons {buttons} />
         </div>
     }
 }

@@ -2,6 +2,7 @@
 
 use coracle_lessons::Lesson;
 use coracle_lessons::lesson::Entry;
+use coracle_lessons::play::recording::{Recording, can_be_recorded};
 use serde::Deserialize;
 
 use crate::dom;
@@ -100,6 +101,14 @@ pub(super) async fn lesson(name: &str) -> Result<Lesson, Vec<String>> {
         true => read(&file).await,
         false => serde_json::from_str(&file).map_err(|_| vec![text::OTHER_BUILD.to_owned()]),
     }
+}
+
+/// The recording of a story of this site. Without one, the nodes play the story.
+pub(super) async fn recording(name: &str, lesson: &Lesson) -> Option<Recording> {
+    if is_foreign(name) || !can_be_recorded(lesson) {
+        return None;
+    }
+    Recording::read(&dom::fetch(&format!("recordings/{name}.txt")).await.ok()?, lesson)
 }
 
 /// The result of the program that converts Markdown.

@@ -10,6 +10,7 @@
 //! | [`laboratory`], [`typed`] | the engine and the terminal, for steps and goals |
 //! | [`ways`] | the three choices in the head of the page |
 //! | [`director`], [`mod@bench`] | plays the scripts of stories and challenges |
+//! | [`stops`] | opens the stops of a story, from its recording or on the nodes |
 //! | [`story`], [`moves`] | a stop of a story; the buttons of a challenge |
 //! | [`incident`] | steps whose cause is hidden |
 //! | [`tour`] | the tour on the front page |
@@ -32,12 +33,13 @@ pub(crate) mod incident;
 mod laboratory;
 mod lesson;
 mod load;
-mod moves;
+pub(crate) mod moves;
 mod pane;
 mod record;
 mod report;
 mod server;
 pub(crate) mod state;
+mod stops;
 mod story;
 mod terms;
 mod text;

@@ -1,19 +1,70 @@
 //! The moves of a challenge as buttons, the count of those that were made, and the ways on from a
 //! solution.
 
+use coracle_lab::protocol::NodeNumber;
 use coracle_lessons::lesson::Move;
 use coracle_lessons::play::challenge::names;
+use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
 use super::director::{Direction, Phase};
 use super::load::link;
-use super::state::Open;
+use super::state::{Cluster, Open};
 use super::text::texts;
-use crate::hooks::Visitor;
+use crate::hooks::{Visitor, use_slice, use_visitor};
+use crate::state::Selection;
 use crate::words::directed as words;
 
 fn label(it: &Move) -> String {
     format!("{} {}", it.say, it.choice).trim().to_owned()
+}
+
+/// The nodes and clients that the script of a move names by their numbers.
+fn targets(it: &Move) -> Vec<NodeNumber> {
+    let of = |instruction: &Instruction| match instruction {
+        Instruction::Exec(command) => command.node.clone().unwrap_or_default(),
+        // Scripts have nodes as texts, and other numbers without quotes.
+        Instruction::Act(action) => action.clone(),
+        Instruction::Acts(actions) => actions.concat(),
+        _ => String::new(),
+    };
+    let texts: Vec<String> = it.script.iter().map(of).collect();
+    texts.iter().flat_map(|text| text.split('"')).filter_map(|word| word.parse().ok()).collect()
+}
+
+#[derive(Properties, PartialEq)]
+pub(crate) struct Props {
+    pub(crate) selection: Selection,
+}
+
+/// The moves of a node, link or client, for its popover.
+#[component]
+pub(crate) fn MovesOf(props: &Props) -> Html {
+    let visitor = use_visitor();
+    let moves = use_slice(props.selection.clone(), |state, selection| {
+        let rules = state.classroom.lesson().and_then(|open| open.task().challenge.as_ref());
+        let applies = |it: &&Move| match *selection {
+            Selection::Node(one) | Selection::Client(one) => targets(it).contains(&one),
+            Selection::Link(a, b) => [a, b].iter().all(|end| targets(it).contains(end)),
+            _ => false,
+        };
+        rules.iter().flat_map(|rules| &rules.moves).filter(applies).cloned().collect::<Vec<_>>()
+    });
+    let button = |it: &Move| {
+        let visitor = visitor.clone();
+        let name = it.name.clone();
+        let onclick = Callback::from(move |_| {
+            visitor.close_popover();
+            visitor.make_move(&name);
+        });
+        html! { <button data-testid={format!("pick-{}", it.name)} {onclick}>{ label(it) }</button> }
+    };
+    html! {
+        <div class="picks">
+            { for moves.iter().map(button) }
+            if moves.is_empty() { <p>{ words::NO_MOVES }</p> }
+        </div>
+    }
 }
 
 pub(super) fn buttons(visitor: &Visitor, open: &Open) -> Html {
@@ -72,10 +123,19 @@ pub(super) fn score(visitor: &Visitor, open: &Open) -> Html {
     let best = names(&open.task().solution);
     let href = format!("{}&moves={}", link(&open.name, &open.step().id), moves.join(","));
     let switch = if has_rule { words::RULE_OFF } else { words::RULE_ON };
+    let begun = open.direction.played + usize::from(open.cluster == Cluster::Ready);
+    let waiting = moves.len().saturating_sub(begun);
+    let undo = {
+        let visitor = visitor.clone();
+        Callback::from(move |_| visitor.undo())
+    };
     html! {
         <p class="score">
-            <b data-testid="score">{ words::score(moves.len(), best.len(), open.is_done()) }</b>
-            { replay("undo", words::UNDO, &moves[..moves.len().saturating_sub(1)], false, false) }
+            <b data-testid="score">
+                { words::score(moves.len(), best.len(), open.is_done()) }
+                if waiting > 0 { <strong>{ words::waiting(waiting) }</strong> }
+            </b>
+            <button data-testid="undo" onclick={undo}>{ words::UNDO }</button>
             if open.is_done() { <a {href} data-testid="solution-link">{ words::LINK }</a> }
             if has_rule { <span>{ words::HAS_RULE }</span> }
             if has_rule || open.is_done() && !rules.rule_off.is_empty() {

@@ -12,7 +12,7 @@ use crate::words::classroom as words;
 /// introduction.
 pub(super) const SAVINGS: [&str; 3] = ["is-dense", "has-one-goal", "is-folded"];
 
-/// A button over the end of the text, while more of it is below. Phones hide their scroll bars.
+/// A button below the text, while more of it follows. Phones hide their scroll bars.
 #[component]
 pub(super) fn MoreBelow() -> Html {
     const LINE: i32 = 24;

@@ -12,6 +12,7 @@ use super::check::Check;
 use super::director::{Direction, Phase};
 use super::record::Solved;
 use super::report::Report;
+use super::stops::Reached;
 use super::tour::Tour;
 use super::typed::typed;
 use super::ways::Way;
@@ -58,6 +59,7 @@ pub(crate) struct Classroom {
     pub(crate) is_borrowed: bool,
     /// The nodes' answers about the conditions of goals.
     pub(crate) facts: Facts,
+    pub(super) reached: Option<Reached>,
     /// The virtual time of the last question to the nodes, and whether they have answered it.
     asked: (Nanos, bool),
 }
@@ -127,6 +129,7 @@ pub(crate) enum Change {
     /// A challenge begins again, and keeps its hints.
     Rewind,
     Direction(Direction),
+    Reached(Box<Reached>),
     Predict(usize),
     Hint,
     /// The step continues the run of a link or of a saved experiment.
@@ -148,6 +151,7 @@ impl Classroom {
                 self.open(|open| (open.cluster, open.progress) = Default::default());
             }
             Change::Direction(direction) => self.open(|open| open.direction = direction),
+            Change::Reached(reached) => self.reached = Some(*reached),
             Change::Course(course) => self.course = Rc::new(course),
             Change::Done(done) => self.done = Rc::new(done),
             Change::Report(report) => self.report = report.map(Rc::new),
@@ -255,6 +259,16 @@ impl Classroom {
     /// Whether a story or a challenge is open.
     pub(crate) fn is_directed(&self) -> bool {
         self.is_story() || self.lesson().is_some_and(|open| open.task().challenge.is_some())
+    }
+
+    /// Whether the reader has changed the cluster of a story.
+    pub(crate) fn is_disturbed(&self) -> bool {
+        self.is_story() && self.phase() == Phase::Free
+    }
+
+    /// Whether only the moves of a challenge change the cluster.
+    pub(crate) fn takes_moves(&self) -> bool {
+        self.is_directed() && !self.is_story() && self.phase() != Phase::Free
     }
 
     pub(crate) fn phase(&self) -> Phase {

@@ -4,13 +4,19 @@ use yew::prelude::*;
 
 use super::director::Phase;
 use super::lesson::{Props, check_link, cluster};
-use super::state::Cluster;
+use super::load::is_foreign;
+use super::state::{Cluster, Open};
+use super::stops::go_to;
 use super::text::texts;
 use super::verbs::HEADING;
 use crate::components::icon::{Icon, icon};
 use crate::dom;
-use crate::hooks::use_visitor;
+use crate::hooks::{use_slice, use_visitor};
+use crate::state::playback::{Control, Playback};
 use crate::words::{classroom, directed as words};
+
+/// The number of positions of the slider after the first.
+const POSITIONS: f64 = 100.0;
 
 #[component]
 pub(super) fn Story(props: &Props) -> Html {
@@ -30,8 +36,14 @@ pub(super) fn Story(props: &Props) -> Html {
         let (visitor, step) = (visitor.clone(), open.step);
         Callback::from(move |_| visitor.begin_step(step, None))
     };
+    let is_playing = use_slice((), |state, ()| state.playback().is_some_and(Playback::is_playing));
+    let is_awaited = use_slice((), |state, ()| state.held.as_ref().is_some_and(|it| it.is_awaited));
+    let is_recorded =
+        use_slice((), |state, ()| state.recording.is_some()) && !is_foreign(&open.name);
     let (state, note) = match open.direction.phase {
-        _ if open.cluster == Cluster::Preparing => ("preparing", words::INTERFERE),
+        _ if open.cluster == Cluster::Preparing => ("preparing", words::PREPARING),
+        _ if is_awaited => ("catching-up", words::CATCHING_UP),
+        _ if is_playing => ("moving", words::INTERFERE),
         Phase::Free => ("disturbed", words::DISTURBED),
         Phase::Moving => ("moving", words::INTERFERE),
         Phase::Stopped => ("ready", words::INTERFERE),
@@ -45,20 +57,87 @@ pub(super) fn Story(props: &Props) -> Html {
                 { texts(&step.text, open) }{ texts(&step.after, open) }
                 if matches!(open.cluster, Cluster::Failed(_)) { { cluster(&visitor, open) } }
             </div>
-            <p class="story-note" role="status">{ note }{ " " }{ check_link(open) }</p>
+            <div class="story-aside">
+                <p class="story-note" role="status">{ note }{ " " }{ check_link(open) }</p>
+                { list_of_stops(open) }
+            </div>
             <nav aria-label={classroom::STEPS}>
                 <button data-testid="back" disabled={number == 1} onclick={turn(false)}>
                     { classroom::BACK }
                 </button>
-                <button data-testid="again" title={words::REPEAT} aria-label={words::REPEAT}
-                    onclick={again}>{ icon(Icon::Again) }</button>
-                <label>
-                    { format!("{}: {number}/{count}", open.lesson.title) }
-                    <progress value={number.to_string()} max={count.to_string()} />
-                </label>
+                if is_recorded {
+                    <Scrubber is_disabled={is_awaited} />
+                } else {
+                    <button data-testid="again" title={words::REPEAT} aria-label={words::REPEAT}
+                        onclick={again}>{ icon(Icon::Again) }</button>
+                    <progress value={number.to_string()} max={count.to_string()}
+                        aria-label={open.lesson.title.clone()} />
+                }
                 <button class="primary" data-testid="next" disabled={number == count}
                     onclick={turn(true)}>{ classroom::NEXT }</button>
             </nav>
         </article>
+    }
+}
+
+fn list_of_stops(open: &Open) -> Html {
+    let steps = &open.lesson.steps;
+    let option = |number: usize| {
+        // Once the reader has chosen an option, the browser ignores its attribute `selected`.
+        let is_open = number == open.step;
+        html! {
+            <option key={format!("{number} {is_open}")} value={number.to_string()}
+                selected={is_open}>
+                { words::stop(number + 1, steps.len(), &steps[number].title) }
+            </option>
+        }
+    };
+    let shown = open.clone();
+    let onchange = Callback::from(move |event: Event| {
+        go_to(&shown, dom::value(&event).parse().unwrap_or(shown.step));
+    });
+    html! {
+        <select data-testid="stops" aria-label={words::STOPS} {onchange}>
+            { for (0..steps.len()).map(option) }
+        </select>
+    }
+}
+
+#[derive(Properties, PartialEq)]
+struct ScrubberProps {
+    is_disabled: bool,
+}
+
+/// Plays and pauses the movement of a recorded stop, and shows any moment of it.
+#[component]
+fn Scrubber(props: &ScrubberProps) -> Html {
+    let visitor = use_visitor();
+    let is_playing = use_slice((), |state, ()| state.playback().is_some_and(Playback::is_playing));
+    let position = use_slice((), |state, ()| {
+        (state.playback().map_or(1.0, Playback::part) * POSITIONS).round()
+    });
+    let (sign, label) = match () {
+        () if is_playing => (Icon::Pause, words::PAUSE),
+        () if position < POSITIONS => (Icon::Play, words::CONTINUE),
+        () => (Icon::Again, words::REPEAT),
+    };
+    let onclick = {
+        let visitor = visitor.clone();
+        let control = if is_playing { Control::Pause } else { Control::Play };
+        Callback::from(move |_| visitor.control_stop(control))
+    };
+    let oninput = Callback::from(move |event: InputEvent| {
+        visitor.control_stop(Control::Seek(dom::number(&event).unwrap_or(0.0) / POSITIONS));
+    });
+    // After a drag, the arrow keys turn the pages again.
+    let onpointerup = Callback::from(|_| dom::blur());
+    html! {
+        <>
+            <button data-testid="again" title={label} aria-label={label} {onclick}
+                disabled={props.is_disabled}>{ icon(sign) }</button>
+            <input type="range" data-testid="scrubber" data-scrubs="" aria-label={words::MOMENT}
+                min="0" max={POSITIONS.to_string()} value={position.to_string()} {oninput}
+                {onpointerup} disabled={props.is_disabled} />
+        </>
     }
 }

@@ -8,6 +8,7 @@ use coracle_lab::outlook::{Outlook, outlook};
 use coracle_lab::protocol::{Action, Condition, Lab, MILLISECOND, Nanos, NodeNumber};
 use coracle_lab::split_words;
 use coracle_lessons::play::leader;
+use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
 use super::state::{Change, View};
@@ -65,6 +66,17 @@ enum Next {
 }
 
 impl Tour {
+    /// Each step draws what its sentence explains.
+    pub(crate) fn symbols(&self) -> &'static [Symbol] {
+        use Symbol::{Commits, Heartbeats, Logs, Roles, Timers, Votes, You};
+        match self {
+            Tour::Electing => &[Roles, Timers, Votes],
+            Tour::Elected { .. } => &[Roles, Heartbeats],
+            Tour::Failover { .. } => &[Roles, Timers, Votes, You, Logs, Commits],
+            _ => &[Roles, Heartbeats, You, Logs, Commits],
+        }
+    }
+
     /// The number of finished steps.
     fn reached(&self) -> usize {
         match self {
@@ -125,7 +137,7 @@ fn written_key(line: &str) -> Option<String> {
     words.next().filter(|command| command == "put").and(words.next())
 }
 
-fn is_whole(lab: &Lab) -> bool {
+pub(crate) fn is_whole(lab: &Lab) -> bool {
     let works = |condition: &Condition| matches!(condition, Condition::Up | Condition::Starting);
     lab.nodes.iter().all(|node| works(&node.condition)) && !lab.links.iter().any(|link| link.cut)
 }

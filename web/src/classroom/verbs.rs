@@ -18,6 +18,7 @@ use super::state::{Change, Open, View};
 use super::typed::typed;
 use crate::dom;
 use crate::hooks::Visitor;
+use crate::state::held::Hold;
 use crate::state::{Msg, moment};
 use crate::words::moments;
 
@@ -135,10 +136,15 @@ impl Visitor {
         let (visitor, address) = (self.clone(), dom::address::fragment());
         spawn_local(async move {
             let lesson = load::lesson(&name).await;
+            let recording = match &lesson {
+                Ok(lesson) => load::recording(&name, lesson).await.map(Rc::new),
+                Err(_) => None,
+            };
             // The learner may have left in the meantime.
             if visitor.store.read().classroom.view == View::Loading
                 && dom::address::fragment() == address
             {
+                visitor.dispatch(Msg::Hold(Hold::Loaded(recording)));
                 match (lesson, step) {
                     (Ok(lesson), Some(step)) => visitor.show(name, Rc::new(lesson), &step),
                     (Ok(lesson), None) => visitor.introduce(name, Rc::new(lesson)),
@@ -174,7 +180,7 @@ impl Visitor {
             return self.check_lesson(name, lesson);
         }
         let step = lesson.steps.iter().position(|it| it.id == step).unwrap_or(0);
-        let before = self.store.read().classroom.lesson().cloned();
+        let is_back = self.open().is_some_and(|open| open.name == name && step < open.step);
         let task = lesson.steps[step].task.clone();
         self.change(Change::View(View::Lesson(Open::new(name, lesson, step).into())));
         let fragment = dom::address::fragment();
@@ -184,7 +190,7 @@ impl Visitor {
         }
         if task.stop.is_some() && run.is_none() {
             self.change(Change::Step(step));
-            return self.begin_stop(before);
+            return self.begin_stop(is_back);
         }
         self.begin_step(step, run);
         if let (Some((_, moves)), Some(_)) = (fragment.split_once("&moves="), task.challenge) {
@@ -223,7 +229,7 @@ impl Visitor {
             dom::element(PANE).inspect(|pane| pane.set_scroll_top(0));
         });
         match run {
-            None if task.stop.is_some() => return self.begin_stop(None),
+            None if task.stop.is_some() => return self.begin_stop(false),
             None if task.challenge.is_some() => return self.replay(Vec::new(), false, false),
             _ => {}
         }

@@ -30,6 +30,7 @@ pub(crate) fn ClientShape(props: &Props) -> Html {
         let view = view.map(|view| ClientView { lines: Vec::new(), ..view.clone() });
         (view, state.selection == Some(Selection::Client(*client)))
     });
+    let is_focused = use_slice((), |state, ()| state.is_focused());
     let transform = format!("translate({} {})", at.x, at.y);
     let Some(view) = view else { return html! {} };
     let onkeydown = Callback::from(move |event: KeyboardEvent| {
@@ -37,7 +38,8 @@ pub(crate) fn ClientShape(props: &Props) -> Html {
             visitor.open_actions(Selection::Client(client));
         }
     });
-    let (name, doing) = (shortened(&named(&view)), classroom::doing(&view));
+    let name = shortened(&if is_focused { view.name.clone() } else { named(&view) });
+    let doing = classroom::doing(&view);
     let mut class = classes!("client", "is-program", format!("is-{}", view.condition.name()));
     class.extend(is_selected.then_some("is-selected"));
     html! {
@@ -49,12 +51,12 @@ pub(crate) fn ClientShape(props: &Props) -> Html {
             <path d="M0 -10a4 4 0 1 1 -.01 0M-9 10a9 7 0 0 1 18 0" />
             if view.condition != Condition::Up { { badge(&view.condition, BADGE) } }
             <text y="29">{ name }{ " " }</text>
-            <text y="41">{ doing }{ " " }</text>
+            <text y="44">{ doing }{ " " }</text>
         </g>
     }
 }
 
-/// The name with the number, which other texts use.
+/// The name with the number, which the list of events uses.
 fn named(view: &ClientView) -> String {
     let number = view.id.to_string();
     match view.name.contains(&number) {

@@ -1,13 +1,10 @@
-//! The groups of a divided network, each with an outline.
+//! The groups of a divided network, each on a tinted area.
 
 use yew::prelude::*;
 
 use crate::hooks::use_slice;
 use crate::state::geometry::Point;
 use crate::state::groups;
-
-/// An outline is lower than its nodes by this amount, because labels are below nodes.
-const LABEL_ROOM: f64 = 10.0;
 
 #[component]
 pub(crate) fn Division() -> Html {
@@ -16,18 +13,16 @@ pub(crate) fn Division() -> Html {
         let is_clear = groups::are_side_by_side(&nodes, &groups);
         (state.geometry.clone(), if is_clear { groups } else { Vec::new() })
     });
-    let lower = if ring.plan.is_row { 0.0 } else { LABEL_ROOM };
     let outline = |group: &Vec<u8>| {
         let places: Vec<_> = group.iter().filter_map(|node| ring.place(*node)).collect();
-        let corner = |place: &Point| format!("{} {}", place.x, place.y + lower);
+        let corner = |place: &Point| format!("{} {}", place.x, place.y);
         let corners: Vec<_> = places.iter().map(corner).collect();
         // A line without a length is still drawn with its round ends.
         let path = format!("M{}Z", corners.join("L"));
         let width = 2.0 * ring.reach;
         html! {
             <g class="group" data-testid="group" data-nodes={group_id(group)}>
-                <path class="group-line" d={path.clone()} stroke-width={width.to_string()} />
-                <path class="group-area" d={path} stroke-width={(width - 4.0).to_string()} />
+                <path class="group-area" d={path} stroke-width={width.to_string()} />
             </g>
         }
     };

@@ -17,9 +17,9 @@ pub(crate) fn Header() -> Html {
     let visitor = use_visitor();
     let (note, theme, is_projected) =
         use_slice((), |state, ()| (state.storage.clone(), state.theme, state.is_projected));
-    let (is_focused, is_laboratory, is_lesson) = use_slice((), |state, ()| {
+    let (is_focused, is_lesson) = use_slice((), |state, ()| {
         let view = &state.classroom.view;
-        (state.is_focused(), *view == View::Closed, matches!(view, View::Lesson(_) | View::Loading))
+        (state.is_focused(), matches!(view, View::Lesson(_) | View::Loading))
     });
     let is_concealed = use_slice((), |state, ()| state.is_concealed());
     use_effect_with(theme, |theme| dom::apply_theme(*theme));
@@ -51,7 +51,7 @@ pub(crate) fn Header() -> Html {
                 <button class="quiet" data-testid="help-button" onclick={help}
                     title={text::HELP_HINT} aria-label={text::HELP}>{ "?" }</button>
             }
-            if !is_laboratory && !is_concealed { { tools_button(&visitor, !is_focused) } }
+            if !is_concealed { { tools_button(&visitor, !is_focused) } }
         </header>
     }
 }
@@ -68,7 +68,7 @@ pub fn logo() -> Html {
 
 fn tools_button(visitor: &Visitor, has_tools: bool) -> Html {
     let visitor = visitor.clone();
-    let onclick = Callback::from(move |_| visitor.dispatch(Msg::Tools(!has_tools)));
+    let onclick = Callback::from(move |_| visitor.show_tools(!has_tools));
     html! {
         <button class={classes!("all-tools", has_tools.then_some("is-chosen"))} {onclick}
             data-testid="all-tools" aria-pressed={has_tools.to_string()}>

@@ -6,6 +6,7 @@
 use coracle_core::trace::Role;
 use coracle_lab::outlook;
 use coracle_lab::protocol::{Condition, NodeNumber, NodeView};
+use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
 use crate::hooks::{use_slice, use_visitor};
@@ -18,6 +19,8 @@ use crate::words::{self, panels, raft};
 
 /// The number of colours for terms. They repeat.
 pub(super) const TERM_COLORS: u64 = 7;
+/// A smaller node has no room for the word "term".
+const WORDY_RADIUS: f64 = 28.0;
 /// The sign of a real member whose state is unknown.
 const QUESTION: &str = "M-.55 -.5A.55 .55 0 1 1 0 .05V.3M0 .95V1";
 
@@ -28,6 +31,13 @@ pub(crate) struct Props {
     pub(crate) radius: f64,
     pub(crate) is_dense: bool,
     pub(crate) is_crowded: bool,
+    /// Whether the step is about other nodes.
+    pub(crate) is_receded: bool,
+}
+
+/// The class with the colour of a term. A picture without terms has one colour.
+pub(crate) fn term_class(term: u64, has_terms: bool) -> String {
+    if has_terms { format!("term-{}", term % TERM_COLORS) } else { "term-none".to_owned() }
 }
 
 /// The displayed properties of a node.
@@ -40,10 +50,41 @@ struct Face {
     is_inviting: bool,
     is_focused: bool,
     is_small: bool,
-    /// A story omits the revision, which it does not explain.
-    has_facts: bool,
+    symbols: Vec<Symbol>,
     /// Only for a real member.
     live: Option<Label>,
+}
+
+impl Face {
+    fn shows(&self, symbol: Symbol) -> bool {
+        self.symbols.contains(&symbol)
+    }
+
+    /// The role whose shape it has.
+    fn role(&self) -> Role {
+        let is_running = matches!(self.view.condition, Condition::Up | Condition::Paused);
+        let is_known = is_running || self.view.role == Role::Learner;
+        if self.shows(Symbol::Roles) && is_known { self.view.role } else { Role::Follower }
+    }
+
+    fn term(&self, radius: f64) -> Option<String> {
+        let is_running = matches!(self.view.condition, Condition::Up | Condition::Paused);
+        let is_short = radius < WORDY_RADIUS && !self.is_small && self.live.is_none();
+        let text = if is_short { raft::short_term } else { panels::term };
+        (self.shows(Symbol::Terms) && is_running).then(|| text(self.view.term))
+    }
+
+    /// The first line below it.
+    fn status(&self) -> Option<String> {
+        let is_shown = self.shows(Symbol::Roles) || self.view.condition != Condition::Up;
+        is_shown.then(|| words::role_or_condition(&self.view).to_owned())
+    }
+
+    /// The second line below it.
+    fn facts(&self, is_dense: bool) -> Option<String> {
+        let is_shown = self.shows(Symbol::Revisions) || !panels::troubles(&self.view).is_empty();
+        is_shown.then(|| panels::facts(&self.view, is_dense || self.is_focused))
+    }
 }
 
 fn face(state: &State, node: &NodeNumber) -> Face {
@@ -55,7 +96,7 @@ fn face(state: &State, node: &NodeNumber) -> Face {
         is_inviting: state.invited() == Some(*node),
         is_focused: state.is_focused(),
         is_small: state.geometry.plan.is_row,
-        has_facts: !state.classroom.is_story() || !panels::troubles(view).is_empty(),
+        symbols: state.symbols().to_vec(),
         live: state.label(*node).cloned(),
     }
 }
@@ -70,9 +111,10 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
     let is_unknown = face.live.as_ref().is_some_and(|label| label.is_unknown);
     let mut class = classes!(
         "node",
-        format!("is-{role}"),
+        format!("is-{}", face.role().name()),
         format!("is-{condition}"),
-        format!("term-{}", view.term % TERM_COLORS),
+        term_class(view.term, face.shows(Symbol::Terms)),
+        props.is_receded.then_some("is-receded"),
     );
     class.extend(face.is_selected.then_some("is-selected"));
     class.extend(face.is_inviting.then_some("is-inviting"));
@@ -82,46 +124,45 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
         }
     });
     let ring = (radius + if face.is_small { 4.0 } else { 7.0 }).to_string();
-    let is_short = props.is_dense || face.is_focused;
     let votes = tally(&face).filter(|_| !props.is_crowded);
     let label = match &face.live {
         Some(label) => words::live::node_label(view, label),
         None => {
-            let facts = if face.has_facts { panels::facts(view, is_short) } else { String::new() };
-            format!("{} {facts} {}", panels::node_label(view), votes.clone().unwrap_or_default())
+            // In the order of the picture, so that people can select the node by voice.
+            let parts = [face.term(radius), face.status(), face.facts(props.is_dense)];
+            let parts = parts.into_iter().flatten().chain(votes.clone());
+            parts.fold(words::node_first(node), |label, part| format!("{label} {part}"))
         }
     };
-    let is_crowned = view.role == Role::Leader && view.condition == Condition::Up;
+    let is_crowned = face.role() == Role::Leader && view.condition == Condition::Up;
+    let has_timer = face.shows(Symbol::Timers) && view.condition != Condition::Down && !is_crowned;
     let crown = if face.is_small { (12.0, 6.5) } else { (16.0, 10.0) };
     let badge = if is_unknown { sign(QUESTION, radius) } else { badge(&view.condition, radius) };
     let halo = radius + if face.is_small { 8.0 } else { 13.0 };
-    let above = -radius - if is_crowned { 27.0 } else { 16.0 };
+    let above = -radius - 16.0;
     html! {
         <g {class} transform={format!("translate({} {})", at.x, at.y)} role="button" tabindex="0"
             aria-label={label} aria-pressed={face.is_selected.to_string()}
             {onkeydown} data-testid={format!("node-{node}")} data-node={node.to_string()}
             data-role={role} data-condition={condition} data-term={view.term.to_string()}>
             <circle class="node-halo" r={halo.to_string()} />
-            <circle class="node-track" r={ring.clone()} />
-            <circle class="node-arc" id={arc_id(node)} r={ring} transform="rotate(-90)"
-                pathLength={ARC_LENGTH.to_string()} stroke-dasharray={format!("0 {ARC_LENGTH}")} />
-            <path class="node-body" d={shapes::role(view.role)}
+            if has_timer {
+                <circle class="node-track" r={ring.clone()} />
+                <circle class="node-arc" id={arc_id(node)} r={ring} transform="rotate(-90)"
+                    pathLength={ARC_LENGTH.to_string()}
+                    stroke-dasharray={format!("0 {ARC_LENGTH}")} />
+            }
+            <path class="node-body" d={shapes::role(face.role())}
                 transform={format!("scale({radius})")} />
             if is_crowned {
                 <path class="node-crown" d={shapes::CROWN}
                     transform={format!("translate(0 {}) scale({})", -radius - crown.0, crown.1)} />
             }
             if face.is_small {
-                <text class="node-number" font-size={radius.to_string()}>{ node }</text>
+                <text class="node-number" font-size={radius.max(13.0).to_string()}>{ node }</text>
             } else {
-                <text class="node-number" y={(-radius * 0.1).to_string()}
-                    font-size={(radius * 0.62).to_string()}>{ node }{ " " }</text>
-                <text class="node-term" y={(radius * 0.5).to_string()}
-                    font-size={(radius * 0.29).clamp(8.5, 18.0).to_string()}>
-                    { panels::term(view.term) }{ " " }
-                </text>
-                { pips(&face, radius) }
-                { labels(&face, props, is_short) }
+                { number_and_term(&face, radius) }
+                { labels(&face, props) }
             }
             { badge }
             if let Some(votes) = votes {
@@ -131,30 +172,27 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
     }
 }
 
-/// The votes of a candidate, and of a leader that was elected without some of the nodes.
-fn tally(face: &Face) -> Option<String> {
-    let Face { view, voters, .. } = face;
-    let is_counting = view.role == Role::Candidate
-        || (view.role == Role::Leader && voters.iter().any(|node| !view.votes.contains(node)));
-    let is_shown = is_counting && !view.votes.is_empty() && view.condition == Condition::Up;
-    is_shown.then(|| raft::votes(view.votes.len(), voters.len()))
+fn number_and_term(face: &Face, radius: f64) -> Html {
+    let term = face.term(radius);
+    let y = if term.is_some() { -5.0 } else { radius * 0.05 };
+    html! {
+        <>
+            <text class="node-number" y={y.to_string()}
+                font-size={(radius * 0.62).max(13.0).to_string()}>{ face.view.id }{ " " }</text>
+            if let Some(term) = term {
+                <text class="node-term" y={(radius * 0.3 + 7.5).to_string()}
+                    font-size={(radius * 0.29).max(12.0).to_string()}>{ term }{ " " }</text>
+            }
+        </>
+    }
 }
 
-/// One dot for each voter of a candidate, filled for those that have voted for it.
-fn pips(face: &Face, radius: f64) -> Html {
+/// The votes of a candidate.
+fn tally(face: &Face) -> Option<String> {
     let Face { view, voters, .. } = face;
-    if tally(face).is_none() {
-        return html! {};
-    }
-    let gap = (radius * 1.25 / voters.len().max(4) as f64).min(11.0);
-    let first = -gap * (voters.len() as f64 - 1.0) / 2.0;
-    let pip = |(index, voter): (usize, &NodeNumber)| {
-        let class = classes!("pip", view.votes.contains(voter).then_some("is-given"));
-        let cx = (first + gap * index as f64).to_string();
-        let (cy, r) = ((-radius * 0.66).to_string(), (gap * 0.32).to_string());
-        html! { <circle {class} {cx} {cy} {r} /> }
-    };
-    html! { <g class="pips">{ for voters.iter().enumerate().map(pip) }</g> }
+    let is_counting = view.role == Role::Candidate && view.condition == Condition::Up;
+    let is_shown = is_counting && !view.votes.is_empty() && face.shows(Symbol::Votes);
+    is_shown.then(|| raft::votes(view.votes.len(), voters.len()))
 }
 
 /// A sign beside a node that does not run.
@@ -178,23 +216,20 @@ fn sign(path: &'static str, radius: f64) -> Html {
     }
 }
 
-fn labels(face: &Face, props: &Props, is_short: bool) -> Html {
-    let view = &face.view;
+fn labels(face: &Face, props: &Props) -> Html {
     let (first, second, has_troubles) = match &face.live {
-        Some(label) => (label.short_name(), label.status.clone(), label.is_trouble),
-        None => (
-            words::role_or_condition(view).to_owned(),
-            panels::facts(view, is_short),
-            !panels::troubles(view).is_empty(),
-        ),
+        Some(label) => (Some(label.short_name()), Some(label.status.clone()), label.is_trouble),
+        None => {
+            (face.status(), face.facts(props.is_dense), !panels::troubles(&face.view).is_empty())
+        }
     };
     let class = if has_troubles { "node-troubles" } else { "node-facts" };
     let y = props.radius + 24.0;
     html! {
         <>
             <text class="node-role" y={y.to_string()}>{ first }{ " " }</text>
-            if has_troubles || face.has_facts && !props.is_crowded {
-                <text {class} y={(y + 14.0).to_string()}>{ second }{ " " }</text>
+            if has_troubles || second.is_some() && !props.is_crowded {
+                <text {class} y={(y + 15.0).to_string()}>{ second }{ " " }</text>
             }
         </>
     }

@@ -8,6 +8,7 @@ use super::link_panel::LinkPanel;
 use super::message_panel::MessagePanel;
 use super::node_panel::{NodeActions, NodePanel};
 use super::ring::AREA;
+use crate::classroom::moves::MovesOf;
 use crate::dom::{self, layout};
 use crate::hooks::{use_slice, use_visitor};
 use crate::state::geometry::Rect;
@@ -40,8 +41,14 @@ pub fn Popover(props: &Props) -> Html {
         let client = state.lab.clients.iter().find(|view| is_selected(view.id)).cloned();
         (state.selection.clone(), state.popover, client)
     });
+    let has_moves = use_slice((), |state, ()| state.is_focused() && state.classroom.takes_moves());
     let content = match selection.filter(|_| extent != Extent::Closed) {
         Some(selection) if let Some(content) = &props.content => content.emit(selection),
+        Some(selection @ (Selection::Node(_) | Selection::Link(..) | Selection::Client(_)))
+            if has_moves =>
+        {
+            html! { <MovesOf {selection} /> }
+        }
         Some(Selection::Node(node)) => html! {
             <>
                 <NodeActions {node} />

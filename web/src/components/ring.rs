@@ -4,6 +4,7 @@
 //! another node than it began.
 
 use coracle_lab::protocol::{Action, CLIENT, NodeNumber};
+use coracle_lessons::symbol::{Part, Symbol};
 use yew::prelude::*;
 
 use super::client_shape::ClientShape;
@@ -14,9 +15,10 @@ use super::node::NodeShape;
 use super::terminal_shape::TerminalShape;
 use crate::dom;
 use crate::hooks::{Visitor, use_slice, use_visitor};
-use crate::paint::{CANVAS, TAGS, TAGS_MAX};
+use crate::paint::CANVAS;
 use crate::state::geometry::{Geometry, Point};
-use crate::state::{Msg, Selection};
+use crate::state::{Msg, Selection, flights};
+use crate::tags::{TAGS, TAGS_MAX};
 
 pub(super) const AREA: &str = "stage-area";
 const RUBBER: &str = "rubber";
@@ -149,9 +151,7 @@ fn clicked(visitor: &Visitor, event: &MouseEvent, is_touch: bool) {
         let point = state.geometry.unzoomed(dom::mouse(event, AREA));
         let ring = &state.geometry;
         let now = state.now(dom::now());
-        // While time runs, heartbeats cover a leader's links, which could then not be clicked.
-        let heartbeats = state.heartbeats && now.rate == 0.0;
-        (ring.node_at(point), state.flights.at(point, reach, now, ring, heartbeats))
+        (ring.node_at(point), flights::nearest(&state.dots(), point, reach, now, ring))
     };
     let marked = |name| dom::marked(event, name).and_then(|number| number.parse().ok());
     let tagged = dom::marked(event, "data-message").and_then(|id| id.parse().ok());
@@ -182,7 +182,14 @@ fn Ring() -> Html {
     let (ring, nodes, groups) =
         use_slice((), |state, ()| (state.geometry.clone(), state.ring(), state.groups()));
     let unknown = use_slice((), |state, ()| state.unknown_nodes());
-    // The outlines of the groups show that these links are cut.
+    let has_logs = use_slice((), |state, ()| state.shows(Symbol::Logs));
+    let focus = use_slice((), |state, ()| state.focus());
+    let is_receded = |node| !focus.nodes.is_empty() && !focus.nodes.contains(&node);
+    let about = focus.part.map(|part| match part {
+        Part::Timers => "is-about-timers",
+        Part::Terms => "is-about-terms",
+        Part::Logs => "is-about-logs",
+    });
     let is_between = |a: NodeNumber, b: NodeNumber| {
         !groups.is_empty() && !groups.iter().any(|group| group.contains(&a) && group.contains(&b))
     };
@@ -203,17 +210,21 @@ fn Ring() -> Html {
         let at = ring.place(*node)?;
         let Geometry { radius, is_dense, is_crowded, .. } = *ring;
         let node = *node;
-        Some(html! { <NodeShape key={node} {node} {at} {radius} {is_dense} {is_crowded} /> })
+        Some(html! {
+            <NodeShape key={node} {node} {at} {radius} {is_dense} {is_crowded}
+                is_receded={is_receded(node)} />
+        })
     });
     let clients =
         ring.clients.iter().filter(|(client, _)| *client != CLIENT).map(|(client, at)| {
             html! { <ClientShape key={*client} client={*client} at={*at} /> }
         });
-    let logs = ring.logs.iter().map(|(node, area)| {
-        html! { <LogTail key={*node} node={*node} area={*area} /> }
+    let logs = ring.logs.iter().filter(|_| has_logs).map(|(node, area)| {
+        html! { <LogTail key={*node} node={*node} area={*area} is_receded={is_receded(*node)} /> }
     });
     html! {
-        <svg class="ring" viewBox={format!("0 0 {} {}", width.max(1.0), height.max(1.0))}>
+        <svg class={classes!("ring", about)}
+            viewBox={format!("0 0 {} {}", width.max(1.0), height.max(1.0))}>
             <Division />
             <g class="links">{ for links }</g>
             <line id={RUBBER} class="rubber" />

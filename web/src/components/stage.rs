@@ -2,6 +2,7 @@
 
 use coracle_lab::protocol::{Action, NetworkChange, Request, Speed};
 use coracle_lessons::lesson::Picture;
+use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
 use super::banners::Violations;
@@ -18,7 +19,7 @@ use crate::hooks::{use_slice, use_visitor};
 use crate::pictures::{Ideas, is_idea, wide};
 use crate::state::{Msg, State, logs};
 use crate::words::labels::{faults, stage as text};
-use crate::words::{pictures, raft, situation};
+use crate::words::{pictures, raft, situation, symbols};
 
 #[component]
 pub(crate) fn Stage() -> Html {
@@ -33,6 +34,7 @@ pub(crate) fn Stage() -> Html {
         visitor.engine().send(Request::Lesson(*lesson));
     });
     let is_racing = use_slice((), |state, ()| state.lab.speed == Speed::Full);
+    let is_set_up = use_slice((), |state, ()| state.shows_set_up());
     let (is_concealed, is_revealed) =
         use_slice((), |state, ()| (state.is_concealed(), state.found.is_some()));
     if is_concealed {
@@ -42,12 +44,12 @@ pub(crate) fn Stage() -> Html {
             </section>
         };
     }
+    let pace = classes!(is_racing.then_some("is-racing"), is_set_up.then_some("is-set-up"));
     let has_ring = pictures.contains(&Picture::Cluster);
     let has_ideas = pictures.iter().any(is_idea);
     let class = classes!("cluster", if has_ring { "is-ring" } else { "is-row" });
     html! {
-        <section class={classes!("stage", is_racing.then_some("is-racing"))}
-            aria-label={text::TITLE}>
+        <section class={classes!("stage", pace)} aria-label={text::TITLE}>
             if !is_focused { <Chooser /> }
             <GuidePanel />
             <div class="pictures" data-testid="pictures">
@@ -57,6 +59,7 @@ pub(crate) fn Stage() -> Html {
                         <Violations is_in_picture=true />
                         <Caption />
                         <RingArea />
+                        <SymbolKey />
                     </div>
                 </div>
                 { wide(&pictures) }
@@ -84,8 +87,29 @@ fn caption(state: &State) -> String {
     }
     // At normal speed, a sentence about an entry would be gone before it is read.
     let is_slow = state.now(0.0).rate < 0.1 && !state.geometry.plan.is_row;
-    let entry = logs::replication(&state.lab).filter(|_| is_slow && state.is_focused());
-    entry.map_or_else(|| situation::situation(&state.lab), |entry| raft::replication(&entry))
+    let tells_entry = is_slow && state.is_focused() && state.shows(Symbol::Commits);
+    let is_drawn = |entry: &logs::Replication| {
+        state.shows(Symbol::Indexes) || !raft::is_internal(&entry.label)
+    };
+    match logs::replication(&state.lab).filter(|entry| tells_entry && is_drawn(entry)) {
+        _ if state.shows_set_up() => situation::STARTING.to_owned(),
+        Some(entry) => raft::replication(&entry),
+        None if !state.shows(Symbol::Roles) => situation::without_roles(&state.lab),
+        None if !state.shows(Symbol::Terms) => situation::without_terms(&state.lab),
+        None => situation::situation(&state.lab),
+    }
+}
+
+/// Explains the symbols that are new in the step.
+#[component]
+fn SymbolKey() -> Html {
+    let new = use_slice((), |state, ()| state.new_symbols());
+    let sentences: Vec<&str> = new.into_iter().filter_map(symbols::sentence).collect();
+    html! {
+        if !sentences.is_empty() {
+            <p class="symbol-key" data-testid="symbol-key">{ sentences.join(" ") }</p>
+        }
+    }
 }
 
 #[component]

@@ -3,8 +3,11 @@
 
 use coracle_lab::looks::activity::Call;
 use coracle_lab::protocol::CLIENT;
+use coracle_lessons::play::recording::LatestCall;
+use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
+use crate::classroom::state::View;
 use crate::hooks::use_slice;
 use crate::pictures::scene::prepared_at;
 use crate::state::State;
@@ -12,10 +15,13 @@ use crate::words::pictures::clipped;
 use crate::words::raft as text;
 
 /// The width of a character of the labels.
-const LETTER: f64 = 6.7;
+const LETTER: f64 = 7.25;
 
-/// The latest call at the visible moment, and whether its command still runs.
-fn latest(state: &State, (): &()) -> Option<(Call, bool)> {
+/// The latest call at the visible moment.
+fn latest(state: &State, (): &()) -> Option<LatestCall> {
+    if let Some(held) = &state.held {
+        return held.call.clone();
+    }
     let until = if state.is_looking_back() { state.lab.time } else { u64::MAX };
     let period = prepared_at(state)..=until;
     let run_of = |call: &Call| state.runs.get(call.origin.command?);
@@ -24,23 +30,27 @@ fn latest(state: &State, (): &()) -> Option<(Call, bool)> {
     let mut call = calls.rfind(|call| run_of(call).is_some())?.clone();
     let is_later = call.reply.take_if(|reply| reply.at > until).is_some();
     let is_running = is_later || run_of(&call)?.is_running();
-    Some((call, is_running))
+    Some(LatestCall { call, is_running })
 }
 
 #[component]
 pub(crate) fn TerminalShape() -> Html {
     let (ring, call) = use_slice((), |state, ()| (state.geometry.clone(), latest(state, &())));
     let is_shown = use_slice((), |state, ()| {
-        !state.is_focused() || state.controls().terminal || state.classroom.is_directed()
+        let is_guided = state.classroom.is_directed() || state.classroom.view == View::Tour;
+        !state.is_focused() || state.shows(Symbol::You) && (state.controls().terminal || is_guided)
     });
+    // The line shows which node has answered, and only a lesson asks how long that took.
+    let has_source = use_slice((), |state, ()| !state.is_focused() || state.controls().terminal);
+    let top = if has_source { -49 } else { -35 };
     let Some(at) = ring.place(CLIENT).filter(|_| is_shown) else { return html! {} };
     let letters = (ring.terminal_width / LETTER) as usize;
-    let line = call.as_ref().and_then(|(call, _)| ring.lane(CLIENT, call.origin.node));
+    let line = call.as_ref().and_then(|it| ring.lane(CLIENT, it.call.origin.node));
     let line = line.map(|(from, to)| format!("M{} {}L{} {}", from.x, from.y, to.x, to.y));
-    let is_error = call.as_ref().is_some_and(|(call, is_running)| {
+    let is_error = call.as_ref().is_some_and(|LatestCall { call, is_running }| {
         call.reply.as_ref().map_or(!is_running, |reply| reply.is_error)
     });
-    let lines = call.map(|(call, is_running)| text::call(&call, is_running)).unwrap_or_default();
+    let lines = call.map(|it| text::call(&it.call, it.is_running)).unwrap_or_default();
     let [request, answer, source] = lines.map(|line| clipped(&line, letters));
     html! {
         <>
@@ -49,11 +59,12 @@ pub(crate) fn TerminalShape() -> Html {
                 transform={format!("translate({} {})", at.x, at.y)}>
                 <rect x="-28" y="-13" width="56" height="26" rx="6" />
                 <text class="client-name" y="5">{ text::YOU }{ " " }</text>
-                <text class="call" y="-47">{ request }{ " " }</text>
-                <text class={classes!("call", "is-answer", is_error.then_some("is-error"))} y="-33">
+                <text class="call" y={top.to_string()}>{ request }{ " " }</text>
+                <text class={classes!("call", "is-answer", is_error.then_some("is-error"))}
+                    y={(top + 15).to_string()}>
                     { answer }{ " " }
                 </text>
-                <text y="-19">{ source }</text>
+                if has_source { <text y="-19">{ source }</text> }
             </g>
         </>
     }

@@ -4,6 +4,7 @@ use coracle_lab::protocol::{Speed, Step};
 use yew::prelude::*;
 
 use super::icon::{Icon, icon};
+use crate::classroom::state::View;
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::paint::CLOCK;
 use crate::state::speed::SPEEDS;
@@ -23,20 +24,27 @@ pub(crate) fn TimeBar() -> Html {
             { step(&visitor, Step::Event) }
             { step(&visitor, Step::Message) }
             { speeds(&visitor, resume, |_| true) }
-            // Screen readers do not announce a running timer.
-            <span class="clock" role="timer" title={text::CLOCK} id={CLOCK} data-testid="clock">
-                { "0:00.000 000" }
-            </span>
+            { clock() }
         </div>
     }
 }
 
-/// The same for a lesson: without the clock, and with few speeds.
+fn clock() -> Html {
+    html! {
+        // Screen readers do not announce a running timer.
+        <span class="clock" role="timer" title={text::CLOCK} id={CLOCK} data-testid="clock">
+            { "0:00.000 000" }
+        </span>
+    }
+}
+
+/// The same while the tools are closed, with few speeds. Only the laboratory has the clock.
 #[component]
 pub(crate) fn SmallTimeBar() -> Html {
     let visitor = use_visitor();
     let (speed, resume, is_slow) =
         use_slice((), |state, ()| (state.speed, state.resume, state.slow_rate.is_some()));
+    let has_clock = use_slice((), |state, ()| state.classroom.view == View::Closed);
     let is_paused = speed == Speed::Paused;
     html! {
         <div class={classes!("time", is_paused.then_some("is-paused"))} role="group"
@@ -44,6 +52,7 @@ pub(crate) fn SmallTimeBar() -> Html {
             { pause(&visitor, speed) }
             { speeds(&visitor, resume, |id| FEW_SPEEDS.contains(&id)) }
             if is_paused { { step(&visitor, Step::Message) } }
+            if has_clock { { clock() } }
             if is_slow { <span class="faint slow-note">{ text::SLOW_MOTION }</span> }
         </div>
     }

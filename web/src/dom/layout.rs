@@ -21,7 +21,9 @@ pub(crate) fn overflows(element: &Element) -> bool {
 /// be scrolled.
 pub(crate) fn fit(id: &str) {
     let Some(area) = element(id) else { return };
-    let set = |size: &f64| set_attribute(&area, "style", &format!("font-size:{size}rem"));
+    let set = |size: &f64| {
+        set_attribute(&area, "style", &format!("font-size:max({size}rem,var(--type-least))"))
+    };
     let mut fitting = 0;
     for (tightness, least) in [("", READABLE), ("brief", 1), ("brief broken", 0)] {
         set_attribute(&area, "data-tight", tightness);

@@ -427,7 +427,7 @@ pub fn on_key(callback: impl Fn(&str) -> bool + 'static) -> (Listener, Listener)
 }
 
 /// Calls back when a finger has moved sideways, with whether it went left. A drag from a node cuts
-/// a link instead.
+/// a link instead, and one on the slider moves that.
 pub(crate) fn on_swipe(callback: impl Fn(bool) + 'static) -> [Listener; 2] {
     const DISTANCE: f64 = 50.0;
     let shared = Rc::new((Cell::new(None), callback));
@@ -437,7 +437,9 @@ pub(crate) fn on_swipe(callback: impl Fn(bool) + 'static) -> [Listener; 2] {
             let Ok(event) = event.dyn_into::<PointerEvent>() else { return };
             let (at, is_touch) = pointer(&event, "app");
             if name == "pointerdown" {
-                shared.0.set((is_touch && marked(&event, "data-node").is_none()).then_some(at));
+                let is_dragged =
+                    ["data-node", "data-scrubs"].iter().any(|it| marked(&event, it).is_some());
+                shared.0.set((is_touch && !is_dragged).then_some(at));
             } else if let Some(start) = shared.0.take()
                 && (at.x - start.x).abs() > DISTANCE.max((at.y - start.y).abs())
             {
@@ -464,7 +466,7 @@ fn belongs_to_field(key: &str) -> bool {
         "Escape" => false,
         "Enter" => is_at(&format!("a, {BUTTONS}, {FIELDS}")),
         " " => is_at(&format!("{BUTTONS}, {FIELDS}")),
-        _ if key.starts_with("Arrow") && is_at("input[type=radio]") => true,
+        _ if key.starts_with("Arrow") && is_at("input[type=radio], [data-scrubs]") => true,
         _ => is_at(FIELDS),
     }
 }

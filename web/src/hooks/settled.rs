@@ -52,7 +52,8 @@ impl Visitor {
     fn is_loading(&self) -> bool {
         let state = self.store.read();
         let is_opening = state.classroom.view == View::Loading || state.classroom.is_preparing();
-        (is_opening || dom::awaits_script()) && state.fatal.is_none()
+        let is_awaited = state.held.as_ref().is_some_and(|held| held.is_awaited);
+        (is_opening || is_awaited || dom::awaits_script()) && state.fatal.is_none()
     }
 
     /// Continues everything that waits for a state of the cluster or the page.
@@ -60,6 +61,7 @@ impl Visitor {
         self.advance_preset();
         self.look_for_goals();
         self.advance_tour();
+        self.catch_up_for_tools();
         self.resume_after_message();
     }
 

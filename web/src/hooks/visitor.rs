@@ -14,7 +14,7 @@ use yew::platform::spawn_local;
 
 use super::store::Store;
 use crate::classroom::director::Phase;
-use crate::classroom::state::Change;
+use crate::classroom::state::{Change, View};
 use crate::client::Engine;
 use crate::components::popover::{self, POPOVER};
 use crate::components::terminal;
@@ -33,6 +33,8 @@ use crate::words::{moments, scenarios, situation, timeline};
 const NOTICE_MS: u32 = 7_000;
 /// The browser stores this name once a cluster has saved its disks, so that their loss is noticed.
 const HAS_DISKS: &str = "coracle-disks";
+/// The browser stores under this name whether the visitor has opened the laboratory's tools.
+const HAS_TOOLS: &str = "coracle-tools";
 /// What an address says that has a scenario played; its name follows.
 pub(crate) const SCENARIO: &str = "#scenario=";
 
@@ -62,6 +64,9 @@ impl Visitor {
         store.dispatch(Msg::Theme(dom::stored_theme()));
         store.dispatch(Msg::Projected(dom::is_projected()));
         store.dispatch(Msg::ReducedMotion(dom::prefers_reduced_motion()));
+        // The page around a frame may refer to any of the tools.
+        let has_tools = dom::is_embedded() || dom::stored(HAS_TOOLS).is_some_and(|it| it == "1");
+        store.dispatch(Msg::Tools(has_tools));
         let (reported, is_noted) = (store.clone(), std::cell::Cell::new(false));
         let engine = Engine::start(move |reports| {
             let before = reported.read().notices.last().map(|notice| notice.number);
@@ -116,6 +121,13 @@ impl Visitor {
         self.store.dispatch(msg);
     }
 
+    pub(crate) fn show_tools(&self, has_tools: bool) {
+        if self.store.read().classroom.view == View::Closed {
+            dom::store(HAS_TOOLS, if has_tools { "1" } else { "" });
+        }
+        self.dispatch(Msg::Tools(has_tools));
+    }
+
     /// Sends a request to the engine, unless it has ended.
     fn send(&self, request: Request) {
         if self.store.read().fatal.is_some() {
@@ -143,7 +155,8 @@ impl Visitor {
             self.close_popover();
             return on_action.emit((self.clone(), action));
         }
-        if !self.may_interfere(Some(&action)) {
+        let later = action.clone();
+        if self.postpones(|it| it.act(later)) || !self.may_interfere(Some(&action)) {
             return self.close_popover();
         }
         if matches!(action, Action::Heal(_)) {
@@ -184,6 +197,9 @@ impl Visitor {
 
     pub(crate) fn speed(&self, speed: Speed) {
         if speed != Speed::Paused {
+            if self.postpones(move |it| it.speed(speed)) {
+                return;
+            }
             // Returns from an earlier moment to the present, because time continues there.
             self.dispatch(Msg::LookBack(None));
             let is_stopped = self.store.read().classroom.phase() == Phase::Stopped;
@@ -210,6 +226,9 @@ impl Visitor {
     }
 
     pub(crate) fn step(&self, step: Step) {
+        if self.postpones(move |it| it.step(step)) {
+            return;
+        }
         if self.store.read().is_looking_back() {
             return self.step_in_record(false);
         }
@@ -253,7 +272,12 @@ impl Visitor {
 
     /// Runs a command line of etcdctl with `typed` as its standard input.
     pub(crate) fn exec(&self, line: &str, node: Option<NodeNumber>, typed: &[String]) -> u64 {
-        match self.may_interfere(None) {
+        let later = {
+            let line = line.to_owned();
+            let typed = typed.to_vec();
+            move |it: &Visitor| _ = it.exec(&line, node, &typed)
+        };
+        match !self.postpones(later) && self.may_interfere(None) {
             true => self.begin_command(line, node, typed),
             false => self.engine.next_id(),
         }
@@ -274,7 +298,9 @@ impl Visitor {
         let line = line.strip_prefix("etcdctl ").unwrap_or(line).to_string();
         self.dispatch(Msg::Began { id, line: line.clone(), node });
         self.engine.mark_typed();
-        self.uncover_picture();
+        if self.store.read().held.is_none() {
+            self.uncover_picture();
+        }
         if self.store.read().slow_motion() != SlowMotion::Off {
             self.engine.send(Request::CatchUp);
         }
@@ -370,6 +396,9 @@ impl Visitor {
 
     /// Copies a link to the moment that is shown, and shows it as the page's address.
     pub(crate) fn copy_link(&self) {
+        if self.postpones(Visitor::copy_link) {
+            return;
+        }
         let until = {
             let state = self.store.read();
             state.is_looking_back().then_some(state.lab.time)
@@ -471,6 +500,9 @@ impl Visitor {
 
     /// Selects a message, and pauses time.
     pub(crate) fn select_message(&self, id: u64) {
+        if self.postpones(move |it| it.select_message(id)) {
+            return;
+        }
         let is_running = self.store.read().now(0.0).rate > 0.0;
         self.pause();
         self.dispatch(Msg::SelectMessage(id));

@@ -1,13 +1,14 @@
 //! All logs as a grid, as in the Raft paper: a row for each node, and a column for each index.
 
 use coracle_lab::protocol::{FollowerView, NodeNumber, NodeView, TAIL};
+use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
 
 use crate::components::log_tail::marks;
 use crate::hooks::use_slice;
 use crate::state::State;
 use crate::state::logs::{Slot, slots};
-use crate::words::raft::{SET_UP, entry};
+use crate::words::raft::entry;
 use crate::words::{self, logs as text};
 
 /// The maximum number of characters in a cell.
@@ -28,7 +29,7 @@ struct Row {
 fn rows(state: &State, (): &()) -> Vec<Row> {
     let lab = &state.lab;
     let end = lab.nodes.iter().map(|node| node.log.next()).max().unwrap_or(0);
-    let first = end.saturating_sub(TAIL).max(lab.set_up.saturating_sub(1));
+    let first = end.saturating_sub(TAIL).max(lab.set_up);
     let leader = lab.nodes.iter().filter(|it| !it.followers.is_empty()).max_by_key(|it| it.term);
     let row = |node: &NodeView| Row {
         node: node.id,
@@ -44,11 +45,11 @@ fn rows(state: &State, (): &()) -> Vec<Row> {
 #[component]
 pub(super) fn Grid() -> Html {
     let rows = use_slice((), rows);
-    // A story has not explained the variables.
-    let has_variables = use_slice((), |state, ()| !state.classroom.is_story());
+    // The variables have the names of the Raft paper, which a story has not explained.
+    let has_variables =
+        use_slice((), |state, ()| state.shows(Symbol::Names) && !state.classroom.is_story());
     let head = |text: String| html! { <th scope="col">{ text }</th> };
-    let index = |it: &Slot| format!("{}{}", if it.label == SET_UP { "0–" } else { "" }, it.index);
-    let indexes = rows.iter().take(1).flat_map(|row| &row.slots).map(index);
+    let indexes = rows.iter().take(1).flat_map(|row| &row.slots).map(|it| it.index.to_string());
     let variable = |name: &'static str| html! { <th scope="col">{ name }<wbr />{ "Index" }</th> };
     let number = |number: Option<u64>| html! { <td class="variable">{ number }</td> };
     let row = |row: &Row| {
@@ -76,7 +77,7 @@ pub(super) fn Grid() -> Html {
 }
 
 fn cell(slot: &Slot, row: &Row) -> Html {
-    let (class, _, sign) = marks(slot);
+    let (class, _, sign) = marks(slot, &Symbol::ALL);
     let label = if slot.index < row.first { text::SNAPSHOT } else { &slot.label };
     html! {
         <td {class} title={label.to_owned()}>

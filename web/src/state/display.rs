@@ -1,13 +1,15 @@
-//! Which pictures and controls the page shows. A lesson and the tour show only those that the step
-//! needs, until the visitor opens all tools.
+//! Which pictures and controls the page shows. A lesson, the tour and the laboratory show only
+//! those that they need, until the visitor opens all tools.
 
 use coracle_lab::protocol::{SlowMotion, Speed};
 use coracle_lessons::lesson::{PICTURES_MAX, Picture, Task};
 use coracle_lessons::script::Instruction;
+use coracle_lessons::symbol::Symbol;
 
 use super::State;
 use crate::classroom::director::Phase;
 use crate::classroom::state::{Cluster, View};
+use crate::classroom::tour::is_whole;
 
 /// The visitor's choices. They end with the step of a lesson.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -75,9 +77,22 @@ fn pictures_of(task: &Task) -> Vec<Picture> {
 }
 
 impl State {
-    /// Whether the page shows only what the lesson or the tour needs.
+    /// Whether the page shows only the picture and the controls that it needs.
     pub(crate) fn is_focused(&self) -> bool {
-        self.classroom.view != View::Closed && !self.display.has_tools || self.is_concealed()
+        match self.classroom.view {
+            View::Closed => !self.has_laboratory_tools,
+            _ => !self.display.has_tools || self.is_concealed(),
+        }
+    }
+
+    /// Whether the nodes need no room for their logs. A story keeps the room, so that its nodes do
+    /// not move when the logs appear.
+    pub(super) fn omits_logs(&self) -> bool {
+        let Some(open) = self.classroom.lesson().filter(|_| self.is_focused()) else {
+            return false;
+        };
+        let has_none = open.lesson.symbols(open.step).is_some_and(|it| !it.contains(&Symbol::Logs));
+        has_none && !self.classroom.is_story() || open.task().show.contains(&Picture::Logs)
     }
 
     /// Whether the page hides the cluster, because the learner has to find what is wrong with it.
@@ -115,10 +130,15 @@ impl State {
         }
         let (mut controls, is_ready) = match &self.classroom.view {
             View::Lesson(open) => (controls_of(open.task()), open.cluster == Cluster::Ready),
-            View::Tour => (Controls { terminal: true, ..Controls::default() }, true),
+            View::Closed => {
+                let repair = !is_whole(&self.lab);
+                (Controls { time: true, repair, ..Controls::default() }, true)
+            }
             view => (Controls::default(), *view != View::Loading),
         };
-        controls.terminal |= self.display.has_terminal || self.runs.newest() > 0;
+        // The tour's own commands are shown in the picture.
+        let has_commands = self.runs.newest() > 0 && self.classroom.view != View::Tour;
+        controls.terminal |= self.display.has_terminal || has_commands;
         // The controls must not depend on the solution of an incident.
         if self.is_concealed() {
             controls = Controls { terminal: true, time: true, ..Controls::default() };

@@ -24,7 +24,8 @@ impl State {
         self.runs.abandon();
         self.forget();
         self.found = None;
-        self.selection = None;
+        // The visitor may be choosing an action in a held picture.
+        self.selection.take_if(|_| self.held.is_none());
         self.playing = None;
         self.guide = None;
         self.attempt += 1;
@@ -36,13 +37,17 @@ impl State {
 
     /// Removes the data of the previous run.
     pub(super) fn forget(&mut self) {
-        self.flights.clear();
+        if let (Some(_), Some((_, flights))) = (&self.held, &mut self.present) {
+            flights.clear();
+        } else {
+            self.flights.clear();
+            self.present = None;
+        }
         self.feed.clear();
         self.past.clear();
         self.runs.begin_anew();
         self.contents = Rc::default();
         self.actions = 0;
         self.classroom.tour = Tour::default();
-        self.present = None;
     }
 }

@@ -2,7 +2,8 @@
 //! arrived or were lost.
 //!
 //! The position of a dot depends on virtual time. If a message arrives too fast to be seen, its dot
-//! takes [`SHOWN_MS`] of real time instead, and remains visible after the arrival.
+//! takes [`SHOWN_MS`] of real time instead, and remains visible after the arrival. Heartbeats
+//! that fast would be a swarm, so only one round of them is drawn in each [`PULSE_EVERY_MS`].
 
 use std::collections::BTreeMap;
 
@@ -12,6 +13,9 @@ use super::geometry::{Geometry, Point};
 
 /// The shortest time for which a flight is drawn, in real milliseconds.
 pub(crate) const SHOWN_MS: f64 = 320.0;
+/// How long a round of heartbeats travels, and the time between two, in real milliseconds.
+const PULSE_MS: f64 = 900.0;
+const PULSE_EVERY_MS: f64 = 1_600.0;
 /// How long a lost message's cross fades, in real milliseconds.
 const FADE_MS: f64 = 900.0;
 /// The maximum number of dots. More would not be readable, and would take time.
@@ -40,18 +44,31 @@ pub(crate) struct Dot {
     ended: Option<f64>,
     /// Whether it was sent in slow motion.
     is_slow: bool,
+    /// Whether it is a heartbeat that is drawn at any speed.
+    is_pulse: bool,
 }
 
 /// The position and style of a dot.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Placed {
     pub(crate) at: Point,
+    /// How much of its way it has travelled, from 0 to 1.
+    pub(crate) part: f64,
     pub(crate) alpha: f64,
     /// Draw the cross of a lost message.
     pub(crate) is_lost: bool,
 }
 
 impl Dot {
+    fn new(flight: &Flight) -> Dot {
+        let flight = flight.clone();
+        Dot { flight, lost: None, seen: 0.0, ended: None, is_slow: false, is_pulse: false }
+    }
+
+    fn is_in_pulse(&self, real: f64) -> bool {
+        self.is_pulse && real - self.seen < PULSE_EVERY_MS
+    }
+
     fn progress(&self, time: Nanos) -> f64 {
         let Flight { sent, arrives, .. } = self.flight;
         let total = arrives.saturating_sub(sent).max(1) as f64;
@@ -65,39 +82,40 @@ impl Dot {
 
     /// The position at this moment, or `None` if the message is not visible.
     pub(crate) fn place(&self, now: Moment, ring: &Geometry) -> Option<Placed> {
-        let (mut start, mut end) = ring.lane(self.flight.from, self.flight.to)?;
-        if now.is_still {
-            start = start.towards(end, 0.5);
-            end = start;
-        }
+        let (start, end) = ring.lane(self.flight.from, self.flight.to)?;
+        let seen = |part: f64| {
+            let part = if now.is_still { 0.5 } else { part };
+            Placed { at: start.towards(end, part), part, alpha: 1.0, is_lost: false }
+        };
         let duration_ms = self.flight.arrives.saturating_sub(self.flight.sent) as f64
             / MILLISECOND as f64
             / now.rate.max(1e-9);
         let stretched = ((now.real - self.seen) / SHOWN_MS).max(0.0);
         // A message that has arrived in slow motion must not travel again at the normal speed.
         let is_stretched = duration_ms < SHOWN_MS && !self.is_slow;
+        if is_stretched && is_heartbeat(&self.flight) {
+            let part = (now.real - self.seen) / PULSE_MS;
+            let last = if self.flight.lost { LOST_AT } else { 1.0 };
+            return (self.is_pulse && part < last).then(|| seen(part.max(0.0)));
+        }
         if let Some(lost) = self.lost.or_else(|| {
             let over = self.flight.lost && now.time >= self.flight.arrives;
             over.then_some(self.flight.arrives)
         }) {
             let part = self.progress(lost);
             if is_stretched && stretched < part {
-                return Some(seen(start.towards(end, stretched)));
+                return Some(seen(stretched));
             }
             let since = now.real - self.ended.unwrap_or(now.real);
             let alpha = 1.0 - (since / FADE_MS).clamp(0.0, 1.0);
-            return Some(Placed { at: start.towards(end, part), alpha, is_lost: true });
+            return Some(Placed { alpha, is_lost: true, ..seen(part) });
         }
         if is_stretched {
-            return (stretched < 1.0).then(|| seen(start.towards(end, stretched)));
+            return (stretched < 1.0).then(|| seen(stretched));
         }
         let shown = now.time >= self.flight.sent && now.time < self.flight.arrives;
-        shown.then(|| seen(start.towards(end, self.progress(now.time))))
+        shown.then(|| seen(self.progress(now.time)))
     }
-}
-
-fn seen(at: Point) -> Placed {
-    Placed { at, alpha: 1.0, is_lost: false }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -110,7 +128,9 @@ impl Flights {
             let is_slow = frame.slow_rate.is_some_and(|rate| {
                 (flight.arrives - flight.sent) as f64 / rate >= SHOWN_MS * MILLISECOND as f64
             });
-            let dot = Dot { flight: flight.clone(), lost: None, seen: real, ended: None, is_slow };
+            let pulse = self.pulse_for(flight, real);
+            let seen = pulse.unwrap_or(real);
+            let dot = Dot { seen, is_slow, is_pulse: pulse.is_some(), ..Dot::new(flight) };
             self.0.insert(flight.id, dot);
         }
         for (id, arrives) in &frame.delayed {
@@ -128,20 +148,28 @@ impl Flights {
                 dot.ended = Some(real);
             }
         }
-        self.0.retain(|_, dot| dot.ended.is_none_or(|ended| real - ended < FADE_MS));
+        self.0.retain(|_, dot| {
+            dot.is_in_pulse(real) || dot.ended.is_none_or(|ended| real - ended < FADE_MS)
+        });
         while self.0.len() > DOTS_MAX {
             self.0.pop_first();
         }
     }
 
+    /// If the message belongs to the round of heartbeats that is drawn: when that has begun.
+    fn pulse_for(&self, flight: &Flight, real: f64) -> Option<f64> {
+        if !is_heartbeat(flight) || flight.message.answer {
+            return None;
+        }
+        let is_of_round = |dot: &&Dot| dot.is_in_pulse(real) && dot.flight.from == flight.from;
+        let mut round = self.0.values().filter(is_of_round).peekable();
+        let begun = round.peek().map_or(real, |dot| dot.seen);
+        round.all(|dot| dot.flight.to != flight.to).then_some(begun)
+    }
+
     /// The messages of an earlier moment, which do not move.
     pub(crate) fn still(flights: &[Flight]) -> Flights {
-        let dot = |flight: &Flight| {
-            let dot =
-                Dot { flight: flight.clone(), lost: None, seen: 0.0, ended: None, is_slow: false };
-            (flight.id, dot)
-        };
-        Flights(flights.iter().map(dot).collect())
+        Flights(flights.iter().map(|flight| (flight.id, Dot::new(flight))).collect())
     }
 
     /// Removes the messages that are only drawn after their end.
@@ -181,23 +209,24 @@ impl Flights {
         flights.sort_unstable_by_key(|flight| (flight.arrives, flight.id));
         flights
     }
+}
 
-    /// The message with the dot closest to a point, within a distance that depends on the pointer.
-    pub(crate) fn at(
-        &self,
-        point: Point,
-        reach: f64,
-        now: Moment,
-        ring: &Geometry,
-        heartbeats: bool,
-    ) -> Option<PacketId> {
-        let near = self.dots(heartbeats).filter_map(|dot| {
-            let placed = dot.place(now, ring).filter(|placed| !placed.is_lost)?;
-            Some((dot.flight.id, placed.at.distance(point)))
-        });
-        let nearest = near.min_by(|one, other| one.1.total_cmp(&other.1));
-        nearest.filter(|(_, distance)| *distance <= reach).map(|(id, _)| id)
-    }
+/// The message with the dot closest to a point, within a distance that depends on the pointer.
+pub(crate) fn nearest(
+    dots: &[&Dot],
+    point: Point,
+    reach: f64,
+    now: Moment,
+    ring: &Geometry,
+) -> Option<PacketId> {
+    // While time runs, heartbeats cover a leader's links, which could then not be clicked.
+    let clickable = dots.iter().filter(|dot| now.rate == 0.0 || !is_heartbeat(&dot.flight));
+    let near = clickable.filter_map(|dot| {
+        let placed = dot.place(now, ring).filter(|placed| !placed.is_lost)?;
+        Some((dot.flight.id, placed.at.distance(point)))
+    });
+    let nearest = near.min_by(|one, other| one.1.total_cmp(&other.1));
+    nearest.filter(|(_, distance)| *distance <= reach).map(|(id, _)| id)
 }
 
 fn is_heartbeat(flight: &Flight) -> bool {
@@ -232,7 +261,22 @@ mod tests {
         let placed = flights.dots(true).next().unwrap().place(now, &ring()).unwrap();
         let (start, end) = ring().lane(1, 2).unwrap();
         assert!((placed.at.x - (start.x + end.x) / 2.0).abs() < 1e-6);
-        assert_eq!(flights.at(placed.at, 5.0, now, &ring(), true), Some(1));
+        let dots: Vec<&Dot> = flights.dots(true).collect();
+        assert_eq!(nearest(&dots, placed.at, 5.0, now, &ring()), Some(1));
+    }
+
+    #[test]
+    fn ten_heartbeats_a_second_are_one_pulse_at_a_time() {
+        let mut flights = Flights::default();
+        let mut drawn = Vec::new();
+        for id in 0..30 {
+            let now = Moment { time: 0, real: id as f64 * 100.0, rate: 1.0, is_still: false };
+            flights.absorb(&frame(0, vec![flight(id, MessageKind::Heartbeat, false)]), now.real);
+            let visible = flights.dots(true).filter(|dot| dot.place(now, &ring()).is_some());
+            drawn.extend(visible.map(|dot| dot.flight.id));
+        }
+        drawn.dedup();
+        assert_eq!(drawn, [0, 16]);
     }
 
     #[test]

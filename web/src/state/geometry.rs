@@ -43,16 +43,16 @@ const CROWDED: f64 = 23.0;
 /// Nodes up to this radius may be close together, which leaves room for their logs.
 const PACKED: f64 = 20.0;
 /// The difference between the radius of an outline and that of its node, if there is enough space.
-const OUTLINE: f64 = 34.0;
+const OUTLINE: f64 = 11.0;
 /// The maximum ratio of the ring's width to its height.
 const STRETCH_MAX: f64 = 2.4;
 const MARGIN: f64 = 6.0;
 /// The size of a client with its name, and the height of the terminal with its last call.
 const CLIENT_SIZE: (f64, f64) = (92.0, 66.0);
-const TERMINAL_HEIGHT: f64 = 76.0;
+const TERMINAL_HEIGHT: f64 = 78.0;
 /// The distance from the top of a client's box to the centre of its icon, and the same for the
 /// terminal, whose labels are above it.
-const ICON: (f64, f64) = (18.0, 61.0);
+const ICON: (f64, f64) = (18.0, 63.0);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Point {
@@ -63,6 +63,11 @@ pub(crate) struct Point {
 impl Point {
     pub(crate) fn distance(self, other: Point) -> f64 {
         ((self.x - other.x).powi(2) + (self.y - other.y).powi(2)).sqrt()
+    }
+
+    /// The direction to `other`, in radians.
+    pub(crate) fn heading(self, other: Point) -> f64 {
+        (other.y - self.y).atan2(other.x - self.x)
     }
 
     /// The point after this part of the way to `other`.
@@ -88,6 +93,10 @@ impl Rect {
         self.y + self.height
     }
 
+    pub(crate) fn centre(self) -> Point {
+        Point { x: self.x + self.width / 2.0, y: self.y + self.height / 2.0 }
+    }
+
     /// The area that both cover.
     pub(crate) fn overlap(self, other: Rect) -> f64 {
         let width = self.right().min(other.right()) - self.x.max(other.x);
@@ -110,6 +119,7 @@ pub(crate) struct Plan {
     pub(crate) clients: Vec<NodeNumber>,
     /// Whether the nodes are only a small row below other pictures.
     pub(crate) is_row: bool,
+    pub(crate) omits_logs: bool,
     pub(crate) is_projected: bool,
     /// Whether the nodes are real members, which have names and no terminal beside them.
     pub(crate) is_live: bool,
@@ -177,7 +187,8 @@ impl Geometry {
         (self.radius, self.is_crowded) = (radius, radius < CROWDED);
         let directions = directions(self.plan.nodes.len());
         let body = self.body();
-        let size = (log_width, rows as f64 * ROW);
+        let rows = if self.plan.omits_logs { 0 } else { rows };
+        let size = if rows == 0 { (0.0, 0.0) } else { (log_width, rows as f64 * ROW) };
         let logs: Vec<Rect> = directions.iter().map(|it| log(body, *it, size, is_below)).collect();
         let centres = self.spread(&directions, body, &logs);
         self.places = self.plan.nodes.iter().copied().zip(centres.iter().copied()).collect();
@@ -235,16 +246,23 @@ impl Geometry {
         is_inside && taken.iter().all(|other| other.overlap(wanted) < 1.0)
     }
 
+    /// The box of a client with its labels, around the centre of its icon.
+    fn client_box(&self, client: NodeNumber) -> Rect {
+        let ((width, height), icon) = match client {
+            CLIENT => ((self.terminal_width, TERMINAL_HEIGHT), ICON.1),
+            _ => (CLIENT_SIZE, ICON.0),
+        };
+        Rect { x: -width / 2.0, y: -icon, width, height }
+    }
+
     /// Gives each client the first free place at the edges. Returns whether all have found one.
     fn place_clients(&mut self, taken: &mut Vec<Rect>) -> bool {
         let wide = (self.width * 0.34).clamp(CLIENT_SIZE.0, 220.0);
         self.terminal_width = if self.is_crowded { CLIENT_SIZE.0 } else { wide };
         let mut fits = true;
         for (index, client) in [CLIENT].iter().chain(&self.plan.clients).enumerate() {
-            let ((width, height), icon) = match *client {
-                CLIENT => ((self.terminal_width, TERMINAL_HEIGHT), ICON.1),
-                _ => (CLIENT_SIZE, ICON.0),
-            };
+            let Rect { y, width, height, .. } = self.client_box(*client);
+            let icon = -y;
             let (right, bottom) = (self.width - width - 1.0, self.height - height - 1.0);
             let spots: Vec<Rect> = [1.0, right, right / 2.0]
                 .into_iter()
@@ -253,7 +271,15 @@ impl Geometry {
                 })
                 .map(|(x, y)| Rect { x, y, width, height })
                 .collect();
-            let free = spots.iter().find(|spot| self.is_free(**spot, taken));
+            // A single node has the terminal beside it or above it.
+            let near = match self.places[..] {
+                [(_, at)] => vec![
+                    Rect { x: at.x - 300.0 - width / 2.0, y: at.y - icon, width, height },
+                    Rect { x: at.x - width / 2.0, y: 1.0, width, height },
+                ],
+                _ => Vec::new(),
+            };
+            let free = near.iter().chain(&spots).find(|spot| self.is_free(**spot, taken));
             fits &= free.is_some();
             let spot = *free.unwrap_or(&spots[index % 2 * 9 + index / 2 * 3]);
             taken.push(spot);
@@ -310,7 +336,9 @@ impl Geometry {
         let nodes =
             self.places.iter().flat_map(|(_, at)| [texts, votes, face].map(|it| it.moved(*at)));
         let logs = self.logs.iter().map(|(_, log)| *log);
-        let taken: Vec<Rect> = nodes.chain(logs).chain(others.iter().copied()).collect();
+        let clients = self.clients.iter().map(|(client, at)| self.client_box(*client).moved(*at));
+        let taken: Vec<Rect> =
+            nodes.chain(logs).chain(clients).chain(others.iter().copied()).collect();
         let centred = Rect { x: at.x - width / 2.0, y: at.y - height / 2.0, width, height };
         let around = directions(16);
         let shifts = (0..=28).map(|step| f64::from(step) * 5.0);

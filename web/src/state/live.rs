@@ -2,6 +2,7 @@
 
 use coracle_api::console::Fault;
 use coracle_lab::protocol::{Action, Condition, Lab, NodeNumber};
+use coracle_lessons::symbol::Symbol;
 
 use super::State;
 use super::logs::{self, Slot};
@@ -92,6 +93,7 @@ impl State {
             Some((label, view)) if !label.is_lagging => {
                 logs::tail(&Lab { nodes: vec![view.clone()], ..Lab::default() }, node, rows)
             }
+            _ if !self.shows(Symbol::Indexes) => logs::writes(&self.lab, node, rows),
             _ => logs::tail(&self.lab, node, rows),
         }
     }

@@ -2,11 +2,11 @@
 
 use std::ops::Range;
 
-use crate::words::raft::SET_UP;
+use crate::words::raft;
 
 use coracle_core::trace::Role;
 use coracle_lab::outlook;
-use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView};
+use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView, TAIL};
 
 /// The number of visible indexes.
 const COLUMNS: u64 = 40;
@@ -96,11 +96,37 @@ pub(crate) fn tail(lab: &Lab, node: NodeNumber, rows: u64) -> Vec<Slot> {
     let Some(view) = nodes.iter().find(|view| view.id == node) else { return Vec::new() };
     let longest = nodes.iter().map(|node| node.log.next()).max().unwrap_or(0);
     let end = longest.min(view.log.next() + rows.saturating_sub(1));
-    let folded = lab.set_up.min(view.log.next()).saturating_sub(1);
-    let first = end.saturating_sub(rows).max(view.log.first).max(folded);
-    let mut slots = slots(lab, view, first..end);
-    slots.retain(|slot| slot.index == folded || slot.index >= lab.set_up);
-    snapshot_slot(view, &nodes).into_iter().chain(slots).collect()
+    let first = end.saturating_sub(rows).max(view.log.first).max(lab.set_up);
+    snapshot_slot(view, &nodes).into_iter().chain(slots(lab, view, first..end)).collect()
+}
+
+/// The same without the entries that nodes write for themselves, and with at most one missing entry.
+pub(crate) fn writes(lab: &Lab, node: NodeNumber, rows: u64) -> Vec<Slot> {
+    let Some(view) = lab.nodes.iter().find(|view| view.id == node) else { return Vec::new() };
+    let next = view.log.next();
+    let first = next.saturating_sub(TAIL).max(view.log.first).max(lab.set_up);
+    let mut slots = slots(lab, view, first..next);
+    slots.retain(|slot| !raft::is_internal(&slot.label));
+    // Only the last entries have labels. The revision of an empty store is 1.
+    if first > lab.set_up && view.revision - 1 > slots.len() as i64 {
+        let index = first - 1;
+        let term = view.log.term(index).unwrap_or(view.term);
+        let entry = Some(Entry { index, term, fate: Fate::Applied });
+        slots.insert(0, Slot { index, entry, label: raft::EARLIER.to_owned() });
+    }
+    let is_ahead = |other: &NodeView| other.log.next() > next && ends_visibly(lab, other.id, false);
+    if rows > 1 && lab.nodes.iter().any(is_ahead) {
+        slots.push(Slot { index: next, entry: None, label: String::new() });
+    }
+    slots.split_off(slots.len().saturating_sub(rows as usize))
+}
+
+/// Whether the picture has the last entry of a node's log.
+pub(super) fn ends_visibly(lab: &Lab, node: NodeNumber, has_internal: bool) -> bool {
+    lab.nodes.iter().find(|view| view.id == node).is_some_and(|view| {
+        let is_write = view.tail.last().is_some_and(|label| !raft::is_internal(label));
+        view.log.next() > lab.set_up && (has_internal || is_write)
+    })
 }
 
 /// The places of a node's log at these indexes.
@@ -108,8 +134,7 @@ pub(crate) fn slots(lab: &Lab, node: &NodeView, indexes: Range<u64>) -> Vec<Slot
     let entries = row(node, &lab.nodes.iter().collect::<Vec<_>>(), indexes.start).entries;
     let slot = |index| {
         let entry = entries.iter().find(|entry| entry.index == index).copied();
-        let is_set_up = index < lab.set_up && entry.is_some();
-        Slot { index, entry, label: if is_set_up { SET_UP.into() } else { label(node, index) } }
+        Slot { index, entry, label: label(node, index) }
     };
     indexes.map(slot).collect()
 }

@@ -9,6 +9,8 @@
 //! | [`cluster`] | looks up nodes and links |
 //! | [`selection`], [`tabs`], [`notices`] | what is selected, open, and announced |
 //! | [`display`] | which pictures and controls are shown |
+//! | [`symbols`] | which parts of the cluster are drawn |
+//! | [`held`], [`playback`] | a recorded state in place of the engine's; its movement |
 //! | [`placement`] | the place of the popover |
 //! | [`flights`] | the messages on the canvas |
 //! | [`geometry`] | the positions of nodes and links |
@@ -36,6 +38,7 @@ pub(crate) mod feed;
 pub(crate) mod flights;
 pub(crate) mod geometry;
 pub(crate) mod groups;
+pub(crate) mod held;
 pub(crate) mod keys;
 pub mod live;
 pub(crate) mod logs;
@@ -43,6 +46,7 @@ pub(crate) mod moment;
 mod notices;
 pub(crate) mod past;
 pub(crate) mod placement;
+pub(crate) mod playback;
 pub(crate) mod presets;
 mod reduce;
 mod reports;
@@ -51,20 +55,24 @@ pub(crate) mod scenarios;
 mod selection;
 pub(crate) mod speed;
 pub(crate) mod stores;
+mod symbols;
 mod tabs;
 #[cfg(test)]
 mod tests;
 mod time;
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use coracle_lab::protocol::{Lab, NodeView, Settings, Speed, StorageReason};
+use coracle_lessons::play::recording::Recording;
 
 use self::display::Display;
 pub(crate) use self::experiment::Beginning;
 use self::feed::Feed;
 use self::flights::Flights;
 use self::geometry::Geometry;
+use self::held::{Held, Turn};
 use self::live::Live;
 pub(crate) use self::notices::Notice;
 use self::past::Past;
@@ -92,9 +100,16 @@ pub struct State {
     pub(crate) lab: Lab,
     /// Set in the console, where `lab` describes a real cluster.
     pub(crate) live: Option<Live>,
-    /// The present and its messages, while an earlier moment is visible.
+    /// The present and its messages, while an earlier or a held moment is visible.
     present: Option<(Lab, Flights)>,
     pub(crate) past: Past,
+    pub(crate) held: Option<Held>,
+    /// Of the lesson that was loaded last.
+    pub(crate) recording: Option<Rc<Recording>>,
+    /// The open challenge after each number of moves.
+    pub(crate) turns: BTreeMap<usize, Turn>,
+    /// Whether the laboratory has all tools. Unlike in a lesson, the browser remembers the choice.
+    has_laboratory_tools: bool,
     /// Whether a frame has arrived.
     pub(crate) is_alive: bool,
     /// The arrival of the last frame, in real milliseconds.
@@ -159,6 +174,10 @@ impl Default for State {
             live: None,
             present: None,
             past: Past::default(),
+            held: None,
+            recording: None,
+            turns: BTreeMap::new(),
+            has_laboratory_tools: true,
             is_alive: false,
             frame_at: 0.0,
             speed: Speed::Rate(1.0),

@@ -7,6 +7,7 @@ use coracle_lessons::lesson::Picture;
 
 use super::display::Display;
 use super::geometry::{Geometry, Plan};
+use super::held::Hold;
 use super::live::Live;
 use super::presets::Playing;
 use super::runs::{self, Source};
@@ -27,6 +28,7 @@ pub(crate) enum Msg {
     LookBack(Option<Nanos>),
     /// Shows an earlier moment that the engine has recorded.
     Moment(Box<(Lab, Vec<Flight>)>),
+    Hold(Hold),
     /// What the terminal shows in place of a command whose output goes into a pipe.
     Piped(u64, runs::Piped),
     /// A notice that stays until the visitor closes it.
@@ -38,7 +40,7 @@ pub(crate) enum Msg {
     /// The selection of a message has paused time.
     PausedForMessage,
     Popover(Popover),
-    /// Opens or closes all tools in a lesson or on the front page.
+    /// Opens or closes all tools.
     Tools(bool),
     /// Shows or hides a picture.
     Picture(Picture),
@@ -90,6 +92,7 @@ impl State {
             nodes: self.ring(),
             clients: self.lab.clients.iter().map(|client| client.id).collect(),
             is_row: !self.pictures().contains(&Picture::Cluster),
+            omits_logs: self.omits_logs(),
             is_projected: self.is_projected,
             is_live: self.live.is_some(),
         };
@@ -104,6 +107,7 @@ impl State {
             Msg::Live(picture) => (self.lab, self.live) = (picture.0, Some(picture.1)),
             Msg::Speed(speed) => self.choose_speed(speed),
             Msg::Moment(moment) => self.show_moment(moment.0, &moment.1),
+            Msg::Hold(hold) => self.hold(hold),
             Msg::Piped(id, piped) => self.runs.pipe(id, piped),
             Msg::Warning(text) => self.notice(text, false),
             Msg::LookBack(time) => self.look_back(time),
@@ -133,7 +137,7 @@ impl State {
             }
             Msg::Tab(tab) => {
                 self.display.has_terminal |= tab == Tab::Terminal;
-                self.display.has_tools |= !matches!(tab, Tab::Terminal | Tab::Inspect);
+                *self.tools() |= !matches!(tab, Tab::Terminal | Tab::Inspect);
                 self.open(tab);
             }
             Msg::Resized(width, height) => self.size = (width, height),
@@ -147,25 +151,36 @@ impl State {
             Msg::ClearRuns => self.runs.clear(),
             Msg::ForgetRuns(count) => self.runs.forget(count),
             Msg::Playing(playing) => self.playing = playing,
-            Msg::Guide(guide) => self.guide = guide,
+            Msg::Guide(guide) => {
+                // Scenarios refer to the panels.
+                self.has_laboratory_tools |= guide.is_some();
+                self.guide = guide;
+            }
             Msg::Phase(phase) => self.guide_to(phase),
             Msg::Classroom(change) => self.change_classroom(change),
             Msg::Restarted => self.begin_anew(),
             Msg::Found(found) => self.found = found,
             Msg::Reveal => self.reveal(),
-            Msg::Linked => self.is_linked = true,
+            Msg::Linked => {
+                self.is_linked = true;
+                self.has_laboratory_tools = true;
+            }
             Msg::Notice(text) => self.notice(text, true),
             Msg::Unnotice(number) => self.notices.retain(|notice| notice.number != number),
         }
     }
 
     fn change_classroom(&mut self, change: Change) {
+        if matches!(change, Change::Step(_) | Change::View(_) | Change::Left | Change::Rewind) {
+            self.hold(Hold::Release);
+        }
         if matches!(change, Change::Step(_) | Change::View(_)) {
             self.display = Display::default();
             (self.tab, self.side, self.popover) = (Tab::default(), Tab::default(), Popover::Closed);
         }
         if matches!(change, Change::Step(_)) {
             self.notices.clear();
+            self.selection = None;
             self.choose_speed(Speed::Rate(1.0));
         }
         self.classroom.change(change, self.runs.newest());
@@ -177,7 +192,16 @@ impl State {
             self.look_back(None);
             self.display = Display::default();
         }
-        (self.display.has_tools, self.popover) = (has_tools, Popover::Closed);
+        *self.tools() = has_tools;
+        self.popover = Popover::Closed;
+    }
+
+    /// Whether the present view has all tools.
+    fn tools(&mut self) -> &mut bool {
+        match self.classroom.view {
+            View::Closed => &mut self.has_laboratory_tools,
+            _ => &mut self.display.has_tools,
+        }
     }
 
     fn guide_to(&mut self, phase: Phase) {

@@ -27,7 +27,8 @@ impl State {
             time: self.lab.time + ahead as u64,
             real,
             rate,
-            is_still: self.prefers_reduced_motion,
+            // A recording moves only when the reader asks for that.
+            is_still: self.prefers_reduced_motion && self.held.is_none(),
         }
     }
 
@@ -52,10 +53,13 @@ impl State {
     }
 
     pub(crate) fn is_looking_back(&self) -> bool {
-        self.present.is_some()
+        self.present.is_some() && self.held.is_none()
     }
 
     pub(super) fn look_back(&mut self, time: Option<Nanos>) {
+        if self.held.is_some() {
+            return;
+        }
         match time.and_then(|time| self.past.at(time)) {
             Some(moment) => self.show_moment(moment.lab.clone(), &moment.flights),
             None => {

@@ -6,6 +6,14 @@ pub(crate) const INTERFERE: &str = "You can click a node to crash it or cut it o
 pub(crate) const DISTURBED: &str =
     "You have changed the cluster, so time runs freely. “Next” returns to the story.";
 pub(crate) const REPEAT: &str = "Play this stop again";
+pub(crate) const PAUSE: &str = "Pause the movement";
+pub(crate) const CONTINUE: &str = "Continue the movement";
+pub(crate) const MOMENT: &str = "The moment within this stop";
+pub(crate) const STOPS: &str = "Go to a stop";
+pub(crate) const PREPARING: &str = "Preparing this stop. Your clicks wait until then.";
+pub(crate) const CATCHING_UP: &str = "Your action waits while the nodes catch up with this moment.";
+pub(crate) const NO_MOVES: &str = "This challenge has no move here.";
+pub(crate) const OVER: &str = "This attempt is over. Undo a move, or begin again.";
 pub(crate) const ONLY_MOVES: &str =
     "In a challenge, only its moves change the cluster or let time pass.";
 pub(crate) const TOO_MANY: &str = "A solution has at most 100 moves. Undo some, or begin again.";
@@ -18,7 +26,18 @@ pub(crate) const FAILS_WITH_RULE: &str = "With the rule on, the same moves fail.
 pub(crate) const PLAY_SOLUTION: &str = "Play the best known solution";
 
 pub(crate) fn turn(millis: u32) -> String {
-    format!("After each move, the cluster runs for {} s.", f64::from(millis) / 1e3)
+    format!(
+        "Click a node or a button. After each move, the cluster runs for {} s.",
+        f64::from(millis) / 1e3
+    )
+}
+
+pub(crate) fn stop(number: usize, count: usize, title: &str) -> String {
+    format!("{number}/{count} {title}")
+}
+
+pub(crate) fn waiting(moves: usize) -> String {
+    format!(" Waiting: {}.", plural(moves as u64, "move"))
 }
 
 pub(crate) fn score(moves: usize, best: usize, is_done: bool) -> String {

@@ -109,7 +109,8 @@ pub(crate) mod legend {
          node knows that it is committed. “12 t3” is index 12 of term 3. \
          The arc around a node grows while \
          it hears from no leader; when it is complete, the node asks for votes. At full speed \
-         messages are too fast to see, so they are drawn a little longer than they travel.";
+         messages are too fast to see, so they are drawn a little longer than they travel, and \
+         only some heartbeats are drawn.";
 }
 
 pub(crate) mod inspector {

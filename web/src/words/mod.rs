@@ -48,6 +48,7 @@ pub(crate) mod scenarios;
 pub mod situation;
 pub(crate) mod steps;
 pub(crate) mod stores;
+pub(crate) mod symbols;
 pub(crate) mod teachers;
 pub(crate) mod timeline;
 pub(crate) mod tour;

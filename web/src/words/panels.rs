@@ -3,7 +3,7 @@
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{Condition, Flight, LinkView, Message, NodeNumber, NodeView};
 
-use super::{kind, node, node_first, role_or_condition};
+use super::{kind, node};
 
 /// From this duration of a sync on, the description mentions that the disk is slow.
 const SLOW_DISK_US: u32 = 5_000;
@@ -28,18 +28,6 @@ pub(crate) fn about_node(view: &NodeView) -> String {
         Condition::Stopped(reason) => format!("It stopped by itself: {reason}"),
         Condition::Removed => "It was removed from the cluster.".into(),
     }
-}
-
-/// The label of a node for screen readers.
-pub(crate) fn node_label(view: &NodeView) -> String {
-    // The words have the same order as in the picture, so that people can select the node by voice.
-    let first = node_first(view.id);
-    // The picture hides the term of a node without a process.
-    let term = match view.condition {
-        Condition::Down | Condition::Stopped(_) | Condition::Starting => String::new(),
-        _ => term(view.term) + " ",
-    };
-    format!("{first} {term}{}", role_or_condition(view))
 }
 
 /// The line below a node's role: its faults, or else its progress.

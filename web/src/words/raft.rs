@@ -9,7 +9,10 @@ use super::plural;
 use crate::state::logs::{Fate, Replication, Slot};
 
 pub(crate) const YOU: &str = "you";
-/// Stands for the entries that only set the cluster up.
+pub(crate) const EMPTY_LOG: &str = "empty log";
+/// Stands for the entries of clients before those that are drawn.
+pub(crate) const EARLIER: &str = "…";
+/// The label of a message whose entries only set the cluster up.
 pub(crate) const SET_UP: &str = "set-up";
 /// The maximum number of characters of a message's label.
 const TAG_MAX: usize = 24;
@@ -67,17 +70,18 @@ pub(crate) fn replication(entry: &Replication) -> String {
 /// The label of a link that is cut against the direction of its arrow.
 pub(crate) const ONE_WAY: &str = "only this way";
 
-/// The votes of a candidate, or those that have elected a leader.
-pub(crate) fn votes(count: usize, voters: usize) -> String {
-    let majority = voters / 2 + 1;
-    match count >= majority {
-        true => format!("{count} of {voters} votes"),
-        false => format!("{}, needs {majority}", plural(count as u64, "vote")),
-    }
+pub(crate) fn short_term(term: u64) -> String {
+    format!("t{term}")
 }
 
-/// The label of a message. Heartbeats and other routine messages have none.
-pub(crate) fn tag(flight: &Flight, lab: &Lab) -> Option<String> {
+/// The votes of a candidate.
+pub(crate) fn votes(count: usize, voters: usize) -> String {
+    format!("{}, needs {}", plural(count as u64, "vote"), voters / 2 + 1)
+}
+
+/// The label of a message. Heartbeats and other routine messages have none. `has_names` selects
+/// the names of the Raft paper.
+pub(crate) fn tag(flight: &Flight, lab: &Lab, has_names: bool) -> Option<String> {
     let message = &flight.message;
     let asker = if message.answer { flight.to } else { flight.from };
     let leads = lab.nodes.iter().any(|node| node.id == asker && node.role == Role::Leader);
@@ -85,7 +89,8 @@ pub(crate) fn tag(flight: &Flight, lab: &Lab) -> Option<String> {
     let is_granted = field("granted") == Some("true");
     let fixed = match (message.kind, message.answer) {
         _ if !flight.label.is_empty() => {
-            let name = if message.kind == MessageKind::Append { "AppendEntries\n" } else { "" };
+            let is_named = has_names && message.kind == MessageKind::Append;
+            let name = if is_named { "AppendEntries\n" } else { "" };
             return Some(name.to_owned() + &clipped(&entry(&flight.label, TAG_MAX), TAG_MAX));
         }
         (MessageKind::Append, true)
@@ -96,9 +101,11 @@ pub(crate) fn tag(flight: &Flight, lab: &Lab) -> Option<String> {
         (MessageKind::Append, true) => "refused",
         // A restarted leader compares logs with pre-votes, and does not stand for election.
         (MessageKind::PreVote, _) if leads => return None,
-        (MessageKind::PreVote, false) => "PreVote",
+        (MessageKind::PreVote, false) if has_names => "PreVote",
+        (MessageKind::PreVote, false) => "would you vote?",
         (MessageKind::PreVote, true) if is_granted => "I would",
-        (MessageKind::Vote, false) => "RequestVote",
+        (MessageKind::Vote, false) if has_names => "RequestVote",
+        (MessageKind::Vote, false) => "vote for me?",
         (MessageKind::Vote, true) if is_granted => "yes",
         (MessageKind::PreVote | MessageKind::Vote, true) => "no",
         (MessageKind::ReadIndex, false) => "what is committed?",
@@ -108,6 +115,10 @@ pub(crate) fn tag(flight: &Flight, lab: &Lab) -> Option<String> {
         _ => return None,
     };
     Some(fixed.to_owned())
+}
+
+pub(crate) fn lost(label: &str) -> String {
+    format!("{label} lost")
 }
 
 /// The terminal's call, its answer, and who has answered after what time.

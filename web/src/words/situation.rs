@@ -7,10 +7,35 @@ use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView, Refusal};
 
 use super::nodes;
 
+pub(crate) const STARTING: &str = "The nodes are starting.";
+
 /// Describes the state of the whole cluster in a few short sentences.
 pub fn situation(lab: &Lab) -> String {
+    describe(lab, |leader| format!("Node {} is the leader of term {}.", leader.id, leader.term))
+}
+
+/// The same for a picture without terms.
+pub(crate) fn without_terms(lab: &Lab) -> String {
+    describe(lab, |leader| format!("Node {} is the leader.", leader.id))
+}
+
+/// The same for a picture without roles.
+pub(crate) fn without_roles(lab: &Lab) -> String {
+    let running = lab.nodes.iter().filter(|node| node.condition == Condition::Up).count();
+    let result = match outlook(lab) {
+        _ if is_starting(lab) => return STARTING.into(),
+        Outlook::Commits { .. } => "Writes work.".into(),
+        Outlook::Uncertain { trouble, .. } => uncertain(trouble),
+        Outlook::Refused { refusal, .. } => refused(refusal).into(),
+        Outlook::Waits => "Writes wait for a moment.".into(),
+        Outlook::Blocked { .. } => "Writes cannot succeed.".into(),
+    };
+    format!("Running nodes: {running} of {}. {result}", lab.nodes.len())
+}
+
+fn describe(lab: &Lab, name_leader: fn(&NodeView) -> String) -> String {
     if is_starting(lab) {
-        return "The nodes are starting.".into();
+        return STARTING.into();
     }
     let voters = voters(lab);
     let (leader, truth) = match outlook(lab) {
@@ -24,7 +49,7 @@ pub fn situation(lab: &Lab) -> String {
         Outlook::Blocked { reached } => (None, blocked(&voters, reached)),
     };
     let truth = match lab.nodes.iter().find(|node| Some(node.id) == leader) {
-        Some(node) => format!("Node {} is the leader of term {}. {truth}", node.id, node.term),
+        Some(node) => format!("{} {truth}", name_leader(node)),
         None => truth,
     };
     let believes = |node: &&NodeView| {

@@ -26,14 +26,18 @@ pub(crate) const WAYS: [(&str, &str, &str); 3] = [
 pub(crate) fn now(tour: &Tour) -> String {
     match tour {
         Tour::Electing => {
-            "Each node waits a random time. The first one to finish asks for votes.".to_owned()
+            "Each node waits a random time, until its ring is full. The first one asks for votes."
+                .to_owned()
         }
         Tour::Elected { leader, .. } => {
-            format!("Node {leader} has won a majority of the votes. All writes go through it.")
+            format!(
+                "Node {leader} has won a majority of the votes, and wears the crown. Its grey pulse \
+                 tells the others that it is alive."
+            )
         }
         Tour::Writing { .. } => {
-            "In slow motion: the leader copies its new entry to the others. When a majority has \
-             it, the leader commits it, and it turns solid."
+            "In slow motion: the leader adds your write to its log, and copies it to the other \
+             logs. When a majority has it, it is committed (✓)."
                 .to_owned()
         }
         Tour::Written { leader, .. } => {

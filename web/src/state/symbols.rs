@@ -1,0 +1,100 @@
+//! Which symbols and messages the picture of the cluster has. With all tools open, it has all.
+
+use coracle_lab::protocol::{CLIENT, Flight, Lab, MessageKind};
+use coracle_lessons::symbol::{Focus, Symbol};
+
+use super::flights::Dot;
+use super::{State, logs};
+use crate::classroom::state::View;
+use crate::words::raft;
+
+/// For the laboratory before its tools are opened, and for the cluster beside the list of lessons.
+const BASIC: [Symbol; 8] = [
+    Symbol::You,
+    Symbol::Roles,
+    Symbol::Timers,
+    Symbol::Votes,
+    Symbol::Heartbeats,
+    Symbol::Terms,
+    Symbol::Logs,
+    Symbol::Commits,
+];
+
+impl State {
+    pub(crate) fn symbols(&self) -> &[Symbol] {
+        match &self.classroom.view {
+            _ if !self.is_focused() => &Symbol::ALL,
+            _ if self.shows_set_up() => &[],
+            View::Lesson(open) => open.lesson.symbols(open.step).unwrap_or(&Symbol::ALL),
+            View::Tour => self.classroom.tour.symbols(),
+            _ => &BASIC,
+        }
+    }
+
+    /// Whether the nodes in the picture are not yet in the state that the text describes.
+    pub(crate) fn shows_set_up(&self) -> bool {
+        self.classroom.view == View::Loading || self.classroom.is_preparing() && self.held.is_none()
+    }
+
+    pub(crate) fn shows(&self, symbol: Symbol) -> bool {
+        self.symbols().contains(&symbol)
+    }
+
+    /// The symbols that the open step adds to those of the lesson's earlier steps. A story explains
+    /// them in its own sentences.
+    pub(crate) fn new_symbols(&self) -> Vec<Symbol> {
+        let has_key = self.is_focused() && !self.classroom.is_story() && !self.geometry.plan.is_row;
+        let Some(open) = self.classroom.lesson().filter(|_| has_key) else { return Vec::new() };
+        let of = |step| open.lesson.symbols(step).unwrap_or_default();
+        let is_new = |symbol: &Symbol| !(0..open.step).any(|step| of(step).contains(symbol));
+        of(open.step).iter().copied().filter(is_new).collect()
+    }
+
+    /// What the picture emphasises. A reader who has changed a story looks at something else.
+    pub(crate) fn focus(&self) -> Focus {
+        let applies = self.is_focused() && !self.classroom.is_disturbed();
+        let open = self.classroom.lesson().filter(|_| applies);
+        open.map(|open| open.task().focus.clone()).unwrap_or_default()
+    }
+
+    /// The messages that the picture has, oldest first.
+    pub(crate) fn dots(&self) -> Vec<&Dot> {
+        // A recording has chosen its messages already.
+        let is_recorded = self.playback().is_some();
+        let mut dots: Vec<&Dot> = self.flights.dots(self.heartbeats || is_recorded).collect();
+        if self.is_focused() && !is_recorded {
+            let symbols = self.symbols();
+            dots.retain(|dot| is_drawn(&dot.flight, &self.lab, symbols));
+        }
+        dots
+    }
+}
+
+/// Whether a picture with these symbols has this message. Messages of the set-up are in none.
+pub(super) fn is_drawn(flight: &Flight, lab: &Lab, symbols: &[Symbol]) -> bool {
+    let has = |symbol| symbols.contains(&symbol);
+    let message = &flight.message;
+    let is_internal = !flight.label.is_empty() && raft::is_internal(&flight.label);
+    match message.kind {
+        _ if message.is_probe() || flight.label == raft::SET_UP => false,
+        MessageKind::Heartbeat => has(Symbol::Heartbeats) && !message.answer,
+        MessageKind::PreVote | MessageKind::Vote | MessageKind::TransferLeader => {
+            has(Symbol::Votes)
+        }
+        MessageKind::Append => {
+            let leader = if message.answer { flight.to } else { flight.from };
+            let has_internal = has(Symbol::Indexes);
+            has(Symbol::Logs)
+                && (has_internal || !is_internal)
+                && logs::ends_visibly(lab, leader, has_internal)
+        }
+        MessageKind::Propose => has(Symbol::Logs) && !flight.label.is_empty(),
+        MessageKind::Snapshot => has(Symbol::Logs),
+        MessageKind::ReadIndex => has(Symbol::Indexes),
+        MessageKind::Client if flight.from.min(flight.to) == CLIENT => {
+            has(Symbol::You) && !flight.label.is_empty()
+        }
+        MessageKind::Client => has(Symbol::You),
+        MessageKind::Other => false,
+    }
+}
