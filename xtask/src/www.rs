@@ -99,7 +99,10 @@ pub(crate) fn build(build: Build) -> Result<PathBuf> {
 /// Builds the site without the console. Returns the site's folder.
 pub(crate) fn build_laboratory(build: Build) -> Result<PathBuf> {
     let compiled = compile(build, &[LABORATORY.package, lessons::PACKAGE])?;
-    publish(&laboratory_files(build, &compiled)?)
+    // Another demo may be serving its console from this folder, so no file is removed.
+    let dist = paths::root().join("www").join(DIST);
+    copy(&laboratory_files(build, &compiled)?, &dist)?;
+    Ok(dist)
 }
 
 /// Completes the site of [`build_laboratory`]. It changes no file that an open laboratory uses.
