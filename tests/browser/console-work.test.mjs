@@ -219,3 +219,30 @@ test("the console moves the focus to what replaces the pressed button", async (t
   await page.keyboard.press("Enter");
   await hasFocus("h2", "Roles");
 });
+
+test("a discarded form closes, and a late save leaves the next draft alone", async (t) => {
+  const { page, put, go, shows, click, answer } = await operator(t);
+  await put("d", "stored");
+  await go("keys");
+  await click("new-key");
+  await page.getByTestId("edit-value").fill("discarded");
+  await answer(true, () => page.getByTestId("keys").getByRole("link").click());
+  await shows("value", "stored");
+
+  await go("keys&prefix=n");
+  await click("new-key");
+  await page.getByTestId("edit-value").fill("1");
+  let hold;
+  const held = new Promise((resolve) => (hold = resolve));
+  await page.route("**/console/edit", hold);
+  await click("save");
+  const save = await held;
+  await answer(true, "to-leases");
+  await go("keys&key=d");
+  await click("edit");
+  await page.getByTestId("edit-value").fill("unsaved");
+  await save.continue();
+  await (await save.request().response()).finished();
+  await shows("keys", "n");
+  assert.equal(await page.getByTestId("edit-value").inputValue(), "unsaved");
+});

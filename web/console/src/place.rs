@@ -152,7 +152,7 @@ impl Place {
             lease: bytes("lease"),
             group: group.unwrap_or_default(),
             sort: Column::ALL.into_iter().find(|column| column.id() == text("sort")),
-            time: text("time").parse().ok(),
+            time: text("time").parse().ok().filter(|time| *time > 0),
             revision: text("revision").parse().ok().filter(|revision| *revision > 0),
             show: Show::ALL.into_iter().find(|show| show.id() == text("show")).unwrap_or_default(),
         }

@@ -96,6 +96,10 @@ struct WrittenEntry {
 
 /// An error is the reason for the user.
 fn parse(json: &str) -> Result<Vec<Entry>, String> {
+    // The parser would quote a text in full, and accept a list in place of the object.
+    if json.trim_start().starts_with(['"', '[']) {
+        return Err(text::NO_LIST.into());
+    }
     let Written { header, kvs } = serde_json::from_str(json).map_err(|error| error.to_string())?;
     let kvs = kvs.or(header.map(|_| Vec::new())).ok_or(text::NO_LIST)?;
     let mut keys = HashSet::new();

@@ -117,7 +117,10 @@ fn use_draft(name: &Data, base: &Option<Rc<KeyValue>>) -> Rc<RefCell<Draft>> {
     });
     let draft = Rc::clone(&*draft);
     let is_changed = draft.borrow().is_changed();
-    unsaved::set(is_changed.then(|| Unsaved { base: base.clone(), draft: draft.clone() }));
+    // The form is drawn once more after its draft is discarded, which must not restore it.
+    use_memo(is_changed, |_| {
+        unsaved::set(is_changed.then(|| Unsaved { base: base.clone(), draft: draft.clone() }));
+    });
     draft
 }
 
@@ -125,9 +128,17 @@ fn use_draft(name: &Data, base: &Option<Rc<KeyValue>>) -> Rc<RefCell<Draft>> {
 pub(super) fn Editor(Props { name, base, onend }: &Props) -> Html {
     let (api, update) = (use_api(), use_force_update());
     let draft = use_draft(name, base);
-    let onend = onend.reform(|saved| {
-        unsaved::set(None);
-        saved
+    // A save can end after the user has left this form and begun another edit.
+    let form = use_node_ref();
+    let onend = Callback::from({
+        let onend = onend.clone();
+        let form = form.clone();
+        move |saved| {
+            if form.get().is_some() {
+                unsaved::set(None);
+                onend.emit(saved);
+            }
+        }
     });
     let input = |field: fn(&mut Draft) -> &mut String| {
         let (draft, update) = (draft.clone(), update.clone());
@@ -170,7 +181,7 @@ pub(super) fn Editor(Props { name, base, onend }: &Props) -> Html {
     let draft = draft.borrow();
     let cancel = move || _ = unsaved::may_leave().then(|| onend.emit(None));
     html! {
-        <form class="editor" data-testid="editor" {onsubmit}>
+        <form class="editor" data-testid="editor" ref={form} {onsubmit}>
             if base.is_none() {
                 <label class="entry-field">{ text::KEY }
                     <input class="bytes" data-testid="edit-key" value={draft.key.clone()}

@@ -21,6 +21,7 @@ pub(crate) struct Props {
 }
 
 struct Page {
+    search: Search,
     /// The beginnings of the pages after the first, up to this one.
     starts: Vec<Data>,
     keys: Vec<Data>,
@@ -28,7 +29,8 @@ struct Page {
 }
 
 async fn load(api: &Api, search: &Search, starts: Vec<Data>) -> Result<Page, Error> {
-    let mut page = Page { next: starts.last().cloned(), starts, keys: Vec::new() };
+    let next = starts.last().cloned();
+    let mut page = Page { search: search.clone(), next, starts, keys: Vec::new() };
     loop {
         let found = api.call(&Search { from: page.next, ..search.clone() }).await?;
         page.keys.extend(found.kvs.into_iter().map(|kv| kv.key));
@@ -51,16 +53,20 @@ pub(crate) fn Found(Props { search, item }: &Props) -> Html {
     });
     let focused = turned.borrow().is_some().then(|| list.clone());
     use_effect_with(loaded.count, move |_| focused.iter().for_each(browser::focus));
+    let is_outdated = loaded.value().is_some_and(|page| page.search != *search);
     let turn = |id, label, starts: Vec<Data>| {
         let turned = turned.clone();
         let update = update.clone();
         parts::button(id, label, move || {
+            if is_outdated {
+                return;
+            }
             turned.replace(Some(starts.clone()));
             update.force_update();
         })
     };
     let row = |key: &Data| html! { <li key={escapes::line(key)}>{ item.emit(key.clone()) }</li> };
-    loaded.draw(|Page { starts, keys, next }| {
+    loaded.draw(|Page { starts, keys, next, .. }| {
         let number = (next.is_some() || !starts.is_empty()).then_some(starts.len() + 1);
         html! {
             <>

@@ -33,7 +33,7 @@ fn item(change: &PastChange) -> Html {
     // every later change in it. The list of changes names the deleted keys.
     let has_prefix = !matches!(&*change.prefix, b"" | b"/");
     html! {
-        <li>
+        <li key={before(Show::Undo).fragment()}>
             <div class="actions">
                 <span>{ text::deleted(change) }<small>{ text::period(change) }</small></span>
                 <div class="actions">
