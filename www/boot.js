@@ -16,9 +16,27 @@ const download = async (file) => {
   return response;
 };
 
+/**
+ * Shows how much of the program has arrived. The build writes its size into index.html, because a
+ * server that compresses it names another one.
+ * @type {(response: Response) => Promise<void>}
+ */
+const showProgress = async (response) => {
+  const reader = response.body.getReader();
+  let bytes = 0;
+  for (let part = await reader.read(); !part.done; part = await reader.read()) {
+    bytes += part.value.length;
+    // Coarse steps, because each repaint delays the compilation on a slow machine.
+    const bar = /** @type {HTMLProgressElement} */ (document.getElementById("loaded"));
+    if (bar && bytes - bar.value > bar.max / 20) bar.value = bytes;
+  }
+};
+
 /** @type {(file: string) => Promise<WebAssembly.Module>} */
 const program = async (file) => {
   const response = await download(file);
+  // The compilation reports a download that fails.
+  showProgress(response.clone()).catch(() => {});
   // Some servers send another media type. Browsers then do not compile during the download.
   const isKnown = response.headers.get("content-type") === "application/wasm";
   return isKnown

@@ -27,8 +27,6 @@ async function record() {
   const endings = [];
   const options = { viewport: SIZE, realTime: true };
   const page = await open(await browser({ after: (end) => endings.push(end) }, options));
-  // The dots of heartbeats would triple the size of the file.
-  await page.keyboard.press("b");
   /** @type {Frame[]} */
   const frames = [];
   const session = await page.context().newCDPSession(page);

@@ -66,8 +66,9 @@ export async function until(what, look) {
 
 /// Starts a browser with a new profile, which is closed and deleted when the test ends. The test
 /// fails if a page reports an uncaught error, unless it is `expected`. Time passes by itself only
-/// with `realTime`; the other options are Playwright's.
-export async function browser(t, { realTime, ...options } = {}, expected = undefined) {
+/// with `realTime`. The visitor has opened the laboratory's tools before, unless `isNewcomer`. The
+/// other options are Playwright's.
+export async function browser(t, { realTime, isNewcomer, ...options } = {}, expected = undefined) {
   const profile = await mkdtemp(join(tmpdir(), "coracle-browser-"));
   const context = await chromium.launchPersistentContext(profile, {
     executablePath: CORACLE_CHROMIUM,
@@ -80,6 +81,7 @@ export async function browser(t, { realTime, ...options } = {}, expected = undef
   });
   context.setDefaultTimeout(DEADLINE_MS);
   if (!realTime) await context.addInitScript(STILL);
+  if (!isNewcomer) await context.addInitScript(`try { localStorage["coracle-tools"] ??= "1"; } catch {}`);
   const errors = [];
   const note = (error, url) => expected?.test(error) || errors.push(url ? `${error} (${url})` : error);
   context.on("weberror", (error) => note(String(error.error())));

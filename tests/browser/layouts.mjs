@@ -126,6 +126,7 @@ async function missingLabels(page, { labels, actors }) {
 async function problems(page, step, layout, names) {
   const isDone = (await id(page, "lesson").getAttribute("data-state")) === "done";
   const hasCommands = step.task.solution.some(({ exec }) => exec);
+  const hasCluster = step.task.show.includes("cluster");
   const hasButtons = step.text.some(({ buttons }) => buttons);
   const wanted = [
     [".node-body"],
@@ -135,9 +136,10 @@ async function problems(page, step, layout, names) {
     ...(hasCommands ? [["#terminal-input"]] : []),
     // Elsewhere, the text of a step scrolls together with its buttons.
     ...(layout === "laptop" && hasButtons && !isDone ? [[".run-button"]] : []),
-    ...(step.task.show.includes("cluster") ? [[".log-tail, .log-grid table"]] : [[".picture"]]),
+    ...(hasCluster ? [] : [[".picture, space-time"]]),
+    ...(hasCluster && step.symbols.includes("logs") ? [[".log-tail, .log-grid table"]] : []),
     // At the end of a step, the logs have gone on, and show only their latest keys.
-    ...(isDone && step.task.show.includes("cluster")
+    ...(isDone && hasCluster
       ? []
       : names.things.map((it) => [".pictures", it])),
   ];

@@ -20,6 +20,8 @@ export async function course() {
   const read = async (name) => (await fetch(`${CORACLE_URL}lessons/en/${name}.json`)).json();
   return Promise.all((await read("index")).map(async ({ id: name }) => {
     const lesson = await read(name);
+    for (const [index, step] of lesson.steps.entries())
+      step.symbols = step.task.symbols ?? lesson.steps[index - 1]?.symbols;
     const steps = lesson.steps.filter(({ task }) => task.goals[0] && !task.incident && !task.challenge);
     return { name, ...lesson, steps };
   }));

@@ -49,7 +49,7 @@ for (const name of ["laptop", "phone"]) {
     await assertSeen(page, [
       "put greeting=hello",
       "uncommitted",
-      "AppendEntries\ngreeting=hello",
+      "greeting=hello",
       "stored",
       "committed",
     ]);
@@ -60,12 +60,12 @@ for (const name of ["laptop", "phone"]) {
     await id(page, "action-crash").click();
     await reached(page, 4);
     await assertSeen(page, [
-      "PreVote",
+      "would you vote?",
       "I would",
       "1 vote, needs 2",
       "yes",
-      "2 of 3 votes",
     ]);
+    assert.equal(await id(page, "votes").count(), 0);
     await sees(id(page, "you").getByText("greeting=hello"));
     assert.deepEqual(await hidden(page, [[".tour-now"], [".tour-ways a"], [".node-body"]]), []);
     const { width, height } = await id(page, "pictures").boundingBox();

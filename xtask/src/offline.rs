@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use sha2::{Digest, Sha256};
 
 /// The path of the list in the site.
@@ -13,6 +13,8 @@ const LIST: &str = "files.json";
 const PREVIEW: &str = "preview.png";
 /// The attributes of the element in each page that receives the name of the release.
 const UNNAMED: &str = r#"name="coracle-release" content="""#;
+/// What stands in a page for the size of the program, whose download it shows.
+const PROGRAM_BYTES: &str = "PROGRAM_BYTES";
 /// How many bytes of a hash are listed.
 const HASH_BYTES: usize = 8;
 
@@ -32,9 +34,11 @@ pub(crate) fn release(
     // Most sites that show previews of links need the picture's whole address.
     let site = std::env::var("CORACLE_SITE_URL").unwrap_or_else(|_| ".".to_owned());
     let preview = format!("{}/{PREVIEW}", site.trim_end_matches('/'));
+    let program = files.iter().find(|(_, place)| place.ends_with("coracle.wasm"));
+    let bytes = fs::metadata(&program.context("the site has no program")?.0)?.len().to_string();
     for (from, place) in &mut files {
         if place.extension().is_some_and(|extension| extension == "html") {
-            let page = fs::read_to_string(&from)?;
+            let page = fs::read_to_string(&from)?.replace(PROGRAM_BYTES, &bytes);
             ensure!(page.contains(UNNAMED), "{} needs <meta {UNNAMED}>", from.display());
             *from = work.join("pages").join(&place);
             fs::create_dir_all(from.parent().unwrap_or(work))?;

@@ -14,6 +14,8 @@ interface Window {
     /** Fulfilled when the page shows the effects of all calls, clicks and commands so far. */
     settled(): Promise<void>;
   };
+  /** The files that www/first-picture.js has loaded, by their addresses. */
+  fetched: Record<string, string>;
   /** Reads a lesson that is written in Markdown. */
   readLesson: (markdown: string) => Promise<unknown>;
   callScript: (name: string, argument: string) => Promise<unknown>;

@@ -36,6 +36,11 @@ pub fn reload() {
 
 /// Loads a text file. An error is a sentence.
 pub(crate) async fn fetch(address: &str) -> Result<String, String> {
+    // `www/first-picture.js` may have loaded it.
+    let fetched = Reflect::get(&window(), &"fetched".into()).unwrap_or_default();
+    if let Some(text) = Reflect::get(&fetched, &address.into()).ok().and_then(|it| it.as_string()) {
+        return Ok(text);
+    }
     let options = RequestInit::new();
     options.set_signal(Some(&AbortSignal::timeout_with_u32(FETCH_MS)));
     let answer = JsFuture::from(window().fetch_with_str_and_init(address, &options));

@@ -85,6 +85,13 @@ impl State {
         }
     }
 
+    /// Whether a story of at most three nodes is shown, whose entries have no indexes.
+    pub(super) fn is_sparse(&self) -> bool {
+        let symbols = self.classroom.lesson().and_then(|open| open.lesson.symbols(open.step));
+        let is_small = self.classroom.is_story() && self.is_focused() && self.lab.nodes.len() <= 3;
+        is_small && symbols.is_some_and(|symbols| !symbols.contains(&Symbol::Indexes))
+    }
+
     /// Whether the nodes need no room for their logs. A story keeps the room, so that its nodes do
     /// not move when the logs appear.
     pub(super) fn omits_logs(&self) -> bool {

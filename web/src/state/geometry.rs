@@ -31,6 +31,9 @@ const SIZES: [(f64, u64, f64); 15] = [
 pub(crate) const ROW: f64 = 21.0;
 /// The picture is enlarged if the stage is larger than this.
 const NATURAL: (f64, f64) = (760.0, 430.0);
+/// The same for a picture with few symbols, and its largest layout. Its text is then large.
+const SPARSE: (f64, f64) = (340.0, 310.0);
+const SPARSE_SIZE: (f64, u64, f64) = (30.0, 3, 92.0);
 /// The enlargement with which the smallest text is readable from a distance of ten metres, if the
 /// picture is 2.5 metres wide, and the size that must remain for the layout.
 const PROJECTOR: (f64, (f64, f64)) = (2.4, (400.0, 290.0));
@@ -119,6 +122,8 @@ pub(crate) struct Plan {
     pub(crate) clients: Vec<NodeNumber>,
     /// Whether the nodes are only a small row below other pictures.
     pub(crate) is_row: bool,
+    /// Whether it has few symbols and short entries.
+    pub(crate) is_sparse: bool,
     pub(crate) omits_logs: bool,
     pub(crate) is_projected: bool,
     /// Whether the nodes are real members, which have names and no terminal beside them.
@@ -155,6 +160,7 @@ impl Geometry {
         };
         let zoom = match () {
             () if plan.is_row => (height / 60.0).max(0.5),
+            () if plan.is_sparse => fitting(SPARSE),
             () if plan.is_projected => fitting(PROJECTOR.1).min(PROJECTOR.0).max(fitting(NATURAL)),
             () => fitting(NATURAL),
         };
@@ -164,7 +170,8 @@ impl Geometry {
             return empty.row();
         }
         let mut last = Geometry::default();
-        for (size, is_below) in SIZES.iter().flat_map(|size| [(*size, false), (*size, true)]) {
+        let sizes = empty.plan.is_sparse.then_some(SPARSE_SIZE).into_iter().chain(SIZES);
+        for (size, is_below) in sizes.flat_map(|size| [(size, false), (size, true)]) {
             last = empty.clone();
             if last.arrange(size, is_below) {
                 break;
@@ -258,6 +265,7 @@ impl Geometry {
     /// Gives each client the first free place at the edges. Returns whether all have found one.
     fn place_clients(&mut self, taken: &mut Vec<Rect>) -> bool {
         let wide = (self.width * 0.34).clamp(CLIENT_SIZE.0, 220.0);
+        let wide = if self.plan.is_sparse && self.places.len() == 1 { 140.0 } else { wide };
         self.terminal_width = if self.is_crowded { CLIENT_SIZE.0 } else { wide };
         let mut fits = true;
         for (index, client) in [CLIENT].iter().chain(&self.plan.clients).enumerate() {
@@ -274,7 +282,7 @@ impl Geometry {
             // A single node has the terminal beside it or above it.
             let near = match self.places[..] {
                 [(_, at)] => vec![
-                    Rect { x: at.x - 300.0 - width / 2.0, y: at.y - icon, width, height },
+                    Rect { x: at.x - 260.0 - width / 2.0, y: at.y - icon, width, height },
                     Rect { x: at.x - width / 2.0, y: 1.0, width, height },
                 ],
                 _ => Vec::new(),

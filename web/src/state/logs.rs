@@ -115,7 +115,8 @@ pub(crate) fn writes(lab: &Lab, node: NodeNumber, rows: u64) -> Vec<Slot> {
         slots.insert(0, Slot { index, entry, label: raft::EARLIER.to_owned() });
     }
     let is_ahead = |other: &NodeView| other.log.next() > next && ends_visibly(lab, other.id, false);
-    if rows > 1 && lab.nodes.iter().any(is_ahead) {
+    let is_replaced = |slot: &Slot| slot.entry.is_some_and(|it| it.fate == Fate::Overwritten);
+    if rows > 1 && !slots.iter().any(is_replaced) && lab.nodes.iter().any(is_ahead) {
         slots.push(Slot { index: next, entry: None, label: String::new() });
     }
     slots.split_off(slots.len().saturating_sub(rows as usize))

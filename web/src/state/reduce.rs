@@ -92,6 +92,7 @@ impl State {
             nodes: self.ring(),
             clients: self.lab.clients.iter().map(|client| client.id).collect(),
             is_row: !self.pictures().contains(&Picture::Cluster),
+            is_sparse: self.is_sparse(),
             omits_logs: self.omits_logs(),
             is_projected: self.is_projected,
             is_live: self.live.is_some(),

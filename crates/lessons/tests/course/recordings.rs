@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::{env, fs};
 
-use coracle_lab::protocol::{Flight, Frame, Lab, MessageKind, NodeNumber};
+use coracle_lab::protocol::{Condition, Flight, Frame, Lab, MessageKind, NodeNumber};
 use coracle_lessons::Lesson;
 use coracle_lessons::lesson::id;
 use coracle_lessons::play::recording::{self, Clip, LatestCall, Recording, Still};
@@ -23,7 +23,11 @@ impl Recorder {
     pub(crate) fn add(&mut self, frame: Frame, call: Option<LatestCall>) {
         let clip = &mut self.clip;
         clip.end = frame.lab.time;
-        clip.flights.extend(frame.sent);
+        for mut flight in frame.sent {
+            let receiver = frame.lab.nodes.iter().find(|node| node.id == flight.to);
+            flight.lost |= receiver.is_some_and(|node| node.condition == Condition::Down);
+            clip.flights.push(flight);
+        }
         for flight in &mut clip.flights {
             flight.lost |= frame.lost.iter().any(|(id, _)| *id == flight.id);
         }

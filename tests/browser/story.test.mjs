@@ -1,0 +1,163 @@
+// What the page shows without waiting for its nodes: the first picture, the recorded story, and "Undo".
+import { readFile } from "node:fs/promises";
+import { test } from "node:test";
+import { assert, browser, lab, newTab, open, ready } from "./harness.mjs";
+import { LAYOUTS, hidden } from "./layouts.mjs";
+import { sees, settled, withoutEngine } from "./time.mjs";
+import { elected, id, node, succeeds } from "./visitor.mjs";
+
+const QUICK = { reducedMotion: "reduce" };
+const is = (page, step, state = "ready") =>
+  page.locator(`[data-step=${step}][data-state=${state}]`).waitFor();
+const drawn = async (page) => (await page.locator(".ring").textContent()).replaceAll(/\s+/g, " ").trim();
+
+/// Opens an address, and withholds the program until the returned function is called.
+async function beforeProgram(page, path) {
+  let hold;
+  const held = new Promise((resolve) => (hold = resolve));
+  await page.route("**/coracle.wasm", hold, { times: 1 });
+  await page.goto(process.env.CORACLE_URL + path, { waitUntil: "commit" });
+  await page.locator(".first-node").first().waitFor();
+  return async () => {
+    await (await held).continue();
+    await ready(page);
+    await settled(page);
+  };
+}
+
+for (const name of ["laptop", "phone"]) {
+  test(`on a ${name}, the first stop is in its place before the program has arrived`, async (t) => {
+    const page = await newTab(await browser(t, { ...QUICK, viewport: LAYOUTS[name] }));
+    const arrive = await beforeProgram(page, "raft.html");
+    await page.getByRole("button", { name: "Next" }).click();
+    await page.getByText("One copy is not enough").waitFor();
+    await page.getByRole("button", { name: "Back" }).click();
+    await page.getByText("empty log").waitFor();
+    assert.deepEqual(await hidden(page, [["progress"]]), []);
+    const parts = [".node-number", ".client-name", ".entry rect", ".story-text", ".story .primary"];
+    const places = () => Promise.all(parts.map((part) => page.locator(part).boundingBox()));
+    const before = await places();
+    const text = await page.locator(".story-text").innerText();
+    await arrive();
+    for (const [index, { x, y }] of (await places()).entries()) {
+      const distance = Math.hypot(x - before[index].x, y - before[index].y);
+      assert.ok(distance < 4, `${parts[index]} has moved by ${distance} px`);
+    }
+    assert.equal(await page.locator(".story-text").innerText(), text);
+    assert.equal(await drawn(page), "you put x=1 OK x=11");
+    assert.equal(await page.locator(".node-crown, .node-track").count(), 0);
+  });
+}
+
+test("the front page begins with its own words, shows the course, and has no terminal", async (t) => {
+  const page = await newTab(await browser(t));
+  const arrive = await beforeProgram(page, "");
+  const words = () => page.locator(".tour :is(h2, .tour-about)").allInnerTexts();
+  const before = await words();
+  await arrive();
+  assert.deepEqual(await words(), before);
+  for (const size of [{ width: 1280, height: 720 }, LAYOUTS.phone]) {
+    await page.setViewportSize(size);
+    await sees(id(page, "terminal-input"), "hidden");
+    assert.deepEqual(await hidden(page, [[".tour + h2"]]), []);
+  }
+});
+
+test("stops and moments need no nodes, and a crash waits until they have caught up", async (t) => {
+  const page = await open(await browser(t, QUICK), "#lesson=raft&step=majority-commits");
+  await settled(page);
+  await withoutEngine(page, async () => {
+    await id(page, "back").click();
+    await is(page, "two-leaders");
+    assert.equal(await page.locator(".node-crown").count(), 2);
+    await id(page, "stops").selectOption({ index: 3 });
+    await page.locator(".tag").getByText("vote for me?").first().waitFor();
+    assert.doesNotMatch(await drawn(page), /term|log|you/);
+    await id(page, "scrubber").fill("20");
+    await node(page, 1).and(page.locator("[data-role=follower]")).waitFor();
+    for (const number of [2, 3]) {
+      await node(page, number).locator(".node-body").click();
+      await id(page, "action-crash").click();
+      await is(page, "election", "catching-up");
+    }
+  });
+  await is(page, "election", "disturbed");
+  await settled(page);
+  const { nodes } = await lab(page).state();
+  assert.deepEqual(nodes.map((it) => it.up && it.role), ["follower", false, false]);
+  await id(page, "scrubber").press("ArrowLeft");
+  await is(page, "election");
+  assert.doesNotMatch(await drawn(page), /crashed/);
+});
+
+test("the nodes take over from the recording without a change of the picture", async (t) => {
+  const page = await open(await browser(t), "#lesson=raft&step=commit");
+  await is(page, "commit");
+  const logsAndNodes = () => page.locator(".log-tail, .node").allTextContents();
+  const recorded = await logsAndNodes();
+  assert.equal((await lab(page).keys()).keys[0].value, "1");
+  await lab(page).run(0);
+  await settled(page);
+  assert.deepEqual(await logsAndNodes(), recorded);
+  await lab(page).act({ crash: 3 });
+  await sees(node(page, 3).getByText("crashed"));
+});
+
+test("a teacher's story says that it waits, and loses no click meanwhile", async (t) => {
+  const page = await open(await browser(t, QUICK), "#course");
+  const buffer = await readFile(new URL("../../www/lessons/en/02-raft.md", import.meta.url));
+  await id(page, "lesson-file").setInputFiles({ name: "story.md", mimeType: "text/markdown", buffer });
+  await is(page, "one-copy");
+  await withoutEngine(page, async () => {
+    await id(page, "stops").selectOption({ index: 5 });
+    await page.getByText("Preparing this stop").waitFor();
+    await node(page, 1).locator(".node-body").click();
+    await id(page, "action-crash").click();
+  });
+  await is(page, "leader", "disturbed");
+  await sees(node(page, 1).getByText("crashed"));
+});
+
+test("a challenge is played on its nodes, and Undo shows the earlier turn at once", async (t) => {
+  const page = await open(await browser(t, QUICK), "#lesson=challenges&step=elect-three");
+  const pick = async (move, number) => {
+    await node(page, number).locator(".node-body").click();
+    await id(page, `pick-${move}-${number}`).click();
+  };
+  const turn = async (move, number) => {
+    await pick(move, number);
+    await is(page, "elect-three");
+    await settled(page);
+    return drawn(page);
+  };
+  await is(page, "elect-three");
+  const before = await turn("crash", 1);
+  assert.notEqual(await turn("write", 2), before);
+  await withoutEngine(page, async () => {
+    await id(page, "undo").click();
+    await is(page, "elect-three", "preparing");
+    assert.equal(await drawn(page), before);
+    await pick("crash", 2);
+    await pick("restart", 1);
+    await id(page, "score").getByText("Waiting: 2 moves").waitFor();
+  });
+  await is(page, "elect-three", "done");
+});
+
+test("the laboratory opens without its tools, and remembers that they were opened", async (t) => {
+  const page = await open(await browser(t, { isNewcomer: true }), "#laboratory");
+  const controls = await page.locator("main :is(button, input, textarea, select):visible").all();
+  const names = await Promise.all(controls.map((it) => it.getAttribute("data-testid")));
+  assert.deepEqual(names, ["pause", "speed-0.25", "speed-1", "speed-4"]);
+  await sees(id(page, "clock"));
+  await id(page, "all-tools").click();
+  await page.reload();
+  await ready(page);
+  await sees(id(page, "tab-faults"));
+
+  await elected(page);
+  const table = await succeeds(page, "endpoint status --cluster -w table");
+  const lines = await page.locator(".has-table").evaluate(
+    (it) => it.offsetHeight / Number.parseFloat(getComputedStyle(it).lineHeight));
+  assert.equal(Math.round(lines), table.trim().split("\n").length, "the table is wrapped");
+});

@@ -1,0 +1,141 @@
+// Fills the placeholder of index.html while the program loads: the layout, the text and the nodes
+// of the address. The program replaces all of it (web/src/app.rs).
+
+/** @typedef {{ plain?: string, element?: [string, Piece[]], link?: [string, Piece[]] }} Piece */
+/** @typedef {{ id: string, title: string, text: Piece[], task: { setup: string, stop: unknown } }} Step */
+
+/** The name of the story, which has a layout of its own. */
+const STORY = "raft";
+/** The elements of a lesson's text that are shown here. */
+const ELEMENTS = ["p", "strong", "em", "code"];
+
+const page = document.getElementById("first");
+/** @type {(selector: string) => HTMLElement} */
+const find = (selector) => page.querySelector(selector);
+
+/** @type {Map<string, Promise<string>>} */
+const requests = new Map();
+window.fetched = {};
+
+/**
+ * Loads a file once. The program finds it in `window.fetched`, and so shows no gap before it.
+ * @type {(address: string) => Promise<string>}
+ */
+function load(address) {
+  const request = async () => {
+    const response = await fetch(address);
+    if (!response.ok) throw new Error(`there is no ${address}`);
+    window.fetched[address] = await response.text();
+    return window.fetched[address];
+  };
+  if (!requests.has(address)) requests.set(address, request());
+  return requests.get(address);
+}
+
+/** @type {(pieces: Piece[]) => (Node | string)[]} */
+const formatted = (pieces) =>
+  pieces.flatMap(({ plain, element, link }) => {
+    // Names in braces stand for numbers that only the nodes know.
+    if (plain) return plain.replaceAll(/\{[a-z-]+\}/g, "…");
+    if (link) return formatted(link[1]);
+    if (!ELEMENTS.includes(element?.[0])) return [];
+    const made = document.createElement(element[0]);
+    made.append(...formatted(element[1]));
+    return made;
+  });
+
+/** @type {(x: number, y: number, content: string) => string} */
+const at = (x, y, content) => `<g transform="translate(${x} ${y})">${content}</g>`;
+
+/** @type {(number: number, radius: number) => string} */
+const node = (number, radius) =>
+  `<circle class="first-node" r="${radius}" />
+  <text class="node-number" y="${radius / 20}" font-size="${radius * 0.62}">${number}</text>`;
+
+/**
+ * The first moment of the story, at the places that web/src/state/geometry.rs chooses.
+ * @type {(width: number, height: number) => string}
+ */
+function firstStop(width, height) {
+  const x = (width - 94) / 2;
+  const y = (height - 10) / 2;
+  const you = `<g class="client"><rect x="-28" y="-13" width="56" height="26" rx="6" />
+    <text class="client-name" y="5">you</text></g>`;
+  const log = `<g class="log-tail"><g class="entry is-empty"><rect width="92" height="18" rx="4" />
+    <text x="8" y="13">empty log</text></g></g>`;
+  const client = x >= 330 ? at(x - 260, y, you) : at(x, 64, you);
+  return client + at(x, y, node(1, 30)) + at(x + 42, y - 31.5, log);
+}
+
+/** @type {(width: number, height: number, count: number) => string} */
+function ring(width, height, count) {
+  const reach = count === 1 ? 0 : Math.min(width, height) / 3;
+  const radius = Math.min(30, Math.min(width, height) / 9);
+  const place = (/** @type {number} */ index) => {
+    const angle = (2 * Math.PI * index) / count;
+    const x = width / 2 + reach * Math.sin(angle);
+    return at(x, height / 2 - reach * Math.cos(angle), node(index + 1, radius));
+  };
+  return Array.from({ length: count }, (_, index) => place(index)).join("");
+}
+
+/** @type {(width: number, height: number) => string} */
+let picture = (width, height) => ring(width, height, 3);
+
+function draw() {
+  const { width, height } = find(".stage-area").getBoundingClientRect();
+  const zoom = Math.max(1, Math.min(width / 340, height / 310));
+  find(".skeleton").setAttribute("viewBox", `0 0 ${width / zoom} ${height / zoom}`);
+  find(".skeleton").innerHTML = picture(width / zoom, height / zoom);
+}
+
+/** @type {(name: string, id: string | null) => Promise<void>} */
+async function showStep(name, id) {
+  const address = location.hash;
+  if (name === STORY) load(`recordings/${name}.txt`).catch(() => {});
+  /** @type {{ steps: Step[] }} */
+  const { steps } = JSON.parse(await load(`lessons/en/${name}.json`));
+  if (location.hash !== address) return;
+  const index = Math.max(0, steps.findIndex((step) => step.id === id));
+  const heading = Object.assign(document.createElement("h2"), { textContent: steps[index].title });
+  find(name === STORY ? ".story-text" : ".lesson-text").replaceChildren(heading, ...formatted(steps[index].text));
+  for (const button of page.querySelectorAll(/** @type {"button"} */ (".story button"))) {
+    const other = steps[index + Number(button.value)];
+    button.disabled = !other;
+    button.onclick = () => location.assign(`#lesson=${name}&step=${other.id}`);
+  }
+  // A stop continues with the nodes of the one before, unless it has settings of its own.
+  const settings = steps.slice(0, index + 1).map(({ task }) => JSON.parse(task.setup));
+  const { nodes = 3 } = name === STORY ? settings.findLast((it) => it.election_ms) : settings[index];
+  picture = name === STORY && index === 0 ? firstStop : (width, height) => ring(width, height, nodes);
+  draw();
+}
+
+/** The classes of web/src/classroom/state.rs for an address. @type {(asked: URLSearchParams) => string} */
+function layout(asked) {
+  if (asked.get("lesson") === STORY) return "has-classroom has-lesson has-story";
+  if (asked.has("lesson")) return "has-classroom has-lesson";
+  if (["course", "server", "compare"].some((name) => asked.has(name))) return "has-classroom has-article";
+  const isLaboratory = ["laboratory", "run", "scenario"].some((name) => asked.has(name));
+  return isLaboratory || "projector" in document.documentElement.dataset ? "" : "has-classroom has-tour";
+}
+
+function show() {
+  if (!page.isConnected) return;
+  const asked = new URLSearchParams(location.hash.slice(1));
+  page.className = `page is-focused ${layout(asked)}`;
+  if (!/^[a-z-]+$/.test(asked.get("lesson") ?? "")) return;
+  picture = () => "";
+  // The program explains why a lesson cannot be loaded.
+  showStep(asked.get("lesson"), asked.get("step")).catch(() => {});
+}
+
+// On a repeated visit, the program can start before this script.
+if (page && !("console" in document.documentElement.dataset)) {
+  // A frame loads nothing before a click.
+  if (!("embed" in document.documentElement.dataset)) {
+    addEventListener("hashchange", show);
+    show();
+  }
+  new ResizeObserver(draw).observe(find(".stage-area"));
+}
