@@ -189,8 +189,8 @@ export class Drawing {
     if (place === undefined) return false;
     const { left, y } = place;
     const halo = { stroke: this.color("panel"), "stroke-width": 3, "stroke-linejoin": "round" };
-    if (!isBare) add(this.labels, "text", { x: left, y, ...halo }, text);
-    add(this.labels, "text", { x: left, y, fill: this.color(color) }, text);
+    const outline = isBare ? {} : { ...halo, "paint-order": "stroke" };
+    add(this.labels, "text", { x: left, y, fill: this.color(color), ...outline }, text);
     return true;
   }
 

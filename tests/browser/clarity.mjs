@@ -14,6 +14,9 @@ function unclear() {
       for (const side of ["left", "top"]) box[side] = Math.max(box[side], frame[side]);
       for (const side of ["right", "bottom"]) box[side] = Math.min(box[side], frame[side]);
     }
+    // The diagram scrolls below the column with its names.
+    const names = element.closest(".diagram-area > svg")?.nextElementSibling;
+    if (names) box.left = Math.max(box.left, names.getBoundingClientRect().right);
     return box.right - box.left > 2 && box.bottom - box.top > 2 ? box : undefined;
   };
   const isShown = (element) => element.checkVisibility({ visibilityProperty: true, opacityProperty: true });
@@ -33,12 +36,16 @@ function unclear() {
       const room = (bottom - top - 0.8 * size) / 2;
       const box = clipped(element, { left, right, top: top + room, bottom: bottom - room });
       if (!box) continue;
-      labels.push({ text, box });
+      labels.push({ text, box, node: walker.currentNode });
+      if (element.closest(".ring") && box.right - box.left < right - left - 1)
+        problems.add(`“${text}” reaches beyond the picture`);
       if (size < SMALLEST_PX - 0.05) problems.add(`“${text}” has ${size.toFixed(1)} px`);
     }
   }
   for (const [index, one] of labels.entries()) {
     for (const other of labels.slice(0, index)) {
+      // A text with an ellipsis has two boxes.
+      if (one.node === other.node) continue;
       const shared = (low, high) =>
         Math.min(one.box[high], other.box[high]) - Math.max(one.box[low], other.box[low]);
       if (shared("left", "right") > 1 && shared("top", "bottom") > 1)

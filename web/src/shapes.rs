@@ -74,7 +74,9 @@ pub(crate) const CROSS: &str = "M-.8 -.8L.8 .8M.8 -.8L-.8 .8";
 pub(crate) fn role(role: Role) -> &'static str {
     match role {
         Role::Leader => "M0 -1.08L.94 -.54V.54L0 1.08L-.94 .54V-.54Z",
-        Role::Candidate => "M0 -1.15L1.15 0L0 1.15L-1.15 0Z",
+        Role::Candidate => {
+            "M0 -1.15Q.72 -.72 1.15 0Q.72 .72 0 1.15Q-.72 .72 -1.15 0Q-.72 -.72 0 -1.15Z"
+        }
         Role::Follower => CIRCLE,
         Role::Learner => {
             "M-.6 -.86H.6Q.86 -.86 .86 -.6V.6Q.86 .86 .6 .86H-.6Q-.86 .86 -.86 .6V-.6Q-.86 \

@@ -39,7 +39,7 @@ mod record;
 mod report;
 mod server;
 pub(crate) mod state;
-mod stops;
+pub(crate) mod stops;
 mod story;
 mod terms;
 mod text;

@@ -20,9 +20,14 @@ use crate::hooks::Visitor;
 use crate::state::Msg;
 use crate::state::held::Hold;
 use crate::state::playback::{Control, Playback};
+use crate::words::directed as words;
 
 /// The real milliseconds of a movement in a story without a recording.
 const MOVEMENT_MS: f64 = 3_000.0;
+const POSTPONED_MAX: usize = 100;
+
+/// An action of the reader that waits until the nodes have caught up.
+pub(crate) type Postponed = Box<dyn FnOnce(&Visitor)>;
 
 /// The stop at whose end the nodes stood last.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +43,7 @@ impl Visitor {
     pub(super) fn begin_stop(&self, has_seen_it: bool) {
         let Some(open) = self.open() else { return };
         let bench = Bench::new(self);
+        self.postponed.take();
         let recording = self.store.read().recording.clone();
         let Some(recording) = recording.filter(|_| !is_foreign(&open.name)) else {
             self.direct(|it| it.phase = Phase::Moving);
@@ -103,15 +109,24 @@ impl Visitor {
             state.playback().is_some() || is_played && state.classroom.is_preparing()
         };
         if is_behind {
-            self.dispatch(Msg::Hold(Hold::Await));
-            let bench = Bench::new(self);
-            spawn_local(async move {
-                if bench.catch_up().await.is_ok() {
-                    action(&bench.cluster.visitor);
-                }
-            });
+            self.postpone(Box::new(action));
         }
         is_behind
+    }
+
+    fn postpone(&self, action: Postponed) {
+        if self.postponed.borrow().len() == POSTPONED_MAX {
+            return self.notice(words::TOO_MANY_WAIT);
+        }
+        self.postponed.borrow_mut().push(action);
+        self.dispatch(Msg::Hold(Hold::Await));
+        let bench = Bench::new(self);
+        spawn_local(async move {
+            let visitor = &bench.cluster.visitor;
+            if bench.catch_up().await.is_ok() {
+                visitor.postponed.take().into_iter().for_each(|action| action(visitor));
+            }
+        });
     }
 
     /// Gives a script of `window.coracle` the nodes at the end of the recorded stop. If the script

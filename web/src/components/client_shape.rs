@@ -31,6 +31,7 @@ pub(crate) fn ClientShape(props: &Props) -> Html {
         (view, state.selection == Some(Selection::Client(*client)))
     });
     let is_focused = use_slice((), |state, ()| state.is_focused());
+    let geometry = use_slice((), |state, ()| state.geometry.clone());
     let transform = format!("translate({} {})", at.x, at.y);
     let Some(view) = view else { return html! {} };
     let onkeydown = Callback::from(move |event: KeyboardEvent| {
@@ -51,7 +52,7 @@ pub(crate) fn ClientShape(props: &Props) -> Html {
             <path d="M0 -10a4 4 0 1 1 -.01 0M-9 10a9 7 0 0 1 18 0" />
             if view.condition != Condition::Up { { badge(&view.condition, BADGE) } }
             <text y="29">{ name }{ " " }</text>
-            <text y="44">{ doing }{ " " }</text>
+            <text x={geometry.inset(at, doing).to_string()} y="44">{ doing }{ " " }</text>
         </g>
     }
 }

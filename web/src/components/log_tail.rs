@@ -72,7 +72,10 @@ fn slot(slot: &Slot, row: usize, width: f64, symbols: &[Symbol]) -> Html {
     };
     let term = slot.entry.filter(|_| has_index && width >= WIDE);
     let term = term.map(|it| text::short_term(it.term)).unwrap_or_default();
-    let room = |text: &str| LETTER * text.chars().count() as f64 + 2.0;
+    let room = |text: &str| match text.chars().count() {
+        0 => 2.0,
+        count => LETTER * count as f64 + 5.0,
+    };
     let left = PADDING + room(&index);
     let start = left + room(&term);
     let letters = ((width - start - SIGN) / LETTER) as usize;

@@ -3,6 +3,8 @@
 //!
 //! [`crate::paint`] draws the length of the arc, which changes with every frame.
 
+use std::rc::Rc;
+
 use coracle_core::trace::Role;
 use coracle_lab::outlook;
 use coracle_lab::protocol::{Condition, NodeNumber, NodeView};
@@ -12,7 +14,7 @@ use yew::prelude::*;
 use crate::hooks::{use_slice, use_visitor};
 use crate::paint::{ARC_LENGTH, arc_id};
 use crate::shapes;
-use crate::state::geometry::Point;
+use crate::state::geometry::{Geometry, Point};
 use crate::state::live::Label;
 use crate::state::{Selection, State};
 use crate::words::{self, panels, raft};
@@ -51,6 +53,7 @@ struct Face {
     is_focused: bool,
     is_small: bool,
     symbols: Vec<Symbol>,
+    geometry: Rc<Geometry>,
     /// Only for a real member.
     live: Option<Label>,
 }
@@ -97,6 +100,7 @@ fn face(state: &State, node: &NodeNumber) -> Face {
         is_focused: state.is_focused(),
         is_small: state.geometry.plan.is_row,
         symbols: state.symbols().to_vec(),
+        geometry: state.geometry.clone(),
         live: state.label(*node).cloned(),
     }
 }
@@ -166,7 +170,8 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
             }
             { badge }
             if let Some(votes) = votes {
-                <text class="node-votes" data-testid="votes" y={above.to_string()}>{ votes }</text>
+                <text class="node-votes" data-testid="votes" y={above.to_string()}
+                    x={face.geometry.inset(at, &votes).to_string()}>{ &votes }</text>
             }
         </g>
     }
@@ -224,12 +229,13 @@ fn labels(face: &Face, props: &Props) -> Html {
         }
     };
     let class = if has_troubles { "node-troubles" } else { "node-facts" };
+    let x = face.geometry.inset(props.at, second.as_deref().unwrap_or_default());
     let y = props.radius + 24.0;
     html! {
         <>
             <text class="node-role" y={y.to_string()}>{ first }{ " " }</text>
             if has_troubles || second.is_some() && !props.is_crowded {
-                <text {class} y={(y + 15.0).to_string()}>{ second }{ " " }</text>
+                <text {class} x={x.to_string()} y={(y + 15.0).to_string()}>{ second }{ " " }</text>
             }
         </>
     }

@@ -15,6 +15,7 @@ use yew::platform::spawn_local;
 use super::store::Store;
 use crate::classroom::director::Phase;
 use crate::classroom::state::{Change, View};
+use crate::classroom::stops::Postponed;
 use crate::client::Engine;
 use crate::components::popover::{self, POPOVER};
 use crate::components::terminal;
@@ -47,6 +48,7 @@ pub struct Visitor {
     pub(super) scenario: Rc<RefCell<Option<Play>>>,
     /// Dropping a sender ends its [`Visitor::rest`].
     pub(super) rests: Rc<RefCell<Vec<oneshot::Sender<()>>>>,
+    pub(crate) postponed: Rc<RefCell<Vec<Postponed>>>,
     /// In the console, it receives the actions instead of the engine.
     on_action: Option<Callback<(Visitor, Action)>>,
 }
@@ -94,7 +96,8 @@ impl Visitor {
             expire_notice(&reported, before);
         });
         let (scenario, rests) = Default::default();
-        let visitor = Visitor { store, engine, scenario, rests, on_action: None };
+        let visitor =
+            Visitor { store, engine, scenario, rests, postponed: Rc::default(), on_action: None };
         crate::api::install(&visitor);
         visitor
     }
@@ -105,7 +108,14 @@ impl Visitor {
         store.dispatch(Msg::Theme(dom::stored_theme()));
         let engine = Engine::new(drop);
         let (scenario, rests) = Default::default();
-        Visitor { store, engine, scenario, rests, on_action: Some(on_action) }
+        Visitor {
+            store,
+            engine,
+            scenario,
+            rests,
+            postponed: Rc::default(),
+            on_action: Some(on_action),
+        }
     }
 
     pub(crate) fn engine(&self) -> &Engine {

@@ -21,6 +21,7 @@ pub(super) fn Diagram() -> Html {
         let since = match open {
             Some(open) if open.task().challenge.is_some() => open.player.ready_at,
             Some(open) if open.has_goals() => open.player.ready_at + MILLISECOND,
+            Some(open) if !open.task().scene.is_empty() => open.player.formed_at,
             _ => 0,
         };
         let moment = state.is_looking_back().then(|| (state.lab.time as f64 / 1e6).to_string());

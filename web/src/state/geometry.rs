@@ -49,6 +49,8 @@ const PACKED: f64 = 20.0;
 const OUTLINE: f64 = 11.0;
 /// The maximum ratio of the ring's width to its height.
 const STRETCH_MAX: f64 = 2.4;
+/// The mean width of a character of a label, in the widest usual font.
+const LETTER: f64 = 7.2;
 const MARGIN: f64 = 6.0;
 /// The size of a client with its name, and the height of the terminal with its last call.
 const CLIENT_SIZE: (f64, f64) = (92.0, 66.0);
@@ -294,6 +296,12 @@ impl Geometry {
             self.clients.push((*client, Point { x: spot.x + width / 2.0, y: spot.y + icon }));
         }
         fits
+    }
+
+    /// How far a label that is centred at `at` must move to the right to be inside the picture.
+    pub(crate) fn inset(&self, at: Point, label: &str) -> f64 {
+        let half = label.chars().count() as f64 * LETTER / 2.0;
+        at.x.min(self.width - half).max(half) - at.x
     }
 
     /// Converts a point of the stage in CSS pixels to the picture's units.

@@ -6,6 +6,7 @@ use coracle_lessons::symbol::{Focus, Symbol};
 use super::flights::Dot;
 use super::{State, logs};
 use crate::classroom::state::View;
+use crate::pictures::scene::prepared_at;
 use crate::words::raft;
 
 /// For the laboratory before its tools are opened, and for the cluster beside the list of lessons.
@@ -64,6 +65,8 @@ impl State {
         let mut dots: Vec<&Dot> = self.flights.dots(self.heartbeats || is_recorded).collect();
         if self.is_focused() && !is_recorded {
             let symbols = self.symbols();
+            // The last frame of a preparation can arrive after its end.
+            dots.retain(|dot| dot.flight.arrives > prepared_at(self));
             dots.retain(|dot| is_drawn(&dot.flight, &self.lab, symbols));
         }
         dots

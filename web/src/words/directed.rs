@@ -12,6 +12,7 @@ pub(crate) const MOMENT: &str = "The moment within this stop";
 pub(crate) const STOPS: &str = "Go to a stop";
 pub(crate) const PREPARING: &str = "Preparing this stop. Your clicks wait until then.";
 pub(crate) const CATCHING_UP: &str = "Your action waits while the nodes catch up with this moment.";
+pub(crate) const TOO_MANY_WAIT: &str = "100 actions wait already. Repeat this one in a moment.";
 pub(crate) const NO_MOVES: &str = "This challenge has no move here.";
 pub(crate) const OVER: &str = "This attempt is over. Undo a move, or begin again.";
 pub(crate) const ONLY_MOVES: &str =

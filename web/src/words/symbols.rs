@@ -5,14 +5,14 @@ use coracle_lessons::symbol::Symbol;
 /// Symbols that carry their own words have no sentence.
 pub(crate) fn sentence(symbol: Symbol) -> Option<&'static str> {
     Some(match symbol {
-        Symbol::Roles => "The leader, with the crown, orders all writes.",
-        Symbol::Timers => "A node whose ring fills starts an election.",
-        Symbol::Heartbeats => "The grey pulse is the leader's heartbeat.",
-        Symbol::Terms => "A term is the number of an election.",
-        Symbol::Logs => "The boxes are a node's log of writes.",
-        Symbol::Commits => "Dashed: not yet committed (✓) by a majority.",
-        Symbol::Indexes => "Each entry has its index and its term (t).",
-        Symbol::Revisions => "The revision counts the changes to a node's keys.",
+        Symbol::Roles => "Crown: the leader.",
+        Symbol::Timers => "Full ring: an election starts.",
+        Symbol::Heartbeats => "Grey pulse: the leader's heartbeat.",
+        Symbol::Terms => "Term: the number of an election.",
+        Symbol::Logs => "Boxes: a node's log of writes.",
+        Symbol::Commits => "✓: committed by a majority.",
+        Symbol::Indexes => "12 t3: entry 12, from term 3.",
+        Symbol::Revisions => "Revision: the count of changes to the keys.",
         Symbol::You | Symbol::Votes | Symbol::Names => return None,
     })
 }

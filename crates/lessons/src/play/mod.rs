@@ -105,6 +105,7 @@ pub async fn prepare(laboratory: &impl Laboratory, task: &Task) -> Result<Player
     laboratory.run(PUBLISHED_MS).await?;
     let lab = laboratory.state().await?;
     (player.beginning, player.details) = (Beginning::of(&lab), Details::of(task, &lab));
+    player.formed_at = lab.time;
     for instruction in &task.scene {
         player.play(laboratory, instruction).await?;
     }
@@ -116,6 +117,8 @@ pub async fn prepare(laboratory: &impl Laboratory, task: &Task) -> Result<Player
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Player {
     pub beginning: Beginning,
+    /// The time at which the preparing script began.
+    pub formed_at: Nanos,
     /// The time at which the cluster was ready.
     pub ready_at: Nanos,
     pub details: Details,
