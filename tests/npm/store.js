@@ -125,6 +125,8 @@ test("without a majority, calls end in time, and a watch waits", async () => {
   const [watch, lock] = [client.watch("a"), await client.lock("l", { ttl: 10 })];
   const waiter = assert.rejects(client.lock("l", { ttl: 10 }), { name: "LostError" });
   await store.advance(SECOND);
+  const term = async () => Number((await client.call("/v3/maintenance/status", {})).raftTerm);
+  const termBefore = await store.until(term());
   store.kill(2);
   store.pause(3);
   const failed = (call) => assert.rejects(call, { code: 14, outcomeUnknown: false });
@@ -135,6 +137,8 @@ test("without a majority, calls end in time, and a watch waits", async () => {
   store.heal();
   await store.until(client.get("a"));
   await store.until(client.put("a", "2"));
+  // Member 1 leaves its term and wins the next. The others have shorter logs, and raise no term.
+  assert.ok((await store.until(term())) <= termBefore + 2);
   assert.equal((await store.until(watch.next(), 10 * SECOND)).value.value, "2");
 });
 

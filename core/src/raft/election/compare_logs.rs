@@ -63,30 +63,18 @@ impl<R: AsyncRuntime> Context<R> {
         if request.leadership_transfer {
             return true;
         }
+        let candidate = request.vote.unwrap_or_default().node_id;
+        let end = request.last_log_id.map(LogId::from);
         for _ in 0..POLLS {
-            match self.judge_log(request) {
+            let mut others: Vec<u64> = self.other_voters().map(|voter| voter.id).collect();
+            others.retain(|id| *id != candidate);
+            let verdict = self.state().recovery.may_elect(end, &others, self.now(), &self.timeouts);
+            match verdict {
                 Some(verdict) => return verdict,
                 None => R::sleep(self.timeouts.poll).await,
             }
         }
         false
-    }
-
-    /// Whether this member already knows that it would refuse its vote after this pre-vote. With
-    /// the pre-vote, the candidate would raise the term again and again, ahead of the one member
-    /// that can be elected. The laboratory grants it, so that its saved runs keep their course.
-    pub(super) fn vetoes_pre_vote(&self, request: &pb::VoteRequest) -> bool {
-        let is_candidacy = request.last_log_id.is_some();
-        is_candidacy && !self.options.trusts_disks && self.judge_log(request) == Some(false)
-    }
-
-    /// Whether the log of the sender of `request` is long enough. `None` while answers are missing.
-    fn judge_log(&self, request: &pb::VoteRequest) -> Option<bool> {
-        let candidate = request.vote.unwrap_or_default().node_id;
-        let end = request.last_log_id.map(LogId::from);
-        let mut others: Vec<u64> = self.other_voters().map(|voter| voter.id).collect();
-        others.retain(|id| *id != candidate);
-        self.state().recovery.may_elect(end, &others, self.now(), &self.timeouts)
     }
 
     /// The member table may be behind the log, so it decides only until openraft has read the log.

@@ -62,8 +62,11 @@ impl<R: AsyncRuntime> Consensus<R> {
         let mut answer = vote_response(answer.await?);
         // This member may have begun to stand meanwhile.
         voter.stands = self.voter().stands;
-        let veto = || self.context.vetoes_pre_vote(&asked).then_some(VoteRefusal::MayLackEntries);
-        if let Some(why) = voter.judge_pre_vote(&asked, &answer).or_else(veto) {
+        let refusal = match voter.judge_pre_vote(&asked, &answer) {
+            None if self.vetoes_pre_vote(&asked).await => Some(VoteRefusal::MayLackEntries),
+            refusal => refusal,
+        };
+        if let Some(why) = refusal {
             if asked.leader_ended && matches!(why, VoteRefusal::OlderLog { .. }) {
                 self.repeat_failover();
             }
@@ -80,6 +83,14 @@ impl<R: AsyncRuntime> Consensus<R> {
             metrics.local_committed.filter(|_| membership.get_node(&vote.node_id).is_some());
         answer.committed = committed.map(Into::into);
         Ok(answer)
+    }
+
+    /// Whether rule 8 would refuse the vote after this pre-vote. With the pre-vote, the candidate
+    /// would raise the term again and again, ahead of the one member that can be elected. The
+    /// laboratory grants it, so that its saved runs keep their course.
+    async fn vetoes_pre_vote(&self, asked: &pb::VoteRequest) -> bool {
+        let is_candidacy = asked.last_log_id.is_some();
+        is_candidacy && !self.context.options.trusts_disks && !self.context.may_elect(asked).await
     }
 
     pub(super) fn voter(&self) -> Voter {
