@@ -223,7 +223,7 @@ test("above a phone's keyboard, a tap opens the actions of a node or a client", 
 });
 
 test("a click on the terminal in the picture gives it the focus", async (t) => {
-  const page = await open(await browser(t));
+  const page = await open(await browser(t, { isNewcomer: true }), "#laboratory");
   await clickMiddle(page, id(page, "you").locator("rect"));
   await sees(page.locator("#terminal-input:focus"));
 });

@@ -46,6 +46,8 @@ struct Mark {
     heading: f64,
     /// Whether a label stands for it. The canvas then has the way that it has come.
     has_tag: bool,
+    /// Whether it is a heartbeat in a picture that omits their answers, and has room for more.
+    is_pulse: bool,
 }
 
 struct Painter {
@@ -159,15 +161,14 @@ impl Painter {
                 is_picked: picked == Some(flight.id),
                 start,
                 heading: start.heading(end),
-                has_tag: tag.is_some(),
+                // With all tools, each message has the shape that the legend shows.
+                has_tag: tag.is_some() && state.is_focused(),
+                is_pulse: flight.message.kind == MessageKind::Heartbeat && state.is_focused(),
             });
             tagged.extend(tag);
         }
-        if state.is_focused() {
-            // Heartbeats would draw the eye away from a vote or an entry.
-            let is_calm = |mark: &Mark| tagged.is_empty() && !mark.placed.is_lost;
-            marks.retain(|mark| mark.kind != MessageKind::Heartbeat || is_calm(mark));
-        }
+        // Heartbeats would draw the eye away from a vote or an entry.
+        marks.retain(|mark| !mark.is_pulse || tagged.is_empty() && !mark.placed.is_lost);
         tags::show(&tagged, self.tags, ring);
         self.tags = tagged.len();
         self.draw(marks, ring);
@@ -188,7 +189,7 @@ impl Painter {
             let drawn = kind.and_then(|kind| self.shapes.get(kind).zip(self.colors.get(kind)));
             let Some((Some(shape), color)) = drawn else { continue };
             let is_heartbeat = mark.kind == MessageKind::Heartbeat;
-            let size = if is_heartbeat { size * 1.5 } else { size };
+            let size = if mark.is_pulse { size * 1.8 } else { size };
             let turn = if is_heartbeat { mark.heading } else { 0.0 };
             let alpha = placed.alpha * if is_heartbeat { 0.75 } else { 1.0 };
             let ink = Ink { color, paper: &self.paper, is_filled: !mark.is_answer, alpha };

@@ -22,7 +22,7 @@ const CIRCLE: &str = "M1 0A1 1 0 1 1 -1 0A1 1 0 1 1 1 0Z";
 
 pub(crate) fn message(kind: MessageKind) -> &'static str {
     match kind {
-        MessageKind::Heartbeat => "M-.4 -1.6Q1.3 0 -.4 1.6Q.5 0 -.4 -1.6Z",
+        MessageKind::Heartbeat => "M-.4 -1.3Q1.2 0 -.4 1.3Q.3 0 -.4 -1.3Z",
         MessageKind::Append => "M-.9 -.9H.9V.9H-.9Z",
         MessageKind::PreVote => "M0 -1.15L.8 0L0 1.15L-.8 0Z",
         MessageKind::Vote => "M0 -1.3L1.3 0L0 1.3L-1.3 0Z",

@@ -98,7 +98,7 @@ fn mark(there: LinkView, back: LinkView, start: Point, end: Point) -> Html {
     };
     match (there.cut, back.cut) {
         (true, true) => {
-            html! { <path class="link-cross" d={shapes::CROSS} transform={place(turn, 8.0)} /> }
+            html! { <path class="link-cross" d={shapes::CROSS} transform={place(0.0, 8.0)} /> }
         }
         (false, false) => html! {},
         (is_back_only, _) => {

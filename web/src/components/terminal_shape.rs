@@ -37,8 +37,10 @@ fn latest(state: &State, (): &()) -> Option<LatestCall> {
 pub(crate) fn TerminalShape() -> Html {
     let (ring, call) = use_slice((), |state, ()| (state.geometry.clone(), latest(state, &())));
     let is_shown = use_slice((), |state, ()| {
-        let is_guided = state.classroom.is_directed() || state.classroom.view == View::Tour;
-        !state.is_focused() || state.shows(Symbol::You) && (state.controls().terminal || is_guided)
+        let may_write = state.controls().terminal
+            || state.classroom.is_directed()
+            || matches!(state.classroom.view, View::Tour | View::Closed);
+        !state.is_focused() || state.shows(Symbol::You) && may_write
     });
     // The line shows which node has answered, and only a lesson asks how long that took.
     let has_source = use_slice((), |state, ()| !state.is_focused() || state.controls().terminal);
