@@ -26,6 +26,8 @@ use coracle_lab::protocol::{
 /// Milliseconds between two frames, at normal and at full speed.
 const FRAME_MS: f64 = 1000.0 / 60.0;
 const RACING_FRAME_MS: f64 = 100.0;
+/// A run that takes longer than this many milliseconds is drawn like one at full speed.
+const LONG_RUN_MS: f64 = 250.0;
 /// How often a busy loop checks for requests, in milliseconds.
 const BREATH_MS: f64 = 8.0;
 /// At full speed, the loop waits this long after a command has ended, so that a script can react at
@@ -115,6 +117,8 @@ struct Host {
     visible: bool,
     /// The time of the last frame.
     framed: f64,
+    /// Since when virtual time has advanced without waiting for real time.
+    busy_since: Option<f64>,
     /// When the loop last checked for requests.
     breathed: f64,
     /// Whether time is paused and the page is up to date.
@@ -167,6 +171,7 @@ impl Host {
             settings,
             visible: true,
             framed: 0.0,
+            busy_since: None,
             breathed: scope::now(),
             settled: false,
             answered: false,
@@ -293,17 +298,26 @@ impl Host {
     fn tell_page(&mut self, idle: bool) {
         let now = scope::now();
         let races = self.conductor.is_racing() || self.conductor.is_repeating();
-        let frame_ms = if races { RACING_FRAME_MS } else { FRAME_MS };
+        self.busy_since = self.conductor.is_busy().then(|| self.busy_since.unwrap_or(now));
+        let is_hurried = self.busy_since.is_some_and(|since| now - since > LONG_RUN_MS);
+        // A frame has only the latest records, so a late one would omit the events.
+        let is_uneventful = is_hurried && !self.conductor.has_new_events();
+        let frame_ms = if races || is_uneventful { RACING_FRAME_MS } else { FRAME_MS };
         let is_time = !self.settled && now - self.framed >= frame_ms;
         let due = (self.visible && is_time) || self.conductor.needs_frame();
-        let reports = self.conductor.reports(due);
+        let mut reports = self.conductor.reports(due);
+        for report in &mut reports {
+            if let Report::Frame(frame) = report {
+                frame.is_hurried = is_hurried;
+            }
+        }
         self.answered = reports.iter().any(|report| matches!(report, Report::Exit { .. }));
         if due {
             self.framed = now;
             let still =
                 |report: &Report| matches!(report, Report::Frame(frame) if frame.lab.is_paused());
             // After its last tasks, a run still advances time to its end, which needs a frame too.
-            self.settled = idle && reports.iter().any(still);
+            self.settled = idle && !is_hurried && reports.iter().any(still);
         }
         tell(reports);
     }

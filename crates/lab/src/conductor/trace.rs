@@ -22,6 +22,8 @@ pub(super) struct Trace {
     notable: VecDeque<Record>,
     fresh: VecDeque<Record>,
     omitted: u64,
+    /// Whether a record since the last frame is about something else than a message.
+    pub(super) has_events: bool,
 }
 
 impl Trace {
@@ -33,6 +35,8 @@ impl Trace {
             self.hash.update((bytes.len() as u64).to_le_bytes());
             self.hash.update(&bytes);
         }
+        self.has_events |=
+            !matches!(record.what, What::Sent { .. } | What::Delivered { .. } | What::Lost { .. });
         self.fresh.push_back(record);
         if self.fresh.len() <= KEPT {
             return;
@@ -56,6 +60,7 @@ impl Trace {
     /// Removes and returns the records since the last call, oldest first, and how many were
     /// omitted.
     pub(super) fn take(&mut self) -> (Vec<Record>, u64) {
+        self.has_events = false;
         let records = self.notable.drain(..).chain(self.fresh.drain(..)).collect();
         (records, std::mem::take(&mut self.omitted))
     }
@@ -71,10 +76,13 @@ mod tests {
         let mut trace = Trace::default();
         let lost = |id| Record { at: id, node: 1, what: What::Lost { id, to: 2, why: Loss::Cut } };
         trace.push(lost(0));
+        assert!(!trace.has_events);
         let crash = Record { at: 1, node: 0, what: What::Acted(Action::Crash(1)) };
         trace.push(crash.clone());
         (2..2 + KEPT as u64).map(lost).for_each(|record| trace.push(record));
+        assert!(trace.has_events);
         let (records, omitted) = trace.take();
+        assert!(!trace.has_events);
         assert_eq!((records.len(), omitted), (KEPT + 1, 1));
         assert_eq!(records[..2], [crash, lost(2)]);
         assert_eq!(trace.take(), (Vec::new(), 0));

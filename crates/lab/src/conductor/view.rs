@@ -20,6 +20,7 @@ impl Conductor {
                 lab: self.labelled_lab(),
                 slow_rate: self.pace.slow_rate(self.now),
                 is_waiting: self.standstill() == Some(self.now),
+                is_hurried: false,
                 sent: std::mem::take(&mut self.sent).into(),
                 lost: std::mem::take(&mut self.lost),
                 delayed: std::mem::take(&mut self.delayed),
@@ -46,6 +47,11 @@ impl Conductor {
             && self.reports.iter().any(|report| matches!(report, Report::Exit { .. }));
         let is_asked = self.frame_requests.iter().any(|(_, time)| self.has_reached(*time));
         self.owes_frame || is_judged || is_asked
+    }
+
+    /// Whether the trace has got anything but messages since the last frame.
+    pub fn has_new_events(&self) -> bool {
+        self.trace.has_events
     }
 
     /// The current state of the laboratory, without the hashes of the stores.

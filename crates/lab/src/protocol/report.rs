@@ -122,6 +122,9 @@ pub struct Frame {
     pub slow_rate: Option<f64>,
     /// Whether time stands still because of [`LessonMode::Waiting`].
     pub is_waiting: bool,
+    /// Whether a long run is going as fast as it can, so that the page should draw little. The host
+    /// sets it, because it depends on real time.
+    pub is_hurried: bool,
     /// Messages sent since the last frame.
     pub sent: Vec<Flight>,
     /// Messages that were lost since the last frame, and when.
