@@ -2,7 +2,7 @@
 //! the popover. This happens before each repaint and without Yew, which would compare the whole
 //! page sixty times a second.
 
-use coracle_lab::protocol::{MessageKind, NodeNumber, Speed};
+use coracle_lab::protocol::{MessageKind, NodeNumber};
 use yew::platform::spawn_local;
 
 use crate::components::popover::{POPOVER, Placer};
@@ -104,7 +104,7 @@ pub(crate) fn start(visitor: Visitor) {
 impl Painter {
     /// Returns whether the next picture may differ even if the state does not change.
     fn repaint(&mut self, state: &State) -> bool {
-        let (now, is_racing) = (dom::now(), state.lab.speed == Speed::Full);
+        let (now, is_racing) = (dom::now(), state.is_racing);
         if !is_racing || now - self.painted >= RACING_MS {
             self.painted = now;
             self.paint(state, now);

@@ -1,6 +1,6 @@
 //! The stage: the chosen pictures, the caption of the cluster, and the controls below them.
 
-use coracle_lab::protocol::{Action, NetworkChange, Request, Speed};
+use coracle_lab::protocol::{Action, NetworkChange, Request};
 use coracle_lessons::lesson::Picture;
 use coracle_lessons::symbol::Symbol;
 use yew::prelude::*;
@@ -33,7 +33,7 @@ pub(crate) fn Stage() -> Html {
         visitor.engine().send(Request::SlowMotion(*mode));
         visitor.engine().send(Request::Lesson(*lesson));
     });
-    let is_racing = use_slice((), |state, ()| state.lab.speed == Speed::Full);
+    let is_racing = use_slice((), |state, ()| state.is_racing);
     let is_set_up = use_slice((), |state, ()| state.shows_set_up());
     let (is_concealed, is_revealed) =
         use_slice((), |state, ()| (state.is_concealed(), state.found.is_some()));

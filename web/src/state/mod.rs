@@ -123,6 +123,8 @@ pub struct State {
     pub(crate) slow_rate: Option<f64>,
     /// Whether time stands still, because a lesson waits for the learner.
     is_waiting: bool,
+    /// Whether time runs too fast to follow, and the cluster needs the processor.
+    pub(crate) is_racing: bool,
     pub(crate) wants_slow_motion: bool,
     pub(crate) prefers_reduced_motion: bool,
     pub(crate) flights: Flights,
@@ -185,6 +187,7 @@ impl Default for State {
             is_paused_for_message: false,
             slow_rate: None,
             is_waiting: false,
+            is_racing: false,
             wants_slow_motion: true,
             prefers_reduced_motion: false,
             flights: Flights::default(),

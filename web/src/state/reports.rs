@@ -1,6 +1,6 @@
 //! Applies the engine's reports to the state.
 
-use coracle_lab::protocol::{Answer, Frame, Record, Report, StorageReason, What};
+use coracle_lab::protocol::{Answer, Frame, Record, Report, Speed, StorageReason, What};
 
 use super::runs::Source;
 use super::scenarios::Phase;
@@ -43,6 +43,9 @@ impl State {
             self.forget();
         }
         self.is_alive = true;
+        // A recording plays smoothly while the cluster catches up behind it.
+        let is_fast = frame.is_hurried || frame.lab.speed == Speed::Full;
+        self.is_racing = is_fast && self.playback().is_none();
         let is_event = frame.records.iter().any(feed::is_event);
         for Record { node, what, .. } in &frame.records {
             self.actions += usize::from(matches!(what, What::Acted(_)));
