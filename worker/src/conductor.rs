@@ -103,7 +103,7 @@ pub(crate) fn main(disks: StorageKind, expects_start: bool) {
 /// Sends reports to the page, if there are any.
 fn tell(reports: Vec<Report>) {
     if !reports.is_empty() {
-        scope::post(&reports);
+        scope::post_encoded(wire::write_reports(&reports));
     }
 }
 

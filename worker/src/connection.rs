@@ -4,11 +4,12 @@
 //! the page creates it (`www/boot.js`), because there a worker sometimes stops for good if it
 //! creates a worker while another one is being terminated. Messages then go through a channel.
 
-use js_sys::{Array, Function, Object, Reflect, Uint8Array};
+use js_sys::{Array, Function, Object, Reflect};
 use wasm_bindgen::prelude::*;
 use web_sys::{MessageChannel, MessagePort, Worker, WorkerOptions, WorkerType};
 
 use crate::scope;
+use crate::wire::Encoded;
 
 /// Dropping it terminates the worker.
 pub(crate) enum Connection {
@@ -43,12 +44,14 @@ impl Connection {
         Ok(Connection::ThroughPage { messages, control })
     }
 
-    /// Sends the bytes; `moved` lists the buffers that are moved instead of copied.
-    pub(crate) fn post(&self, bytes: &Uint8Array, moved: &Array) -> Result<(), JsValue> {
-        match self {
-            Connection::Direct(worker) => worker.post_message_with_transfer(bytes, moved),
-            Connection::ThroughPage { messages, .. } => {
-                messages.post_message_with_transferable(bytes, moved)
+    pub(crate) fn post(&self, Encoded { value, moved }: Encoded) -> Result<(), JsValue> {
+        match (self, &moved) {
+            (Connection::Direct(worker), None) => worker.post_message(&value),
+            (Connection::Direct(worker), Some(moved)) => {
+                worker.post_message_with_transfer(&value, moved)
+            }
+            (Connection::ThroughPage { messages, .. }, _) => {
+                messages.post_message_with_transferable(&value, &moved.unwrap_or_default())
             }
         }
     }

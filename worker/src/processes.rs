@@ -20,6 +20,8 @@ use coracle_lab::protocol::{NodeNumber, StepInput, StepOutput};
 
 /// How long to wait for the disk of a node that has panicked, in milliseconds.
 const LAST_WORDS_MS: u32 = 1_000;
+/// How many experiments use one worker. Its memory never shrinks, so it is replaced after that.
+const EXPERIMENTS_MAX: u32 = 20;
 
 /// The result of a task that has one.
 pub(crate) enum Outcome {
@@ -82,6 +84,11 @@ impl Processes {
 
     async fn perform_of(&self, node: NodeNumber, tasks: Vec<Task>) -> Vec<Outcome> {
         let mut outcomes = Vec::new();
+        if let [Task::Kill { .. }, Task::Spawn { image: Some(image), .. }] = &tasks[..]
+            && self.reuse(node, image).await
+        {
+            return outcomes;
+        }
         for task in tasks {
             let done = match task {
                 Task::Spawn { image, .. } => self.spawn(node, image).await.map(|()| None),
@@ -110,6 +117,20 @@ impl Processes {
             }
         }
         outcomes
+    }
+
+    /// Puts the node of a new experiment into the worker of the old one, which is much quicker than
+    /// creating a worker. Returns whether that succeeded. Both disks must be in memory, because
+    /// only the end of a worker closes its files.
+    async fn reuse(&self, node: NodeNumber, image: &DiskImage) -> bool {
+        let Some(process) = self.running.borrow().get(&node).cloned() else { return false };
+        let in_memory = process.in_memory.get() && self.disks.borrow().is_none();
+        if !in_memory || process.experiments.get() == EXPERIMENTS_MAX {
+            return false;
+        }
+        process.experiments.update(|count| count + 1);
+        let boot = Boot { folder: None, image: Some(image.clone()) };
+        matches!(process.ask(&ToNode::Boot(boot)).await, Ok(FromNode::Ready))
     }
 
     async fn spawn(&self, node: NodeNumber, image: Option<DiskImage>) -> Result<(), String> {
@@ -191,6 +212,8 @@ struct Process {
     connection: Connection,
     /// Whether its disk is in memory.
     in_memory: Cell<bool>,
+    /// How many experiments have used it.
+    experiments: Cell<u32>,
     state: Rc<State>,
     /// Kept because the worker calls them.
     _listeners: (Listener<MessageEvent>, Listener<Event>),
@@ -247,7 +270,14 @@ impl Process {
             on_error.as_ref().unchecked_ref(),
         )?;
         let in_memory = Cell::new(false);
-        Ok(Process { connection, in_memory, state, _listeners: (on_message, on_error) })
+        let experiments = Cell::new(1);
+        Ok(Process {
+            connection,
+            in_memory,
+            experiments,
+            state,
+            _listeners: (on_message, on_error),
+        })
     }
 
     async fn ask(&self, message: &ToNode) -> Result<FromNode, String> {
@@ -273,8 +303,7 @@ impl Process {
     ) -> Result<oneshot::Receiver<Result<FromNode, String>>, String> {
         let (asker, answer) = oneshot::channel();
         self.state.asker.set(Some(asker));
-        let (bytes, moved) = wire::write(message)?;
-        self.connection.post(&bytes, &moved).map_err(|error| scope::text(&error))?;
+        self.connection.post(wire::write(message)?).map_err(|error| scope::text(&error))?;
         Ok(answer)
     }
 }

@@ -1,15 +1,20 @@
 //! JavaScript's functions for all workers: the clock, messages, and errors as text.
 
 use js_sys::Promise;
-use serde::Serialize;
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 use web_sys::{
     DedicatedWorkerGlobalScope, ErrorEvent, Event, MessageChannel, MessageEvent, MessagePort,
-    Worker,
+    Performance, Worker,
 };
 
-use crate::wire;
+use crate::wire::{self, Encoded, FromNode};
+
+// Each step of a node needs these, and looking them up takes several calls to JavaScript.
+thread_local! {
+    static HOST: DedicatedWorkerGlobalScope = host();
+    static CLOCK: Option<Performance> = worker().performance();
+}
 
 /// This worker.
 pub(crate) fn worker() -> DedicatedWorkerGlobalScope {
@@ -42,7 +47,7 @@ pub(crate) fn spare_worker() -> Option<Worker> {
 
 /// Milliseconds since the start of the worker.
 pub(crate) fn now() -> f64 {
-    worker().performance().map_or(0.0, |clock| clock.now())
+    CLOCK.with(|clock| clock.as_ref().map_or(0.0, Performance::now))
 }
 
 /// Calls `take` with each later message to this worker.
@@ -55,12 +60,19 @@ pub(crate) fn listen(mut take: impl FnMut(JsValue) + 'static) {
     listener.forget();
 }
 
+/// Sends a node's message to the conductor.
+pub(crate) fn post(message: &FromNode) {
+    post_encoded(wire::write(message));
+}
+
 /// Sends a message to the other end.
-pub(crate) fn post<T: Serialize>(message: &T) {
+pub(crate) fn post_encoded(message: Result<Encoded, String>) {
     // A message that cannot be encoded or sent is lost. An error would be lost in the same way.
-    if let Ok((bytes, moved)) = wire::write(message) {
-        let _ = host().post_message_with_transfer(&bytes, &moved);
-    }
+    let Ok(Encoded { value, moved }) = message else { return };
+    let _ = HOST.with(|host| match moved {
+        Some(moved) => host.post_message_with_transfer(&value, &moved),
+        None => host.post_message(&value),
+    });
 }
 
 /// Calls `tell` with the message if this worker panics.
