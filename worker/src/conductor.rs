@@ -165,7 +165,8 @@ impl Host {
         let unproven = boot.disks.keys().copied().collect();
         Host {
             inbox,
-            conductor: Conductor::new(boot).with_pictures(),
+            // This worker has existed since the download of the program began.
+            conductor: Conductor::new(boot).with_pictures().with_head_start(scope::now()),
             processes,
             storage,
             settings,

@@ -197,6 +197,14 @@ impl Conductor {
         self
     }
 
+    /// Lets virtual time catch up with the real milliseconds for which the visitor has already
+    /// waited, at most until the first election. The run stays the same.
+    #[must_use]
+    pub fn with_head_start(mut self, real_ms: f64) -> Conductor {
+        self.pace.set_head_start(real_ms);
+        self
+    }
+
     fn begin(boot: Boot, speed: Speed) -> Conductor {
         let memory = boot.memory.as_deref().and_then(|text| serde_json::from_str(text).ok());
         let memory: Memory = memory.unwrap_or_else(|| {

@@ -9,6 +9,8 @@ use crate::protocol::{LessonMode, MILLISECOND, Nanos, SETTLE_MS, Speed, Step};
 const FULL_STRIDE: Nanos = 100 * MILLISECOND;
 /// After a delay, virtual time catches up with at most this much real time, in milliseconds.
 const MOST_LAG_MS: f64 = 100.0;
+/// The longest head start. A new cluster with the usual settings asks for votes at about this time.
+const HEAD_START_MAX: Nanos = 350 * MILLISECOND;
 const SLOWEST: f64 = 0.001;
 const FASTEST: f64 = 4.0;
 
@@ -19,6 +21,8 @@ pub(super) struct Pace {
     last_tick_ms: Option<f64>,
     /// The limit while time follows the real time.
     real: Nanos,
+    /// Until then, time does not wait for the real time. Choosing a speed ends this.
+    head_start: Nanos,
     /// The request that advances time, and its end.
     pub(super) run: Option<(u64, Nanos)>,
     /// Whether this run goes at the chosen speed, and not as fast as it can.
@@ -39,6 +43,7 @@ impl Pace {
             hidden: false,
             last_tick_ms: None,
             real: 0,
+            head_start: 0,
             run: None,
             is_shown: false,
             advancing: BTreeSet::new(),
@@ -57,6 +62,11 @@ impl Pace {
         self.real = now;
         self.last_tick_ms = None;
         self.step = None;
+        self.head_start = 0;
+    }
+
+    pub(super) fn set_head_start(&mut self, real_ms: f64) {
+        self.head_start = ((real_ms * MILLISECOND as f64) as Nanos).min(HEAD_START_MAX);
     }
 
     pub(super) fn set_visible(&mut self, visible: bool, now: Nanos) {
@@ -155,7 +165,7 @@ impl Pace {
             _ if self.step.is_some() || !self.advancing.is_empty() => Nanos::MAX,
             _ if self.hidden => now,
             Speed::Paused => now,
-            Speed::Rate(_) => self.real.max(now),
+            Speed::Rate(_) => self.real.max(self.head_start).max(now),
             Speed::Full => now + FULL_STRIDE,
         };
         limit.min(end)
@@ -190,6 +200,16 @@ mod tests {
         assert_eq!(pace.limit(0), 5 * MILLISECOND);
         pace.tick(9000.0, 0);
         assert_eq!(pace.limit(0), 50 * MILLISECOND, "a tab that slept does not race");
+    }
+
+    #[test]
+    fn a_head_start_has_a_bound_and_ends_when_a_speed_is_chosen() {
+        let mut pace = Pace::new(Speed::Rate(1.0));
+        pace.set_head_start(9000.0);
+        pace.tick(9000.0, 0);
+        assert_eq!(pace.limit(0), HEAD_START_MAX);
+        pace.set_speed(Speed::Rate(0.1), 7);
+        assert_eq!(pace.limit(7), 7);
     }
 
     #[test]
