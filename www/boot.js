@@ -126,6 +126,10 @@ const engine = (script) => {
   }
 };
 
+// The first offline copy begins this many milliseconds after the program's start. Until then, the
+// nodes and the first lesson need the processor and the connection.
+const OFFLINE_DELAY_MS = 1_000;
+
 // The service worker stores the page's files for visits without a network, and gives this tab only
 // files of its own release. Browsers permit this only with HTTPS or on localhost.
 const keepOffline = async () => {
@@ -133,6 +137,7 @@ const keepOffline = async () => {
   const tell = () => navigator.serviceWorker.controller?.postMessage({ release });
   navigator.serviceWorker.oncontrollerchange = tell;
   tell();
+  await new Promise((resolve) => setTimeout(resolve, OFFLINE_DELAY_MS));
   // This comes last, because it waits while the browser has an update of the worker in its queue.
   await navigator.serviceWorker.register(new URL("offline.js", import.meta.url));
 };

@@ -35,6 +35,8 @@ onmessage = ({ data }) => {
     // again, and reports the error.
     try {
       self.spares = Array.from({ length }, () => new Worker(self.script, options));
+      // The browser sets its file system up at the first use, for which there is time now.
+      if (self.name === "conductor") navigator.storage.getDirectory().catch(() => {});
     } catch {}
     return;
   }

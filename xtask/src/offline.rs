@@ -46,6 +46,8 @@ pub(crate) fn release(
             hashes.insert(place.display().to_string(), release.clone());
         }
     }
+    // Only other sites show this picture.
+    hashes.remove(PREVIEW);
     let list = work.join(LIST);
     fs::write(&list, serde_json::to_string_pretty(&hashes)? + "\n")?;
     files.push((list, PathBuf::from(LIST)));
