@@ -53,6 +53,16 @@ const WASM_FEATURES: [&str; 7] = [
     "--enable-call-indirect-overlong",
 ];
 
+/// The options of `wasm-opt`. They make the compressed program small.
+const WASM_PASSES: [&str; 3] = [
+    "-Os",
+    // A browser compiles a function at its first call, with all that was inlined into it. Separate
+    // functions also resemble each other more.
+    "--one-caller-inline-max-function-size=20",
+    // Puts the copies of a generic function side by side, where gzip finds their common parts.
+    "--reorder-functions-by-name",
+];
+
 #[derive(clap::Args)]
 pub(crate) struct Options {
     /// Build faster, for work on the page. The program is three times as large.
@@ -156,7 +166,7 @@ impl Program {
     fn files(&self, build: Build, compiled: &Path) -> Result<[(PathBuf, PathBuf); 2]> {
         let Program { package, place } = self;
         let input = compiled.join(format!("{package}.wasm"));
-        let (glue, mut module) = bind(&input, &work_folder(build)?, package)?;
+        let (glue, mut module) = bind(&input, build, package)?;
         if build == Build::Published {
             module = optimize(&module)?;
             let bytes = fs::metadata(&module)?.len();
@@ -170,11 +180,14 @@ impl Program {
 }
 
 /// Generates the script that loads the program. Returns its path and that of the program.
-fn bind(input: &Path, work: &Path, name: &str) -> Result<(PathBuf, PathBuf)> {
+fn bind(input: &Path, build: Build, name: &str) -> Result<(PathBuf, PathBuf)> {
+    let work = work_folder(build)?;
     let glue = work.join(format!("{name}.js"));
     let module = work.join(format!("{name}_bg.wasm"));
     if !is_newer(&module, input)? {
-        run(bindgen()?.arg(input).arg(work).arg(name))?;
+        // `wasm-opt` sorts the functions by their names, and then removes the names.
+        let names = (build == Build::Published).then_some("--names");
+        run(bindgen()?.arg(input).arg(work).arg(name).args(names))?;
     }
     Ok((glue, module))
 }
@@ -185,7 +198,7 @@ fn optimize(module: &Path) -> Result<PathBuf> {
     if !is_newer(&optimized, module)? {
         let program = setup::wasm_opt()?;
         let mut command = Command::new("node");
-        command.arg(program).args(WASM_FEATURES).arg("-Os");
+        command.arg(program).args(WASM_FEATURES).args(WASM_PASSES);
         run(command.arg(module).arg("-o").arg(&optimized))?;
     }
     Ok(optimized)
