@@ -1,20 +1,14 @@
-// Measures the laboratory for `cargo xtask bench --www`. CORACLE_SITE is the folder of the built
-// site, and CORACLE_REPORT the file for the results.
+// Measures the laboratory for `cargo xtask bench --www`. CORACLE_SITES lists the name and the folder
+// of each built site as JSON, and CORACLE_REPORT is the file for the results.
 import { readFile, readdir, writeFile } from "node:fs/promises";
-import { createServer } from "node:http";
 import { cpus, loadavg, release } from "node:os";
-import { extname, join } from "node:path";
-import { brotliCompressSync } from "node:zlib";
-import { ELECTION_MS, browser, lab, leader, newTab, open } from "./harness.mjs";
+import { serveSite } from "./bench-site.mjs";
+import { firstVisit, stopChanges, throttledTab } from "./bench-waits.mjs";
+import { ELECTION_MS, browser, lab, leader, newTab, ready } from "./harness.mjs";
 
-const { CORACLE_SITE, CORACLE_REPORT } = process.env;
-/// The visitor's connection: 10 Mbit/s, and the milliseconds between a request and its answer.
-const BYTES_PER_SECOND = 10_000_000 / 8;
-const LATENCY_MS = 40;
-const MEDIA_TYPES = {
-  ".css": "text/css", ".html": "text/html; charset=utf-8", ".js": "text/javascript",
-  ".svg": "image/svg+xml", ".wasm": "application/wasm",
-};
+const { CORACLE_SITES, CORACLE_REPORT } = process.env;
+/// How often each first visit is measured.
+const VISITS = 5;
 const IN_FLIGHT = 64;
 const PUTS = 5000;
 const VALUE = "v".repeat(256);
@@ -31,9 +25,10 @@ function quantiles(values) {
 }
 
 /// Runs `work` in a new browser with an empty cache.
-async function fresh(work) {
+async function fresh(work, serviceWorkers = "block") {
   const closing = [];
-  const context = await browser({ after: (close) => closing.push(close) }, { realTime: true });
+  const options = { realTime: true, serviceWorkers };
+  const context = await browser({ after: (close) => closing.push(close) }, options);
   try {
     return await work(context);
   } finally {
@@ -41,64 +36,21 @@ async function fresh(work) {
   }
 }
 
-/// The laboratory's files, uncompressed and compressed as by a web server.
-async function siteFiles() {
-  const files = new Map();
-  const listed = JSON.parse(await readFile(join(CORACLE_SITE, "files.json"), "utf8"));
-  for (const name of [...Object.keys(listed), "files.json"].sort()) {
-    const raw = await readFile(join(CORACLE_SITE, name));
-    files.set(name, { raw: raw.length, body: brotliCompressSync(raw) });
-  }
-  return files;
+/// Opens a site, and waits until its cluster has started.
+async function open(context, site, path = "") {
+  const page = await newTab(context);
+  await page.goto(site.address + path);
+  await ready(page);
+  return page;
 }
 
-/// Serves the compressed files on a free port, and returns the address.
-async function serve(files) {
-  const server = createServer((request, response) => {
-    const name = new URL(request.url, "http://site").pathname.slice(1) || "index.html";
-    const file = files.get(name);
-    response.writeHead(file ? 200 : 404, {
-      "content-type": MEDIA_TYPES[extname(name)] ?? "text/plain",
-      ...(file && { "content-encoding": "br", "content-length": file.body.length }),
-      "cache-control": "max-age=3600",
-    });
-    response.end(file?.body);
-  });
-  await new Promise((listening) => server.listen(0, "127.0.0.1", listening));
-  return `http://127.0.0.1:${server.address().port}/`;
-}
+/// A first visit over the connection that Chromium emulates, without the service worker.
+const emulatedVisit = (site, path, sight) =>
+  fresh(async (context) => firstVisit(await throttledTab(context), site.address + path, sight));
 
-/// The first leader in the picture, and the first step of the first lesson with its cluster.
-const LEADER = "[data-testid^=node-][data-role=leader]";
-const STEP = "[data-testid=lesson][data-step=first-key][data-state=ready]";
-
-/// Milliseconds from the navigation until the page shows an element, over a slow connection.
-async function shown(selector, address) {
-  const runs = [];
-  for (let run = 0; run < 5; run += 1) {
-    runs.push(await fresh(async (context) => {
-      const page = await context.newPage();
-      const session = await context.newCDPSession(page);
-      await session.send("Network.enable");
-      await session.send("Network.emulateNetworkConditions", {
-        offline: false,
-        latency: LATENCY_MS,
-        downloadThroughput: BYTES_PER_SECOND,
-        uploadThroughput: BYTES_PER_SECOND,
-      });
-      await page.goto(address, { waitUntil: "commit" });
-      // The page itself looks, because the answers to a script of this process come later.
-      return page.evaluate((selector) => new Promise((resolve) => {
-        const look = () => {
-          if (document.querySelector(selector)) resolve(performance.now());
-          else requestAnimationFrame(look);
-        };
-        look();
-      }), selector);
-    }));
-  }
-  return quantiles(runs);
-}
+/// A first visit over the server's slow line, with the service worker.
+const slowVisit = (site, path, sight) =>
+  fresh(async (context) => firstVisit(await newTab(context), site.slowAddress + path, sight), "allow");
 
 /// The processes of this browser, with their command lines.
 async function processesOf(context) {
@@ -156,9 +108,9 @@ function costs(before, after, count) {
 
 /// Committed puts per second, with a fixed number at the same time, at full speed, without virtual
 /// delays.
-async function puts(storage) {
+async function puts(site, storage) {
   return fresh(async (context) => {
-    const page = await open(context);
+    const page = await open(context, site);
     const coracle = lab(page);
     const network = { delay_us: 0, jitter_us: 0, loss_ppm: 0, duplicate_ppm: 0 };
     await coracle.start({ storage, network, disk_latency_us: 0 });
@@ -185,9 +137,9 @@ async function puts(storage) {
 }
 
 /// Milliseconds between animation frames, with a cluster at the speed of real time.
-async function frames(nodes) {
+async function frames(site, nodes) {
   return fresh(async (context) => {
-    const page = await open(context);
+    const page = await open(context, site);
     await lab(page).start({ nodes });
     await lab(page).play();
     await sleep(5000);
@@ -228,9 +180,9 @@ async function emptyMemory() {
 }
 
 /// Runs an hour of virtual time, and measures its duration and the memory afterwards.
-async function hour() {
+async function hour(site) {
   return fresh(async (context) => {
-    const coracle = lab(await open(context));
+    const coracle = lab(await open(context, site));
     await sleep(10_000);
     const samples = [await memory(context)];
     const start = Date.now();
@@ -246,9 +198,9 @@ async function hour() {
 
 /// A run of ten minutes with writes, crashes and elections: how long a step back and one forward
 /// take until they are drawn, and how long until the run goes on from its middle.
-async function lookingBack() {
+async function lookingBack(site) {
   return fresh(async (context) => {
-    const page = await open(context, "#laboratory");
+    const page = await open(context, site, "#laboratory");
     const coracle = lab(page);
     await coracle.start({ storage: "memory" });
     for (let minute = 0; minute < 10; minute += 1) {
@@ -289,67 +241,92 @@ async function lookingBack() {
   });
 }
 
-/// The lines of the report.
-function report(results) {
-  const { files, leaderMs, stepMs, browserPuts, memoryPuts, frames, empty, hour, past, loads } =
-    results;
-  const total = [...files.values()].reduce((sum, { body }) => sum + body.length, 0);
-  const ms = ({ median, p95 }) => `${median.toFixed(1)} / ${p95.toFixed(1)} ms`;
-  const mib = (bytes) => ((bytes - empty) / 1024 / 1024).toFixed(0);
-  const rate = (measured) => `${measured.rate.toFixed(0)} /s`;
-  const [watched, ...quarters] = hour.samples.map(mib);
-  return [
-    `- Machine: ${cpus().length} cores of ${cpus()[0].model.trim()}, Linux ${release()}; ` +
-      "Chromium without a window, drawing in software; browser and measuring script share it.",
-    `- Load average before: ${loads[0]}; after: ${loads[1]}.`,
-    "",
-    "| what | measured |",
-    "|---|--:|",
-    `| navigation to first leader on the page, over ${(BYTES_PER_SECOND * 8) / 1e6} Mbit/s with ` +
-      `${LATENCY_MS} ms, cold cache, median / worst of 5 | ${ms(leaderMs)} |`,
-    `| the same to the first lesson's first step, ready to be done | ${ms(stepMs)} |`,
-    `| transfer, brotli | ${(total / 1000).toFixed(0)} kB |`,
-    `| committed puts of 256 B, ${IN_FLIGHT} in flight, disks in OPFS | ${rate(browserPuts)} |`,
-    `| processor time of one: page, conductor, nodes, drawing and files | ${browserPuts.cost} |`,
-    `| the same puts, disks in memory | ${rate(memoryPuts)} |`,
-    `| processor time of one, likewise | ${memoryPuts.cost} |`,
-    ...frames.map(([nodes, times]) =>
-      `| time between frames, ${nodes} nodes at 1×, median / p95 | ${ms(times)} |`),
-    `| memory with 3 nodes, after 10 s | ${watched} MiB |`,
-    `| a step back in a run of 10 minutes, until it is drawn, median / p95 | ${ms(past.back)} |`,
-    `| a step forward there | ${ms(past.forward)} |`,
-    `| going on from minute 5 of it | ${past.seconds.toFixed(1)} s |`,
-    `| ${MINUTES} virtual minutes of 3 nodes | ${hour.seconds.toFixed(0)} s |`,
-    `| memory at each quarter of them | ${quarters.join(", ")} MiB |`,
-    "",
-    "| file | raw | brotli |",
-    "|---|--:|--:|",
-    ...[...files].map(([name, { raw, body }]) => `| ${name} | ${raw} | ${body.length} |`),
-  ].join("\n");
+const ms = ({ median, p95 }, digits = 1) => `${median.toFixed(digits)} / ${p95.toFixed(digits)} ms`;
+const kilobytes = (bytes) => `${(bytes / 1000).toFixed(0)} kB`;
+const load = () => loadavg().map((value) => value.toFixed(2)).join(" ");
+
+const loadBefore = load();
+const sites = await Promise.all(JSON.parse(CORACLE_SITES).map(serveSite));
+const table = [];
+
+function addLine(cells) {
+  table.push(`| ${cells.join(" | ")} |`);
+  process.stdout.write(`${table.at(-1)}\n`);
 }
 
-const load = () => loadavg().map((value) => value.toFixed(2)).join(" ");
-const before = load();
-const files = await siteFiles();
-const address = await serve(files);
-const results = {
-  files,
-  leaderMs: await shown(LEADER, address),
-  stepMs: await shown(STEP, `${address}#lesson=keys&step=first-key`),
-  browserPuts: await puts("browser"),
-  memoryPuts: await puts("memory"),
-  frames: [[5, await frames(5)], [9, await frames(9)]],
-  empty: await emptyMemory(),
-  hour: await hour(),
-  past: await lookingBack(),
-  loads: [before, load()],
-};
-const text = await readFile(CORACLE_REPORT, "utf8");
-const [head, rest] = text.split("<!-- begin -->");
+/// Adds a row with a result for each site. A release without the measured feature has none.
+const row = (what, results, format) =>
+  addLine([what, ...results.map((result) => (result ? format(result) : "–"))]);
+
+/// Measures one site after the other.
+async function each(measure) {
+  const results = [];
+  for (const site of sites) results.push(await measure(site));
+  return results;
+}
+
+/// Adds the row of a first visit. The sites take turns, because the machine's speed varies.
+async function visitRow(what, visit) {
+  const rounds = [];
+  while (rounds.length < VISITS) rounds.push(await each(visit));
+  const times = rounds[0].map((first, site) => first && rounds.map((round) => round[site].millis));
+  row(`${what}, median / worst of ${VISITS}`, times, (millis) => ms(quantiles(millis), 0));
+  return rounds[0];
+}
+
+addLine(["what", ...sites.map(({ name }) => name)]);
+addLine(["---", ...sites.map(() => "--:")]);
+
+const hasStory = (site) => site.files.has("raft.html");
+await visitRow("first picture of the story, slow line", (site) =>
+  hasStory(site) && slowVisit(site, "raft.html", "story"));
+await visitRow("first live leader, slow line", (site) => slowVisit(site, "", "leader"));
+const visits = await visitRow("first live leader, emulated line", (site) =>
+  emulatedVisit(site, "", "leader"));
+await visitRow("first step of a lesson, emulated line", (site) =>
+  emulatedVisit(site, "#lesson=keys&step=first-key", "step"));
+row("download until the first leader", visits, ({ bytes }) => kilobytes(bytes));
+row("the program, compressed / uncompressed", sites.map(({ files }) => files.get("coracle.wasm")),
+  ({ body, raw }) => `${kilobytes(body.length)} / ${kilobytes(raw)}`);
+row("download with the offline copy", sites, ({ files }) =>
+  kilobytes([...files.values()].reduce((sum, { body }) => sum + body.length, 0)));
+
+const changes = await each((site) =>
+  hasStory(site) && fresh(async (context) => stopChanges(await newTab(context), site.address)));
+row("slowest change to another stop of the story, Back / jump", changes, ({ back, jumps }) =>
+  `${Math.max(...back).toFixed(0)} / ${Math.max(...jumps).toFixed(0)} ms`);
+
+for (const [storage, place] of [["browser", "OPFS"], ["memory", "memory"]]) {
+  const results = await each((site) => puts(site, storage));
+  const what = `committed puts of ${VALUE.length} B, ${IN_FLIGHT} in flight, disks in ${place}`;
+  row(what, results, ({ rate }) => `${rate.toFixed(0)} /s`);
+  row("processor time of one: page, conductor, nodes, drawing and files", results, ({ cost }) => cost);
+}
+for (const nodes of [5, 9]) {
+  const times = await each((site) => frames(site, nodes));
+  row(`time between frames, ${nodes} nodes at 1×, median / p95`, times, ms);
+}
+
+const pasts = await each(lookingBack);
+row("a step back in a run of 10 minutes, median / p95", pasts, ({ back }) => ms(back));
+row("a step forward there", pasts, ({ forward }) => ms(forward));
+row("going on from minute 5 of it", pasts, ({ seconds }) => `${seconds.toFixed(1)} s`);
+
+const empty = await emptyMemory();
+const mib = (samples) => `${samples.map((bytes) => ((bytes - empty) / 2 ** 20).toFixed(0)).join(", ")} MiB`;
+const hours = await each(hour);
+row("memory with 3 nodes, after 10 s", hours, ({ samples }) => mib(samples.slice(0, 1)));
+row(`${MINUTES} virtual minutes of 3 nodes`, hours, ({ seconds }) => `${seconds.toFixed(0)} s`);
+row("memory at each quarter of them", hours, ({ samples }) => mib(samples.slice(1)));
+
+const report = [
+  `- Machine: ${cpus().length} cores of ${cpus()[0].model.trim()}, Linux ${release()}; ` +
+    "Chromium without a window, drawing in software; browser and measuring script share it.",
+  `- Load average before: ${loadBefore}; after: ${load()}.`,
+  "",
+  ...table,
+].join("\n");
+const [head, rest] = (await readFile(CORACLE_REPORT, "utf8")).split("<!-- begin -->");
 const [, tail] = rest.split("<!-- end -->");
-await writeFile(
-  CORACLE_REPORT,
-  `${head}<!-- begin -->\n${report(results)}\n<!-- end -->${tail}`,
-);
-process.stdout.write(`${report(results)}\n`);
+await writeFile(CORACLE_REPORT, `${head}<!-- begin -->\n${report}\n<!-- end -->${tail}`);
 process.exit(0);

@@ -7,11 +7,12 @@ use std::path::{self, Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
+use serde_json::json;
 
 use crate::browser::Visit;
 use crate::run::{Steps, cargo, run};
 use crate::wasm::Build;
-use crate::{dist, paths, setup, www};
+use crate::{dist, paths, released, setup, www};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -51,6 +52,11 @@ pub(crate) struct Options {
     /// docs/results/laboratory-benchmarks.md.
     #[arg(long, group = "part")]
     www: bool,
+    /// With --www: the commits whose pages are measured too, separated by commas. Each is built
+    /// once. Without a value, only the current page is measured.
+    #[arg(long, value_name = "COMMITS", requires = "www", num_args = 0.., value_delimiter = ',')]
+    #[arg(default_value = released::COMMITS[0])]
+    beside: Vec<String>,
     /// The etcd to compare with, 3.4 to 3.7, with its etcdutl or etcdctl in the same folder. By
     /// default, 3.5.1 is installed.
     #[arg(long, value_name = "PATH", conflicts_with = "www")]
@@ -67,7 +73,7 @@ pub(crate) struct Options {
 /// Installs and builds what is needed, and runs `coracle-bench`.
 pub(crate) fn bench(options: &Options) -> Result<()> {
     if options.www {
-        return laboratory();
+        return laboratory(&options.beside);
     }
     println!("Measures Coracle and etcd under the same loads on this machine.");
     let mut steps = Steps::default();
@@ -130,18 +136,25 @@ fn given(program: &Path) -> Result<PathBuf> {
     Ok(path::absolute(program)?)
 }
 
-/// Measures the page in a browser (`tests/browser/bench.mjs`).
-fn laboratory() -> Result<()> {
+/// Measures the page and those of other commits in a browser (`tests/browser/bench.mjs`).
+fn laboratory(revisions: &[String]) -> Result<()> {
     println!("Measures the published form of the laboratory in a browser on this machine.");
     let mut steps = Steps::default();
+    let commits = revisions.iter().map(|revision| released::short_hash(revision));
+    let commits = commits.collect::<Result<Vec<_>>>()?;
     let site = steps.step("www", "page and workers", || www::build(Build::Published))?;
+    let mut sites = vec![json!({ "name": "this version", "folder": site })];
+    for commit in commits {
+        let folder = steps.step(&commit, "the page of that commit", || released::site(&commit))?;
+        sites.push(json!({ "name": format!("`{commit}`"), "folder": folder }));
+    }
     steps.step("measure", "the page, with a fresh profile for each figure", || {
         let visit = Visit::prepare(&site, Build::Published)?;
         let mut command = Command::new("node");
         visit.set_environment(&mut command);
         command
             .current_dir(paths::root())
-            .env("CORACLE_SITE", &site)
+            .env("CORACLE_SITES", json!(sites).to_string())
             .env("CORACLE_REPORT", "docs/results/laboratory-benchmarks.md");
         run(command.arg("tests/browser/bench.mjs"))
     })?;

@@ -1,13 +1,14 @@
-//! Builds the released version of Coracle from the repository's history. A test runs members of it
-//! in one cluster with members of the current version.
+//! Builds released versions of Coracle from the repository's history. A test runs their members in
+//! one cluster with members of the current version, and a benchmark compares their pages.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use crate::run::{capture, run};
+use crate::run::{capture, cargo, run};
 use crate::{build, paths};
 
 /// The commits of the released versions, the newest first.
@@ -33,6 +34,37 @@ pub(crate) fn binary(commit: &str) -> Result<PathBuf> {
     build.current_dir(&source).env("CARGO_TARGET_DIR", folder.join("target"));
     run(build.env("CARGO_BUILD_BUILD_DIR", paths::target()).env("CARGO_INCREMENTAL", "0"))?;
     Ok(binary)
+}
+
+/// The folder with the commit's published site, which is built if it does not exist. The commit's
+/// own `cargo xtask www` builds it, because its profiles determine the page's size and speed.
+pub(crate) fn site(commit: &str) -> Result<PathBuf> {
+    let folder = paths::target().join("released").join(commit);
+    let site = folder.join("site");
+    if site.exists() {
+        return Ok(site);
+    }
+    let source = folder.join("site-source");
+    unpack(paths::root(), commit, &source)?;
+    let downloads = source.join(".cache");
+    if !downloads.is_symlink() {
+        fs::create_dir_all(paths::cache())?;
+        symlink(paths::cache(), downloads)?;
+    }
+    run(cargo().current_dir(&source).env_remove("CARGO_TARGET_DIR").args(["xtask", "www"]))?;
+    fs::rename(source.join("www/dist"), &site)?;
+    fs::remove_dir_all(source)?;
+    Ok(site)
+}
+
+/// The short hash of a commit, a tag or a branch. Builds are stored under it, because a branch can
+/// move.
+pub(crate) fn short_hash(revision: &str) -> Result<String> {
+    let mut git = Command::new("git");
+    git.current_dir(paths::root()).args(["rev-parse", "--verify", "--short=8"]);
+    capture(git.arg(format!("{revision}^{{commit}}"))).with_context(|| {
+        format!("this clone has no commit {revision}; a shallow one needs `git fetch --unshallow`")
+    })
 }
 
 /// Gives a released manifest today's profiles for its dependencies. Adds the commit to its version,
