@@ -378,3 +378,35 @@ test("a second tab runs in memory, and can take the disks over", async (t) => {
   assert.equal(await ok(lab(second), "get where"), "where\nfirst\n");
   await assert.rejects(lab(first).state(), /Another tab now uses the data/);
 });
+
+test("a new cluster in the workers of the last one takes the same course", async (t) => {
+  const page = await open(await browser(t));
+  const coracle = lab(page);
+  const course = async () => {
+    await coracle.start({ storage: "memory" });
+    await coracle.run(EFFECT_MS);
+    assert.equal(await ok(coracle, "get key"), "");
+    // Long messages between workers have another encoding than short ones.
+    await ok(coracle, `put key ${"v".repeat(2_000)}`);
+    return coracle.trace_hash();
+  };
+  const first = await course();
+  let created = 0;
+  page.on("worker", () => (created += 1));
+  assert.deepEqual([await course(), created], [first, 0]);
+  // A crash still ends the node's worker.
+  await coracle.act({ crash: 1 });
+  assert.deepEqual([await course(), created], [first, 1]);
+});
+
+test("the page stops its animations during a long run, and only then", async (t) => {
+  const page = await open(await browser(t));
+  await page.evaluate(() => void window.coracle.run(1e9).catch(() => {}));
+  await until("the stage draws little", async () => {
+    await page.evaluate(() => window.engine.worker.postMessage({ advanceClock: 200 }));
+    return page.locator(".stage.is-racing").count();
+  });
+  await lab(page).run(0);
+  await settled(page);
+  assert.equal(await page.locator(".stage.is-racing").count(), 0);
+});
