@@ -84,7 +84,7 @@ export async function stopChanges(page, address) {
   const { steps } = await (await fetch(`${address}lessons/en/raft.json`)).json();
   const stops = steps.map(({ id }) => id);
   await firstVisit(page, `${address}raft.html#${stops.at(-1)}`, "story");
-  await page.waitForFunction(() => window.coracle !== undefined);
+  await inTime("the loaded story", page.evaluate((stop) => timeOf("stop", stop), stops.at(-1)));
   const change = (stop, isBack) => inTime(stop, page.evaluate(async ([stop, isBack]) => {
     const start = performance.timeOrigin + performance.now();
     if (isBack) document.querySelector("[data-testid=back]").click();
