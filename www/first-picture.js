@@ -21,7 +21,7 @@ window.fetched = {};
  * Loads a file once. The program finds it in `window.fetched`, and so shows no gap before it.
  * @type {(address: string) => Promise<string>}
  */
-function load(address) {
+function fetchOnce(address) {
   const request = async () => {
     const response = await fetch(address);
     if (!response.ok) throw new Error(`there is no ${address}`);
@@ -92,9 +92,9 @@ function draw() {
 /** @type {(name: string, id: string | null) => Promise<void>} */
 async function showStep(name, id) {
   const address = location.hash;
-  if (name === STORY) load(`recordings/${name}.txt`).catch(() => {});
+  if (name === STORY) fetchOnce(`recordings/${name}.txt`).catch(() => {});
   /** @type {{ steps: Step[] }} */
-  const { steps } = JSON.parse(await load(`lessons/en/${name}.json`));
+  const { steps } = JSON.parse(await fetchOnce(`lessons/en/${name}.json`));
   if (location.hash !== address) return;
   const index = Math.max(0, steps.findIndex((step) => step.id === id));
   const heading = Object.assign(document.createElement("h2"), { textContent: steps[index].title });

@@ -78,7 +78,7 @@ fn on_ramp(state: &State, flight: &Flight, placed: Placed) -> Option<Point> {
     }
 }
 
-/// The middle of the last place in a node's log. At a follower, it is empty until the entry arrives.
+/// The middle of the last place in a node's log. A follower's is empty until the entry arrives.
 fn last_row(state: &State, node: NodeNumber) -> Option<Point> {
     let (_, log) = state.geometry.logs.iter().find(|(number, _)| *number == node)?;
     let used = state.tail(node, (log.height / ROW).round() as u64).len().max(1);

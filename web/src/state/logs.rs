@@ -100,7 +100,7 @@ pub(crate) fn tail(lab: &Lab, node: NodeNumber, rows: u64) -> Vec<Slot> {
     snapshot_slot(view, &nodes).into_iter().chain(slots(lab, view, first..end)).collect()
 }
 
-/// The same without the entries that nodes write for themselves, and with at most one missing entry.
+/// The same without the entries that nodes write for themselves, and with at most one gap.
 pub(crate) fn writes(lab: &Lab, node: NodeNumber, rows: u64) -> Vec<Slot> {
     let Some(view) = lab.nodes.iter().find(|view| view.id == node) else { return Vec::new() };
     let next = view.log.next();

@@ -1,4 +1,4 @@
-//! Plays the recording of a story's stop. Time is slow while a message is drawn, and fast otherwise.
+//! Plays the recording of a story's stop. Time is slow only while a message is drawn.
 
 use std::rc::Rc;
 

@@ -31,8 +31,8 @@ pub(crate) fn now(tour: &Tour) -> String {
         }
         Tour::Elected { leader, .. } => {
             format!(
-                "Node {leader} has won a majority of the votes, and wears the crown. Its grey pulse \
-                 tells the others that it is alive."
+                "Node {leader} has won a majority of the votes, and wears the crown. Its grey \
+                 pulse tells the others that it is alive."
             )
         }
         Tour::Writing { .. } => {

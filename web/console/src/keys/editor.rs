@@ -128,18 +128,8 @@ fn use_draft(name: &Data, base: &Option<Rc<KeyValue>>) -> Rc<RefCell<Draft>> {
 pub(super) fn Editor(Props { name, base, onend }: &Props) -> Html {
     let (api, update) = (use_api(), use_force_update());
     let draft = use_draft(name, base);
-    // A save can end after the user has left this form and begun another edit.
     let form = use_node_ref();
-    let onend = Callback::from({
-        let onend = onend.clone();
-        let form = form.clone();
-        move |saved| {
-            if form.get().is_some() {
-                unsaved::set(None);
-                onend.emit(saved);
-            }
-        }
-    });
+    let onend = while_shown(form.clone(), onend.clone());
     let input = |field: fn(&mut Draft) -> &mut String| {
         let (draft, update) = (draft.clone(), update.clone());
         Callback::from(move |event: InputEvent| {
@@ -232,4 +222,14 @@ mod tests {
         draft.key.push('b');
         assert_eq!(draft.edit().unwrap().mod_revision, 0);
     }
+}
+
+/// Ends the edit only while its form is shown. A save can end after the user has begun another one.
+fn while_shown(form: NodeRef, onend: Callback<Option<Data>>) -> Callback<Option<Data>> {
+    Callback::from(move |saved| {
+        if form.get().is_some() {
+            unsaved::set(None);
+            onend.emit(saved);
+        }
+    })
 }
