@@ -209,6 +209,16 @@ fn conflict(newer: Option<&Rc<KeyValue>>) -> Html {
     }
 }
 
+/// Ends the edit only while its form is shown. A save can end after the user has begun another one.
+fn while_shown(form: NodeRef, onend: Callback<Option<Data>>) -> Callback<Option<Data>> {
+    Callback::from(move |saved| {
+        if form.get().is_some() {
+            unsaved::set(None);
+            onend.emit(saved);
+        }
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -222,14 +232,4 @@ mod tests {
         draft.key.push('b');
         assert_eq!(draft.edit().unwrap().mod_revision, 0);
     }
-}
-
-/// Ends the edit only while its form is shown. A save can end after the user has begun another one.
-fn while_shown(form: NodeRef, onend: Callback<Option<Data>>) -> Callback<Option<Data>> {
-    Callback::from(move |saved| {
-        if form.get().is_some() {
-            unsaved::set(None);
-            onend.emit(saved);
-        }
-    })
 }
