@@ -107,7 +107,10 @@ async function showStep(name, id) {
   // A stop continues with the nodes of the one before, unless it has settings of its own.
   const settings = steps.slice(0, index + 1).map(({ task }) => JSON.parse(task.setup));
   const { nodes = 3 } = name === STORY ? settings.findLast((it) => it.election_ms) : settings[index];
-  picture = name === STORY && index === 0 ? firstStop : (width, height) => ring(width, height, nodes);
+  const isFirstStop = name === STORY && index === 0;
+  picture = isFirstStop ? firstStop : (width, height) => ring(width, height, nodes);
+  // Elsewhere, only the number of the nodes is known, and not their state.
+  find(".skeleton").style.opacity = isFirstStop ? "1" : "0.3";
   draw();
 }
 
@@ -130,11 +133,18 @@ function show() {
   showStep(asked.get("lesson"), asked.get("step")).catch(() => {});
 }
 
+/** Turns the story's pages with the keys that the program uses. @type {(event: KeyboardEvent) => void} */
+function turnPage({ key }) {
+  const value = { ArrowRight: 1, PageDown: 1, ArrowLeft: -1, PageUp: -1 }[key];
+  if (value && page.isConnected && page.matches(".has-story")) find(`button[value="${value}"]`).click();
+}
+
 // On a repeated visit, the program can start before this script.
 if (page && !("console" in document.documentElement.dataset)) {
   // A frame loads nothing before a click.
   if (!("embed" in document.documentElement.dataset)) {
     addEventListener("hashchange", show);
+    addEventListener("keydown", turnPage);
     show();
   }
   new ResizeObserver(draw).observe(find(".stage-area"));

@@ -80,6 +80,8 @@ fn Page() -> Html {
     });
     // With each step of a lesson, all panels forget their fields and choices.
     let attempt = use_slice((), |state, ()| state.classroom.attempt);
+    // The actions in the picture can wait for the nodes of a story, but the other tools cannot.
+    let is_behind = use_slice((), |state, ()| state.playback().is_some());
     let panel = |of: Tab, content: Html| {
         let mut class = classes!("panel", format!("panel-{}", of.id()));
         class.extend((tab == of).then_some("is-tab"));
@@ -89,7 +91,7 @@ fn Page() -> Html {
         let content = if matches!(of, Tab::Feed | Tab::Logs | Tab::Keys) {
             content
         } else {
-            controls(is_over, content)
+            controls(is_over || is_behind && of != Tab::Inspect, content)
         };
         html! {
             <section key={format!("{id}-{attempt}")} {id} {class} tabindex="-1"
@@ -120,7 +122,7 @@ fn Page() -> Html {
             <main class="bench">
                 if !is_focused {
                     <div class="bench-time">
-                        { controls(is_over, html! { <><TimeBar /><Experiment /></> }) }
+                        { controls(is_over || is_behind, html! { <><TimeBar /><Experiment /></> }) }
                         <Timeline />
                     </div>
                 }
@@ -145,7 +147,7 @@ fn skip_link(visitor: &Visitor) -> Html {
     html! { <a class="skip" href="#terminal-input" {onclick}>{ labels::header::SKIP }</a> }
 }
 
-/// Controls that need the cluster. They are disabled when the engine has ended.
-fn controls(is_over: bool, content: Html) -> Html {
-    html! { <fieldset class="controls" disabled={is_over}>{ content }</fieldset> }
+/// Controls that need the cluster.
+fn controls(is_disabled: bool, content: Html) -> Html {
+    html! { <fieldset class="controls" disabled={is_disabled}>{ content }</fieldset> }
 }

@@ -154,6 +154,7 @@ impl Painter {
             let Some(placed) = dot.place(now, ring) else { continue };
             let Some((start, end)) = ring.lane(flight.from, flight.to) else { continue };
             let tag = Tag::new(state, flight, placed, now, &tagged);
+            let is_heartbeat = flight.message.kind == MessageKind::Heartbeat;
             marks.push(Mark {
                 placed,
                 kind: flight.message.kind,
@@ -162,13 +163,14 @@ impl Painter {
                 start,
                 heading: start.heading(end),
                 // With all tools, each message has the shape that the legend shows.
-                has_tag: tag.is_some() && state.is_focused(),
-                is_pulse: flight.message.kind == MessageKind::Heartbeat && state.is_focused(),
+                has_tag: tag.is_some() && !is_heartbeat && state.is_focused(),
+                is_pulse: is_heartbeat && state.is_focused(),
             });
             tagged.extend(tag);
         }
         // Heartbeats would draw the eye away from a vote or an entry.
-        marks.retain(|mark| !mark.is_pulse || tagged.is_empty() && !mark.placed.is_lost);
+        let is_calm = !marks.iter().any(|mark| mark.has_tag);
+        marks.retain(|mark| !mark.is_pulse || is_calm && !mark.placed.is_lost);
         tags::show(&tagged, self.tags, ring);
         self.tags = tagged.len();
         self.draw(marks, ring);
@@ -189,7 +191,7 @@ impl Painter {
             let drawn = kind.and_then(|kind| self.shapes.get(kind).zip(self.colors.get(kind)));
             let Some((Some(shape), color)) = drawn else { continue };
             let is_heartbeat = mark.kind == MessageKind::Heartbeat;
-            let size = if mark.is_pulse { size * 1.8 } else { size };
+            let size = if mark.is_pulse { size.max(5.5) * 1.8 } else { size };
             let turn = if is_heartbeat { mark.heading } else { 0.0 };
             let alpha = placed.alpha * if is_heartbeat { 0.75 } else { 1.0 };
             let ink = Ink { color, paper: &self.paper, is_filled: !mark.is_answer, alpha };

@@ -16,6 +16,8 @@ pub(crate) const TAGS: &str = "message-tags";
 pub(crate) const TAGS_MAX: usize = 16;
 /// The part of its time in which an entry moves from a log to the link, or from there to a log.
 const RAMP: f64 = 0.25;
+/// The room for the shape of a message.
+const SHAPE: f64 = 22.0;
 
 pub(crate) struct Tag<'a> {
     flight: &'a Flight,
@@ -39,7 +41,11 @@ impl<'a> Tag<'a> {
         if newer.len() == TAGS_MAX || newer.iter().any(has_lane) || is_gone || now.rate > 1.0 {
             return None;
         }
-        let label = raft::tag(flight, &state.lab, state.shows(Symbol::Names))?;
+        let is_heartbeat = flight.message.kind == MessageKind::Heartbeat;
+        let label = match is_heartbeat && state.playback().is_some() {
+            true => raft::HEARTBEAT.to_owned(),
+            false => raft::tag(flight, &state.lab, state.shows(Symbol::Names))?,
+        };
         let label = if placed.is_lost { raft::lost(&label) } else { label };
         let (width, height) = size(&label);
         let is_entry = flight.message.kind == MessageKind::Append && !flight.message.answer;
@@ -48,7 +54,12 @@ impl<'a> Tag<'a> {
         let area = match (is_entry && is_moving).then(|| on_ramp(state, flight, placed)).flatten() {
             Some(at) => Rect { x: at.x - width / 2.0, y: at.y - height / 2.0, width, height },
             None => {
-                let others: Vec<Rect> = newer.iter().map(|tag| tag.area).collect();
+                let mut others: Vec<Rect> = newer.iter().map(|tag| tag.area).collect();
+                // The pulse and the cross stay visible beside their labels.
+                let Point { x, y } = placed.at;
+                let own =
+                    Rect { x: x - SHAPE / 2.0, y: y - SHAPE / 2.0, width: SHAPE, height: SHAPE };
+                others.extend((is_heartbeat || placed.is_lost).then_some(own));
                 state.geometry.place_tag(placed.at, (width, height), &others)?
             }
         };

@@ -74,6 +74,7 @@ impl Bench {
 impl Laboratory for Bench {
     async fn start(&self, settings: Settings) -> Result<(), String> {
         self.cluster.engine()?;
+        self.cluster.visitor.direct(|it| it.has_restarted = true);
         self.cluster.visitor.dispatch(Msg::Restarted);
         self.cluster.visitor.dispatch(Msg::ClearRuns);
         self.cluster.start(settings).await

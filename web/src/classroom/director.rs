@@ -43,6 +43,8 @@ pub(crate) struct Direction {
     /// The chosen moves, and how many of them are played.
     pub(super) moves: Vec<String>,
     pub(super) played: usize,
+    /// Whether the step has started a new cluster.
+    pub(crate) has_restarted: bool,
     /// Whether the nodes are on their way to a recorded stop.
     pub(super) is_catching_up: bool,
     /// Whether the rule is on that the challenge switches off.

@@ -44,6 +44,9 @@ impl Visitor {
         let Some(open) = self.open() else { return };
         let bench = Bench::new(self);
         self.postponed.take();
+        self.dispatch(Msg::Playing(None));
+        self.dispatch(Msg::Guide(None));
+        self.engine().end_replay();
         let recording = self.store.read().recording.clone();
         let Some(recording) = recording.filter(|_| !is_foreign(&open.name)) else {
             self.direct(|it| it.phase = Phase::Moving);
@@ -69,8 +72,10 @@ impl Visitor {
     pub(super) fn control_stop(&self, control: Control) {
         let is_live = self.store.read().playback().is_none();
         if let Some(open) = self.open().filter(|_| is_live) {
+            let part = self.store.read().stop_part;
             self.change(Change::Step(open.step));
             self.begin_stop(true);
+            self.dispatch(Msg::Hold(Hold::Control(Control::Seek(part))));
         }
         self.dispatch(Msg::Hold(Hold::Control(control)));
     }
@@ -147,9 +152,10 @@ impl Visitor {
     pub(crate) fn catch_up_for_tools(&self) {
         let is_needed = {
             let state = self.store.read();
-            !state.is_focused() && state.held.as_ref().is_some_and(|held| !held.is_awaited)
+            !state.is_focused() && state.playback().is_some() && !state.awaits_nodes()
         };
         if is_needed {
+            self.dispatch(Msg::Hold(Hold::Control(Control::Seek(1.0))));
             self.postpones(|_| {});
         }
     }
@@ -178,7 +184,7 @@ impl Bench {
         {
             let _ = visitor.store.next_change().await;
         }
-        let is_awaited = visitor.store.read().held.as_ref().is_some_and(|held| held.is_awaited);
+        let is_awaited = visitor.store.read().awaits_nodes();
         let until = match visitor.store.read().playback() {
             Some(playback) => (is_awaited && playback.part() < 1.0).then(|| playback.time()),
             None => return Ok(()),

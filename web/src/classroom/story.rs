@@ -37,7 +37,9 @@ pub(super) fn Story(props: &Props) -> Html {
         Callback::from(move |_| visitor.begin_step(step, None))
     };
     let is_playing = use_slice((), |state, ()| state.playback().is_some_and(Playback::is_playing));
-    let is_awaited = use_slice((), |state, ()| state.held.as_ref().is_some_and(|it| it.is_awaited));
+    let is_awaited = use_slice((), |state, ()| state.awaits_nodes());
+    // The tools show the nodes, and not the recording.
+    let has_tools = use_slice((), |state, ()| !state.is_focused());
     let is_recorded =
         use_slice((), |state, ()| state.recording.is_some()) && !is_foreign(&open.name);
     let (state, note) = match open.direction.phase {
@@ -66,7 +68,7 @@ pub(super) fn Story(props: &Props) -> Html {
                     { classroom::BACK }
                 </button>
                 if is_recorded {
-                    <Scrubber is_disabled={is_awaited} />
+                    <Scrubber is_disabled={is_awaited || has_tools} />
                 } else {
                     <button data-testid="again" title={words::REPEAT} aria-label={words::REPEAT}
                         onclick={again}>{ icon(Icon::Again) }</button>
@@ -113,9 +115,7 @@ struct ScrubberProps {
 fn Scrubber(props: &ScrubberProps) -> Html {
     let visitor = use_visitor();
     let is_playing = use_slice((), |state, ()| state.playback().is_some_and(Playback::is_playing));
-    let position = use_slice((), |state, ()| {
-        (state.playback().map_or(1.0, Playback::part) * POSITIONS).round()
-    });
+    let position = use_slice((), |state, ()| (state.stop_part * POSITIONS).round());
     let (sign, label) = match () {
         () if is_playing => (Icon::Pause, words::PAUSE),
         () if position < POSITIONS => (Icon::Play, words::CONTINUE),

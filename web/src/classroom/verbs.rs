@@ -180,6 +180,10 @@ impl Visitor {
             return self.check_lesson(name, lesson);
         }
         let step = lesson.steps.iter().position(|it| it.id == step).unwrap_or(0);
+        if self.open().is_none_or(|open| open.name != name) {
+            // A recorded stop starts no cluster, which would end a scenario of the laboratory.
+            self.dispatch(Msg::Restarted);
+        }
         let is_back = self.open().is_some_and(|open| open.name == name && step < open.step);
         let task = lesson.steps[step].task.clone();
         self.change(Change::View(View::Lesson(Open::new(name, lesson, step).into())));

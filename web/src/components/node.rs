@@ -8,7 +8,7 @@ use std::rc::Rc;
 use coracle_core::trace::Role;
 use coracle_lab::outlook;
 use coracle_lab::protocol::{Condition, NodeNumber, NodeView};
-use coracle_lessons::symbol::Symbol;
+use coracle_lessons::symbol::{Part, Symbol};
 use yew::prelude::*;
 
 use crate::hooks::{use_slice, use_visitor};
@@ -53,6 +53,7 @@ struct Face {
     is_focused: bool,
     is_small: bool,
     symbols: Vec<Symbol>,
+    is_about_timer: bool,
     geometry: Rc<Geometry>,
     /// Only for a real member.
     live: Option<Label>,
@@ -86,7 +87,8 @@ impl Face {
     /// The second line below it.
     fn facts(&self, is_dense: bool) -> Option<String> {
         let is_shown = self.shows(Symbol::Revisions) || !panels::troubles(&self.view).is_empty();
-        is_shown.then(|| panels::facts(&self.view, is_dense || self.is_focused))
+        let facts = is_shown.then(|| panels::facts(&self.view, is_dense || self.is_focused));
+        facts.or_else(|| self.is_about_timer.then(|| raft::TIMER_RUNS.to_owned()))
     }
 }
 
@@ -100,6 +102,9 @@ fn face(state: &State, node: &NodeNumber) -> Face {
         is_focused: state.is_focused(),
         is_small: state.geometry.plan.is_row,
         symbols: state.symbols().to_vec(),
+        is_about_timer: state.focus().part == Some(Part::Timers)
+            && view.election.is_some()
+            && view.condition == Condition::Up,
         geometry: state.geometry.clone(),
         live: state.label(*node).cloned(),
     }

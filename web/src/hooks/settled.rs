@@ -52,8 +52,7 @@ impl Visitor {
     fn is_loading(&self) -> bool {
         let state = self.store.read();
         let is_opening = state.classroom.view == View::Loading || state.classroom.is_preparing();
-        let is_awaited = state.held.as_ref().is_some_and(|held| held.is_awaited);
-        (is_opening || is_awaited || dom::awaits_script()) && state.fatal.is_none()
+        (is_opening || state.awaits_nodes() || dom::awaits_script()) && state.fatal.is_none()
     }
 
     /// Continues everything that waits for a state of the cluster or the page.

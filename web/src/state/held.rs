@@ -14,8 +14,7 @@ use super::playback::{Control, Playback};
 pub(crate) struct Held {
     pub(crate) call: Option<LatestCall>,
     playback: Option<Playback>,
-    /// Whether an action of the visitor waits until the engine has reached this state.
-    pub(crate) is_awaited: bool,
+    is_awaited: bool,
 }
 
 /// A challenge after some moves.
@@ -49,6 +48,11 @@ impl State {
         self.held.as_ref()?.playback.as_ref()
     }
 
+    /// Whether an action of the visitor waits until the engine has reached the held state.
+    pub(crate) fn awaits_nodes(&self) -> bool {
+        self.held.as_ref().is_some_and(|held| held.is_awaited)
+    }
+
     pub(super) fn hold(&mut self, hold: Hold) {
         match hold {
             Hold::Loaded(recording) => self.recording = recording,
@@ -78,6 +82,7 @@ impl State {
     }
 
     fn show_playback(&mut self, playback: Playback) {
+        self.stop_part = playback.part();
         self.show_held(playback.still(), &playback.flights(), Some(playback));
     }
 

@@ -116,7 +116,8 @@ pub(crate) fn writes(lab: &Lab, node: NodeNumber, rows: u64) -> Vec<Slot> {
     }
     let is_ahead = |other: &NodeView| other.log.next() > next && ends_visibly(lab, other.id, false);
     let is_replaced = |slot: &Slot| slot.entry.is_some_and(|it| it.fate == Fate::Overwritten);
-    if rows > 1 && !slots.iter().any(is_replaced) && lab.nodes.iter().any(is_ahead) {
+    let has_room = rows > 1 && !slots.is_empty() && !slots.iter().any(is_replaced);
+    if has_room && lab.nodes.iter().any(is_ahead) {
         slots.push(Slot { index: next, entry: None, label: String::new() });
     }
     slots.split_off(slots.len().saturating_sub(rows as usize))

@@ -104,6 +104,8 @@ pub struct State {
     present: Option<(Lab, Flights)>,
     pub(crate) past: Past,
     pub(crate) held: Option<Held>,
+    /// How much of a recorded stop was shown last, also after the nodes have taken over.
+    pub(crate) stop_part: f64,
     /// Of the lesson that was loaded last.
     pub(crate) recording: Option<Rc<Recording>>,
     /// The open challenge after each number of moves.
@@ -177,6 +179,7 @@ impl Default for State {
             present: None,
             past: Past::default(),
             held: None,
+            stop_part: 1.0,
             recording: None,
             turns: BTreeMap::new(),
             has_laboratory_tools: true,

@@ -34,7 +34,11 @@ impl State {
 
     /// Whether the nodes in the picture are not yet in the state that the text describes.
     pub(crate) fn shows_set_up(&self) -> bool {
-        self.classroom.view == View::Loading || self.classroom.is_preparing() && self.held.is_none()
+        let classroom = &self.classroom;
+        let has_restarted = classroom.lesson().is_some_and(|open| open.direction.has_restarted);
+        let continues = classroom.is_story() && !classroom.is_disturbed() && !has_restarted;
+        let is_preparing = classroom.is_preparing() && !continues && self.held.is_none();
+        classroom.view == View::Loading || is_preparing
     }
 
     pub(crate) fn shows(&self, symbol: Symbol) -> bool {

@@ -9,6 +9,8 @@ use super::plural;
 use crate::state::logs::{Fate, Replication, Slot};
 
 pub(crate) const YOU: &str = "you";
+pub(crate) const HEARTBEAT: &str = "heartbeat";
+pub(crate) const TIMER_RUNS: &str = "its timer runs";
 pub(crate) const EMPTY_LOG: &str = "empty log";
 /// Stands for the entries of clients before those that are drawn.
 pub(crate) const EARLIER: &str = "…";
@@ -20,7 +22,7 @@ const TAG_MAX: usize = 24;
 /// Whether the nodes have written an entry for themselves, and not for a client.
 pub(crate) fn is_internal(label: &str) -> bool {
     matches!(label, "" | SET_UP | "start-up" | "new leader" | "member add")
-        || label.ends_with(" voters")
+        || label.strip_suffix(" voters").is_some_and(|count| count.parse::<u8>().is_ok())
 }
 
 /// The label of an entry. If `key=value` is too long, its key loses its beginning, since keys
