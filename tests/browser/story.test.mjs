@@ -31,7 +31,7 @@ for (const name of ["laptop", "phone"]) {
     const arrive = await beforeProgram(page, "raft.html");
     await page.getByRole("button", { name: "Next" }).click();
     await page.getByText("One copy is not enough").waitFor();
-    await page.getByRole("button", { name: "Back" }).click();
+    await page.keyboard.press("PageUp");
     await page.getByText("empty log").waitFor();
     assert.deepEqual(await hidden(page, [["progress"]]), []);
     const parts = [".node-number", ".client-name", ".entry rect", ".story-text", ".story .primary"];
@@ -103,13 +103,35 @@ test("the nodes take over from the recording without a change of the picture", a
   await sees(node(page, 3).getByText("crashed"));
 });
 
+test("the laboratory's actions end at the story, whose tools wait for the nodes", async (t) => {
+  const page = await open(await browser(t, QUICK), "#laboratory");
+  await elected(page);
+  await id(page, "tab-faults").click();
+  await id(page, "preset-rolling").click();
+  await page.evaluate(() => (location.hash = "lesson=raft&step=election"));
+  await is(page, "election");
+  await sees(page.locator(".story[data-state=ready]"));
+  await id(page, "scrubber").fill("20");
+  await withoutEngine(page, async () => {
+    await id(page, "all-tools").click();
+    await is(page, "election", "catching-up");
+    assert.equal(await page.locator(":is(#terminal-input, [data-testid=save]):disabled").count(), 2);
+  });
+  await sees(page.locator("#terminal-input:enabled"));
+  await sees(node(page, 1).getByText("candidate"));
+});
+
 test("a teacher's story says that it waits, and loses no click meanwhile", async (t) => {
   const page = await open(await browser(t, QUICK), "#course");
   const buffer = await readFile(new URL("../../www/lessons/en/02-raft.md", import.meta.url));
   await id(page, "lesson-file").setInputFiles({ name: "story.md", mimeType: "text/markdown", buffer });
   await is(page, "one-copy");
   await withoutEngine(page, async () => {
+    await id(page, "next").click();
+    await is(page, "one-crash", "preparing");
+    assert.match(await id(page, "tail-1").textContent(), /x=1/);
     await id(page, "stops").selectOption({ index: 5 });
+    await is(page, "leader", "preparing");
     await page.getByText("Preparing this stop").waitFor();
     await node(page, 1).locator(".node-body").click();
     await id(page, "action-crash").click();
