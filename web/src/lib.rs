@@ -11,6 +11,7 @@
 //! | [`components`] | the parts of the page |
 //! | [`pictures`] | keys, revisions, leases and the other pictures of ideas |
 //! | [`classroom`] | the front page and the lessons |
+//! | [`exercise`] | programming exercises |
 //! | [`paint`], [`shapes`], [`tags`] | messages and their labels, arcs, the clock |
 //! | [`words`] | labels and sentences |
 //! | [`state`] | the page's state, and its changes |
@@ -24,6 +25,7 @@ mod classroom;
 mod client;
 pub mod components;
 pub mod dom;
+mod exercise;
 pub mod hooks;
 mod paint;
 mod pictures;

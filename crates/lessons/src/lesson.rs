@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::condition::Condition;
+use crate::exercise::Exercise;
 use crate::script::Instruction;
 use crate::symbol::{Focus, Symbol};
 
@@ -82,6 +83,16 @@ pub struct Task {
     pub stop: Option<Stop>,
     #[serde(default)]
     pub challenge: Option<Challenge>,
+    /// A step with an exercise has no goals, and does not use the page's cluster.
+    #[serde(default)]
+    pub exercise: Option<Exercise>,
+}
+
+impl Task {
+    /// Whether the step can be solved, and so counts for the learner's progress.
+    pub fn counts(&self) -> bool {
+        !self.goals.is_empty() || self.exercise.is_some()
+    }
 }
 
 /// A step of a story. The page plays a script, and the learner reads.
@@ -224,13 +235,13 @@ pub struct Entry {
     pub about: String,
     #[serde(default)]
     pub part: String,
-    /// The names and titles of its steps with goals. The lesson is complete when they are solved.
+    /// The names and titles of its steps that count. The lesson is complete when they are solved.
     pub steps: Vec<(String, String)>,
 }
 
 impl Entry {
     pub fn of(id: &str, lesson: &Lesson) -> Entry {
-        let steps = lesson.steps.iter().filter(|step| !step.task.goals.is_empty());
+        let steps = lesson.steps.iter().filter(|step| step.task.counts());
         Entry {
             id: id.to_owned(),
             title: lesson.title.clone(),

@@ -9,12 +9,14 @@
 //! | [`script`] | scripts | |
 //! | [`symbol`] | the parts of the picture that a step draws | |
 //! | [`condition`] | the conditions of goals | |
+//! | [`exercise`] | programming exercises, and their verdicts | |
 //! | [`read`] | converts Markdown to a lesson, or to a list of mistakes | `read` |
 //! | [`play`] | prepares a step's cluster, and checks its goals | `play` |
 
 #![forbid(unsafe_code)]
 
 pub mod condition;
+pub mod exercise;
 pub mod lesson;
 #[cfg(feature = "play")]
 pub mod play;

@@ -33,6 +33,7 @@ pub(crate) mod actions;
 pub mod classroom;
 pub(crate) mod directed;
 pub(crate) mod engine;
+pub(crate) mod exercise;
 pub(crate) mod glossary;
 pub(crate) mod incident;
 pub mod labels;

@@ -7,11 +7,13 @@
 //! | [`options`] | the YAML of front matter and blocks |
 //! | [`task`] | the block `coracle` |
 //! | [`challenge`] | the moves of a challenge |
+//! | [`exercise`] | programming exercises |
 //! | [`script`] | instructions |
 //! | [`condition`] | conditions |
 
 mod challenge;
 mod condition;
+mod exercise;
 mod options;
 mod script;
 mod task;
@@ -75,6 +77,8 @@ struct Reader {
     has_front_matter: bool,
     /// The line of the last step's heading, and whether its block `coracle` has followed.
     step: Option<(usize, bool)>,
+    /// The blocks `js start` of the last step.
+    codes: Vec<String>,
     problems: Vec<Problem>,
 }
 
@@ -91,6 +95,7 @@ impl Reader {
                 self.lesson.steps.push(Step { title, ..Step::default() });
             }
             Block::Coracle(code) => self.task(line, &code),
+            Block::StartingCode(code) => self.codes.push(code),
             Block::Text(text) => self.place().push(text),
         }
     }
@@ -151,7 +156,11 @@ impl Reader {
         if let Some(stop) = &mut step.task.stop {
             stop.is_first |= earlier.last().is_none_or(|before| before.task.stop.is_none());
         }
-        let is_read = step.task.goals.is_empty();
+        let codes = std::mem::take(&mut self.codes);
+        if let Err(text) = exercise::add_code(step.task.exercise.as_mut(), &codes) {
+            self.problems.push(Problem::new(line, text));
+        }
+        let is_read = !step.task.counts();
         let problem = match () {
             () if !has_task && step.id.is_empty() => NAME.to_owned(),
             () if !step.id.is_empty() && earlier.iter().any(|other| other.id == step.id) => {

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_yaml_ng::Value;
 
-use super::challenge;
 use super::condition::condition;
 use super::options::{Options, list, text, typed};
 use super::script::script;
 use super::text::inline;
-use super::{Problem, json};
+use super::{Problem, challenge, exercise, json};
 use crate::condition::Condition;
 use crate::lesson::{Goal, PICTURES_MAX, Picture, Prediction, Stop, Task, Text};
 use crate::script::{Instruction, runs_on};
@@ -18,7 +17,7 @@ use crate::symbol::{Focus, Symbol};
 
 const MARK: &str = "#|";
 const KNOWN: &str = "step, setup, incident, do, show, predict, goal, advice, stuck, wait, hint, \
-                     solution, mistake, play, expect, challenge, symbols, focus";
+                     solution, mistake, play, expect, challenge, exercise, symbols, focus";
 /// The options that only a step with a goal can have.
 const OF_GOALS: &[&str] =
     &["challenge", "predict", "goal", "advice", "stuck", "wait", "hint", "solution", "mistake"];
@@ -54,8 +53,13 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
         focus: options.take_if_there("focus", focus, problems).unwrap_or_default(),
         ..Task::default()
     };
-    // A step without these options is only read.
-    if OF_GOALS.iter().any(|name| options.has(name)) {
+    // A step without any of these options is only read.
+    if options.has("exercise") {
+        task.exercise = options.take("exercise", exercise::read, problems);
+        task.hints = options.take_if_there("hint", hints, problems).unwrap_or_default();
+        options.end("step, exercise and hint in an exercise", problems);
+        return Some((id.unwrap_or_default(), task));
+    } else if OF_GOALS.iter().any(|name| options.has(name)) {
         task.predict = options.take_if_there("predict", prediction, problems);
         task.goals = options.take("goal", goals, problems).unwrap_or_default();
         task.advice = options.take_if_there("advice", goals, problems).unwrap_or_default();

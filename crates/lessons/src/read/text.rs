@@ -25,6 +25,8 @@ pub(super) enum Block {
     Title(String),
     /// The content of a block `coracle`.
     Coracle(String),
+    /// The content of a block `js start`.
+    StartingCode(String),
     Text(Text),
 }
 
@@ -214,6 +216,9 @@ impl Builder<'_> {
                 let mut words = language.split_whitespace();
                 match (words.next(), words.next(), words.next()) {
                     (Some("coracle"), None, None) if self.open.is_empty() => Block::Coracle(code),
+                    (Some("js"), Some("start"), None) if self.open.is_empty() => {
+                        Block::StartingCode(code)
+                    }
                     (Some("etcdctl"), node, None) => return self.commands(&code, node, line),
                     (Some("act"), None, None) => return self.actions(&code, line),
                     _ => return self.element("pre", vec![Text::Plain(code)], line),

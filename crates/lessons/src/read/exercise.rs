@@ -1,0 +1,43 @@
+//! Parses the option `exercise`, and adds the starting code to it.
+
+use serde::Deserialize;
+use serde_yaml_ng::Value;
+
+use super::options::typed;
+use crate::exercise::{CODE_BYTES_MAX, Checker, Exercise, Fault};
+
+const EXAMPLE: &str = "{checker: counter, faults: [lost_answers]}";
+const LOCK_FAULTS: &str = "only the faults client_crashes and lost_answers with the checker \
+                           `lock`: the others can end the lease of a living holder, so use `fencing`";
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Written {
+    checker: Checker,
+    #[serde(default)]
+    faults: Vec<Fault>,
+}
+
+pub(super) fn read(value: Value) -> Result<Exercise, String> {
+    let Written { checker, faults } = typed(value).map_err(|it| format!("{EXAMPLE}; {it}"))?;
+    let keeps_leases = |fault: &Fault| matches!(fault, Fault::ClientCrashes | Fault::LostAnswers);
+    if checker == Checker::Lock && !faults.iter().all(keeps_leases) {
+        return Err(LOCK_FAULTS.to_owned());
+    }
+    Ok(Exercise { checker, faults, code: String::new() })
+}
+
+/// Takes the blocks `js start` of a step.
+pub(super) fn add_code(exercise: Option<&mut Exercise>, blocks: &[String]) -> Result<(), String> {
+    match (exercise, blocks) {
+        (None, []) => Ok(()),
+        (None, _) => Err(format!("a block `js start` needs the option `exercise: {EXAMPLE}`")),
+        (Some(exercise), [code]) if code.len() <= CODE_BYTES_MAX => {
+            exercise.code.clone_from(code);
+            Ok(())
+        }
+        (Some(_), _) => Err(format!(
+            "an exercise has one block ```js start, with at most {CODE_BYTES_MAX} bytes of code"
+        )),
+    }
+}
