@@ -1,0 +1,102 @@
+//! `follow(etcd, cache)`: keeps a map equal to the keys with a prefix.
+//!
+//! Any cache lags, so it is compared only at the end. Each group of writes creates or deletes a key
+//! that is never written again, so a later event cannot hide a missed one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Call, Calls, Check, Checker, Occasion, Plan, RECIPES};
+use crate::describe::quoted;
+use crate::sandbox::{Argument, CacheChange, Client};
+use crate::schedule::Aim::Request;
+use crate::store::{Store, Write};
+
+const PREFIX: &str = "/config/";
+/// How many reads are followed by a write. Code that reads after each event would never catch up
+/// without this limit.
+const GAPS_MAX: usize = 5;
+
+#[derive(Default)]
+pub(super) struct Caches {
+    /// Those of the living clients.
+    caches: BTreeMap<Client, BTreeMap<String, String>>,
+    watching: BTreeSet<Client>,
+    gaps: usize,
+    version: usize,
+}
+
+impl Checker for Caches {
+    fn plan(&self) -> Plan {
+        let aims = &[Request(4), Request(6), Request(3), Request(1), Request(2)];
+        Plan { function: "follow", calls: Calls::Service, withheld: RECIPES, aims }
+    }
+
+    fn begin(&mut self, call: Call) -> Vec<Argument> {
+        self.caches.entry(call.client).or_default();
+        vec![Argument::Cache]
+    }
+
+    fn writes(&mut self, occasion: Occasion) -> Vec<Write> {
+        if occasion == Occasion::Read {
+            self.gaps += 1;
+            let put = Write::put(format!("{PREFIX}flag-{}", self.gaps), "on");
+            return Vec::from_iter((self.gaps <= GAPS_MAX).then_some(put));
+        }
+        self.version += 1;
+        let mut writes = vec![
+            Write::Delete { key: format!("{PREFIX}host-{}", self.version - 1) },
+            Write::put(format!("{PREFIX}host-{}", self.version), "up"),
+            Write::put(format!("{PREFIX}version"), self.version),
+        ];
+        if occasion == Occasion::Start {
+            writes.push(Write::put(format!("{PREFIX}name"), "shop"));
+        }
+        writes
+    }
+
+    fn cached(&mut self, client: Client, change: CacheChange) {
+        let cache = self.caches.entry(client).or_default();
+        match change {
+            CacheChange::Set { key, value } => drop(cache.insert(key, value)),
+            CacheChange::Delete { key } => drop(cache.remove(&key)),
+            CacheChange::Clear => cache.clear(),
+        }
+    }
+
+    fn watches(&mut self, client: Client) {
+        self.watching.insert(client);
+    }
+
+    fn crashed(&mut self, client: Client) {
+        self.caches.remove(&client);
+    }
+
+    fn finish(&self, store: &Store) -> Check {
+        // Otherwise, code could pass by deleting all keys.
+        if store.get(&format!("{PREFIX}name")).is_none() {
+            return Err(format!("The code has deleted {PREFIX}name, but a cache only reads."));
+        }
+        for (client, cache) in &self.caches {
+            for (key, entry) in store.entries.iter().filter(|(key, _)| key.starts_with(PREFIX)) {
+                if cache.get(key) != Some(&entry.value) {
+                    return Err(format!(
+                        "A change is missed: {key} is {} since revision {}, but {client}'s cache \
+                         has {}.",
+                        quoted(&entry.value),
+                        entry.mod_revision,
+                        cache.get(key).map_or("no such key".to_owned(), |value| quoted(value))
+                    ));
+                }
+            }
+            if let Some(key) = cache.keys().find(|key| store.get(key).is_none()) {
+                return Err(format!(
+                    "A deletion is missed: {client}'s cache has {key}, but the store has not."
+                ));
+            }
+            if !self.watching.contains(client) {
+                return Err(format!("{client} reads all keys again and again: use a watch."));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,87 @@
+//! `register(etcd, key, address)`: the key exists while its service lives, and not long after.
+//!
+//! A service that is cut off loses its key, and the key of a dead one outlasts it. Both are
+//! therefore judged only at the end.
+
+use std::collections::BTreeMap;
+
+use super::{Call, Calls, Check, Checker, Plan, RECIPES};
+use crate::describe::quoted;
+use crate::sandbox::{Argument, Client};
+use crate::schedule::Aim::{Request, Write};
+use crate::store::Store;
+
+#[derive(Default)]
+struct Service {
+    was_listed: bool,
+    is_disturbed: bool,
+    is_dead: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Registry {
+    services: BTreeMap<Client, Service>,
+}
+
+fn key(client: Client) -> String {
+    format!("/services/{client}")
+}
+
+fn address(client: Client) -> String {
+    format!("{client}.example:80")
+}
+
+impl Checker for Registry {
+    fn plan(&self) -> Plan {
+        // The third write is the first one after a loss, so two faults hit the same service.
+        let aims = &[Write(2), Write(3), Write(1), Request(1), Request(2)];
+        Plan { function: "register", calls: Calls::Service, withheld: RECIPES, aims }
+    }
+
+    fn begin(&mut self, Call { client, .. }: Call) -> Vec<Argument> {
+        self.services.entry(client).or_default();
+        vec![Argument::Value(key(client).into()), Argument::Value(address(client).into())]
+    }
+
+    fn disturbed(&mut self, client: Client) {
+        self.services.entry(client).or_default().is_disturbed = true;
+    }
+
+    fn crashed(&mut self, client: Client) {
+        self.services.entry(client).or_default().is_dead = true;
+    }
+
+    fn changed(&mut self, store: &Store) -> Check {
+        for (&client, service) in &mut self.services {
+            let key = key(client);
+            let is_listed = store.get(&key).is_some();
+            if service.was_listed && !is_listed && !service.is_disturbed {
+                return Err(format!(
+                    "A healthy service has lost its key: no fault hit {client}, but {key} is gone."
+                ));
+            }
+            service.was_listed = is_listed;
+        }
+        Ok(())
+    }
+
+    fn finish(&self, store: &Store) -> Check {
+        for (&client, service) in &self.services {
+            let key = key(client);
+            return Err(match store.get(&key) {
+                Some(_) if service.is_dead => {
+                    format!("A dead service stays listed: {client} has crashed, but {key} remains.")
+                }
+                None if !service.is_dead => format!(
+                    "A living service is not listed: {client} runs and reaches etcd, but {key} is \
+                     missing."
+                ),
+                Some(value) if value != address(client) => {
+                    format!("{key} is {}, and not the service's address.", quoted(value))
+                }
+                _ => continue,
+            });
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,175 @@
+//! Requests, answers and calls in a few words, with the names of the JavaScript client.
+
+use coracle_core::api::etcdserverpb::compare::{CompareResult, TargetUnion};
+use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
+use coracle_core::api::etcdserverpb::{
+    Compare, DeleteRangeRequest, DeleteRangeResponse, LeaseGrantRequest, PutRequest, RangeRequest,
+    RangeResponse, RequestOp, TxnRequest, TxnResponse, WatchRequest, WatchResponse, request_op,
+};
+use coracle_core::api::mvccpb::KeyValue;
+use coracle_lab::protocol::Method;
+use prost::Message;
+
+use crate::sandbox::{Argument, CacheChange, Tool};
+
+const VALUE_LETTERS_MAX: usize = 40;
+
+pub(crate) fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+pub(crate) fn clipped(text: &str, letters: usize) -> String {
+    match text.char_indices().nth(letters) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+pub(crate) fn quoted(value: &str) -> String {
+    format!("\"{}\"", clipped(value, VALUE_LETTERS_MAX))
+}
+
+/// For messages that the gateway or a node has encoded, which are well-formed.
+pub(crate) fn decoded<T: Message + Default>(data: &[u8]) -> T {
+    T::decode(data).unwrap_or_default()
+}
+
+fn joined<T>(items: &[T], separator: &str, describe: impl Fn(&T) -> String) -> String {
+    items.iter().map(describe).collect::<Vec<_>>().join(separator)
+}
+
+pub(crate) fn request(method: Method, data: &[u8]) -> String {
+    match method {
+        Method::Range => range(&decoded(data)),
+        Method::Put => put(&decoded(data)),
+        Method::DeleteRange => delete(&decoded(data)),
+        Method::Txn => txn(&decoded(data)),
+        Method::LeaseGrant => format!("lease of {} s", decoded::<LeaseGrantRequest>(data).ttl),
+        Method::LeaseRevoke => "revoke the lease".to_owned(),
+        Method::Watch => match decoded::<WatchRequest>(data).request_union {
+            Some(RequestUnion::CreateRequest(watch)) => match watch.start_revision {
+                0 => format!("watch {} from now", text(&watch.key)),
+                start => format!("watch {} from revision {start}", text(&watch.key)),
+            },
+            _ => "watch".to_owned(),
+        },
+        other => other.name().to_owned(),
+    }
+}
+
+fn range(request: &RangeRequest) -> String {
+    let verb = if request.range_end.is_empty() { "get" } else { "list" };
+    format!("{verb} {}", text(&request.key))
+}
+
+fn put(request: &PutRequest) -> String {
+    let lease = if request.lease == 0 { "" } else { " with a lease" };
+    format!("put {} {}{lease}", text(&request.key), quoted(&text(&request.value)))
+}
+
+fn delete(request: &DeleteRangeRequest) -> String {
+    format!("delete {}", text(&request.key))
+}
+
+fn txn(request: &TxnRequest) -> String {
+    let operation = |operation: &RequestOp| match &operation.request {
+        Some(request_op::Request::RequestRange(it)) => range(it),
+        Some(request_op::Request::RequestPut(it)) => put(it),
+        Some(request_op::Request::RequestDeleteRange(it)) => delete(it),
+        _ => "txn".to_owned(),
+    };
+    let mut words = format!("txn: {}", joined(&request.success, ", ", operation));
+    if !request.compare.is_empty() {
+        words += &format!(" if {}", joined(&request.compare, " and ", comparison));
+    }
+    if !request.failure.is_empty() {
+        words += &format!(", else {}", joined(&request.failure, ", ", operation));
+    }
+    words
+}
+
+fn comparison(compare: &Compare) -> String {
+    let key = text(&compare.key);
+    let sign = match compare.result() {
+        CompareResult::Equal => "=",
+        CompareResult::NotEqual => "≠",
+        CompareResult::Less => "<",
+        CompareResult::Greater => ">",
+    };
+    match &compare.target_union {
+        Some(TargetUnion::Value(it)) => format!("{key} {sign} {}", quoted(&text(it))),
+        Some(TargetUnion::Version(it)) => format!("version({key}) {sign} {it}"),
+        Some(TargetUnion::CreateRevision(it)) => format!("createRevision({key}) {sign} {it}"),
+        Some(TargetUnion::ModRevision(it)) => format!("modRevision({key}) {sign} {it}"),
+        Some(TargetUnion::Lease(it)) => format!("lease({key}) {sign} {it}"),
+        None => key,
+    }
+}
+
+pub(crate) fn reply(method: Method, request: &[u8], data: &[u8]) -> String {
+    match method {
+        Method::Range => {
+            let RangeResponse { header, kvs, .. } = decoded(data);
+            match &kvs[..] {
+                [] => "nothing".to_owned(),
+                [one] if decoded::<RangeRequest>(request).range_end.is_empty() => {
+                    quoted(&text(&one.value))
+                }
+                all => {
+                    let revision = header.unwrap_or_default().revision;
+                    format!("{} at revision {revision}", joined(all, ", ", |kv| text(&kv.key)))
+                }
+            }
+        }
+        Method::Txn if decoded::<TxnResponse>(data).succeeded => "succeeded".to_owned(),
+        Method::Txn => "failed".to_owned(),
+        Method::DeleteRange => format!("{} deleted", decoded::<DeleteRangeResponse>(data).deleted),
+        _ => "OK".to_owned(),
+    }
+}
+
+/// What a watch reports, unless that is only its creation or its progress.
+pub(crate) fn events(data: &[u8]) -> Option<String> {
+    let WatchResponse { compact_revision, events, .. } = decoded(data);
+    if compact_revision > 0 {
+        return Some(format!("that the history before revision {compact_revision} is compacted"));
+    }
+    let changes: Vec<KeyValue> = events.into_iter().filter_map(|event| event.kv).collect();
+    let change = |kv: &KeyValue| match kv.version {
+        0 => format!("delete {}", text(&kv.key)),
+        _ => format!("put {}", text(&kv.key)),
+    };
+    (!changes.is_empty()).then(|| joined(&changes, ", ", change))
+}
+
+pub(crate) fn call(name: &str, given: &[Argument]) -> String {
+    let argument = |argument: &Argument| match argument {
+        Argument::Value(value) => value.to_string(),
+        Argument::Work => "work".to_owned(),
+        Argument::Run => "run".to_owned(),
+        Argument::Disk => "disk".to_owned(),
+        Argument::Cache => "cache".to_owned(),
+    };
+    format!("{name}(etcd, {})", joined(given, ", ", argument))
+}
+
+pub(crate) fn tool(tool: &Tool) -> String {
+    match tool {
+        Tool::Work => "work()".to_owned(),
+        Tool::Run { job } => format!("run({})", quoted(job)),
+        Tool::Read { token: None } => "disk.read()".to_owned(),
+        Tool::Read { token: Some(token) } => format!("disk.read({token})"),
+        Tool::Write { text, token: None } => format!("disk.write({})", quoted(text)),
+        Tool::Write { text, token: Some(token) } => {
+            format!("disk.write({}, {token})", quoted(text))
+        }
+    }
+}
+
+pub(crate) fn cache_change(change: &CacheChange) -> String {
+    match change {
+        CacheChange::Set { key, value } => format!("cache.set({}, {})", quoted(key), quoted(value)),
+        CacheChange::Delete { key } => format!("cache.delete({})", quoted(key)),
+        CacheChange::Clear => "cache.clear()".to_owned(),
+    }
+}

@@ -1,0 +1,178 @@
+//! Crashes, pauses and cuts, and their ends.
+
+use coracle_lab::protocol::NodeNumber;
+use coracle_lessons::exercise::EventKind;
+
+use super::clients::Stage;
+use super::{Due, Run};
+use crate::Millis;
+use crate::checkers::{Calls, Occasion};
+use crate::sandbox::Client;
+use crate::schedule::{Aim, Effect, Outage, Strike};
+
+const CLIENT_RESTART: Millis = 1_000;
+/// It is long enough for the other nodes to elect a leader.
+const NODE_OUTAGE: Millis = 3_000;
+/// The time in which the leader notices an expired lease, and other clients act on that.
+const AFTER_EXPIRY: Millis = 2_000;
+/// The time from a cut to the compaction. The writes that the client misses come in between.
+const COMPACTION_DELAY: Millis = 1_000;
+
+pub(super) enum Change {
+    Begin(Client, Outage),
+    Resume(Client),
+    Reconnect(Client),
+    Compact,
+    RestartNode(NodeNumber),
+    ReconnectNode(NodeNumber),
+}
+
+impl Run {
+    /// A time after which no lease is left, unless it is renewed.
+    pub(super) fn beyond_leases(&self) -> Millis {
+        self.longest_lease + AFTER_EXPIRY
+    }
+
+    /// Records a fault. Without a client, it affects all of them.
+    pub(super) fn fault(&mut self, client: Option<Client>, text: &str, duration: Millis) {
+        self.journal.add(self.now, EventKind::Fault, text, None);
+        self.calm_from = self.calm_from.max(self.now + duration);
+        for each in (0..self.processes.len()).map(Client) {
+            if client.is_none_or(|client| client == each) {
+                self.checker.disturbed(each);
+            }
+        }
+    }
+
+    /// Plans an outage while an answer is on its way to the client. A crash or a pause comes before
+    /// the client can act on the answer, and the others hit its next request.
+    pub(super) fn strike(&mut self, client: Client, outage: Outage) {
+        let delay = match outage {
+            Outage::ClientCrash | Outage::Pause => self.processes[client.0].delay - 1,
+            _ => 2 * self.processes[client.0].delay + 5,
+        };
+        self.calm_from = self.calm_from.max(self.now + delay);
+        self.after(delay, Due::Change(Change::Begin(client, outage)));
+    }
+
+    /// Begins a pause that is aimed at [`Aim::WriteAfterTool`]. The caller holds the write back.
+    pub(super) fn pauses_before_write(&mut self, client: Client) -> bool {
+        let process = &self.processes[client.0];
+        let pause = Strike { aim: Aim::WriteAfterTool, effect: Effect::Outage(Outage::Pause) };
+        let is_possible = process.has_used_tool && process.runs() && !process.is_cut;
+        let is_planned = is_possible && self.schedule.remove(pause);
+        if is_planned {
+            self.note(&format!("{client} is about to write"));
+            self.begin(client, Outage::Pause);
+        }
+        is_planned
+    }
+
+    pub(super) fn change(&mut self, change: Change) {
+        match change {
+            Change::Begin(client, outage) => self.begin(client, outage),
+            Change::Resume(client) => {
+                self.note(&format!("{client} continues"));
+                self.show_state(client.number(), "", 0);
+                for input in self.processes[client.0].held.take().unwrap_or_default() {
+                    self.after(0, Due::Input(client, input));
+                }
+            }
+            Change::Reconnect(client) => {
+                self.note(&format!("{client} reaches the nodes again"));
+                self.show_state(client.number(), "", 0);
+                self.processes[client.0].is_cut = false;
+            }
+            Change::Compact => {
+                let text = format!("Compaction up to revision {}", self.store.revision);
+                self.journal.add(self.now, EventKind::Fault, &text, None);
+                self.cluster.compact(self.now);
+            }
+            Change::RestartNode(node) => {
+                self.note(&format!("Node {node} starts again"));
+                self.cluster.start(node, self.now);
+            }
+            Change::ReconnectNode(node) => {
+                self.note(&format!("Node {node} reaches the other nodes again"));
+                self.cluster.isolate(node, false);
+            }
+        }
+    }
+
+    /// Each client has one outage at a time, and so have the nodes together.
+    fn begin(&mut self, client: Client, outage: Outage) {
+        let process = &self.processes[client.0];
+        let leader = self.cluster.leader().filter(|_| self.cluster.is_whole());
+        match (outage, leader) {
+            (Outage::LeaderCrash, Some(leader)) => self.crash_node(leader),
+            (Outage::LeaderCut, Some(leader)) => {
+                self.fault(
+                    None,
+                    &format!("Leader {leader} is cut from its followers"),
+                    NODE_OUTAGE,
+                );
+                self.cluster.isolate(leader, true);
+                self.after(NODE_OUTAGE, Due::Change(Change::ReconnectNode(leader)));
+            }
+            (Outage::LeaderCrash | Outage::LeaderCut, None) => {}
+            _ if !process.runs() || process.is_cut => {}
+            (Outage::ClientCrash, _) => self.crash_client(client),
+            (Outage::Pause, _) => {
+                self.processes[client.0].held = Some(Vec::new());
+                self.keep_away(client, "paused", Change::Resume(client));
+            }
+            (Outage::ClientCut | Outage::Compaction, _) => {
+                self.processes[client.0].is_cut = true;
+                self.disconnect(client);
+                self.keep_away(client, "cut off", Change::Reconnect(client));
+                if outage == Outage::Compaction {
+                    self.after(COMPACTION_DELAY, Due::Change(Change::Compact));
+                }
+            }
+        }
+    }
+
+    fn keep_away(&mut self, client: Client, state: &'static str, end: Change) {
+        let duration = self.beyond_leases();
+        let text = format!("{client} is {state} for {} s", duration / 1000);
+        self.fault(Some(client), &text, duration);
+        self.show_state(client.number(), state, 0);
+        self.write(Occasion::Absence);
+        self.after(duration, Due::Change(end));
+    }
+
+    fn disconnect(&mut self, client: Client) {
+        for call in self.calls_where(|it| it.client == client) {
+            self.break_connection(call);
+        }
+    }
+
+    fn crash_client(&mut self, client: Client) {
+        self.fault(Some(client), &format!("{client} crashes"), CLIENT_RESTART);
+        self.show_state(client.number(), "down", 0);
+        self.journal.interrupt(client, self.now);
+        self.checker.crashed(client);
+        self.disconnect(client);
+        // The next process must not receive the answers to this one.
+        for dues in self.agenda.values_mut() {
+            dues.retain(|due| !matches!(due, Due::Input(to, _) if *to == client));
+        }
+        let process = &mut self.processes[client.0];
+        process.is_up = false;
+        process.stage = Stage::Starting;
+        process.round += usize::from(self.plan.calls == Calls::Abandoned);
+        if self.plan.calls != Calls::Service {
+            self.after(CLIENT_RESTART, Due::Start(client));
+        }
+    }
+
+    fn crash_node(&mut self, node: NodeNumber) {
+        self.fault(None, &format!("Leader {node} crashes"), NODE_OUTAGE);
+        self.show_state(node, "down", 0);
+        self.cluster.crash(node);
+        for call in self.calls_where(|it| it.node == node) {
+            self.break_connection(call);
+        }
+        self.after(NODE_OUTAGE, Due::Change(Change::RestartNode(node)));
+    }
+}

@@ -1,0 +1,273 @@
+//! Carries the clients' requests to the nodes and the answers back, as etcd's JSON gateway does.
+
+use coracle_core::api::etcdserverpb::request_op::Request::RequestRange;
+use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
+use coracle_core::api::etcdserverpb::{LeaseGrantRequest, RangeRequest, TxnRequest, WatchRequest};
+use coracle_gateway::{ErrorForm, error_line, http_status};
+use coracle_lab::protocol::{Body, Method, NodeNumber};
+use coracle_lessons::exercise::EventKind;
+
+use super::{Due, Run};
+use crate::Millis;
+use crate::checkers::Occasion;
+use crate::cluster::NODES;
+use crate::describe::{self, decoded};
+use crate::journal::Flight;
+use crate::sandbox::{Client, Input, Output, Request};
+use crate::schedule::{Aim, Effect, Loss};
+
+const METHODS: [Method; 8] = [
+    Method::Range,
+    Method::Put,
+    Method::DeleteRange,
+    Method::Txn,
+    Method::Watch,
+    Method::LeaseGrant,
+    Method::LeaseRevoke,
+    Method::LeaseKeepAlive,
+];
+const CONNECTIONS_MAX: u64 = 3_000;
+/// Outages outlast all leases, so longer leases would make the search slow.
+const TTL_MAX: i64 = 5;
+/// The nodes grant no shorter lease.
+const TTL_MIN: i64 = 2;
+const JITTER: Millis = 5;
+/// After this time, a client notices a broken connection. Other clients can write meanwhile.
+const BREAK_TIME: Millis = 150;
+
+/// An HTTP request whose response has not ended.
+pub(super) struct Connection {
+    pub(super) client: Client,
+    pub(super) node: NodeNumber,
+    /// The fault that is aimed at it, until that happens.
+    pub(super) effect: Option<Effect>,
+    id: u32,
+    method: Method,
+    gateway: &'static coracle_gateway::Method,
+    data: Vec<u8>,
+    /// Its row in the journal. Requests that the client library makes by itself have none.
+    row: Option<usize>,
+}
+
+impl Connection {
+    /// An error is a sentence.
+    fn new(client: Client, request: &Request) -> Result<Connection, String> {
+        let Request { id, node, ref path, .. } = *request;
+        let refusal = || format!("Exercises have keys, leases and watches, but not {path}.");
+        let gateway = coracle_gateway::find(path).filter(|_| NODES.contains(&node));
+        let gateway = gateway.ok_or_else(refusal)?;
+        let method = METHODS.into_iter().find(|method| method.name() == gateway.name());
+        let method = method.ok_or_else(refusal)?;
+        let data = gateway.request(request.body.as_bytes());
+        let data = data.map_err(|error| format!("etcd cannot read this request: {error}."))?;
+        Ok(Connection { client, node, effect: None, id, method, gateway, data, row: None })
+    }
+
+    fn is_write(&self) -> bool {
+        if self.method != Method::Txn {
+            return matches!(self.method, Method::Put | Method::DeleteRange);
+        }
+        let TxnRequest { success, failure, .. } = decoded(&self.data);
+        success.iter().chain(&failure).any(|it| !matches!(it.request, Some(RequestRange(_))))
+    }
+
+    fn watched_key(&self) -> Option<Vec<u8>> {
+        let request: WatchRequest = (self.method == Method::Watch).then(|| decoded(&self.data))?;
+        match request.request_union? {
+            RequestUnion::CreateRequest(watch) => Some(watch.key.into()),
+            _ => None,
+        }
+    }
+}
+
+impl Run {
+    /// An error is a sentence.
+    pub(super) fn request(&mut self, client: Client, request: Request) -> Result<(), String> {
+        let mut connection = Connection::new(client, &request)?;
+        if connection.is_write() && self.pauses_before_write(client) {
+            self.after(self.beyond_leases(), Due::Output(client, Output::Request(request)));
+            return Ok(());
+        }
+        self.admit(&connection)?;
+        if !self.is_background(&connection, request.line) {
+            let text = describe::request(connection.method, &connection.data);
+            connection.row = Some(self.journal.begin(self.now, client, &text, request.line));
+        }
+        if self.processes[client.0].is_cut || !self.cluster.is_up(connection.node) {
+            let delay = 2 * self.processes[client.0].delay;
+            self.journal.end(connection.row, self.now + delay, "no connection");
+            let refusal = Input::Broken { id: request.id, is_refused: true };
+            self.after(delay, Due::Input(client, refusal));
+            return Ok(());
+        }
+        if connection.row.is_some() {
+            self.counts.requests += 1;
+            let mut aims = vec![Aim::Request(self.counts.requests)];
+            if connection.is_write() {
+                self.counts.writes += 1;
+                aims.push(Aim::Write(self.counts.writes));
+                aims.extend(self.processes[client.0].has_used_tool.then_some(Aim::WriteAfterTool));
+            }
+            connection.effect = self.schedule.take(&aims);
+        }
+        self.send(connection);
+        Ok(())
+    }
+
+    fn admit(&mut self, connection: &Connection) -> Result<(), String> {
+        self.counts.connections += 1;
+        if self.counts.connections > CONNECTIONS_MAX {
+            return Err(format!(
+                "The code was stopped after {CONNECTIONS_MAX} requests. Look for an endless loop."
+            ));
+        }
+        if connection.method == Method::LeaseGrant {
+            let LeaseGrantRequest { ttl, .. } = decoded(&connection.data);
+            if ttl > TTL_MAX {
+                return Err(format!(
+                    "This lease lasts {ttl} s, but exercises allow {TTL_MAX} s: pass {{ ttl: 2 }}."
+                ));
+            }
+            self.longest_lease = self.longest_lease.max(ttl.max(TTL_MIN) as Millis * 1000);
+        }
+        Ok(())
+    }
+
+    /// Whether it renews a lease or revokes a lost one, probes a node, or tests an open watch.
+    fn is_background(&self, new: &Connection, line: Option<u32>) -> bool {
+        match new.method {
+            Method::LeaseKeepAlive => true,
+            Method::LeaseRevoke => line.is_none(),
+            Method::Range => decoded::<RangeRequest>(&new.data).count_only,
+            Method::Watch => {
+                let mut own = self.connections.values().filter(|it| it.client == new.client);
+                own.any(|open| open.watched_key() == new.watched_key())
+            }
+            _ => false,
+        }
+    }
+
+    fn send(&mut self, connection: Connection) {
+        let Connection { client, node, method, effect, row, .. } = connection;
+        let call = self.counts.connections;
+        let is_lost = effect == Some(Effect::Connection(Loss::Request));
+        let is_late = effect == Some(Effect::Connection(Loss::Delay));
+        let delay = self.processes[client.0].delay;
+        let mut arrives = self.now + delay + self.random_below(JITTER);
+        if is_late {
+            // The client has time to read once more, but its second request comes later.
+            arrives += BREAK_TIME + delay + JITTER;
+        }
+        if let Some(exchange) = self.journal.open(row) {
+            exchange.node = Some(node);
+            exchange.request = Some(Flight { sent: self.now, arrives, is_lost });
+        }
+        if !is_lost {
+            let body = Body::Rpc { call, method, data: connection.data.clone() };
+            self.cluster.send(arrives, client.number(), node, body);
+            self.cluster.send(arrives, client.number(), node, Body::RpcHalfClose { call });
+        }
+        self.connections.insert(call, connection);
+        if is_lost || is_late {
+            let fate = if is_lost { "is lost" } else { "arrives only after the error" };
+            self.fault(Some(client), &format!("{client}'s request {fate}"), arrives - self.now);
+            self.break_connection(call);
+        }
+    }
+
+    pub(super) fn cancel(&mut self, client: Client, id: u32) {
+        for call in self.calls_where(|it| it.client == client && it.id == id) {
+            self.journal.end(self.connections[&call].row, self.now, "no answer");
+            self.close(call);
+        }
+    }
+
+    pub(super) fn calls_where(&self, wanted: impl Fn(&Connection) -> bool) -> Vec<u64> {
+        self.connections.iter().filter(|(_, it)| wanted(it)).map(|(call, _)| *call).collect()
+    }
+
+    /// Ends a watch at its node. Other requests may still take effect.
+    fn close(&mut self, call: u64) -> Option<Connection> {
+        let connection = self.connections.remove(&call)?;
+        let Connection { client, node, method, .. } = connection;
+        if method == Method::Watch {
+            let arrives = self.now + self.processes[client.0].delay + JITTER;
+            self.cluster.send(arrives, client.number(), node, Body::RpcCancel { call });
+        }
+        Some(connection)
+    }
+
+    pub(super) fn break_connection(&mut self, call: u64) {
+        let Some(connection) = self.close(call) else { return };
+        let Connection { client, id, row, .. } = connection;
+        let text = if connection.is_write() { "error: outcome unknown" } else { "no answer" };
+        self.journal.end(row, self.now + BREAK_TIME, text);
+        self.after(BREAK_TIME, Due::Input(client, Input::Broken { id, is_refused: false }));
+    }
+
+    pub(super) fn record_reply(&mut self, call: u64, data: &[u8]) {
+        if let Some(connection) = self.connections.get(&call) {
+            self.record_answer(call, &describe::reply(connection.method, &connection.data, data));
+        }
+    }
+
+    fn record_answer(&mut self, call: u64, text: &str) {
+        let Connection { client, row, effect, .. } = self.connections[&call];
+        let arrives = self.now + self.processes[client.0].delay;
+        let is_lost = effect == Some(Effect::Connection(Loss::Answer));
+        if let Some(exchange) = self.journal.open(row) {
+            exchange.answer = Some(Flight { sent: self.now, arrives, is_lost });
+        }
+        if !is_lost {
+            self.journal.end(row, arrives, text);
+        }
+    }
+
+    pub(super) fn take_reply(&mut self, call: u64, data: &[u8]) {
+        self.record_reply(call, data);
+        let Some(connection) = self.connections.get(&call) else { return };
+        let Connection { client, id, method, gateway, row, .. } = *connection;
+        match (method, row) {
+            (Method::Range, Some(_)) => self.write(Occasion::Read),
+            (Method::Watch, Some(row)) => {
+                self.checker.watches(client);
+                if let Some(events) = describe::events(data) {
+                    let text = format!("{client}'s watch reports {events}");
+                    let line = self.journal.rows[row].line;
+                    self.journal.add(self.now, EventKind::Request, &text, line);
+                }
+            }
+            _ => {}
+        }
+        let mut body = gateway.reply(data).unwrap_or_default();
+        if gateway.server_streams() {
+            body = format!("{{\"result\":{body}}}\n");
+        }
+        let is_last = method != Method::Watch;
+        self.answer(call, Input::Answer { id, status: http_status(0), body, is_last });
+    }
+
+    pub(super) fn take_error(&mut self, call: u64, code: u32, message: &str) {
+        let Some(&Connection { id, .. }) = self.connections.get(&call) else { return };
+        self.record_answer(call, &format!("error: {message}"));
+        let body = error_line(code, message, ErrorForm::Current);
+        self.answer(call, Input::Answer { id, status: http_status(code), body, is_last: true });
+    }
+
+    fn answer(&mut self, call: u64, answer: Input) {
+        let Some(connection) = self.connections.get_mut(&call) else { return };
+        let client = connection.client;
+        match connection.effect.take() {
+            Some(Effect::Connection(_)) => {
+                self.fault(Some(client), &format!("The answer to {client} is lost"), BREAK_TIME);
+                return self.break_connection(call);
+            }
+            Some(Effect::Outage(outage)) => self.strike(client, outage),
+            None => {}
+        }
+        if matches!(answer, Input::Answer { is_last: true, .. }) {
+            self.connections.remove(&call);
+        }
+        self.after(self.processes[client.0].delay, Due::Input(client, answer));
+    }
+}

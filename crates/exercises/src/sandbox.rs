@@ -1,0 +1,171 @@
+//! The messages to and from a client's interpreter. `www/exercises/guest` is their other end.
+
+use coracle_lab::protocol::{FIRST_CLIENT, NodeNumber};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use wasm_bindgen::prelude::*;
+
+use crate::Millis;
+
+const NAMES: [&str; 3] = ["ada", "bob", "cem"];
+/// The clients' clocks differ by this time, so that they cannot replace revisions.
+const CLOCK_SKEW: Millis = 3_600_000;
+
+#[wasm_bindgen]
+extern "C" {
+    /// The class in `www/exercises/sandboxes.js`.
+    pub type Sandboxes;
+    #[wasm_bindgen(method, js_name = deliver)]
+    fn deliver_json(this: &Sandboxes, client: usize, clock: Millis, input: &str) -> String;
+}
+
+impl Sandboxes {
+    /// Runs a client until it waits. Returns `None` if its outputs are malformed.
+    pub(crate) fn deliver(&self, to: Client, now: Millis, input: &Input) -> Option<Vec<Output>> {
+        let input = serde_json::to_string(input).ok()?;
+        let clock = now + CLOCK_SKEW * to.0 as Millis;
+        serde_json::from_str(&self.deliver_json(to.0, clock, &input)).ok()
+    }
+}
+
+/// A copy of the student's code, counted from 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Client(pub(crate) usize);
+
+impl Client {
+    /// Its number in the network and in the diagram.
+    pub(crate) fn number(self) -> NodeNumber {
+        FIRST_CLIENT + self.0 as NodeNumber
+    }
+}
+
+impl std::fmt::Display for Client {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str(NAMES[self.0])
+    }
+}
+
+#[derive(Serialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub(crate) enum Input {
+    /// Replaces the client's interpreter by a new one.
+    Start {
+        code: String,
+        seed: u32,
+        first_node: NodeNumber,
+        withheld: &'static [&'static str],
+    },
+    /// Calls the student's function with the etcd client and these arguments.
+    Call {
+        name: &'static str,
+        given: Vec<Argument>,
+    },
+    /// Fires the earliest timer, if it is due.
+    Timer,
+    /// A part of an HTTP response.
+    Answer {
+        id: u32,
+        status: u16,
+        body: String,
+        is_last: bool,
+    },
+    /// The connection has failed. A refused request has certainly had no effect.
+    Broken {
+        id: u32,
+        is_refused: bool,
+    },
+    ToolResult {
+        id: u32,
+        result: Result<String, String>,
+    },
+}
+
+/// A value, or an object whose use the checker sees as a [`Tool`] or a [`CacheChange`].
+#[derive(Serialize)]
+#[serde(tag = "type", content = "value", rename_all = "snake_case")]
+pub(crate) enum Argument {
+    Value(Value),
+    Work,
+    Run,
+    Disk,
+    Cache,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Output {
+    Request(Request),
+    Cancel {
+        id: u32,
+    },
+    Tool {
+        id: u32,
+        tool: Tool,
+        line: Option<u32>,
+    },
+    Cache {
+        change: CacheChange,
+        line: Option<u32>,
+    },
+    Log {
+        text: String,
+        line: Option<u32>,
+    },
+    /// A method of the etcd client has failed. The code may catch the error.
+    Rejected {
+        text: String,
+        line: Option<u32>,
+    },
+    Returned {
+        value: Option<bool>,
+    },
+    Threw {
+        text: String,
+        line: Option<u32>,
+    },
+    /// The interpreter was stopped from outside.
+    Stopped {
+        limit: Limit,
+        line: Option<u32>,
+    },
+    /// The time until the earliest timer.
+    Waits {
+        millis: Option<Millis>,
+    },
+}
+
+/// A request to the JSON gateway.
+#[derive(Deserialize)]
+pub(crate) struct Request {
+    pub(crate) id: u32,
+    pub(crate) node: NodeNumber,
+    pub(crate) path: String,
+    pub(crate) body: String,
+    pub(crate) line: Option<u32>,
+}
+
+/// A call to something outside etcd, which takes time.
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Tool {
+    Work,
+    Run { job: String },
+    Read { token: Option<f64> },
+    Write { text: String, token: Option<f64> },
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum CacheChange {
+    Set { key: String, value: String },
+    Delete { key: String },
+    Clear,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Limit {
+    Steps,
+    Outputs,
+    Memory,
+}
