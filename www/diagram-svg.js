@@ -226,7 +226,7 @@ export class Drawing {
       const isOff = ["down", "stopped", "paused", "starting"].includes(state);
       const isFirst = /^(leader|holding|leading)/.test(state);
       const tint = this.color(isOff ? "soft" : isClient(id) ? "lease" : `term-${Number(term) % 7}`);
-      const isBroken = Boolean(cut) || /down|paused/.test(state);
+      const isBroken = Boolean(cut) || /down|paused|cut off/.test(state);
       const stroke = isBroken ? this.color("bad") : tint;
       const border = { stroke, "stroke-dasharray": isOff ? "2 3" : "none" };
       const fill = { fill: tint, "fill-opacity": isOff ? 0 : isFirst ? 0.5 : 0.16 };
@@ -335,6 +335,15 @@ export class Drawing {
       [x1 + 3, before, x1 + 12].some((x) => this.write(label, x, heights, look));
       this.named = `${from} ${sent_ms} ${label}`;
     }
+  }
+
+  /** Makes the diagram the content of `area`, enlarged by `size`. @type {(area: Element, size: number) => void} */
+  showIn(area, size) {
+    for (const part of [this.names, this.svg]) {
+      part.style.cssText = `height:${this.height * size}px;width:${Number(part.getAttribute("width")) * size}px`;
+      part.ariaHidden = "true";
+    }
+    area.replaceChildren(this.svg, this.names);
   }
 
   /** Marks a stretch, or a moment. @type {(from: number, to: number) => SVGElement} */

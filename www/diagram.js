@@ -162,12 +162,8 @@ class SpaceTime extends HTMLElement {
     const size = Number.parseFloat(getComputedStyle(area).fontSize) / 12;
     const view = { from, to, zoom: this.zoom, width: clientWidth / size, height: clientHeight / size };
     this.drawing = new Drawing(run, view, (name) => `var(--${name})`);
-    const { names, svg, items, height } = this.drawing;
-    for (const part of [names, svg]) {
-      part.style.cssText = `height:${height * size}px;width:${Number(part.getAttribute("width")) * size}px`;
-      part.ariaHidden = "true";
-    }
-    area.replaceChildren(svg, names);
+    const { items } = this.drawing;
+    this.drawing.showIn(area, size);
     // The diagram follows the run, unless the visitor has scrolled back.
     const follows = !moment && scrollLeft >= Math.min(this.end, area.scrollWidth - clientWidth) - 9;
     this.end = area.scrollWidth - clientWidth;

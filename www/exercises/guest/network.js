@@ -1,0 +1,56 @@
+// The endpoints of the etcd client. Their requests go to crates/exercises/src/run/requests.rs.
+import { SEND } from "../../../edge/js/client/endpoint.js";
+import { emit } from "./host.js";
+import { sendingLine } from "./lines.js";
+
+/**
+ * @typedef {{ type: "answer", id: number, status: number, body: string, is_last: boolean } |
+ *   { type: "broken", id: number, is_refused: boolean }} Part
+ */
+
+/** The responses that have not ended. @type {Map<number, { parts: Part[], wake?: Function }>} */
+const open = new Map();
+let lastId = 0;
+
+/** @type {(part: Part) => void} */
+export function receive(part) {
+  const response = open.get(part.id);
+  if (part.type === "broken" || part.is_last) open.delete(part.id);
+  response?.parts.push(part);
+  response?.wake?.();
+}
+
+/**
+ * Returns those parts of a `Response` that the client reads.
+ * @param {number} node @param {string} path
+ * @param {import("../../../edge/js/client/endpoint.js").Init} init
+ */
+async function send(node, path, { body, signal }) {
+  const id = ++lastId;
+  const response = open.set(id, { parts: [] }).get(id);
+  const cancel = async () => open.delete(id) && emit({ cancel: { id } });
+  signal.addEventListener("abort", cancel);
+  emit({ request: { id, node, path, body, line: sendingLine } });
+
+  const next = async () => {
+    if (response.parts.length === 0) await new Promise((wake) => Object.assign(response, { wake }));
+    const part = response.parts.shift();
+    if (part.type === "answer") return part;
+    const code = part.is_refused ? "ECONNREFUSED" : "ECONNRESET";
+    throw Object.assign(new TypeError(code), { code });
+  };
+  const first = await next();
+  response.parts.unshift(first);
+  const read = async () =>
+    open.has(id) || response.parts.length > 0 ? { value: (await next()).body } : { done: true };
+  return {
+    ok: first.status === 200,
+    status: first.status,
+    text: async () => first.body,
+    body: { cancel, getReader: () => ({ read, cancel }) },
+  };
+}
+
+/** @type {(node: number) => import("../../../edge/js/client/endpoint.js").Fetcher} */
+export const endpointOf = (node) =>
+  Object.assign({ fetch: undefined }, { [SEND]: send.bind(undefined, node) });
