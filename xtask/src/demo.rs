@@ -1,7 +1,7 @@
 //! `cargo xtask demo`: builds the page and the server, and runs `coracle demo` with them.
 //!
 //! The laboratory comes first and is served at once, so that the visitor can use it while the
-//! server and the console are built. All are built with little optimisation. This process then
+//! other parts are built. All are built with little optimisation. This process then
 //! becomes the demo, which serves the page at the same address if it had the usual port.
 
 use std::fs;
@@ -56,6 +56,10 @@ pub(crate) fn demo(options: &Options) -> Result<()> {
         println!("\n==> Building the console");
         if let Err(error) = www::add_console(Build::Quick, page) {
             println!("\nThe console cannot be shown: {error:#}");
+        }
+        println!("\n==> Building the programming exercises");
+        if let Err(error) = www::add_exercises(Build::Quick, page) {
+            println!("\nThe exercises cannot be shown: {error:#}");
         }
     }
 

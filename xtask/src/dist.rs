@@ -195,6 +195,7 @@ fn notices(target: &str, dist: &Path) -> Result<()> {
         ("coracle-server", &*format!("{ARCH}-{target}")),
         ("coracle-laboratory", texts::WASM),
         ("coracle-console", texts::WASM),
+        ("coracle-exercises", texts::WASM),
         ("coracle-yaml", texts::WASM),
     ];
     Ok(fs::write(folder.join(texts::NOTICES), texts::notices(&products)?)?)

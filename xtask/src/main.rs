@@ -25,6 +25,7 @@ mod check;
 mod demo;
 mod dist;
 mod edge;
+mod exercises;
 mod fuzz;
 mod health;
 mod install;

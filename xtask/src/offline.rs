@@ -55,6 +55,6 @@ pub(crate) fn release(
 }
 
 /// The beginning of the SHA-256, in hex.
-fn hash(bytes: &[u8]) -> String {
+pub(crate) fn hash(bytes: &[u8]) -> String {
     Sha256::digest(bytes)[..HASH_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -42,8 +42,31 @@ const NODE_TYPES: &str = "@types/node@26.6.12";
 const WORKERS_TYPES: &str = "@cloudflare/workers-types@5.20261217.1";
 const BIOME: &str = "@biomejs/biome@2.6.11";
 const RUFF: &str = "ruff==0.17.8";
-/// Joins the scripts of the edge into one file.
+/// Joins the scripts of the edge, and those of the exercises.
 const ESBUILD: &str = "esbuild@0.28.2";
+/// The editor (CodeMirror) and the interpreter (QuickJS) of the programming exercises. The site
+/// contains them, so all their dependencies are pinned too.
+pub(crate) const EXERCISE_LIBRARIES: [&str; 19] = [
+    "@codemirror/autocomplete@6.20.4",
+    "@codemirror/commands@6.11.2",
+    "@codemirror/lang-javascript@6.2.5",
+    "@codemirror/language@6.13.1",
+    "@codemirror/lint@6.9.8",
+    "@codemirror/state@6.7.6",
+    "@codemirror/streamparser@6.0.0",
+    "@codemirror/view@6.44.5",
+    "@jitl/quickjs-ffi-types@0.32.0",
+    "@jitl/quickjs-wasmfile-release-sync@0.32.0",
+    "@lezer/common@1.5.7",
+    "@lezer/highlight@1.2.5",
+    "@lezer/javascript@1.5.8",
+    "@lezer/lr@1.4.14",
+    "@marijn/find-cluster-break@1.0.4",
+    "crelt@1.0.7",
+    "quickjs-emscripten-core@0.32.0",
+    "style-mod@4.1.5",
+    "w3c-keyname@2.2.8",
+];
 /// The runtime for Durable Objects, for local use.
 const WORKERD: &str = "workerd@1.20261211.1";
 /// Replaces Node's globals by those of a page, as the tests of applications do.
@@ -340,6 +363,7 @@ pub(crate) fn script_checkers() -> Result<ScriptCheckers> {
     for package in [NODE_TYPES, WORKERS_TYPES, BIOME] {
         node_package(package)?;
     }
+    exercise_libraries()?;
     let programs = node_package(TYPESCRIPT)?.join(".bin");
     let ruff = venv().join("bin/ruff");
     if !ruff.exists() {
@@ -413,6 +437,30 @@ pub(crate) fn image_codecs() -> Result<()> {
     IMAGES.into_iter().try_for_each(|package| node_package(package).map(drop))
 }
 
+/// Installs [`EXERCISE_LIBRARIES`] unless exactly these versions are there; returns their
+/// `node_modules`.
+pub(crate) fn exercise_libraries() -> Result<PathBuf> {
+    let folder = paths::cache().join("exercises");
+    let list = folder.join("installed");
+    let wanted = EXERCISE_LIBRARIES.join("\n");
+    if !fs::read_to_string(&list).is_ok_and(|installed| installed == wanted) {
+        npm_install(&folder, &EXERCISE_LIBRARIES)?;
+        fs::write(list, wanted)?;
+    }
+    Ok(folder.join("node_modules"))
+}
+
+fn npm_install(folder: &Path, packages: &[&str]) -> Result<()> {
+    if paths::program("npm").is_none() {
+        apt(&["nodejs", "npm"])?;
+    }
+    println!("    installing from npm into {}: {}", paths::shown(folder), packages.join(" "));
+    fs::create_dir_all(folder)?;
+    let mut npm = Command::new("npm");
+    npm.args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"]);
+    run::run(npm.arg(folder).args(packages)).context("npm's packages cannot be installed")
+}
+
 /// Installs an npm package (`name@version`) into `.cache/node`; returns its `node_modules`.
 fn node_package(package: &str) -> Result<PathBuf> {
     let folder = paths::cache().join("node");
@@ -420,18 +468,7 @@ fn node_package(package: &str) -> Result<PathBuf> {
     let (name, _) =
         package.rsplit_once('@').with_context(|| format!("{package} has no version"))?;
     if !modules.join(name).join("package.json").exists() {
-        if paths::program("npm").is_none() {
-            apt(&["nodejs", "npm"])?;
-        }
-        println!("    installing from npm into .cache/node: {package}");
-        fs::create_dir_all(&folder)?;
-        run::run(
-            Command::new("npm")
-                .args(["install", "--silent", "--no-audit", "--no-fund", "--prefix"])
-                .arg(&folder)
-                .arg(package),
-        )
-        .context("npm's package cannot be installed")?;
+        npm_install(&folder, &[package])?;
     }
     if paths::program("node").is_none() {
         apt(&["nodejs"])?;

@@ -114,7 +114,7 @@ pub(crate) fn notices(products: &[(&str, &str)]) -> Result<String> {
 }
 
 /// Also those of the C code in a crate's subfolders.
-fn licences(folder: &Path) -> Result<Vec<String>> {
+pub(crate) fn licences(folder: &Path) -> Result<Vec<String>> {
     let is_notice = |path: &&PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy().to_uppercase();
         ["LICENSE", "LICENCE", "NOTICE", "COPYING", "COPYRIGHT"]

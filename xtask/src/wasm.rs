@@ -29,11 +29,12 @@ const DEBIAN_LINKER: &str = "wasm-ld-19";
 
 /// Quick builds select all packages with WebAssembly, so that cargo gives their dependencies the
 /// same features and compiles them once.
-const PACKAGES: [&str; 6] = [
+const PACKAGES: [&str; 7] = [
     "coracle-laboratory",
     "coracle-console",
     "coracle-yaml",
     "coracle-lessons",
+    "coracle-exercises",
     "coracle-edge",
     "coracle-sim",
 ];

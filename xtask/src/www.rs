@@ -15,7 +15,7 @@ use crate::browser::Visit;
 use crate::build::bindgen;
 use crate::run::run;
 use crate::wasm::Build;
-use crate::{lessons, offline, paths, setup, site, wasm};
+use crate::{exercises, lessons, offline, paths, setup, site, wasm};
 
 /// A WebAssembly program of the site.
 struct Program {
@@ -28,7 +28,10 @@ const LABORATORY: Program = Program { package: "coracle-laboratory", place: "cor
 const CONSOLE: Program = Program { package: "coracle-console", place: "console" };
 /// Parses YAML for the console.
 const YAML: Program = Program { package: "coracle-yaml", place: "values/coracle-yaml" };
-const PACKAGES: [&str; 4] = [LABORATORY.package, lessons::PACKAGE, CONSOLE.package, YAML.package];
+/// Judges programming exercises. Its place is in their folder.
+const CHECKER: Program = Program { package: "coracle-exercises", place: "checker" };
+const PACKAGES: [&str; 5] =
+    [LABORATORY.package, lessons::PACKAGE, CONSOLE.package, YAML.package, CHECKER.package];
 
 /// The files and folders of `www` that only the console loads.
 const CONSOLE_PATHS: [&str; 4] =
@@ -103,10 +106,17 @@ pub(crate) fn www(options: &Options) -> Result<()> {
 /// Builds the parts of the site that are older than their sources. Returns the site's folder.
 pub(crate) fn build(build: Build) -> Result<PathBuf> {
     let compiled = compile(build, &PACKAGES)?;
-    publish(&[laboratory_files(build, &compiled)?, console_files(build, &compiled)?].concat())
+    publish(
+        &[
+            laboratory_files(build, &compiled)?,
+            console_files(build, &compiled)?,
+            exercise_files(build, &compiled)?,
+        ]
+        .concat(),
+    )
 }
 
-/// Builds the site without the console. Returns the site's folder.
+/// Builds the site without the console and the exercises. Returns the site's folder.
 pub(crate) fn build_laboratory(build: Build) -> Result<PathBuf> {
     let compiled = compile(build, &[LABORATORY.package, lessons::PACKAGE])?;
     // Another demo may be serving its console from this folder, so no file is removed.
@@ -119,6 +129,16 @@ pub(crate) fn build_laboratory(build: Build) -> Result<PathBuf> {
 pub(crate) fn add_console(build: Build, dist: &Path) -> Result<()> {
     let compiled = compile(build, &[CONSOLE.package, YAML.package])?;
     copy(&console_files(build, &compiled)?, dist)
+}
+
+/// Adds the exercises to the site of [`build_laboratory`], in place of those of earlier builds.
+pub(crate) fn add_exercises(build: Build, dist: &Path) -> Result<()> {
+    let files = exercise_files(build, &compile(build, &[CHECKER.package])?)?;
+    let earlier = dist.join(exercises::FOLDER);
+    if earlier.exists() {
+        fs::remove_dir_all(earlier)?;
+    }
+    copy(&files, dist)
 }
 
 /// Returns the folder with the programs' modules.
@@ -134,9 +154,10 @@ fn compile(build: Build, programs: &[&str]) -> Result<PathBuf> {
 fn laboratory_files(build: Build, compiled: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
     let work = work_folder(build)?;
     let mut files = static_files()?;
-    files.retain(|(_, place)| !is_for_console(place));
+    files.retain(|(_, place)| !is_for_console(place) && !place.starts_with(exercises::FOLDER));
     files.extend(LABORATORY.files(build, compiled)?);
     files.extend(lessons::files(compiled, &work)?);
+    files.push(exercises::loader(&files, &work)?);
     offline::release(files, &work)
 }
 
@@ -147,6 +168,10 @@ fn console_files(build: Build, compiled: &Path) -> Result<Vec<(PathBuf, PathBuf)
     files.extend(CONSOLE.files(build, compiled)?);
     files.extend(YAML.files(build, compiled)?);
     Ok(files)
+}
+
+fn exercise_files(build: Build, compiled: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
+    exercises::files(CHECKER.files(build, compiled)?, &work_folder(build)?)
 }
 
 fn is_for_console(place: &Path) -> bool {
@@ -220,7 +245,7 @@ fn static_files() -> Result<Vec<(PathBuf, PathBuf)>> {
 }
 
 /// The paths of all files below `root`, except those in its folder `except`.
-fn files_below(root: &Path, except: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn files_below(root: &Path, except: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut folders = vec![PathBuf::new()];
     while let Some(folder) = folders.pop() {

@@ -1,0 +1,84 @@
+//! Bundles the scripts of the programming exercises with their editor and their interpreter.
+//!
+//! The demo builds these files after it has named the release, and browsers load them only for an
+//! exercise. They are therefore in a folder that is named by a hash of their sources, and the
+//! release contains a small script with that name. A tab never gets the checker of another release.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::offline::hash;
+use crate::run::run;
+use crate::www::files_below;
+use crate::{paths, setup, texts};
+
+/// The folder of the sources in `www`, and of the built files in the site.
+pub(crate) const FOLDER: &str = "exercises";
+/// What the files are built from, besides the code that the laboratory contains too.
+const SOURCES: [&str; 4] =
+    ["crates/exercises/src", "crates/gateway/src", "edge/js/client", "www/exercises"];
+/// The script that `web/src/exercise/tools.rs` loads.
+const LOADER: &str = "exercises.js";
+/// The file in which [`loader`] leaves the hash for [`files`].
+const VERSION: &str = "exercises.version";
+const INTERPRETER: &str = "@jitl/quickjs-wasmfile-release-sync/dist/emscripten-module.wasm";
+/// The names of the bundles, and their sources.
+const ENTRIES: [&str; 5] = [
+    "page=page.js",
+    "style=style.css",
+    "worker=worker.js",
+    "search=search.js",
+    "guest=guest/main.js",
+];
+
+/// Writes the script that loads the exercises. Returns it with its path in the site.
+pub(crate) fn loader(laboratory: &[(PathBuf, PathBuf)], work: &Path) -> Result<(PathBuf, PathBuf)> {
+    let mut inputs: Vec<_> = laboratory.iter().map(|(from, _)| from.clone()).collect();
+    inputs.push(paths::root().join("Cargo.lock"));
+    for folder in SOURCES.map(|folder| paths::root().join(folder)) {
+        inputs.extend(files_below(&folder, Path::new(""))?.iter().map(|file| folder.join(file)));
+    }
+    let mut parts = Vec::from(setup::EXERCISE_LIBRARIES.map(str::to_owned));
+    for input in inputs {
+        parts.push(hash(&fs::read(input)?));
+    }
+    parts.sort();
+    let version = hash(parts.concat().as_bytes());
+    let script = format!("export default () => import(\"./{FOLDER}/{version}/page.js\");\n");
+    fs::write(work.join(LOADER), script)?;
+    fs::write(work.join(VERSION), version)?;
+    Ok((work.join(LOADER), LOADER.into()))
+}
+
+/// The files that the latest [`loader`] loads, each with its path in the site. `checker` has those
+/// of `crates/exercises`.
+pub(crate) fn files(
+    checker: [(PathBuf, PathBuf); 2],
+    work: &Path,
+) -> Result<Vec<(PathBuf, PathBuf)>> {
+    let modules = setup::exercise_libraries()?;
+    let built = work.join(FOLDER);
+    let mut bundle = Command::new(setup::esbuild()?);
+    bundle.current_dir(paths::root().join("www").join(FOLDER)).env("NODE_PATH", &modules);
+    bundle.args(ENTRIES).args(["--bundle", "--format=esm", "--minify", "--log-level=warning"]);
+    bundle.args(["--external:*/checker.js", "--external:*/search.js"]);
+    run(bundle.arg(format!("--outdir={}", built.display())))?;
+    fs::copy(modules.join(INTERPRETER), built.join("interpreter.wasm"))?;
+    fs::write(built.join(texts::NOTICES), notices(&modules)?)?;
+    let folder = Path::new(FOLDER).join(fs::read_to_string(work.join(VERSION))?);
+    let bundled = files_below(&built, Path::new(""))?.into_iter().map(|it| (built.join(&it), it));
+    Ok(bundled.chain(checker).map(|(from, name)| (from, folder.join(name))).collect())
+}
+
+fn notices(modules: &Path) -> Result<String> {
+    let mut all = "The files in this folder contain parts of these packages.\n".to_owned();
+    for package in setup::EXERCISE_LIBRARIES {
+        let (name, _) = package.rsplit_once('@').context("a package has a version")?;
+        let licences = texts::licences(&modules.join(name))?.join("\n\n");
+        all += &format!("\n{}\n{package}\n\n{licences}\n", "=".repeat(80));
+    }
+    Ok(all)
+}
