@@ -112,6 +112,18 @@ const store = () =>
   });
 
 /**
+ * Adds files that are loaded on demand to the copy of a release, all or none. Their addresses
+ * belong to one release (xtask/src/exercises.rs), so their content needs no check.
+ * @type {(release: string, files?: string[]) => Promise<void>}
+ */
+const storeExtras = async (release, files) => {
+  if (!files || (await stored(release, files[0]))) return;
+  const signal = AbortSignal.timeout(STORE_MS);
+  const requests = files.map((file) => new Request(file, { cache: "force-cache", signal }));
+  await (await caches.open(PREFIX + release)).addAll(requests);
+};
+
+/**
  * The server's answer, or `undefined` if the server is unreachable, fails or is too slow.
  * @type {(answer: Promise<Response>, millis: number) => Promise<Response | undefined>}
  */
@@ -172,14 +184,14 @@ addEventListener("activate", (event) => event.waitUntil(clients.claim()));
 
 addEventListener("message", (message) => {
   const event = /** @type {MessageEvent & WorkerEvent} */ (message);
-  const { release, wantsCopy } = event.data;
+  const { release, wantsCopy, extras } = event.data;
   if (wantsCopy) {
     prefersCopy = true;
     return event.ports[0].postMessage(null);
   }
   // A page has started (boot.js). Its release is not noted yet if this is the first visit.
   const { id } = /** @type {Client} */ (/** @type {unknown} */ (event.source));
-  event.waitUntil(note(tab(id), release).then(store).catch(() => {}));
+  event.waitUntil(note(tab(id), release).then(store).then(() => storeExtras(release, extras)).catch(() => {}));
 });
 
 addEventListener("fetch", (event) => {
