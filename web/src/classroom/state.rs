@@ -207,6 +207,7 @@ impl Classroom {
     pub(crate) fn layout(&self) -> &'static [&'static str] {
         match self.view {
             _ if self.is_story() => &["has-classroom", "has-lesson", "has-story"],
+            _ if self.is_exercise() => &["has-classroom", "has-lesson", "has-exercise"],
             View::Closed => &[],
             View::Tour => &["has-classroom", "has-tour"],
             View::Course | View::Server | View::Trouble(_) => &["has-classroom", "has-article"],
@@ -254,6 +255,10 @@ impl Classroom {
 
     pub(crate) fn is_story(&self) -> bool {
         self.lesson().is_some_and(|open| open.task().stop.is_some())
+    }
+
+    pub(crate) fn is_exercise(&self) -> bool {
+        self.lesson().is_some_and(|open| open.task().exercise.is_some())
     }
 
     /// Whether a story or a challenge is open.

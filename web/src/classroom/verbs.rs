@@ -258,7 +258,9 @@ impl Visitor {
                 let prepared = task.scene.iter().filter(|it| matches!(it, Instruction::Exec(_)));
                 visitor.dispatch(Msg::ForgetRuns(prepared.count()));
             }
-            visitor.speed(if is_linked { Speed::Paused } else { Speed::Rate(1.0) });
+            // An exercise does not show this cluster, and its search needs the processor.
+            let is_paused = is_linked || task.exercise.is_some();
+            visitor.speed(if is_paused { Speed::Paused } else { Speed::Rate(1.0) });
             visitor.dispatch(Msg::Found(found));
             visitor.change(Change::Prepared { attempt, result });
             visitor.engine().end_replay();

@@ -545,6 +545,10 @@ impl Visitor {
 
     /// Handles a pressed key. Returns whether it has a function.
     pub fn key(&self, key: &str) -> bool {
+        // The keys act on the cluster, which an exercise does not show.
+        if self.store.read().classroom.is_exercise() {
+            return false;
+        }
         if self.turn_page_by_key(key) {
             return true;
         }

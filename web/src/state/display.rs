@@ -81,7 +81,7 @@ impl State {
     pub(crate) fn is_focused(&self) -> bool {
         match self.classroom.view {
             View::Closed => !self.has_laboratory_tools,
-            _ => !self.display.has_tools || self.is_concealed(),
+            _ => !self.display.has_tools || self.is_concealed() || self.classroom.is_exercise(),
         }
     }
 
