@@ -93,6 +93,9 @@ pub(super) fn Results(props: &Props) -> Html {
     let step = |(index, step): (usize, &Step)| {
         let result = match problems.get(index).map(Vec::as_slice) {
             None => html! { <p class="faint">{ words::NOT_CHECKED }</p> },
+            Some([]) if step.task.exercise.is_some() => {
+                html! { <p>{ crate::words::exercise::NOT_CHECKED }</p> }
+            }
             Some([]) if step.task.goals.is_empty() => html! { <p>{ words::PREPARED }</p> },
             Some([]) => html! { <p>{ words::PASSED }</p> },
             Some(found) => {

@@ -207,7 +207,7 @@ fn prediction(visitor: &Visitor, open: &Open, question: &Prediction) -> Html {
 }
 
 /// The hints that the learner has asked for, and then the solution.
-fn hints(open: &Open) -> Html {
+pub(super) fn hints(open: &Open) -> Html {
     let task = open.task();
     let hint = |hint: &Vec<_>| html! { <p class="hint is-revealed">{ texts(hint, open) }</p> };
     let label = |it| open.player.details.fill(&words::instruction(it));
@@ -246,15 +246,15 @@ fn Solution(props: &ButtonsProps) -> Html {
 }
 
 #[derive(Properties, PartialEq)]
-struct EndProps {
-    open: Open,
-    is_done: bool,
+pub(super) struct EndProps {
+    pub(super) open: Open,
+    pub(super) is_done: bool,
 }
 
 /// The buttons below a step: the step before, the same one again, a hint, and the next step or the
 /// list of lessons.
 #[component]
-fn End(props: &EndProps) -> Html {
+pub(super) fn End(props: &EndProps) -> Html {
     let visitor = use_visitor();
     let EndProps { ref open, is_done } = *props;
     let has_acted = use_slice((), |state, ()| state.actions > 0);
@@ -266,7 +266,7 @@ fn End(props: &EndProps) -> Html {
         let (visitor, step) = (visitor.clone(), open.step);
         Callback::from(move |_| visitor.begin_step(step, None))
     };
-    let is_over = is_done || !open.has_goals();
+    let is_over = is_done || !open.task().counts();
     let hint = Callback::from(move |_| visitor.hint());
     let (hints, is_last) = (open.task().hints.len(), open.step + 1 == open.lesson.steps.len());
     html! {
@@ -274,11 +274,12 @@ fn End(props: &EndProps) -> Html {
             if open.step > 0 {
                 <button onclick={go(open.step - 1)} data-testid="back">{ words::BACK }</button>
             }
-            if open.step > 0 || has_acted {
+            if (open.step > 0 || has_acted) && open.task().exercise.is_none() {
                 <button onclick={again} data-testid="again" title={words::AGAIN}
                     aria-label={words::AGAIN}>{ icon(Icon::Again) }</button>
             }
-            if open.has_goals() && !is_done && open.hints <= hints {
+            // Only a step with goals has a solution after its last hint.
+            if !is_done && open.hints < hints + usize::from(open.has_goals()) {
                 <button data-testid="hint" onclick={hint}
                     title={(open.hints == hints).then_some(teachers::NO_CREDIT)}>
                     { if open.hints < hints { words::HINT } else { words::SOLUTION } }

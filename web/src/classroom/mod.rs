@@ -13,6 +13,7 @@
 //! | [`stops`] | opens the stops of a story, from its recording or on the nodes |
 //! | [`story`], [`moves`] | a stop of a story; the buttons of a challenge |
 //! | [`incident`] | steps whose cause is hidden |
+//! | [`exercise`] | steps in which the learner writes code |
 //! | [`tour`] | the tour on the front page |
 //! | [`course`] | the list of lessons |
 //! | [`comparison`] | compares etcd with ZooKeeper and Consul |
@@ -28,6 +29,7 @@ mod check;
 mod comparison;
 mod course;
 pub(crate) mod director;
+mod exercise;
 mod goals;
 pub(crate) mod incident;
 mod laboratory;
@@ -78,6 +80,9 @@ pub(crate) fn Classroom() -> Html {
         View::Loading => html! { <p class="faint" role="status">{ words::LOADING }</p> },
         View::Lesson(open) if open.task().stop.is_some() => {
             html! { <story::Story open={(**open).clone()} /> }
+        }
+        View::Lesson(open) if open.task().exercise.is_some() => {
+            html! { <exercise::ExerciseStep key={attempt} open={(**open).clone()} /> }
         }
         View::Lesson(open) => {
             // Undoing a move is a new attempt, in which its button keeps the focus.

@@ -1,8 +1,19 @@
 //! Programming exercises. `www/exercises` has the editor and the worker that runs the code.
+//!
+//! | module | holds |
+//! |---|---|
+//! | [`workbench`] | the editor, its buttons and the verdict |
+//! | [`replay`] | a run as a list of events and as a diagram |
+//! | [`mod@judge`] | the search for a run in which the code fails |
+//! | [`code`] | the student's code in the browser's storage |
+//! | [`tools`] | the calls to JavaScript |
 
 mod code;
 mod judge;
+mod replay;
 mod tools;
+mod workbench;
 
 pub(crate) use self::code::{store_code, stored_code};
 pub(crate) use self::judge::judge;
+pub(crate) use self::workbench::Workbench;

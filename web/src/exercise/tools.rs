@@ -10,8 +10,7 @@ extern "C" {
     #[wasm_bindgen(catch, js_name = callScript)]
     async fn call_script(name: &str) -> Result<JsValue, JsValue>;
 
-    #[derive(Clone, PartialEq)]
-    pub(super) type Tools;
+    pub(crate) type Tools;
     #[wasm_bindgen(method)]
     pub(super) fn search(
         this: &Tools,

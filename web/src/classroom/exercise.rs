@@ -1,0 +1,74 @@
+//! A step with a programming exercise: its text and its hints, beside the workbench.
+
+use yew::prelude::*;
+
+use super::lesson::{End, Props, check_link, hints};
+use super::pane::MoreBelow;
+use super::record::Solved;
+use super::text::texts;
+use super::verbs::{HEADING, PANE};
+use crate::dom::{self, layout};
+use crate::exercise::Workbench;
+use crate::hooks::{use_slice, use_visitor};
+use crate::words::{classroom, exercise as words};
+
+#[component]
+pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
+    let visitor = use_visitor();
+    let is_done = use_slice(open.place(), |state, place| {
+        state.classroom.done.iter().any(|solved| solved.place == *place)
+    });
+    // A solved exercise opens at its beginning, like any other.
+    let was_done = *use_state(|| is_done);
+    use_effect_with((open.hints, is_done), move |&(hints, is_done)| {
+        let newest = layout::all("is-revealed").pop();
+        if let Some(newest) = newest.filter(|_| hints > 0 || is_done != was_done) {
+            layout::reveal(PANE, &newest);
+        }
+    });
+    let Some(exercise) = open.task().exercise.clone() else { return html! {} };
+    let on_pass = {
+        let open = open.clone();
+        Callback::from(move |()| {
+            visitor.keep(vec![Solved::new(&open.place(), "")]);
+            dom::tell_frame(&open.name, &open.step().id);
+        })
+    };
+    let lesson = &open.lesson;
+    let step = open.step();
+    html! {
+        <div class="exercise">
+            <article class="lesson is-dense" data-testid="lesson" data-step={step.id.clone()}
+                data-state={if is_done { "done" } else { "ready" }}>
+                <div id={PANE} class="lesson-pane" tabindex="0">
+                    <p class="lesson-nav">
+                        <span>{ &lesson.title }</span>
+                        { check_link(open) }
+                        <span class="faint">
+                            { classroom::step(open.step + 1, lesson.steps.len()) }
+                        </span>
+                    </p>
+                    <h2 id={HEADING} tabindex="-1">{ &step.title }</h2>
+                    <div class="lesson-text">{ texts(&step.text, open) }</div>
+                    if !lesson.intro.is_empty() {
+                        <details>
+                            <summary>{ words::REFERENCE }</summary>
+                            <div class="lesson-text">{ texts(&lesson.intro, open) }</div>
+                        </details>
+                    }
+                    { hints(open) }
+                    if is_done {
+                        <div class="lesson-text lesson-after is-revealed"
+                            data-testid="lesson-after">
+                            <h3>{ words::SOLVED }</h3>
+                            { texts(&step.after, open) }
+                        </div>
+                    }
+                </div>
+                <MoreBelow />
+                <End open={open.clone()} {is_done} />
+            </article>
+            <Workbench place={open.place()} {exercise} {on_pass} />
+        </div>
+    }
+}
