@@ -8,7 +8,7 @@ use crate::exercise::{CODE_BYTES_MAX, Checker, Exercise, Fault};
 
 const EXAMPLE: &str = "{checker: counter, faults: [lost_answers]}";
 const LOCK_FAULTS: &str = "only the faults client_crashes and lost_answers with the checker \
-                           `lock`: the others can end the lease of a living holder, so use `fencing`";
+                           `lock`: others can end a living holder's lease, so use `fencing`";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

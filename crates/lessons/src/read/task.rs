@@ -42,6 +42,12 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
     }
     let mut options = Options::read(line, &yaml).map_err(|error| problems.push(error)).ok()?;
     let id = options.take("step", step_name, problems);
+    if options.has("exercise") {
+        let exercise = options.take("exercise", exercise::read, problems);
+        let hints = options.take_if_there("hint", hints, problems).unwrap_or_default();
+        options.end("step, exercise and hint in an exercise", problems);
+        return Some((id.unwrap_or_default(), Task { exercise, hints, ..without_options() }));
+    }
     let setup = options.take_if_there("setup", setup, problems);
     let is_first = setup.is_some() || options.has("do");
     let mut task = Task {
@@ -53,13 +59,8 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
         focus: options.take_if_there("focus", focus, problems).unwrap_or_default(),
         ..Task::default()
     };
-    // A step without any of these options is only read.
-    if options.has("exercise") {
-        task.exercise = options.take("exercise", exercise::read, problems);
-        task.hints = options.take_if_there("hint", hints, problems).unwrap_or_default();
-        options.end("step, exercise and hint in an exercise", problems);
-        return Some((id.unwrap_or_default(), task));
-    } else if OF_GOALS.iter().any(|name| options.has(name)) {
+    // A step without these options is only read.
+    if OF_GOALS.iter().any(|name| options.has(name)) {
         task.predict = options.take_if_there("predict", prediction, problems);
         task.goals = options.take("goal", goals, problems).unwrap_or_default();
         task.advice = options.take_if_there("advice", goals, problems).unwrap_or_default();

@@ -161,3 +161,18 @@ fn an_image_has_a_description_and_a_safe_address() {
     }
     assert!(with("![](a.png)").unwrap_err()[0].text.contains("cannot see"));
 }
+
+#[test]
+fn an_exercise_needs_its_code_and_faults_that_fit_its_checker() {
+    let step = "## Lock\nWrite it.\n```js start\nlet a;\n```\n```coracle\n#| step: lock\n\
+                #| exercise: {checker: lock, faults: [client_crashes]}\n```\nDone.\n";
+    let lesson = read(&format!("{LESSON}{step}")).unwrap();
+    assert_eq!(lesson.steps[1].task.exercise.as_ref().unwrap().code, "let a;\n");
+    assert_eq!(Entry::of("own", &lesson).steps.len(), 2);
+    let with = |old, new| problems(|lesson| lesson + &step.replace(old, new)).join("\n");
+    assert!(with("js start", "js").contains("an exercise has one block"));
+    assert!(with("client_crashes", "pauses").contains("use `fencing`"));
+    assert!(with("checker: lock", "checker: mutex").contains("`registration`"));
+    assert!(with("step: lock", "step: lock\n#| setup: {}").contains("no option `setup`"));
+    assert!(with("#| exercise", "#| #").contains("needs the option `exercise"));
+}

@@ -30,18 +30,19 @@ fn links_lead_to_lessons_and_every_step_names_a_source() {
         for link in links(&lesson.intro).iter().filter(|link| link.starts_with('#')) {
             assert!(targets.iter().any(|it| it == link), "{name} links to {link}");
         }
-        // Each incident or challenge is a task of its own, of up to 10 minutes.
+        // Each incident or challenge is a task of its own, of up to 10 minutes; an exercise of 15.
         let incidents = lesson
             .steps
             .iter()
             .filter(|step| step.task.incident.is_some() || step.task.challenge.is_some())
             .count();
-        let most = 15.max(10 * incidents as u32);
+        let exercises = lesson.steps.iter().filter(|step| step.task.exercise.is_some()).count();
+        let most = 15.max(10 * incidents + 15 * exercises) as u32;
         assert!((8..=most).contains(&lesson.minutes), "{name} takes {} minutes", lesson.minutes);
         for step in &lesson.steps {
             let place = format!("{name}/{}", step.id);
             let has_source = links(&step.after).iter().any(|link| link.starts_with("https://"));
-            assert!(has_source || step.task.goals.is_empty(), "{place}");
+            assert!(has_source || !step.task.counts(), "{place}");
             let all = links(&step.text).into_iter().chain(links(&step.after));
             for link in all.filter(|link| link.starts_with('#')) {
                 assert!(targets.iter().any(|it| it == link), "{place} links to {link}");
