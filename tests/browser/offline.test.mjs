@@ -1,5 +1,6 @@
 // Tests the page while its host fails or gets a new release.
 import { createHash } from "node:crypto";
+import { readdir } from "node:fs/promises";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { EFFECT_MS, LONG, assert, browser, inTime, lab, newTab, ready, until } from "./harness.mjs";
@@ -22,15 +23,17 @@ const FAILURES = /ERR_|status of 503/;
  * @property {() => void} close
  */
 
+/** @type {(name: string) => Promise<{ type: string, body: Buffer }>} */
+async function download(name) {
+  const answer = await fetch(CORACLE_URL + name);
+  return { type: answer.headers.get("content-type"), body: Buffer.from(await answer.arrayBuffer()) };
+}
+
 /** @type {() => Promise<Release>} */
 async function built() {
   const names = Object.keys(await (await fetch(`${CORACLE_URL}files.json`)).json());
   const files = new Map();
-  for (const name of [...names, "files.json"]) {
-    const answer = await fetch(CORACLE_URL + name);
-    const body = Buffer.from(await answer.arrayBuffer());
-    files.set(name, { type: answer.headers.get("content-type"), body });
-  }
+  for (const name of [...names, "files.json"]) files.set(name, await download(name));
   return files;
 }
 
@@ -229,4 +232,21 @@ test("a release that the host has only in part is not stored", async (t) => {
   await page.reload();
   await ready(page);
   assert.equal(await release(page), first);
+});
+
+test("an exercise that was opened once works without the host", async (t) => {
+  const host = await serve(t);
+  const [folder] = /exercises\/\w+/.exec(host.files.get("exercises.js").body);
+  for (const name of await readdir(`${process.env.CORACLE_PAGE_DIR}/${folder}`)) {
+    host.files.set(`${folder}/${name}`, await download(`${folder}/${name}`));
+  }
+  const page = await newTab(await browser(t, { serviceWorkers: "allow" }, FAILURES));
+  await page.goto(`${host.address}#lesson=exercises`);
+  await stored(page);
+  const has = async (file) => Boolean(await caches.match(file));
+  await until("the exercises are stored", () => page.evaluate(has, `${folder}/worker.js`));
+  host.close();
+  await page.reload();
+  await id(page, "exercise-run").click();
+  await id(page, "exercise-verdict").getByText("An increment is lost").waitFor();
 });

@@ -102,6 +102,12 @@ fn the_examples_of_the_manual_run() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs the package and etcd: cargo xtask test edge"]
+fn the_solutions_of_the_exercises_work_with_etcd() -> Result<()> {
+    faults("solutions.js", &[])
+}
+
+#[test]
 #[ignore = "needs the package: cargo xtask test edge"]
 fn wrong_arguments_never_widen_a_call() -> Result<()> {
     faults("arguments.js", &[])

@@ -1,0 +1,10 @@
+// Fails: No progress
+const sleep = (ms) => new Promise((go) => setTimeout(go, ms));
+
+export async function withLock(etcd, work) {
+  const compare = [{ key: "/lock", version: 0 }];
+  const success = [{ put: "/lock", value: "" }];
+  while (!(await etcd.txn({ compare, success })).succeeded) await sleep(200);
+  await work();
+  await etcd.delete("/lock");
+}

@@ -1,0 +1,15 @@
+export async function transfer(etcd, from, to, amount) {
+  for (;;) {
+    const source = await etcd.get(from);
+    const target = await etcd.get(to);
+    if (Number(source.value) < amount) return false;
+    const { succeeded } = await etcd.txn({
+      compare: [source, target].map(({ key, modRevision }) => ({ key, modRevision })),
+      success: [
+        { put: from, value: String(Number(source.value) - amount) },
+        { put: to, value: String(Number(target.value) + amount) },
+      ],
+    });
+    if (succeeded) return true;
+  }
+}

@@ -1,0 +1,16 @@
+// Fails: The total is wrong
+export async function transfer(etcd, from, to, amount) {
+  for (;;) {
+    const source = await etcd.get(from);
+    const target = await etcd.get(to);
+    if (Number(source.value) < amount) return false;
+    const { succeeded } = await etcd.txn({
+      compare: [{ key: from, modRevision: source.modRevision }],
+      success: [
+        { put: from, value: String(Number(source.value) - amount) },
+        { put: to, value: String(Number(target.value) + amount) },
+      ],
+    });
+    if (succeeded) return true;
+  }
+}
