@@ -72,7 +72,7 @@ export class SecondStream {
     let over;
     for (let revision = 0; ; ) {
       const line = await (over ? Promise.race([channel.read(), over]) : channel.read());
-      if (line === undefined) {
+      if (typeof line !== "string") {
         this.#tested = Math.max(last, revision);
         if (last === covered) this.#quiet = revision;
         return 0;
