@@ -193,6 +193,8 @@ impl Cluster {
                 self.step(number, now, &mut seen);
             }
         }
+        // The list of events shows a change before the watches that report it.
+        seen.sort_by_key(|it| !matches!(it, Seen::Revision(_)));
         seen
     }
 
