@@ -108,7 +108,7 @@ impl Checker for Bank {
         match is_explained {
             true => Ok(()),
             false => Err(format!(
-                "The balances change from {before:?} to {after:?}, which no waiting transfer orders."
+                "The balances change from {before:?} to {after:?}, which no open transfer orders."
             )),
         }
     }
