@@ -81,7 +81,6 @@ impl State {
 pub(super) fn is_drawn(flight: &Flight, lab: &Lab, symbols: &[Symbol]) -> bool {
     let has = |symbol| symbols.contains(&symbol);
     let message = &flight.message;
-    let is_internal = !flight.label.is_empty() && raft::is_internal(&flight.label);
     match message.kind {
         _ if message.is_probe() || flight.label == raft::SET_UP => false,
         MessageKind::Heartbeat => has(Symbol::Heartbeats) && !message.answer,
@@ -90,10 +89,7 @@ pub(super) fn is_drawn(flight: &Flight, lab: &Lab, symbols: &[Symbol]) -> bool {
         }
         MessageKind::Append => {
             let leader = if message.answer { flight.to } else { flight.from };
-            let has_internal = has(Symbol::Indexes);
-            has(Symbol::Logs)
-                && (has_internal || !is_internal)
-                && logs::ends_visibly(lab, leader, has_internal)
+            has(Symbol::Logs) && logs::ends_visibly(lab, leader, has(Symbol::Indexes))
         }
         MessageKind::Propose => has(Symbol::Logs) && !flight.label.is_empty(),
         MessageKind::Snapshot => has(Symbol::Logs),
