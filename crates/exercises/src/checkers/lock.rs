@@ -48,6 +48,10 @@ impl Checker for Lock {
         }
     }
 
+    fn has_slow_requests(&self) -> bool {
+        true
+    }
+
     fn tool_ended(&mut self, client: Client) {
         self.working.take_if(|working| *working == client);
     }

@@ -102,6 +102,11 @@ pub(crate) trait Checker {
 
     fn watches(&mut self, _client: Client) {}
 
+    /// Whether some requests are slow, for exercises in which no pause can open a gap.
+    fn has_slow_requests(&self) -> bool {
+        false
+    }
+
     /// Any fault has hit this client, or the nodes.
     fn disturbed(&mut self, _client: Client) {}
 

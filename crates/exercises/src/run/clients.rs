@@ -2,7 +2,7 @@
 
 use coracle_lessons::exercise::{EventKind, Failure};
 
-use super::{Checked, Due, Run, broken};
+use super::{Checked, Due, PATIENCE, Run, broken};
 use crate::checkers::{Call, Calls};
 use crate::cluster::NODES;
 use crate::sandbox::{Client, Input, Limit, Output, Tool};
@@ -176,9 +176,11 @@ impl Run {
         let duration = match tool {
             Tool::Read { .. } | Tool::Write { .. } => DISK_TIME,
             _ if self.schedule.has_long_work && self.counts.tools == 1 => {
-                self.calm_from = self.calm_from.max(self.now + self.beyond_leases());
-                self.note(&format!("This time, {client} needs {} ms", self.beyond_leases()));
-                self.beyond_leases()
+                // Code without leases may have a timeout of its own.
+                let long = if self.longest_lease == 0 { PATIENCE } else { self.beyond_leases() };
+                self.calm_from = self.calm_from.max(self.now + long);
+                self.note(&format!("This time, {client} needs {long} ms"));
+                long
             }
             _ => WORK_TIME,
         };

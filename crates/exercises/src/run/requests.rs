@@ -32,6 +32,8 @@ const TTL_MAX: i64 = 5;
 /// The nodes grant no shorter lease.
 const TTL_MIN: i64 = 2;
 const JITTER: Millis = 5;
+/// It is longer than short work, and too short for the client to try another node.
+const SLOW_TIME: Millis = 600;
 /// After this time, a client notices a broken connection. Other clients can write meanwhile.
 const BREAK_TIME: Millis = 150;
 
@@ -154,6 +156,14 @@ impl Run {
         let is_late = effect == Some(Effect::Connection(Loss::Delay));
         let delay = self.processes[client.0].delay;
         let mut arrives = self.now + delay + self.random_below(JITTER);
+        let is_slow = match self.schedule.has_long_work {
+            true => connection.is_write() && self.counts.writes == 2,
+            false => method == Method::Watch && self.schedule.number == 0,
+        };
+        if is_slow && row.is_some() && self.checker.has_slow_requests() {
+            self.note(&format!("{client}'s request needs {SLOW_TIME} ms to reach its node"));
+            arrives += SLOW_TIME;
+        }
         if is_late {
             // The client has time to read once more, but its second request comes later.
             arrives += BREAK_TIME + delay + JITTER;
