@@ -98,6 +98,22 @@ test("the manual's exercise loads its files on demand, and runs only after a cli
   await page.getByRole("button", { name: "Stop" }).click();
   await verdict(page, "untested");
   await until("the worker ends", () => workers().length === 0);
+
+  await page.getByRole("link", { name: "All lessons" }).click();
+  const other = Buffer.from(String(buffer).replace("title: Own", "title: Other"));
+  await id(page, "lesson-file").setInputFiles({ name: "other.md", mimeType: "text/plain", buffer: other });
+  assert.match(await editor(page).innerText(), /source\.value/);
+});
+
+test("an older tab does not overwrite newer code", async (t) => {
+  const context = await browser(t);
+  const older = await open(context, COUNTER);
+  await editor(older).waitFor();
+  const newer = await open(context, COUNTER);
+  await submit(newer, "// newer");
+  await verdict(newer, "failed");
+  await editor(older).click();
+  await editor(older).getByText("// newer").waitFor();
 });
 
 test("a worker that no longer answers is ended with a sentence", LONG, async (t) => {

@@ -53,6 +53,11 @@ test("the code has no network, no storage, and nothing of another client", async
   assert.deepEqual(logs(verdict), ["ada logs: []", "bob logs: []"]);
 });
 
+test("each client gets its own UUID", async () => {
+  const verdict = await run('console.log(crypto.randomUUID()); await etcd.get("/a");');
+  assert.equal(new Set(logs(verdict).map((text) => text.slice(-36))).size, 2, told(verdict));
+});
+
 test("a replaced client does not change the verdict", async () => {
   const { failure } = await run('etcd.get = async () => ({ value: "2" });');
   assert.match(failure.sentence, /An increment is lost/);
@@ -83,4 +88,9 @@ test("any text is stored and logged, and parallel requests keep their lines", as
 test("a wrong argument is listed although the code catches its error", async () => {
   const verdict = await run('for (;;) try { await etcd.put("/a", 1); } catch {}');
   assert.match(told(verdict), /ada gets TypeError: a key or value must be a string.* times\) \(line 2\)/);
+});
+
+test("a tool's wrong argument gets a sentence although the code catches its error", async () => {
+  const code = "export async function append(etcd, disk) { try { await disk.read({}); } catch {} }";
+  assert.match((await judge(exercises.fencing, code)).failure.sentence, /a token must be a number/);
 });

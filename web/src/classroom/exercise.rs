@@ -36,6 +36,11 @@ pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
     };
     let lesson = &open.lesson;
     let step = open.step();
+    // A lesson from a file has no name.
+    let place = match open.name.is_empty() {
+        true => format!("file {}/{}", lesson.title, step.id),
+        false => open.place(),
+    };
     html! {
         <div class="exercise">
             <article class="lesson is-dense" data-testid="lesson" data-step={step.id.clone()}
@@ -68,7 +73,7 @@ pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
                 <MoreBelow />
                 <End open={open.clone()} {is_done} />
             </article>
-            <Workbench place={open.place()} {exercise} {on_pass} />
+            <Workbench {place} {exercise} {on_pass} />
         </div>
     }
 }

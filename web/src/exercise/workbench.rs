@@ -25,6 +25,7 @@ pub(crate) struct Props {
 pub(crate) enum Message {
     Loaded(Result<Tools, String>),
     Edited(String),
+    Focused,
     Reset,
     Test,
     Stop,
@@ -100,6 +101,13 @@ impl Component for Workbench {
                 self.is_stored = store_code(place, &code);
                 self.code = code;
             }
+            // Another tab may have stored newer code, which the next key would overwrite.
+            (Message::Focused, _) => {
+                let newer = stored_code(place).filter(|code| self.is_stored && *code != self.code);
+                if let (Some(code), Some(open)) = (newer, &self.editor) {
+                    open.editor.replace(&code);
+                }
+            }
             (Message::Reset, _) => {
                 if let Some(open) = &self.editor {
                     open.editor.replace(&exercise.code);
@@ -132,7 +140,7 @@ impl Component for Workbench {
         let is_running = matches!(self.test, Test::Running(_));
         let toggle = link.callback(move |_| if is_running { Message::Stop } else { Message::Test });
         html! {
-            <div class="workbench">
+            <div class="workbench" onfocusin={link.callback(|_| Message::Focused)}>
                 <div id={CODE} class="exercise-code" />
                 <div id={BAR} class="exercise-bar">
                     <button class="primary" data-testid="exercise-run" onclick={toggle}

@@ -109,6 +109,10 @@ Object.assign(globalThis, {
     pathname = "";
     search = "";
   },
+  crypto: {
+    randomUUID: () =>
+      "xxxxxxxx-xxxx-4xxx-8xxx-xxxxxxxxxxxx".replace(/x/g, () => Math.floor(Math.random() * 16).toString(16)),
+  },
   atob: fromBase64,
   btoa: toBase64,
   console: { log, info: log, warn: log, error: log, debug: log },

@@ -1,5 +1,5 @@
 // The arguments of the student's function. They only report their use, and the checker decides.
-import { emit, lineOf, shown, traced } from "./host.js";
+import { emit, fail, lineOf, shown, traced } from "./host.js";
 import { named } from "./platform.js";
 
 /**
@@ -27,16 +27,23 @@ export function finishTool({ id, result }) {
   else reject(named("StaleTokenError", result.Err));
 }
 
+/** A loop that catches all errors would hide a wrong argument. @type {(message: string) => Error} */
+function wrongArgument(message) {
+  const error = new TypeError(message);
+  fail(error);
+  return error;
+}
+
 /** @type {(value: unknown, name: string) => string} */
 function textIn(value, name) {
   if (typeof value === "string") return value;
-  throw new TypeError(`${name} must be a string, not ${shown(value)}`);
+  throw wrongArgument(`${name} must be a string, not ${shown(value)}`);
 }
 
 /** @type {(token: unknown) => unknown} */
 function tokenIn(token) {
   if (token === undefined || Number.isFinite(token)) return token;
-  throw new TypeError(`a token must be a number, not the ${typeof token} ${shown(token)}`);
+  throw wrongArgument(`a token must be a number, not the ${typeof token} ${shown(token)}`);
 }
 
 const disk = {
