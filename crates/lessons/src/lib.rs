@@ -12,11 +12,17 @@
 //! | [`exercise`] | programming exercises, and their verdicts | |
 //! | [`read`] | converts Markdown to a lesson, or to a list of mistakes | `read` |
 //! | [`play`] | prepares a step's cluster, and checks its goals | `play` |
+//! | [`decide`] | the situations of "You are the node" | `play` |
+//! | [`homework`] | links, files and marks of homework | `play` |
 
 #![forbid(unsafe_code)]
 
 pub mod condition;
+#[cfg(feature = "play")]
+pub mod decide;
 pub mod exercise;
+#[cfg(feature = "play")]
+pub mod homework;
 pub mod lesson;
 #[cfg(feature = "play")]
 pub mod play;

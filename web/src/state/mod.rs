@@ -42,7 +42,6 @@ pub(crate) mod held;
 pub(crate) mod keys;
 pub mod live;
 pub(crate) mod logs;
-pub(crate) mod moment;
 mod notices;
 pub(crate) mod past;
 pub(crate) mod placement;
@@ -65,6 +64,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use coracle_lab::protocol::{Lab, NodeView, Settings, Speed, StorageReason};
+pub(crate) use coracle_lessons::play::moment;
 use coracle_lessons::play::recording::Recording;
 
 use self::display::Display;

@@ -7,6 +7,9 @@ use super::{Facts, Player};
 use crate::lesson::Task;
 use crate::script::Instruction;
 
+/// The terminal keeps no more commands.
+pub const MOVES_MAX: usize = 100;
+
 /// Starts the cluster of a challenge. With `has_rule`, its `rule_off` is omitted.
 ///
 /// # Errors
@@ -48,7 +51,8 @@ pub async fn turn(
     Ok(refusal)
 }
 
-async fn judge(
+/// Checks the open goals against the present state.
+pub(crate) async fn judge(
     terminal: &impl Terminal,
     task: &Task,
     progress: &mut Progress,

@@ -19,6 +19,8 @@
 //! | [`feedback`] | what an attempt did, in words |
 //! | [`story`], [`challenge`] | the stops of a story; the moves of a challenge |
 //! | [`recording`] | the recorded frames of a story |
+//! | [`moment`] | a moment of a run as a part of an address |
+//! | [`local`] | a laboratory in one thread |
 //! | [`check`] | plays a script as a learner, to check a lesson |
 
 pub mod challenge;
@@ -28,7 +30,9 @@ mod facts;
 mod feedback;
 pub mod goals;
 mod judge;
+pub mod local;
 mod miss;
+pub mod moment;
 mod nodes;
 mod output;
 mod reads;

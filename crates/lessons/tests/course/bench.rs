@@ -5,12 +5,12 @@ use std::rc::Rc;
 
 use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{
-    Action, Answer, Lab, LessonMode, NodeNumber, Report, Request, Settings, Stream,
+    Action, Answer, Lab, LessonMode, NodeNumber, Report, Request, Settings,
 };
 use coracle_lessons::play::check::Terminal;
-use coracle_lessons::play::goals::Ran;
+use coracle_lessons::play::local::Run;
 use coracle_lessons::play::recording::LatestCall;
-use coracle_lessons::play::{Laboratory, Transcript};
+use coracle_lessons::play::{Laboratory, moment};
 use coracle_lessons::script::{Command, runs_on};
 use coracle_sim::laboratory;
 
@@ -20,44 +20,9 @@ use crate::recordings::Recorder;
 /// The first number of the test's commands. The laboratory's own ones are lower.
 const FIRST_COMMAND: u64 = 1_000_000_000;
 
-#[derive(Clone, Default)]
-struct Run {
-    id: u64,
-    line: String,
-    node: Option<NodeNumber>,
-    stdout: String,
-    stderr: String,
-    code: Option<i32>,
-    transcript: Transcript,
-}
-
-#[derive(Clone)]
-pub(crate) struct Typed(Rc<Run>);
-
-impl Ran for Typed {
-    fn id(&self) -> u64 {
-        self.0.id
-    }
-    fn line(&self) -> &str {
-        &self.0.line
-    }
-    fn node(&self) -> Option<NodeNumber> {
-        self.0.node
-    }
-    fn code(&self) -> Option<i32> {
-        self.0.code
-    }
-    fn printed(&self, errors: bool) -> String {
-        format!("{}{}", self.0.stdout, if errors { self.0.stderr.as_str() } else { "" })
-    }
-    fn transcript(&self) -> &Transcript {
-        &self.0.transcript
-    }
-}
-
 pub(crate) struct Bench {
     laboratory: RefCell<Option<laboratory::Laboratory>>,
-    typed: RefCell<Vec<Typed>>,
+    typed: RefCell<Vec<Rc<Run>>>,
     next: Cell<u64>,
     boot: fn(Settings) -> laboratory::Laboratory,
     /// While it is set, it gets a frame for each millisecond.
@@ -80,6 +45,11 @@ impl Bench {
         Bench { boot: laboratory::Laboratory::with_pictures, ..Bench::new() }
     }
 
+    /// The run so far, as the page saves it in a link.
+    pub(crate) fn link(&self) -> String {
+        moment::to_fragment(&self.with(|it| it.text(|id| Request::Link { id, until: None })))
+    }
+
     pub(crate) async fn record(&self) {
         let call = LatestCall::of(self).await;
         for report in self.with(|it| it.conductor.reports(true)) {
@@ -100,30 +70,10 @@ impl Bench {
     }
 
     fn take(&self, report: Report) {
-        let (Report::Output { id, .. } | Report::Exit { id, .. } | Report::Packet { id, .. }) =
-            report
-        else {
-            return;
-        };
-        let mut typed = self.typed.borrow_mut();
-        let Some(run) = typed.iter_mut().find(|run| run.id() == id) else { return };
-        let run = Rc::make_mut(&mut run.0);
-        match report {
-            Report::Output { stream, data, .. } => {
-                let text = String::from_utf8_lossy(&data);
-                if is_verbose() {
-                    text.lines().for_each(|line| println!("                {line}"));
-                }
-                if stream == Stream::Stdout { &mut run.stdout } else { &mut run.stderr }
-                    .push_str(&text);
-            }
-            Report::Exit { code, .. } => {
-                run.code = Some(code);
-                run.transcript.end(code);
-            }
-            Report::Packet { node, at, body, .. } => run.transcript.push(node, at, &body),
-            _ => {}
+        if let (Report::Output { data, .. }, true) = (&report, is_verbose()) {
+            String::from_utf8_lossy(data).lines().for_each(|line| println!("{:16}{line}", ""));
         }
+        Run::update(&mut self.typed.borrow_mut(), &report);
     }
 
     /// Prints what happens, with the time and each node's role, term, commit index and last index.
@@ -195,17 +145,16 @@ impl Laboratory for Bench {
 }
 
 impl Terminal for Bench {
-    type Run = Typed;
+    type Run = Rc<Run>;
 
     fn begin(&self, command: &Command, node: Option<NodeNumber>) {
-        let run = Run { id: self.next.get(), line: command.line.clone(), node, ..Run::default() };
-        let (id, mut request) = (run.id, self.request(command, node, false));
+        let (id, mut request) = (self.next.get(), self.request(command, node, false));
         // The input of an interactive watch stays open, as it does for a learner who types.
         let mut lines = Vec::new();
         if let (Request::Exec { input, .. }, true) = (&mut request, runs_on(&command.line)) {
             lines = input.take().unwrap_or_default();
         }
-        self.typed.borrow_mut().push(Typed(run.into()));
+        self.typed.borrow_mut().push(Run::new(id, &command.line, node));
         let typed = lines.into_iter().map(|line| Request::Input { id, line: Some(line) });
         self.with(|it| {
             [request].into_iter().chain(typed).for_each(|next| it.conductor.request(next))
@@ -217,7 +166,7 @@ impl Terminal for Bench {
         self.with(|it| it.interrupt(id));
     }
 
-    fn runs(&self) -> Vec<Typed> {
+    fn runs(&self) -> Vec<Rc<Run>> {
         self.typed.borrow().clone()
     }
 }

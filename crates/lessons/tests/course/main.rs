@@ -5,6 +5,8 @@
 
 mod answers;
 mod bench;
+mod decide;
+mod homework;
 mod incidents;
 mod recordings;
 mod texts;

@@ -14,7 +14,7 @@ const PREFIX: &str = "#run=";
 const TEXT_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Converts a run, which is the answer to [`Request::Link`](coracle_lab::protocol::Request).
-pub(crate) fn to_fragment(run: &str) -> String {
+pub fn to_fragment(run: &str) -> String {
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::best());
     // Writing to a vector cannot fail.
     let _ = encoder.write_all(run.as_bytes());
@@ -23,7 +23,7 @@ pub(crate) fn to_fragment(run: &str) -> String {
 
 /// The run in an address, or `None` if there is none or it is damaged. Further parts of the
 /// address, from the first `&` on, are ignored.
-pub(crate) fn from_fragment(fragment: &str) -> Option<String> {
+pub fn from_fragment(fragment: &str) -> Option<String> {
     let encoded = fragment.strip_prefix(PREFIX)?.split('&').next()?;
     let bytes = URL_SAFE_NO_PAD.decode(encoded).ok()?;
     let mut run = String::new();
@@ -33,7 +33,7 @@ pub(crate) fn from_fragment(fragment: &str) -> Option<String> {
 }
 
 /// Whether an address contains a run, which may be damaged.
-pub(crate) fn is_run(fragment: &str) -> bool {
+pub fn is_run(fragment: &str) -> bool {
     fragment.starts_with(PREFIX)
 }
 

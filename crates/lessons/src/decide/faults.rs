@@ -1,0 +1,77 @@
+//! The writes and faults that make the nodes' terms and logs differ.
+
+use coracle_core::platform::SplitMix64;
+use coracle_core::trace::Role;
+use coracle_lab::protocol::{Action, Flight, Lab, MILLISECOND, MessageKind, Nanos, NodeNumber};
+
+use super::{NODES, Question};
+use crate::play::Laboratory;
+use crate::play::local::Local;
+
+/// Until then, the cluster is formed without faults.
+pub(super) const FORMED: Nanos = 2_500 * MILLISECOND;
+
+pub(super) struct Faults {
+    question: Question,
+    random: SplitMix64,
+    next_write: Nanos,
+    next_partition: Nanos,
+    writes: u32,
+}
+
+impl Faults {
+    pub(super) fn new(question: Question, seed: u64) -> Faults {
+        Faults {
+            question,
+            random: SplitMix64(seed),
+            next_write: FORMED,
+            next_partition: FORMED,
+            writes: 0,
+        }
+    }
+
+    fn below(&mut self, end: u64) -> u64 {
+        self.random.next_u64() % end
+    }
+
+    /// Carries out what is due.
+    pub(super) async fn cause(&mut self, local: &Local, lab: &Lab) -> Result<(), String> {
+        let leaders = || lab.nodes.iter().filter(|node| node.role == Role::Leader);
+        if lab.time >= self.next_partition {
+            self.next_partition = lab.time + (400 + self.below(1_400)) * MILLISECOND;
+            local.act(Action::Heal(true)).await?;
+            // The leader is in the minority, so that its next entries are not committed.
+            if let Some(leader) = leaders().max_by_key(|node| node.term) {
+                let companion = 1 + self.below(NODES.into()) as NodeNumber;
+                let (few, many) = (1..=NODES).partition(|it| [leader.id, companion].contains(it));
+                local.act(Action::Partition(vec![few, many])).await?;
+            }
+        }
+        if lab.time >= self.next_write {
+            self.next_write = lab.time + self.below(700) * MILLISECOND;
+            for leader in leaders() {
+                self.writes += 1;
+                let line = format!("put x {} --command-timeout=200ms", self.writes);
+                local.enter(&line, Some(leader.id), None);
+            }
+        }
+        Ok(())
+    }
+
+    /// Delays some messages, so that they arrive in a later term or after later messages.
+    pub(super) async fn delay(&mut self, local: &Local, flight: &mut Flight) {
+        let is_subject = match self.question {
+            Question::Vote => flight.message.kind == MessageKind::Vote,
+            Question::Append => flight.message.kind == MessageKind::Append,
+            // Unlike the paper's leader, Coracle's ignores an answer that comes too late.
+            Question::Commit => false,
+        };
+        if !is_subject || self.below(5) > 0 {
+            return;
+        }
+        let millis = self.below(1_500);
+        if local.act(Action::DelayMessage(flight.id, millis as f64)).await.is_ok() {
+            flight.arrives += millis * MILLISECOND;
+        }
+    }
+}

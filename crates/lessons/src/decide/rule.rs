@@ -1,0 +1,115 @@
+//! The rules of the Raft paper's Figure 2. They select and explain situations; the real node
+//! decides them.
+
+use super::{Decision, Entry, Message, NODES, Question, Situation};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Rule {
+    StaleCandidate,
+    HasVoted,
+    OlderLastTerm,
+    ShorterLog,
+    NewerLastTerm,
+    LongEnough,
+    StaleLeader,
+    NoPrevious,
+    OtherPrevious,
+    Replaces,
+    Appends,
+    NothingNew,
+    Majority,
+    NoMajority,
+    EarlierTerm,
+}
+
+impl Question {
+    /// The rules from which a seed chooses. Some are repeated, so that half of them say yes.
+    pub fn rules(self) -> &'static [Rule] {
+        use Rule::*;
+        match self {
+            Question::Vote => &[
+                StaleCandidate,
+                HasVoted,
+                OlderLastTerm,
+                ShorterLog,
+                NewerLastTerm,
+                NewerLastTerm,
+                LongEnough,
+                LongEnough,
+            ],
+            Question::Append => {
+                &[StaleLeader, NoPrevious, OtherPrevious, Replaces, Appends, NothingNew]
+            }
+            Question::Commit => &[Majority, Majority, NoMajority, EarlierTerm],
+        }
+    }
+}
+
+impl Situation {
+    /// The first rule in the order of Figure 2 that decides this situation.
+    pub fn rule(&self) -> Rule {
+        match &self.message {
+            Message::RequestVote { last } => self.vote_rule(*last),
+            Message::AppendEntries { previous, entries } => self.append_rule(*previous, entries),
+            Message::Stored { .. } => match self.on_majority() {
+                index if index <= self.node.commit => Rule::NoMajority,
+                index if self.node.log.term(index) == Some(self.node.term) => Rule::Majority,
+                _ => Rule::EarlierTerm,
+            },
+        }
+    }
+
+    /// What follows from [`Situation::rule`].
+    pub fn by_the_paper(&self) -> Decision {
+        use Rule::*;
+        match self.rule() {
+            NewerLastTerm | LongEnough | Replaces | Appends | NothingNew => Decision::Yes,
+            StaleCandidate | HasVoted | OlderLastTerm | ShorterLog => Decision::No,
+            StaleLeader | NoPrevious | OtherPrevious => Decision::No,
+            Majority => Decision::Commit(self.on_majority()),
+            NoMajority | EarlierTerm => Decision::Commit(self.node.commit),
+        }
+    }
+
+    /// The highest index that a leader knows to be on a majority, after the message.
+    pub fn on_majority(&self) -> u64 {
+        let has_majority = |index: &u64| self.copies(*index) > usize::from(NODES / 2);
+        (0..=self.last().index).rfind(has_majority).unwrap_or(0)
+    }
+
+    /// On how many nodes a leader knows one of its entries to be, after the message.
+    pub fn copies(&self, entry: u64) -> usize {
+        let is_confirmed = matches!(self.message, Message::Stored { index } if index >= entry);
+        let followers = self.node.followers.iter();
+        1 + followers
+            .filter(|it| it.matched >= entry || is_confirmed && it.node == self.from)
+            .count()
+    }
+
+    fn vote_rule(&self, theirs: Entry) -> Rule {
+        let own = self.last();
+        let has_voted = self.node.voted_for.is_some_and(|candidate| candidate != self.from);
+        match () {
+            () if self.term < self.node.term => Rule::StaleCandidate,
+            () if self.term == self.node.term && has_voted => Rule::HasVoted,
+            () if theirs.term < own.term => Rule::OlderLastTerm,
+            () if theirs.term > own.term => Rule::NewerLastTerm,
+            () if theirs.index < own.index => Rule::ShorterLog,
+            () => Rule::LongEnough,
+        }
+    }
+
+    fn append_rule(&self, previous: Entry, entries: &[Entry]) -> Rule {
+        let log = &self.node.log;
+        let is_missing = |entry: &Entry| log.term(entry.index).is_none();
+        let conflicts = |entry: &Entry| log.term(entry.index).is_some_and(|it| it != entry.term);
+        match () {
+            () if self.term < self.node.term => Rule::StaleLeader,
+            () if is_missing(&previous) => Rule::NoPrevious,
+            () if conflicts(&previous) => Rule::OtherPrevious,
+            () if entries.iter().any(conflicts) => Rule::Replaces,
+            () if entries.iter().any(is_missing) => Rule::Appends,
+            () => Rule::NothingNew,
+        }
+    }
+}
