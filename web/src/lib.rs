@@ -11,6 +11,7 @@
 //! | [`components`] | the parts of the page |
 //! | [`pictures`] | keys, revisions, leases and the other pictures of ideas |
 //! | [`classroom`] | the front page and the lessons |
+//! | [`class`] | what a third program, `web/class`, uses for homework |
 //! | [`exercise`] | programming exercises |
 //! | [`paint`], [`shapes`], [`tags`] | messages and their labels, arcs, the clock |
 //! | [`words`] | labels and sentences |
@@ -21,6 +22,7 @@
 
 mod api;
 pub mod app;
+pub mod class;
 mod classroom;
 mod client;
 pub mod components;

@@ -4,11 +4,12 @@ use coracle_lessons::lesson::Entry;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
+use super::homework::PAGE;
 use super::load::link;
 use super::report::{self, OpenedReport};
 use crate::dom;
 use crate::hooks::{use_slice, use_visitor};
-use crate::words::classroom as words;
+use crate::words::{classroom as words, decide, homework};
 
 #[component]
 pub(super) fn Course() -> Html {
@@ -63,6 +64,9 @@ pub(super) fn Course() -> Html {
             <h2>{ words::FRONT_TITLE }</h2>
             <p>{ words::FRONT }</p>
             { parts }
+            <p>
+                <a href={format!("{PAGE}#node=vote")}>{ decide::TITLE }</a>{ ": " }{ decide::ABOUT }
+            </p>
             <p class="actions">
                 <a class="button" href="#compare" title={words::COMPARISON}>
                     { words::COMPARE }
@@ -73,6 +77,7 @@ pub(super) fn Course() -> Html {
                         data-testid="lesson-file" />
                 </label>
                 { progress }
+                <a class="button" href={PAGE}>{ homework::SET }</a>
             </p>
             <OpenedReport />
         </>

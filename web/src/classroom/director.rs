@@ -21,8 +21,6 @@ use crate::words::directed as words;
 
 /// The real milliseconds of a turn.
 const TURN_MS: f64 = 1_500.0;
-/// The terminal keeps no more commands.
-pub(super) const MOVES_MAX: usize = 100;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Phase {
@@ -102,7 +100,7 @@ impl Visitor {
         if open.is_over() {
             return self.notice(words::OVER);
         }
-        if open.direction.moves.len() == MOVES_MAX {
+        if open.direction.moves.len() == challenge::MOVES_MAX {
             return self.notice(words::TOO_MANY);
         }
         self.dispatch(Msg::LookBack(None));

@@ -1,5 +1,6 @@
 //! A step with a programming exercise: its text and its hints, beside the workbench.
 
+use coracle_lessons::homework::file::Evidence;
 use yew::prelude::*;
 
 use super::lesson::{End, Props, check_link, hints};
@@ -29,7 +30,8 @@ pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
     let Some(exercise) = open.task().exercise.clone() else { return html! {} };
     let on_pass = {
         let open = open.clone();
-        Callback::from(move |()| {
+        Callback::from(move |code| {
+            visitor.note_homework(&open, Some(Evidence::Code(code)));
             visitor.keep(vec![Solved::new(&open.place(), "")]);
             dom::tell_frame(&open.name, &open.step().id);
         })

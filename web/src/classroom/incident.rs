@@ -8,6 +8,7 @@ use coracle_lessons::play::VARIANTS;
 use yew::prelude::*;
 
 use super::load::link;
+use super::state::Open;
 use crate::dom;
 use crate::hooks::{use_slice, use_visitor};
 use crate::state::Msg;
@@ -17,8 +18,9 @@ use crate::words::{classroom, incident as words, pictures};
 const LINES: usize = 3;
 const LINE_MAX: usize = 120;
 
-/// The seed of an attempt: that of a linked run, that in the address, or a random one.
-pub(super) fn seed(run: Option<&str>) -> u64 {
+/// The seed of an attempt: that of a linked run, that in the address, the student's in homework,
+/// or a random one.
+pub(super) fn seed(open: &Open, run: Option<&str>) -> u64 {
     if let Some(run) = run {
         let run: serde_json::Value = serde_json::from_str(run).unwrap_or_default();
         // A link omits the default seed.
@@ -26,6 +28,7 @@ pub(super) fn seed(run: Option<&str>) -> u64 {
     }
     let fragment = dom::address::fragment();
     let given = fragment.split('&').find_map(|part| part.strip_prefix("seed=")?.parse().ok());
+    let given = given.or_else(|| Some(super::homework::student()?.variant(&open.place())));
     given.unwrap_or_else(|| 1 + (js_sys::Math::random() * VARIANTS as f64) as u64)
 }
 

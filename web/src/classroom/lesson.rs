@@ -285,8 +285,13 @@ pub(super) fn End(props: &EndProps) -> Html {
                     { if open.hints < hints { words::HINT } else { words::SOLUTION } }
                 </button>
             }
+            if let Some(address) = super::homework::address() {
+                <button class={classes!("next", is_over.then_some("primary"))}
+                    onclick={move |_| dom::address::open(&address)} data-testid="to-homework">
+                    { crate::words::homework::BACK }
+                </button>
             // A lesson in a frame belongs to a course with its own list of lessons.
-            if !(is_last && dom::is_embedded()) {
+            } else if !(is_last && dom::is_embedded()) {
                 <button class={classes!("next", is_over.then_some("primary"))}
                     onclick={go(open.step + 1)} data-testid="next">
                     { if is_last { words::FINISH } else { words::NEXT } }

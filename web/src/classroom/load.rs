@@ -64,14 +64,14 @@ impl Place {
 }
 
 /// The address of a step.
-pub(super) fn link(lesson: &str, step: &str) -> String {
+pub fn link(lesson: &str, step: &str) -> String {
     // The address of a lesson can contain the signs that separate the parts of a link.
     let escaped = |text: &str| text.replace('%', "%25").replace('&', "%26").replace('#', "%23");
     format!("#lesson={}&step={}", escaped(lesson), escaped(step))
 }
 
 /// Whether a lesson comes from a file or an address, and not from this site.
-pub(super) fn is_foreign(name: &str) -> bool {
+pub fn is_foreign(name: &str) -> bool {
     name.is_empty() || name.contains("://")
 }
 
@@ -83,14 +83,14 @@ pub(super) fn image(lesson: &str, address: &str) -> Option<String> {
     }
 }
 
-pub(super) async fn course() -> Result<Vec<Entry>, String> {
+pub async fn course() -> Result<Vec<Entry>, String> {
     let file = dom::fetch(&format!("{FOLDER}/index.json")).await?;
     serde_json::from_str(&file).map_err(|_| text::OTHER_BUILD.to_owned())
 }
 
 /// Loads a lesson of this site by its name, or another one by its address. An error is a list of
 /// mistakes.
-pub(super) async fn lesson(name: &str) -> Result<Lesson, Vec<String>> {
+pub async fn lesson(name: &str) -> Result<Lesson, Vec<String>> {
     let is_elsewhere = name.contains("://");
     let address = match is_elsewhere {
         true => name.to_owned(),

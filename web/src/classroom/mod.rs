@@ -6,6 +6,7 @@
 //! | [`verbs`] | the learner's actions |
 //! | [`load`] | loads lessons |
 //! | [`record`], [`report`] | the solved steps in the browser and in a file; an opened file |
+//! | [`homework`] | stores a student's answers for the homework page |
 //! | [`check`] | plays an author's solutions and mistakes |
 //! | [`laboratory`], [`typed`] | the engine and the terminal, for steps and goals |
 //! | [`ways`] | the three choices in the head of the page |
@@ -31,13 +32,14 @@ mod course;
 pub(crate) mod director;
 mod exercise;
 mod goals;
+pub(crate) mod homework;
 pub(crate) mod incident;
 mod laboratory;
 mod lesson;
-mod load;
+pub(crate) mod load;
 pub(crate) mod moves;
 mod pane;
-mod record;
+pub(crate) mod record;
 mod report;
 mod server;
 pub(crate) mod state;

@@ -1,11 +1,12 @@
 //! The record of solved steps: in the browser's storage, and as a file for another browser or a
 //! teacher.
 
+use coracle_lessons::homework::file::{BadFile, Evidence, HandIn, Work};
+use coracle_lessons::homework::lesson_and_step;
 use serde_json::{Value, json};
 
 use super::load::link;
 use crate::dom;
-use crate::words::teachers as text;
 
 /// The names of the solved steps, one in each line.
 const DONE: &str = "coracle-lessons";
@@ -19,7 +20,6 @@ const FORMAT: &str = "coracle_progress";
 const RUN_BYTES_MAX: usize = 64 * 1024;
 const PLACE_BYTES_MAX: usize = 2_000;
 const STEPS_MAX: usize = 2_000;
-pub(super) const FILE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Browsers store about 5 MB for a site, and a file has a step's name twice beside its run.
 const RUNS_BYTES_MAX: usize = 1024 * 1024;
 
@@ -42,7 +42,7 @@ impl Solved {
     }
 
     pub(super) fn lesson_and_step(&self) -> (&str, &str) {
-        self.place.rsplit_once('/').unwrap_or(("", &self.place))
+        lesson_and_step(&self.place)
     }
 
     /// The part of an address that replays the solution.
@@ -103,14 +103,14 @@ pub(super) fn to_file(record: &[Solved], page: &str) -> String {
     format!("{{\"{FORMAT}\": 1, \"steps\": [\n{}\n]}}\n", steps.join(",\n"))
 }
 
-/// Reads a file. An error is a sentence.
-pub(super) fn from_file(file: &str) -> Result<Vec<Solved>, &'static str> {
-    let file: Value = serde_json::from_str(file).map_err(|_| text::NO_RECORD)?;
+/// Reads a file.
+pub(super) fn from_file(file: &str) -> Result<Vec<Solved>, BadFile> {
+    let file: Value = serde_json::from_str(file).map_err(|_| BadFile::Other)?;
     let steps = match (file[FORMAT].as_u64(), file["steps"].as_array()) {
-        (Some(1), Some(steps)) if steps.len() > STEPS_MAX => return Err(text::TOO_LARGE),
+        (Some(1), Some(steps)) if steps.len() > STEPS_MAX => return Err(BadFile::TooLarge),
         (Some(1), Some(steps)) => steps,
-        (Some(2..), _) => return Err(text::NEWER_RECORD),
-        _ => return Err(text::NO_RECORD),
+        (Some(2..), _) => return Err(BadFile::Newer),
+        _ => return Err(BadFile::Other),
     };
     let solved = |step: &Value| {
         let name = step["step"].as_str().filter(|name| !name.is_empty() && !name.contains('/'))?;
@@ -121,8 +121,18 @@ pub(super) fn from_file(file: &str) -> Result<Vec<Solved>, &'static str> {
     };
     let steps: Option<Vec<_>> = steps.iter().map(solved).collect();
     let mut record = Vec::new();
-    merge(&mut record, steps.ok_or(text::DAMAGED_RECORD)?);
+    merge(&mut record, steps.ok_or(BadFile::Damaged)?);
     Ok(record)
+}
+
+/// Reads a file for the table of a class. It has neither a name nor the hash of its release.
+pub fn as_homework(name: &str, file: &str) -> Result<HandIn, BadFile> {
+    let task = |Solved { place, run }| {
+        let answer = (!run.is_empty()).then(|| Evidence::Run(format!("#run={run}")));
+        (place, Work { solved: true, answer, ..Work::default() })
+    };
+    let tasks = from_file(file)?.into_iter().map(task).collect();
+    Ok(HandIn { name: name.to_owned(), homework: None, tasks })
 }
 
 #[cfg(test)]
@@ -155,11 +165,11 @@ mod tests {
     #[test]
     fn a_bad_file_gets_a_sentence() {
         let with = |steps: &str| from_file(&format!(r#"{{"{FORMAT}": 1, "steps": [{steps}]}}"#));
-        assert_eq!(from_file("[1"), Err(text::NO_RECORD));
-        assert_eq!(from_file("[]"), Err(text::NO_RECORD));
-        assert_eq!(from_file(r#"{"coracle_progress": 2}"#), Err(text::NEWER_RECORD));
-        assert_eq!(with("7"), Err(text::DAMAGED_RECORD));
-        assert_eq!(with(r#"{"lesson": "a\nb", "step": "c"}"#), Err(text::DAMAGED_RECORD));
-        assert_eq!(with(&["7"; STEPS_MAX + 1].join(",")), Err(text::TOO_LARGE));
+        assert_eq!(from_file("[1"), Err(BadFile::Other));
+        assert_eq!(from_file("[]"), Err(BadFile::Other));
+        assert_eq!(from_file(r#"{"coracle_progress": 2}"#), Err(BadFile::Newer));
+        assert_eq!(with("7"), Err(BadFile::Damaged));
+        assert_eq!(with(r#"{"lesson": "a\nb", "step": "c"}"#), Err(BadFile::Damaged));
+        assert_eq!(with(&["7"; STEPS_MAX + 1].join(",")), Err(BadFile::TooLarge));
     }
 }

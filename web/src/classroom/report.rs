@@ -1,11 +1,11 @@
-//! Exports the progress as a file, and shows the steps in such a file with links to their
-//! solutions.
+//! Exports the progress as a file, and adds such a file to the visitor's own progress.
 
-use coracle_lessons::lesson::Entry;
+use coracle_lessons::homework::file::{BadFile, FILE_BYTES_MAX};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
-use super::record::{self, FILE_BYTES_MAX, Solved};
+use super::homework::PAGE;
+use super::record::{self, Solved};
 use super::state::Change;
 use crate::dom;
 use crate::hooks::{Visitor, use_slice, use_visitor};
@@ -19,7 +19,7 @@ const HEADING: &str = "report-heading";
 pub(crate) struct Report {
     file: String,
     /// The steps, or why the file cannot be shown.
-    steps: Result<Vec<Solved>, &'static str>,
+    steps: Result<Vec<Solved>, BadFile>,
 }
 
 impl Visitor {
@@ -54,7 +54,7 @@ impl Visitor {
     async fn open_report(self, event: Event) {
         let Some((file, size)) = dom::chosen_name_and_size(&event) else { return };
         let steps = match size > FILE_BYTES_MAX {
-            true => Err(words::TOO_LARGE),
+            true => Err(BadFile::TooLarge),
             false => record::from_file(&dom::chosen_file(event).await.unwrap_or_default()),
         };
         self.report(Some(Report { file, steps }));
@@ -83,8 +83,7 @@ pub(super) fn buttons(visitor: &Visitor, has_progress: bool) -> Html {
 #[component]
 pub(super) fn OpenedReport() -> Html {
     let visitor = use_visitor();
-    let (report, course) =
-        use_slice((), |state, ()| (state.classroom.report.clone(), state.classroom.course.clone()));
+    let report = use_slice((), |state, ()| state.classroom.report.clone());
     use_effect_with(report.clone(), |_| dom::focus(HEADING));
     let Some(report) = report else { return html! {} };
     let adopt = {
@@ -101,47 +100,15 @@ pub(super) fn OpenedReport() -> Html {
             <h3 id={HEADING} tabindex="-1">{ &report.file }</h3>
             { match &report.steps {
                 Ok(steps) => html! { <p>{ words::solved_steps(steps.len()) }</p> },
-                Err(reason) => html! { <p role="alert">{ *reason }</p> },
+                Err(reason) => html! { <p role="alert">{ words::unreadable(*reason) }</p> },
             } }
             <p class="actions">
                 if report.steps.is_ok() {
                     <button onclick={adopt} data-testid="adopt">{ words::ADOPT }</button>
                 }
+                <a class="button" href={format!("{PAGE}#grade")}>{ words::TO_TABLE }</a>
                 <button onclick={close} data-testid="close-report">{ words::CLOSE }</button>
             </p>
-            { lessons(report.steps.as_deref().unwrap_or_default(), &course) }
         </section>
-    }
-}
-
-/// The solved steps of each lesson. The lessons of this site come first, in their order.
-fn lessons(steps: &[Solved], course: &[Entry]) -> Html {
-    let mut names: Vec<&str> = course.iter().map(|entry| entry.id.as_str()).collect();
-    for (name, _) in steps.iter().map(Solved::lesson_and_step) {
-        if !names.contains(&name) {
-            names.push(name);
-        }
-    }
-    let lesson = |name: &str| {
-        let entry = course.iter().find(|entry| entry.id == name);
-        let solved = steps.iter().filter(|solved| solved.lesson_and_step().0 == name);
-        let rows: Vec<Html> = solved.map(|solved| step(solved, entry)).collect();
-        let title = match entry {
-            Some(entry) => words::solved_of(&entry.title, rows.len(), entry.steps.len()),
-            None if name.is_empty() => words::FROM_FILE.into(),
-            None => name.into(),
-        };
-        html! { if !rows.is_empty() { <h4>{ title }</h4><ul>{ for rows }</ul> } }
-    };
-    names.into_iter().map(lesson).collect()
-}
-
-fn step(solved: &Solved, entry: Option<&Entry>) -> Html {
-    let name = solved.lesson_and_step().1;
-    let known = entry.and_then(|entry| entry.steps.iter().find(|(id, _)| id == name));
-    let title = known.map_or(name, |(_, title)| title);
-    match solved.link() {
-        Some(href) => html! { <li><a {href} data-testid="replay">{ title }</a></li> },
-        None => html! { <li>{ title }<span class="faint">{ words::NO_RUN }</span></li> },
     }
 }

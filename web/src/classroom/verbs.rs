@@ -3,19 +3,19 @@
 use std::rc::Rc;
 
 use coracle_lab::protocol::{Answer, Lab, Request, Settings, Speed, StorageKind};
+use coracle_lessons::play::challenge::MOVES_MAX;
 use coracle_lessons::play::goals::Ran;
 use coracle_lessons::play::{self, Facts, Laboratory, Player};
 use coracle_lessons::script::Instruction;
 use yew::platform::spawn_local;
 
 use super::check::CHECK;
-use super::director::MOVES_MAX;
-use super::incident;
 use super::laboratory::StepCluster;
 use super::load::{self, Place};
 use super::record::{self, Solved};
 use super::state::{Change, Open, View};
 use super::typed::typed;
+use super::{homework, incident};
 use crate::dom;
 use crate::hooks::Visitor;
 use crate::state::held::Hold;
@@ -222,7 +222,7 @@ impl Visitor {
             let state = self.store.read();
             let Some(open) = state.classroom.lesson() else { return };
             let task = match open.task().incident {
-                Some(_) => play::with_seed(open.task(), incident::seed(run.as_deref())),
+                Some(_) => play::with_seed(open.task(), incident::seed(open, run.as_deref())),
                 None => open.task().clone(),
             };
             (state.classroom.attempt, task)
@@ -298,6 +298,7 @@ impl Visitor {
         self.change(change);
         let open = self.store.read().classroom.lesson().cloned();
         if let Some(open) = open.filter(Open::is_done) {
+            self.note_homework(&open, None);
             if open.earns_credit() {
                 self.credit(&open);
             }
@@ -310,8 +311,10 @@ impl Visitor {
         let (visitor, place) = (self.clone(), open.place());
         self.keep(vec![Solved::new(&place, "")]);
         dom::tell_frame(&open.name, &open.step().id);
+        let open = open.clone();
         spawn_local(async move {
             if let Ok(link) = visitor.engine().link(None).await {
+                visitor.note_homework(&open, homework::answer(&open, &link));
                 visitor.keep(vec![Solved::new(&place, &link)]);
             }
         });

@@ -6,17 +6,17 @@ use crate::dom;
 use crate::words::labels::CLOSE;
 
 #[derive(Properties, PartialEq)]
-pub(crate) struct Props {
+pub struct Props {
     /// Tests also use it.
-    pub(crate) id: &'static str,
-    pub(crate) title: &'static str,
-    pub(crate) is_open: bool,
-    pub(crate) onclose: Callback<()>,
-    pub(crate) children: Html,
+    pub id: &'static str,
+    pub title: &'static str,
+    pub is_open: bool,
+    pub onclose: Callback<()>,
+    pub children: Html,
 }
 
 #[component]
-pub(crate) fn Dialog(props: &Props) -> Html {
+pub fn Dialog(props: &Props) -> Html {
     let Props { id, title, is_open, ref onclose, ref children } = *props;
     use_effect_with(is_open, move |is_open| dom::open_dialog(id, *is_open));
     let close = onclose.reform(|_: MouseEvent| ());

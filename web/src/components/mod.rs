@@ -7,7 +7,7 @@ pub(crate) mod client_panel;
 pub(crate) mod client_shape;
 pub(crate) mod clients;
 pub(crate) mod consent;
-pub(crate) mod dialog;
+pub mod dialog;
 pub(crate) mod division;
 pub(crate) mod experiment;
 pub(crate) mod explained;

@@ -16,6 +16,11 @@ pub fn go(fragment: &str) {
     let _ = window().location().set_hash(fragment);
 }
 
+/// Goes to another page.
+pub(crate) fn open(address: &str) {
+    let _ = window().location().set_href(address);
+}
+
 /// Decodes the `%` escapes in a part of an address. A part that is not valid stays as it is.
 pub(crate) fn decode(part: &str) -> String {
     js_sys::decode_uri_component(part).map_or_else(|_| part.to_owned(), String::from)
@@ -27,7 +32,7 @@ pub(crate) fn resolve(relative: &str, base: &str) -> Option<String> {
 }
 
 /// The address of this page with another fragment.
-pub(crate) fn with_fragment(fragment: &str) -> String {
+pub fn with_fragment(fragment: &str) -> String {
     let address = window().location().href().unwrap_or_default();
     let page = address.split('#').next().unwrap_or_default();
     format!("{page}{fragment}")

@@ -67,7 +67,7 @@ pub(crate) fn element(id: &str) -> Option<Element> {
     document().get_element_by_id(id)
 }
 
-pub(crate) fn focus(id: &str) {
+pub fn focus(id: &str) {
     if let Some(element) = element(id) {
         focus_element(&element);
     }
@@ -258,7 +258,7 @@ pub(crate) fn project(is_projected: bool) {
 
 const THEME: &str = "coracle-theme";
 
-pub(crate) fn stored_theme() -> Theme {
+pub fn stored_theme() -> Theme {
     let storage = window().local_storage().ok().flatten();
     match storage.and_then(|storage| storage.get_item(THEME).ok().flatten()).as_deref() {
         Some("light") => Theme::Light,

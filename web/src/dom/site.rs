@@ -30,6 +30,12 @@ pub fn is_in_demo() -> bool {
     stored_in_tab(DEMO_TOKEN).is_some()
 }
 
+/// The hash of the site's files (`xtask/src/offline.rs`).
+pub fn release() -> String {
+    let element = root().query_selector("meta[name=coracle-release]").ok().flatten();
+    element.and_then(|element| element.get_attribute("content")).unwrap_or_default()
+}
+
 pub fn reload() {
     let _ = window().location().reload();
 }
@@ -113,12 +119,12 @@ pub(crate) fn awaits_script() -> bool {
 }
 
 /// The text that this browser has stored under a name.
-pub(crate) fn stored(name: &str) -> Option<String> {
+pub fn stored(name: &str) -> Option<String> {
     window().local_storage().ok()??.get_item(name).ok()?
 }
 
 /// Stores a text in the browser. Returns whether that is permitted and there is room for it.
-pub(crate) fn store(name: &str, text: &str) -> bool {
+pub fn store(name: &str, text: &str) -> bool {
     let storage = window().local_storage().ok().flatten();
     storage.is_some_and(|storage| storage.set_item(name, text).is_ok())
 }

@@ -9,11 +9,11 @@ fn key(place: &str) -> String {
 }
 
 /// The code as the student left it. `None` if the student has not edited it.
-pub(crate) fn stored_code(place: &str) -> Option<String> {
+pub fn stored_code(place: &str) -> Option<String> {
     dom::stored(&key(place))
 }
 
 /// Returns whether the code was stored.
-pub(crate) fn store_code(place: &str, code: &str) -> bool {
+pub fn store_code(place: &str, code: &str) -> bool {
     code.len() <= CODE_BYTES_MAX && dom::store(&key(place), code)
 }

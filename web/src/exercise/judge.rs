@@ -19,7 +19,7 @@ impl Drop for Running {
 ///
 /// The code may be a stranger's, so call this only after a click. An error is a sentence on why the
 /// page cannot judge; it says nothing about the code.
-pub(crate) async fn judge(
+pub async fn judge(
     exercise: &Exercise,
     code: &str,
     on_progress: impl Fn(u32) + 'static,

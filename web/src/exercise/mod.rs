@@ -14,6 +14,6 @@ mod replay;
 mod tools;
 mod workbench;
 
-pub(crate) use self::code::{store_code, stored_code};
-pub(crate) use self::judge::judge;
+pub use self::code::{store_code, stored_code};
+pub use self::judge::judge;
 pub(crate) use self::workbench::Workbench;

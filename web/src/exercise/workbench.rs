@@ -19,7 +19,8 @@ pub(crate) struct Props {
     /// It must not change, so use it as the component's key.
     pub(crate) place: String,
     pub(crate) exercise: Exercise,
-    pub(crate) on_pass: Callback<()>,
+    /// Receives the code that has passed.
+    pub(crate) on_pass: Callback<String>,
 }
 
 pub(crate) enum Message {
@@ -119,7 +120,7 @@ impl Component for Workbench {
             (Message::Judged { result: Err(reason), .. }, test) => *test = Test::Broken(reason),
             (Message::Judged { code, result: Ok(verdict) }, test) => {
                 if verdict.failure.is_none() {
-                    on_pass.emit(());
+                    on_pass.emit(code.clone());
                 }
                 *test = Test::Judged(Replay::new(code, verdict));
                 dom::after_rendering(scroll_to_verdict);

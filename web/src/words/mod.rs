@@ -8,6 +8,8 @@
 //! | [`pictures`] | captions and labels of the other pictures |
 //! | [`tour`] | the tour on the front page |
 //! | [`teachers`] | credit, files of progress, the check of a lesson |
+//! | [`homework`], [`grading`] | setting and doing homework; the table of a class |
+//! | [`decide`] | "You are the node" |
 //! | [`glossary`] | the words with explanations |
 //! | [`logs`] | the comparison of the logs |
 //! | [`moments`] | links to a moment |
@@ -31,10 +33,13 @@
 
 pub(crate) mod actions;
 pub mod classroom;
+pub mod decide;
 pub(crate) mod directed;
 pub(crate) mod engine;
 pub(crate) mod exercise;
 pub(crate) mod glossary;
+pub mod grading;
+pub mod homework;
 pub(crate) mod incident;
 pub mod labels;
 pub(crate) mod live;

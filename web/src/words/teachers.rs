@@ -1,5 +1,7 @@
 //! The texts about credit, files of progress, and the check of a lesson.
 
+use coracle_lessons::homework::file::BadFile;
+
 pub(crate) const SHOWN: &str = "The solution was shown, so this attempt does not count. The step \
                                 counts when you begin it again and do it alone.";
 pub(crate) const LINKED: &str = "This run comes from a link or a file, so it does not count. The \
@@ -12,17 +14,15 @@ pub(crate) const IMPORT: &str = "Open a progress file";
 pub(crate) const ADOPT: &str = "Add to my progress";
 pub(crate) const ADOPTED: &str = "The steps of the file were added to your progress.";
 pub(crate) const CLOSE: &str = "Close";
-pub(crate) const FROM_FILE: &str = "Lessons from files";
-pub(crate) const NO_RUN: &str = " (no replay was kept)";
+pub(crate) const TO_TABLE: &str = "Check students’ files";
 pub(crate) const NOT_STORED: &str = "This browser cannot store your progress. To keep it, choose \
                                      “Export progress” in the list of lessons before you leave.";
-pub(crate) const NO_RECORD: &str =
+const NO_RECORD: &str =
     "This is not a progress file. Choose a file that “Export progress” has saved.";
-pub(crate) const NEWER_RECORD: &str =
+const NEWER_RECORD: &str =
     "A newer version of this page has saved the file. Open it in that version.";
-pub(crate) const DAMAGED_RECORD: &str =
-    "A step in this file is damaged. Export the progress again.";
-pub(crate) const TOO_LARGE: &str =
+const DAMAGED_RECORD: &str = "A step in this file is damaged. Export the progress again.";
+const TOO_LARGE: &str =
     "This file is too large to be a progress file. Choose a file that “Export progress” has saved.";
 
 pub(crate) const CHECK: &str = "Check this lesson";
@@ -35,16 +35,18 @@ pub(crate) const NOT_CHECKED: &str = "Not checked.";
 
 pub(crate) const MEANINGS: &str = "Press ? for the meanings of the underlined words.";
 
-pub(crate) fn solved_steps(count: usize) -> String {
-    let steps = if count == 1 { "step" } else { "steps" };
-    format!(
-        "This file has {count} solved {steps}. A link replays the learner's solution. Your own \
-         progress is unchanged."
-    )
+pub(crate) fn unreadable(file: BadFile) -> &'static str {
+    match file {
+        BadFile::Other => NO_RECORD,
+        BadFile::Newer => NEWER_RECORD,
+        BadFile::Damaged => DAMAGED_RECORD,
+        BadFile::TooLarge => TOO_LARGE,
+    }
 }
 
-pub(crate) fn solved_of(title: &str, solved: usize, steps: usize) -> String {
-    format!("{title}: {solved} of {steps}")
+pub(crate) fn solved_steps(count: usize) -> String {
+    let steps = super::plural(count as u64, "solved step");
+    format!("This file claims {steps}. Nothing was checked. Your own progress is unchanged.")
 }
 
 /// The state of a check of `count` steps.
