@@ -168,6 +168,10 @@ const startConsole = async () => {
 
 const start = async () => {
   if ("console" in document.documentElement.dataset) return startConsole();
+  if ("class" in document.documentElement.dataset) {
+    await (await import("./class-page.js")).start(program);
+    return keepOffline().catch(() => {});
+  }
   if (isEmbedded) {
     await parsed;
     await (await import("./frame.js")).wanted;

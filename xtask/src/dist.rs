@@ -194,6 +194,7 @@ fn notices(target: &str, dist: &Path) -> Result<()> {
     let products = [
         ("coracle-server", &*format!("{ARCH}-{target}")),
         ("coracle-laboratory", texts::WASM),
+        ("coracle-class", texts::WASM),
         ("coracle-console", texts::WASM),
         ("coracle-exercises", texts::WASM),
         ("coracle-yaml", texts::WASM),

@@ -18,8 +18,14 @@ use crate::{paths, setup, texts};
 /// The folder of the sources in `www`, and of the built files in the site.
 pub(crate) const FOLDER: &str = "exercises";
 /// What the files are built from, besides the code that the laboratory contains too.
-const SOURCES: [&str; 4] =
-    ["crates/exercises/src", "crates/gateway/src", "edge/js/client", "www/exercises"];
+const SOURCES: [&str; 6] = [
+    "crates/exercises/src",
+    "crates/gateway/src",
+    "crates/lessons/src",
+    "edge/js/client",
+    "web",
+    "www/exercises",
+];
 /// The script that `web/src/exercise/tools.rs` loads.
 const LOADER: &str = "exercises.js";
 /// The file in which [`loader`] leaves the hash for [`files`].
@@ -48,15 +54,16 @@ pub(crate) fn loader(laboratory: &[(PathBuf, PathBuf)], work: &Path) -> Result<(
     parts.sort();
     let version = hash(parts.concat().as_bytes());
     let script = format!("export default () => import(\"./{FOLDER}/{version}/page.js\");\n");
-    fs::write(work.join(LOADER), script)?;
+    let folder = format!("export const folder = \"./{FOLDER}/{version}/\";\n");
+    fs::write(work.join(LOADER), script + &folder)?;
     fs::write(work.join(VERSION), version)?;
     Ok((work.join(LOADER), LOADER.into()))
 }
 
-/// The files that the latest [`loader`] loads, each with its path in the site. `checker` has those
-/// of `crates/exercises`.
+/// The files that the latest [`loader`] loads, each with its path in the site. `programs` has those
+/// of `crates/exercises` and `web/class`.
 pub(crate) fn files(
-    checker: [(PathBuf, PathBuf); 2],
+    programs: Vec<(PathBuf, PathBuf)>,
     work: &Path,
 ) -> Result<Vec<(PathBuf, PathBuf)>> {
     let modules = setup::exercise_libraries()?;
@@ -70,7 +77,7 @@ pub(crate) fn files(
     fs::write(built.join(texts::NOTICES), notices(&modules)?)?;
     let folder = Path::new(FOLDER).join(fs::read_to_string(work.join(VERSION))?);
     let bundled = files_below(&built, Path::new(""))?.into_iter().map(|it| (built.join(&it), it));
-    Ok(bundled.chain(checker).map(|(from, name)| (from, folder.join(name))).collect())
+    Ok(bundled.chain(programs).map(|(from, name)| (from, folder.join(name))).collect())
 }
 
 fn notices(modules: &Path) -> Result<String> {

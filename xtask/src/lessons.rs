@@ -27,7 +27,7 @@ pub(crate) fn files(compiled: &Path, work: &Path) -> Result<Vec<(PathBuf, PathBu
     }
     let (mut command, program) = build::command(PACKAGE);
     // The page turns on the feature `play`, with which this program would need a native core.
-    for package in ["coracle-web", "coracle-laboratory", "coracle-console"] {
+    for package in ["coracle-web", "coracle-laboratory", "coracle-class", "coracle-console"] {
         command.args(["--exclude", package]);
     }
     run(&mut command)?;

@@ -29,8 +29,9 @@ const DEBIAN_LINKER: &str = "wasm-ld-19";
 
 /// Quick builds select all packages with WebAssembly, so that cargo gives their dependencies the
 /// same features and compiles them once.
-const PACKAGES: [&str; 7] = [
+const PACKAGES: [&str; 8] = [
     "coracle-laboratory",
+    "coracle-class",
     "coracle-console",
     "coracle-yaml",
     "coracle-lessons",

@@ -30,8 +30,16 @@ const CONSOLE: Program = Program { package: "coracle-console", place: "console" 
 const YAML: Program = Program { package: "coracle-yaml", place: "values/coracle-yaml" };
 /// Judges programming exercises. Its place is in their folder.
 const CHECKER: Program = Program { package: "coracle-exercises", place: "checker" };
-const PACKAGES: [&str; 5] =
-    [LABORATORY.package, lessons::PACKAGE, CONSOLE.package, YAML.package, CHECKER.package];
+/// Homework and "You are the node". It is in the same folder, so that it too fits its release.
+const CLASS: Program = Program { package: "coracle-class", place: "class" };
+const PACKAGES: [&str; 6] = [
+    LABORATORY.package,
+    lessons::PACKAGE,
+    CONSOLE.package,
+    YAML.package,
+    CHECKER.package,
+    CLASS.package,
+];
 
 /// The files and folders of `www` that only the console loads.
 const CONSOLE_PATHS: [&str; 4] =
@@ -133,7 +141,7 @@ pub(crate) fn add_console(build: Build, dist: &Path) -> Result<()> {
 
 /// Adds the exercises to the site of [`build_laboratory`], in place of those of earlier builds.
 pub(crate) fn add_exercises(build: Build, dist: &Path) -> Result<()> {
-    let files = exercise_files(build, &compile(build, &[CHECKER.package])?)?;
+    let files = exercise_files(build, &compile(build, &[CHECKER.package, CLASS.package])?)?;
     let earlier = dist.join(exercises::FOLDER);
     if earlier.exists() {
         fs::remove_dir_all(earlier)?;
@@ -171,7 +179,8 @@ fn console_files(build: Build, compiled: &Path) -> Result<Vec<(PathBuf, PathBuf)
 }
 
 fn exercise_files(build: Build, compiled: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
-    exercises::files(CHECKER.files(build, compiled)?, &work_folder(build)?)
+    let programs = [CHECKER.files(build, compiled)?, CLASS.files(build, compiled)?];
+    exercises::files(programs.concat(), &work_folder(build)?)
 }
 
 fn is_for_console(place: &Path) -> bool {

@@ -16,3 +16,8 @@ declare module "*/checker.js" {
 interface ExerciseRun extends Run {
   events: { time_ms: number; text: string; items: string[] }[];
 }
+
+/** The script that xtask/src/exercises.rs writes. */
+declare module "*/exercises.js" {
+  export const folder: string;
+}

@@ -29,7 +29,10 @@ const ALLOWED: [&str; 12] = [
 /// The crates that are distributed, and their targets.
 const PRODUCTS: [(&str, &str); 3] = [
     ("coracle-server", "x86_64-unknown-linux-musl"),
-    ("coracle-laboratory coracle-console coracle-exercises coracle-yaml", "wasm32-unknown-unknown"),
+    (
+        "coracle-laboratory coracle-class coracle-console coracle-exercises coracle-yaml",
+        "wasm32-unknown-unknown",
+    ),
     ("coracle-edge", "wasm32-unknown-unknown"),
 ];
 

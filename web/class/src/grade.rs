@@ -1,0 +1,188 @@
+//! A teacher's view of a class: its files, and the buttons that start and end the checks.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use coracle_lessons::homework::csv;
+use coracle_lessons::homework::link::Homework;
+use coracle_lessons::homework::table::{File, Table};
+use coracle_web::dom::{self, address};
+use coracle_web::words::{grading as words, homework};
+use yew::prelude::*;
+
+use crate::app::GRADE;
+use crate::checks::{Checks, Permit, Places, use_checks, use_columns};
+use crate::inputs::{Ask, FILES_MAX, file_button, on_drop};
+use crate::marks::{self, Selected};
+
+const STATUS: &str = "grade-status";
+
+#[derive(Clone)]
+struct Class {
+    files: Rc<Vec<File>>,
+    permit: Permit,
+    selected: Option<Selected>,
+    problem: Option<String>,
+}
+
+#[derive(Clone)]
+enum Change {
+    Add(Vec<File>),
+    Clear,
+    Permit(Permit),
+    Select(Option<Selected>),
+    Problem(Option<&'static str>),
+}
+
+impl Class {
+    fn new() -> Class {
+        Class { files: Rc::default(), permit: Permit::Replays, selected: None, problem: None }
+    }
+
+    fn add(&mut self, more: Vec<File>) {
+        let files = Rc::make_mut(&mut self.files);
+        for file in more {
+            if !files.contains(&file) {
+                files.push(file);
+            }
+        }
+        self.problem = (files.len() > FILES_MAX).then(|| words::too_many(FILES_MAX));
+        files.truncate(FILES_MAX);
+        self.selected = None;
+    }
+
+    /// The steps in the progress files.
+    fn places(&self) -> Places {
+        let read = self.files.iter().flat_map(|file| &file.content);
+        let tasks = read.filter(|it| it.homework.is_none()).flat_map(|it| it.tasks.keys());
+        Places::OfFiles(tasks.cloned().collect())
+    }
+}
+
+impl Reducible for Class {
+    type Action = Change;
+
+    fn reduce(self: Rc<Self>, change: Change) -> Rc<Self> {
+        let mut class = Rc::unwrap_or_clone(self);
+        match change {
+            Change::Add(files) => class.add(files),
+            Change::Clear => class = Class::new(),
+            Change::Permit(permit) => class.permit = permit,
+            Change::Select(selected) => class.selected = selected,
+            Change::Problem(problem) => class.problem = problem.map(String::from),
+        }
+        class.into()
+    }
+}
+
+#[derive(Properties, PartialEq)]
+pub(crate) struct Props {
+    pub(crate) homework: Option<Homework>,
+}
+
+#[component]
+pub(crate) fn Grade(props: &Props) -> Html {
+    let class = use_reducer(Class::new);
+    let dispatcher = class.dispatcher();
+    let change = Callback::from(move |change| dispatcher.dispatch(change));
+    let add = change.reform(Change::Add);
+    use_effect_with((), move |()| {
+        let listeners = on_drop(add);
+        move || drop(listeners)
+    });
+    let set = props.homework.as_ref();
+    let places = set.map_or_else(|| class.places(), |set| Places::OfLink(set.tasks.clone()));
+    let columns = use_columns(places);
+    let is_loading = columns.is_none();
+    let table = use_memo((set.cloned(), columns, class.files.clone()), |(set, columns, files)| {
+        let columns = columns.as_deref().cloned().unwrap_or_default();
+        Table::new(set.as_ref(), columns, files, &dom::release())
+    });
+    let checks = use_checks(&table, &class.permit);
+    let outcomes = checks.outcomes.borrow();
+    let status = words::status(table.rows.len(), table.open(&outcomes).count(), checks.is_running);
+    let select = change.reform(Change::Select);
+    let choose = file_button(words::CHOOSE, true, change.reform(Change::Add));
+    html! {
+        <>
+            <h2>{ words::GRADE }{ set.map(|set| format!(": {}", homework::title(set))) }</h2>
+            if set.is_none() {
+                <Ask label={words::LINK} button={words::USE_LINK}
+                    onsubmit={change.reform(open_link)} />
+                <p class="faint">{ words::LINK_ABOUT }</p>
+            }
+            if let Some(problem) = &class.problem { <p role="alert">{ problem }</p> }
+            if table.rows.is_empty() {
+                <p class="drop">{ words::DROP }{ " " }{ choose }</p>
+            } else {
+                <p id={STATUS} class="verdict-of" role="status" tabindex="-1">
+                    { if is_loading { homework::LOADING } else { &status } }
+                </p>
+                { buttons(&table, &checks, &change, choose) }
+                { marks::table(&table, &outcomes, &select) }
+                { marks::dialog(&table, &outcomes, class.selected, &select) }
+            }
+            { list(words::MARKS, &words::MEANINGS) }
+            { list(words::LIMITS, &words::NOT_PREVENTED) }
+        </>
+    }
+}
+
+fn open_link(link: String) -> Change {
+    let read = Homework::read(&link).map(|set| address::go(&format!("{GRADE}&{}", set.write())));
+    Change::Problem(read.err().map(homework::bad_link))
+}
+
+fn buttons(table: &Rc<Table>, checks: &Checks, change: &Callback<Change>, choose: Html) -> Html {
+    let outcomes = checks.outcomes.borrow();
+    let open = || table.open(&outcomes).map(|(_, check)| check);
+    let code: BTreeSet<_> = open().filter(|check| check.is_code()).cloned().collect();
+    let offers_code = !code.is_empty() && !checks.is_running;
+    // Each of these buttons disappears, so the status takes its focus.
+    let permit = |permit: Permit| {
+        change.reform(move |_: MouseEvent| {
+            dom::focus(STATUS);
+            Change::Permit(permit.clone())
+        })
+    };
+    let save = change.reform({
+        let table = table.clone();
+        let outcomes = checks.outcomes.clone();
+        move |_| {
+            let text = csv::write(&words::spreadsheet(&table, &outcomes.borrow()));
+            let saved = dom::download("homework.csv", text.as_bytes());
+            Change::Problem(saved.is_err().then_some(homework::NO_DOWNLOAD))
+        }
+    });
+    html! {
+        <>
+            <p class="actions">
+                { choose }
+                <button onclick={save}>{ words::CSV }</button>
+                <button onclick={change.reform(|_| Change::Clear)}>{ words::CLEAR }</button>
+                if checks.is_running {
+                    <button onclick={permit(Permit::Nothing)}>{ words::CANCEL }</button>
+                } else if open().any(|check| !check.is_code()) {
+                    <button onclick={permit(Permit::Replays)}>{ words::CONTINUE }</button>
+                }
+            </p>
+            if offers_code {
+                <p class="actions">
+                    <button class="primary" onclick={permit(Permit::Code(code.into()))}>
+                        { words::RUN_CODE }
+                    </button>
+                    <span class="faint">{ words::CODE_ABOUT }</span>
+                </p>
+            }
+        </>
+    }
+}
+
+fn list(heading: &str, sentences: &[&str]) -> Html {
+    html! {
+        <>
+            <h3>{ heading }</h3>
+            <ul class="bullets">{ for sentences.iter().map(|it| html! { <li>{ *it }</li> }) }</ul>
+        </>
+    }
+}

@@ -1,0 +1,96 @@
+//! A form with one text field, and files that the user chooses or drops.
+
+use coracle_lessons::homework::file::{BadFile, FILE_BYTES_MAX, HandIn};
+use coracle_lessons::homework::table::File;
+use coracle_lessons::homework::tidy;
+use coracle_web::class;
+use coracle_web::dom::{self, Listener};
+use js_sys::Reflect;
+use wasm_bindgen::JsCast;
+use wasm_bindgen_futures::{JsFuture, spawn_local};
+use web_sys::{FileList, HtmlInputElement};
+use yew::prelude::*;
+
+pub(crate) const FILES_MAX: usize = 500;
+
+#[derive(Properties, PartialEq)]
+pub(crate) struct Props {
+    pub(crate) label: &'static str,
+    pub(crate) button: &'static str,
+    pub(crate) onsubmit: Callback<String>,
+}
+
+#[component]
+pub(crate) fn Ask(props: &Props) -> Html {
+    let field = use_node_ref();
+    let onsubmit = props.onsubmit.reform({
+        let field = field.clone();
+        move |event: SubmitEvent| {
+            event.prevent_default();
+            let text = field.cast::<HtmlInputElement>().map(|field| field.value());
+            text.unwrap_or_default().trim().to_owned()
+        }
+    });
+    html! {
+        <form class="actions" {onsubmit}>
+            <label class="text-field">{ props.label }<input ref={field} required=true /></label>
+            <button>{ props.button }</button>
+        </form>
+    }
+}
+
+async fn content(file: &web_sys::File, name: &str) -> Result<HandIn, BadFile> {
+    if file.size() > FILE_BYTES_MAX as f64 {
+        return Err(BadFile::TooLarge);
+    }
+    let text = JsFuture::from(file.text()).await.ok().and_then(|text| text.as_string());
+    let text = text.ok_or(BadFile::Other)?;
+    match HandIn::read(&text) {
+        Err(BadFile::Other) => class::as_homework(name, &text),
+        read => read,
+    }
+}
+
+/// Reads at most one file more than [`FILES_MAX`], so that the receiver notices too many.
+fn read(list: &FileList, on_files: Callback<Vec<File>>) {
+    let chosen: Vec<_> = (0..=FILES_MAX as u32).map_while(|index| list.get(index)).collect();
+    spawn_local(async move {
+        let mut files = Vec::new();
+        for file in chosen {
+            let name = tidy(&file.name());
+            files.push(File { content: content(&file, &name).await, name });
+        }
+        on_files.emit(files);
+    });
+}
+
+pub(crate) fn file_button(label: &str, multiple: bool, on_files: Callback<Vec<File>>) -> Html {
+    let onchange = move |event: Event| {
+        let field: HtmlInputElement = event.target_unchecked_into();
+        field.files().inspect(|list| read(list, on_files.clone()));
+        // So that the same file can be chosen again.
+        field.set_value("");
+    };
+    html! {
+        <label class="button">
+            { label }
+            <input class="hidden" type="file" {multiple} {onchange} data-testid="files" />
+        </label>
+    }
+}
+
+/// Takes the files that are dropped anywhere in the window.
+pub(crate) fn on_drop(on_files: Callback<Vec<File>>) -> [Listener; 2] {
+    let dropped = move |event: Event| {
+        let transfer = Reflect::get(&event, &"dataTransfer".into());
+        let list = transfer.and_then(|it| Reflect::get(&it, &"files".into())?.dyn_into());
+        if let Some(list) = list.ok().filter(|list: &FileList| list.length() > 0) {
+            event.prevent_default();
+            read(&list, on_files.clone());
+        }
+    };
+    [
+        Listener::new(dom::window().into(), "dragover", |event| event.prevent_default()),
+        Listener::new(dom::window().into(), "drop", dropped),
+    ]
+}

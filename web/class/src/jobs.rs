@@ -1,0 +1,76 @@
+//! Runs nodes in a worker, so that the page stays usable and can end them at any time.
+
+use coracle_lessons::decide::{self, Case, Question};
+use coracle_lessons::homework::file::Evidence;
+use coracle_lessons::homework::replay::{self, Outcome};
+use coracle_lessons::homework::table::Check;
+use coracle_lessons::lesson::Task;
+use futures_util::FutureExt;
+use futures_util::future::abortable;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use wasm_bindgen::prelude::*;
+
+#[wasm_bindgen]
+extern "C" {
+    /// See `www/class-page.js`.
+    #[wasm_bindgen(catch, js_name = startJob)]
+    fn start_job(job: &str) -> Result<Started, JsValue>;
+
+    type Started;
+    #[wasm_bindgen(method, catch)]
+    async fn result(this: &Started) -> Result<JsValue, JsValue>;
+    #[wasm_bindgen(method)]
+    fn end(this: &Started);
+}
+
+#[derive(Serialize, Deserialize)]
+enum Job {
+    Replay { task: Box<Task>, variant: Option<u64>, answer: Evidence },
+    Find { question: Question, seed: u64 },
+}
+
+struct Running(Started);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.0.end();
+    }
+}
+
+/// Dropping the future ends the worker.
+async fn run<T: DeserializeOwned>(job: Job) -> Result<T, String> {
+    let reason = |error: JsValue| error.as_string().unwrap_or_else(|| format!("{error:?}"));
+    let job = serde_json::to_string(&job).map_err(|error| error.to_string())?;
+    let running = Running(start_job(&job).map_err(reason)?);
+    let result = running.0.result().await.map_err(reason)?;
+    serde_json::from_str(&result.as_string().unwrap_or_default()).map_err(|it| it.to_string())
+}
+
+pub(crate) async fn replay(task: &Task, check: &Check) -> Result<Outcome, String> {
+    let Check { variant, answer, .. } = check.clone();
+    run(Job::Replay { task: task.clone().into(), variant, answer }).await
+}
+
+pub(crate) async fn find(question: Question, seed: u64) -> Result<Case, String> {
+    run(Job::Find { question, seed }).await?
+}
+
+/// The worker's side.
+pub(crate) fn work(job: &str) -> serde_json::Result<String> {
+    match serde_json::from_str(job)? {
+        Job::Replay { task, variant, answer } => {
+            serde_json::to_string(&replay::replay(&task, variant, &answer).now_or_never())
+        }
+        Job::Find { question, seed } => {
+            serde_json::to_string(&decide::find(question, seed).now_or_never())
+        }
+    }
+}
+
+/// Starts a future in an effect. Returns the effect's end, which drops the future.
+pub(crate) fn spawn(work: impl Future<Output = ()> + 'static) -> Box<dyn FnOnce()> {
+    let (work, handle) = abortable(work.boxed_local());
+    wasm_bindgen_futures::spawn_local(work.map(drop));
+    Box::new(move || handle.abort())
+}
