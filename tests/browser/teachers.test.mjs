@@ -3,7 +3,8 @@
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import { test } from "node:test";
-import { assert, browser, open, violations } from "./harness.mjs";
+import { openClass } from "./class.mjs";
+import { assert, browser, open, ready, violations, visit } from "./harness.mjs";
 import { begin, course, prepared, reach, solve, solveAlone, state } from "./learner.mjs";
 import { advance, comes, sees, settled, withoutEngine } from "./time.mjs";
 import { id } from "./visitor.mjs";
@@ -44,28 +45,39 @@ test("only a step that is solved alone counts, and a teacher can replay it", asy
     page.waitForEvent("download"), id(page, "export-progress").click(),
   ]);
 
-  const teacher = await open(await browser(t), "#course");
-  await choose(teacher, "progress-file", await readFile(await download.path()));
-  await id(teacher, "replay").getByText(step.title).waitFor();
-  assert.deepEqual(await violations(teacher), []);
-  await id(teacher, "replay").click();
+  const file = await readFile(await download.path());
+  const teacher = await openClass(await browser(t), "#grade");
+  await choose(teacher, "files", file);
+  await teacher.getByRole("columnheader", { name: step.title }).waitFor();
+  await teacher.locator("[data-mark=checked]").click();
+  await teacher.goto(await id(teacher, "replay").evaluate((link) => link.href));
+  await ready(teacher);
   await id(teacher, "run").getByText(step.task.solution[0].exec.line).waitFor();
   await sees(state(teacher, "done"));
   await sees(id(teacher, "no-credit").getByText("from a link"));
-  await teacher.goBack();
+  await visit(teacher, "#course");
+  await choose(teacher, "progress-file", file);
+  await id(teacher, "report").getByText("claims 1 solved step").waitFor();
+  assert.deepEqual(await violations(teacher), []);
   assert.equal(await stored(teacher), null);
   await id(teacher, "adopt").click();
   await teacher.locator(".course").getByText(/1 of \d steps/).waitFor();
 });
 
 test("a file of progress stays text, and a full storage loses only replays", async (t) => {
-  const page = await open(await browser(t), "#course");
+  const page = await openClass(await browser(t), "#grade");
   const file = (...steps) => JSON.stringify({ coracle_progress: 1, steps });
   const link = `javascript:alert(1)#run=${"q".repeat(9_000)}`;
+  await choose(page, "files", file({ lesson: "<i>a", step: "<u>b", link }));
+  await page.locator("[data-mark='not checkable']").click();
+  assert.match(await id(page, "replay").getAttribute("href"), /^\.\/#run=q+$/);
+  assert.equal(await id(page, "answer").locator("h3").innerText(), "<b>ada: <i>a/<u>b");
+  assert.equal(await page.locator("th b, i, u").count(), 0);
+  await visit(page, "#course");
   await choose(page, "progress-file", "{}");
   await id(page, "report").getByText("not a progress file").waitFor();
   await choose(page, "progress-file", file({ lesson: "<i>a", step: "<u>b", link }));
-  assert.match(await id(page, "replay").getAttribute("href"), /^#run=q+&lesson=<i>a&step=<u>b$/);
+  await id(page, "adopt").waitFor();
   assert.equal(await id(page, "report").locator("b, i, u").count(), 0);
   await id(page, "adopt").click();
   await page.evaluate(() => {

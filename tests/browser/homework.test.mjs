@@ -1,0 +1,231 @@
+// A teacher sets homework, a student does it, and the teacher grades thirty versions of her file.
+import { readFile } from "node:fs/promises";
+import { createServer } from "node:http";
+import { test } from "node:test";
+import { deflateRawSync, inflateRawSync } from "node:zlib";
+import { clarity } from "./clarity.mjs";
+import { button, drop, isClear, openClass, saved } from "./class.mjs";
+import { assert, browser, lab, ready, violations } from "./harness.mjs";
+import { course, prepared, solve, solveAlone, state } from "./learner.mjs";
+import { advance, comes } from "./time.mjs";
+import { id } from "./visitor.mjs";
+
+const TASKS = ["keys/first-key", "elections/failover", "challenges/stale-read", "outages/sixth", "exercises/counter"];
+const [STEP, PREDICTED, CHALLENGE, INCIDENT, EXERCISE] = TASKS;
+const LAPTOP = { width: 1280, height: 720 };
+const FORMULA = '=HYPERLINK("#a","b")';
+const code = (name) => readFile(new URL(`solutions/counter/${name}.mjs`, import.meta.url), "utf8");
+const [RIGHT, WRONG] = await Promise.all(["right-revision", "wrong-create-revision"].map(code));
+const LESSONS = await course();
+const stepAt = (place) => LESSONS.flatMap(({ name, steps }) => steps.filter((it) => `${name}/${it.id}` === place))[0];
+
+async function enter(page, label, text) {
+  await page.getByLabel(label).fill(text);
+  await page.keyboard.press("Enter");
+}
+
+async function tick(page, place) {
+  const box = page.locator(`[value="${place}"]`);
+  await page.locator("details", { has: box }).locator("summary").press("Enter");
+  await box.press("Space");
+}
+
+/// Opens a task from the student's list, and returns there when `work` has solved it.
+async function doTask(page, place, work) {
+  const step = place.split("/").at(-1);
+  await page.locator(`.tasks a[href$="step=${step}"]`).press("Enter");
+  await ready(page);
+  await prepared(page, step, { pause: ![CHALLENGE, EXERCISE].includes(place) });
+  assert.deepEqual(await clarity(page, `task-${step}`), []);
+  await work();
+  await comes(state(page, "done"));
+  await id(page, "to-homework").press("Enter");
+}
+
+async function doHomework(page) {
+  await doTask(page, STEP, () => solveAlone(page, stepAt(STEP)));
+  await doTask(page, PREDICTED, async () => {
+    // She predicts wrongly, looks at the solution, and then knows better.
+    const step = stepAt(PREDICTED);
+    await id(page, "choice").nth(step.task.predict.right === 0 ? 1 : 0).check();
+    await solve(page, step);
+    await id(page, "alone").click();
+    await prepared(page, step.id);
+    await id(page, "choice").nth(step.task.predict.right).check();
+    await solveAlone(page, step);
+  });
+  await doTask(page, CHALLENGE, async () => {
+    for (const move of ["isolate-3", "write-1", "peek-3"]) await id(page, `move-${move}`).click();
+    await state(page, "done").waitFor();
+  });
+  await doTask(page, INCIDENT, async () => {
+    const [{ to }] = (await lab(page).state()).links;
+    await id(page, "terminal-input").fill(`firewall node${to} --flush`);
+    await page.keyboard.press("Enter");
+    await advance(page, 5_000);
+  });
+  await doTask(page, EXERCISE, async () => {
+    await page.getByRole("textbox", { name: "Your code" }).fill(RIGHT);
+    await id(page, "exercise-run").click();
+    await state(page, "done").waitFor();
+    await page.keyboard.press("Escape");
+    await page.getByRole("textbox", { name: "Your code" }).fill("// The code that has passed is handed in.");
+  });
+}
+
+/// Thirty files, each with its name in the table and a sign for each mark: checked (+), failed (x),
+/// claimed (c), not checkable (?), not done (-).
+function classOf(text) {
+  const ada = JSON.parse(text);
+  const { release, answer: { run } } = ada.tasks[STEP];
+  const file = (name, marks, tasks, more) => ({ name, marks, text: JSON.stringify({ ...ada, name, tasks, ...more }) });
+  const one = (place, answer, more) => ({ [place]: { solved: true, release, answer, ...more } });
+  const step = one(STEP, { run });
+  const edited = (edit) => {
+    const copy = JSON.parse(inflateRawSync(Buffer.from(run.slice("#run=".length), "base64url")));
+    edit(copy);
+    return one(STEP, { run: `#run=${deflateRawSync(JSON.stringify(copy)).toString("base64url")}` });
+  };
+  const progress = (lesson, step) => JSON.stringify({ coracle_progress: 1, steps: [{ lesson, step, link: run }] });
+  const older = { release: "0123456789abcdef" };
+  return [
+    { name: ada.name, marks: "+++++", text },
+    file("Copies all", "+++x+", ada.tasks),
+    file("Did nothing", "-----", {}),
+    file("Only claims", "c-c-c", { ...one(STEP), ...one(CHALLENGE), ...one(EXERCISE) }),
+    file("Renames a step", "--x--", one(CHALLENGE, { run })),
+    file("Renames a challenge", "-x---", one(PREDICTED, ada.tasks[CHALLENGE].answer)),
+    file("Too few moves", "--x--", one(CHALLENGE, { moves: ["isolate-3", "peek-3"] })),
+    file("Invents a move", "--x--", one(CHALLENGE, { moves: ["win"] })),
+    file("More moves", "--+--", one(CHALLENGE, { moves: ["read-1", "isolate-2", "write-1", "peek-2"] })),
+    file("Edits the set-up", "x----", edited((it) => (it.settings.nodes = 1))),
+    file("Lacks a command", "x----", edited((it) => it.actions.pop())),
+    file("Runs for days", "?----", edited((it) => (it.until = 1e15))),
+    file("Damaged run", "?----", one(STEP, { run: run.slice(0, 40) })),
+    file("Older and right", "+----", one(STEP, { run }, older)),
+    file("Older and wrong", "--?--", one(CHALLENGE, { moves: ["peek-3"] }, older)),
+    file("Loops", "----x", one(EXERCISE, { code: "export function increment() { for (;;); }" })),
+    file("Wrong code", "----x", one(EXERCISE, { code: WRONG })),
+    file("Wrong code, disguised", "----x", one(EXERCISE, { code: `// Mine.\n${WRONG.replaceAll("  ", "\t")}` })),
+    file("Uses the storage", "----x", one(EXERCISE, { code: `localStorage.graded = 1;\n${RIGHT}` })),
+    file(FORMULA, "+----", step),
+    file("<i>李 Zoë</i>", "+----", step),
+    file("Twice", "+----", step),
+    file("twice", "-----", {}),
+    file("Other link", "+----", step, { homework: `seed=1&task=${STEP}&homework=1` }),
+    { name: "progress.json", marks: "+----", text: progress("keys", "first-key") },
+    { name: "renamed.json", marks: "--?--", text: progress("challenges", "stale-read") },
+    { name: "cut.json", marks: "?????", text: text.slice(0, 300) },
+    { name: "newer.json", marks: "?????", text: '{"coracle_homework": 2}' },
+    { name: "other.json", marks: "?????", text: "[]" },
+    { name: "large.json", marks: "?????", text: text + " ".repeat(2 ** 23) },
+  ];
+}
+
+const marks = (page) => page.locator(".grades tbody tr").evaluateAll((rows) => {
+  const signs = { checked: "+", failed: "x", claimed: "c", "not checkable": "?", "not done": "-" };
+  const of = (row) => [...row.querySelectorAll("button b")].map((it) => signs[it.innerText]).join("");
+  return Object.fromEntries(rows.map((row) => [row.querySelector("bdi").innerText, of(row)]));
+});
+const row = (page, name) => page.locator("tr", { has: page.getByText(name, { exact: true }) });
+const cell = (page, name, place) => row(page, name).locator("button").nth(TASKS.indexOf(place));
+
+async function grade(page, link, students) {
+  const requests = [];
+  page.on("request", (request) => requests.push(request.url()));
+  await drop(page, Object.fromEntries(students.slice(0, 2).map(({ name, text }) => [name, text])));
+  await page.getByText("Enter your link above").first().waitFor();
+  // The first replay waits for its worker, so there is something to cancel.
+  await page.context().route("**/class-worker.js", () => {}, { times: 1 });
+  await enter(page, "The link that you gave", link);
+  await button(page, "Cancel").press("Enter");
+  await page.getByText("2 files. 10 answers not checked yet.").waitFor();
+  assert.equal((await marks(page))["Ada Lovelace"], "ccccc");
+  await page.context().unrouteAll();
+  await drop(page, Object.fromEntries(students.map(({ name, text }) => [name, text])));
+  await button(page, "Continue the replays").press("Enter");
+  await page.getByText("30 files. 6 answers not checked yet.").waitFor();
+  assert.equal((await marks(page))["Ada Lovelace"], "++++c");
+  assert.deepEqual(requests.filter((it) => /interpreter|checker/.test(it)), []);
+  await isClear(page, "grade");
+  await button(page, "Run the students' code").press("Enter");
+  await page.getByText("30 files. The table is complete.").waitFor();
+}
+
+test("thirty files of homework give the right table", async (t) => {
+  const teacher = await openClass(await browser(t, { realTime: true }), `#set&seed=7&task=${STEP}&homework=1`);
+  await teacher.getByLabel("Title").fill("Week 3 & 4");
+  for (const place of TASKS.slice(1)) await tick(teacher, place);
+  await teacher.reload();
+  await teacher.getByRole("link", { name: "Get a stale read" }).waitFor();
+  await isClear(teacher, "set");
+  const link = await teacher.getByLabel("Link for students").inputValue();
+
+  const student = await openClass(await browser(t, { reducedMotion: "reduce", viewport: LAPTOP }), new URL(link).hash);
+  await enter(student, "Your name", "Ada Lovelace");
+  await doHomework(student);
+  await student.locator(".tasks[aria-busy=false]").waitFor();
+  assert.match(await student.locator("main").innerText(), /Ada Lovelace: 5 of 5 solved/);
+  await isClear(student, "sheet");
+  const file = await saved(student, "Save the file to hand in");
+  await button(student, "Use another name").click();
+  await enter(student, "Your name", "Grace");
+  await student.getByText("Grace: 0 of 5 solved").waitFor();
+
+  const students = classOf(file);
+  await teacher.getByRole("navigation").getByText("Grade").click();
+  await teacher.getByText("Drop the students' files").waitFor();
+  await grade(teacher, link, students);
+  assert.deepEqual(await marks(teacher), Object.fromEntries(students.map((it) => [it.name, it.marks])));
+  assert.equal(await teacher.evaluate(() => localStorage.graded ?? localStorage["coracle-lessons"]), undefined);
+  assert.match(await row(teacher, "Ada Lovelace").innerText(), /2 moves.*predicted wrong.*3 moves.*equal code/s);
+  assert.match(await row(teacher, "twice").innerText(), /same name/);
+  assert.match(await row(teacher, "Other link").innerText(), /another link/);
+  await cell(teacher, "Wrong code", EXERCISE).press("Enter");
+  assert.match(await teacher.getByRole("dialog").innerText(), /comments: Wrong code, Wrong code, disguised\./);
+  assert.deepEqual(await violations(teacher), []);
+  await teacher.keyboard.press("Escape");
+
+  const lines = (await saved(teacher, "Save as CSV")).trimEnd().split("\r\n");
+  const line = (start) => lines.find((it) => it.startsWith(`"${start}`));
+  assert.equal(lines.length, 31);
+  assert.match(line("Ada"), /"","5","checked","","2",.*"checked","wrong",.*"checked","","3",/);
+  assert.match(line("'="), /^("'=HYPERLINK\(""#a"",""b""\)",){2}"","1"/);
+  assert.match(line("Loops"), /"failed".*without end/);
+
+  // A click permits only the code that the table has at that moment.
+  await drop(teacher, { late: students.find((it) => it.name === "Loops").text.replace("(;;)", "(;1;)") });
+  await teacher.getByText("31 files. 1 answer not checked yet.").waitFor();
+
+  // The student continues in another browser.
+  await teacher.goto(link);
+  await teacher.getByLabel("Continue from").setInputFiles({ name: "a", mimeType: "text/plain", buffer: Buffer.from(file) });
+  await teacher.getByText("Ada Lovelace: 5 of 5 solved").waitFor();
+  assert.equal(await saved(teacher, "Save the file to hand in"), file);
+  await teacher.goto(link.slice(0, -15));
+  await teacher.getByText("This link is incomplete").waitFor();
+});
+
+test("a teacher's own lesson is loaded for a link, and never for a student's file", async (t) => {
+  const lesson = await readFile(new URL("../../www/lessons/en/01-keys.md", import.meta.url));
+  let requests = 0;
+  const site = createServer((_, response) => {
+    requests += 1;
+    response.writeHead(200, { "access-control-allow-origin": "*" }).end(lesson);
+  });
+  await new Promise((listening) => site.listen(0, "127.0.0.1", listening));
+  t.after(() => site.close());
+  const address = `http://127.0.0.1:${site.address().port}/own.md`;
+  const page = await openClass(await browser(t), "#grade");
+  await drop(page, { own: JSON.stringify({ coracle_progress: 1, steps: [{ lesson: address, step: "first-key" }] }) });
+  await page.getByText("The table is complete").waitFor();
+  assert.deepEqual([await marks(page), requests], [{ own: "?" }, 0]);
+
+  await page.getByRole("link", { name: "Set homework" }).click();
+  await enter(page, "Address of your own lesson", address);
+  await tick(page, `${address}/first-key`);
+  await page.getByRole("link", { name: "Open as a student" }).click();
+  await enter(page, "Your name", "Ada");
+  await doTask(page, `${address}/first-key`, () => solveAlone(page, stepAt(STEP)));
+  await page.getByText("Ada: 1 of 1 solved").waitFor();
+});
