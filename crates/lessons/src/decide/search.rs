@@ -190,7 +190,7 @@ impl Search {
             Some("false" | "conflict" | "higher_vote") => Decision::No,
             _ => return Ok(None),
         };
-        let run = self.local.link(Some(flight.arrives - QUIET))?;
+        let run = self.local.link(Some(flight.arrives - 1))?;
         Ok(Some(Case { situation, decision, refusal, after, run }))
     }
 }
