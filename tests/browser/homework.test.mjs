@@ -59,6 +59,11 @@ async function doHomework(page) {
     await state(page, "done").waitFor();
   });
   await doTask(page, INCIDENT, async () => {
+    // The address cannot change her variant.
+    await page.evaluate(() => history.replaceState(null, "", `${location.hash}&seed=12`));
+    await page.reload();
+    await ready(page);
+    await prepared(page, "sixth");
     const [{ to }] = (await lab(page).state()).links;
     await id(page, "terminal-input").fill(`firewall node${to} --flush`);
     await page.keyboard.press("Enter");
@@ -171,6 +176,10 @@ test("thirty files of homework give the right table", async (t) => {
   await button(student, "Use another name").click();
   await enter(student, "Your name", "Grace");
   await student.getByText("Grace: 0 of 5 solved").waitFor();
+  // She gets neither Ada's code nor her "Solved".
+  assert.deepEqual(JSON.parse(await saved(student, "Save the file to hand in")).tasks, {});
+  await student.locator('.tasks a[href$="step=counter"]').press("Enter");
+  await state(student, "ready").waitFor();
 
   const students = classOf(file);
   await teacher.getByRole("navigation").getByText("Grade").click();
@@ -202,8 +211,25 @@ test("thirty files of homework give the right table", async (t) => {
   await teacher.getByLabel("Continue from").setInputFiles({ name: "a", mimeType: "text/plain", buffer: Buffer.from(file) });
   await teacher.getByText("Ada Lovelace: 5 of 5 solved").waitFor();
   assert.equal(await saved(teacher, "Save the file to hand in"), file);
+  await teacher.getByRole("link", { name: "For the teacher" }).click();
+  await teacher.getByRole("link", { name: "Change this homework" }).click();
+  assert.equal(await teacher.getByLabel("Link for students").inputValue(), link);
   await teacher.goto(link.slice(0, -15));
   await teacher.getByText("This link is incomplete").waitFor();
+});
+
+test("the code in a file replaces a draft if the student agrees", async (t) => {
+  const homework = `seed=1&task=${EXERCISE}&homework=1`;
+  const page = await openClass(await browser(t), `#${homework}`);
+  page.on("dialog", (dialog) => dialog.accept());
+  // Both names are one student, and show which file the page has read.
+  for (const [name, code] of [["Ada", "// Monday"], ["ADA", "// Tuesday"]]) {
+    const tasks = { [EXERCISE]: { answer: { code } } };
+    const buffer = Buffer.from(JSON.stringify({ coracle_homework: 1, name, homework, tasks }));
+    await page.getByLabel("Continue from").setInputFiles({ name, mimeType: "text/plain", buffer });
+    await page.getByText(`${name}: 0 of 1 solved.`, { exact: true }).waitFor();
+    assert.equal(JSON.parse(await saved(page, "Save the file to hand in")).tasks[EXERCISE].answer.code, code);
+  }
 });
 
 test("a teacher's own lesson is loaded for a link, and never for a student's file", async (t) => {

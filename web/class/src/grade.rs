@@ -10,7 +10,7 @@ use coracle_web::dom::{self, address};
 use coracle_web::words::{grading as words, homework};
 use yew::prelude::*;
 
-use crate::app::GRADE;
+use crate::app::{GRADE, SET};
 use crate::checks::{Checks, Permit, Places, use_checks, use_columns};
 use crate::inputs::{Ask, FILES_MAX, file_button, on_drop};
 use crate::marks::{self, Selected};
@@ -106,6 +106,9 @@ pub(crate) fn Grade(props: &Props) -> Html {
     html! {
         <>
             <h2>{ words::GRADE }{ set.map(|set| format!(": {}", homework::title(set))) }</h2>
+            if let Some(set) = set.filter(|_| table.rows.is_empty()) {
+                <p><a href={format!("{SET}&{}", set.write())}>{ homework::CHANGE }</a></p>
+            }
             if set.is_none() {
                 <Ask label={words::LINK} button={words::USE_LINK}
                     onsubmit={change.reform(open_link)} />

@@ -66,7 +66,7 @@ pub(crate) fn Sheet(Props { homework }: &Props) -> Html {
     }
 }
 
-/// Stores the work of a file, except where this browser has a solution or code. Returns its name.
+/// Stores the work of a file, except where this browser has a solution. Returns its name.
 fn resume(homework: &Homework, file: File) -> Result<String, &'static str> {
     let saved = file.content.map_err(grading::unreadable)?;
     let link = Homework::read(&saved.homework.unwrap_or_default());
@@ -76,13 +76,22 @@ fn resume(homework: &Homework, file: File) -> Result<String, &'static str> {
     let student = homework.student(&saved.name);
     for (place, work) in saved.tasks.iter().filter(|(place, _)| homework.tasks.contains(place)) {
         let is_solved = class::stored_work(student, place).is_some_and(|own| own.solved);
-        let code = work.code().filter(|_| class::stored_code(place).is_none());
+        let draft = class::code_place(student, place);
+        let code = work.code().filter(|code| match class::stored_code(&draft) {
+            // Only the student knows which of two drafts is newer.
+            Some(own) => !is_solved && own != *code && confirms(&words::replace_code(place)),
+            None => true,
+        });
         let is_stored = is_solved || class::store_work(student, place, work);
-        if !is_stored || code.is_some_and(|code| !class::store_code(place, code)) {
+        if !is_stored || code.is_some_and(|code| !class::store_code(&draft, code)) {
             return Err(words::NOT_STORED);
         }
     }
     Ok(saved.name)
+}
+
+fn confirms(question: &str) -> bool {
+    dom::window().confirm_with_message(question).unwrap_or(false)
 }
 
 /// The stored work. An exercise that has not passed is handed in with its latest code.
@@ -90,7 +99,8 @@ fn collect(homework: &Homework, name: &str) -> HandIn {
     let task = |place: &String| {
         let stored = class::stored_work(homework.student(name), place);
         let is_solved = stored.as_ref().is_some_and(|work| work.solved);
-        let work = match class::stored_code(place).filter(|_| !is_solved).map(Evidence::Code) {
+        let draft = class::code_place(homework.student(name), place);
+        let work = match class::stored_code(&draft).filter(|_| !is_solved).map(Evidence::Code) {
             None => stored?,
             answer => Work { answer, release: dom::release(), ..Work::default() },
         };

@@ -3,6 +3,7 @@
 use coracle_lessons::homework::file::Evidence;
 use yew::prelude::*;
 
+use super::homework;
 use super::lesson::{End, Props, check_link, hints};
 use super::pane::MoreBelow;
 use super::record::Solved;
@@ -19,6 +20,12 @@ pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
     let is_done = use_slice(open.place(), |state, place| {
         state.classroom.done.iter().any(|solved| solved.place == *place)
     });
+    // In homework, only this student's solution counts.
+    let student = homework::student();
+    let is_done = student.map_or(is_done, |student| {
+        homework::stored_work(student, &open.place()).is_some_and(|work| work.solved)
+    });
+    let update = use_force_update();
     // A solved exercise opens at its beginning, like any other.
     let was_done = *use_state(|| is_done);
     use_effect_with((open.hints, is_done), move |&(hints, is_done)| {
@@ -34,6 +41,7 @@ pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
             visitor.note_homework(&open, Some(Evidence::Code(code)));
             visitor.keep(vec![Solved::new(&open.place(), "")]);
             dom::tell_frame(&open.name, &open.step().id);
+            update.force_update();
         })
     };
     let lesson = &open.lesson;
@@ -41,7 +49,7 @@ pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
     // A lesson from a file has no name.
     let place = match open.name.is_empty() {
         true => format!("file {}/{}", lesson.title, step.id),
-        false => open.place(),
+        false => student.map_or_else(|| open.place(), |it| homework::code_place(it, &open.place())),
     };
     html! {
         <div class="exercise">

@@ -28,6 +28,11 @@ pub fn laboratory(student: Student) -> String {
     format!("./{QUERY}{}", student.0)
 }
 
+/// The place under which the editor stores this student's code.
+pub fn code_place(student: Student, place: &str) -> String {
+    format!("{} {place}", student.0)
+}
+
 pub fn stored_work(student: Student, place: &str) -> Option<Work> {
     serde_json::from_str(&dom::stored(&key(student, place))?).ok()
 }

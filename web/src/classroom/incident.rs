@@ -18,7 +18,7 @@ use crate::words::{classroom, incident as words, pictures};
 const LINES: usize = 3;
 const LINE_MAX: usize = 120;
 
-/// The seed of an attempt: that of a linked run, that in the address, the student's in homework,
+/// The seed of an attempt: that of a linked run, the student's in homework, that in the address,
 /// or a random one.
 pub(super) fn seed(open: &Open, run: Option<&str>) -> u64 {
     if let Some(run) = run {
@@ -28,7 +28,7 @@ pub(super) fn seed(open: &Open, run: Option<&str>) -> u64 {
     }
     let fragment = dom::address::fragment();
     let given = fragment.split('&').find_map(|part| part.strip_prefix("seed=")?.parse().ok());
-    let given = given.or_else(|| Some(super::homework::student()?.variant(&open.place())));
+    let given = super::homework::student().map(|it| it.variant(&open.place())).or(given);
     given.unwrap_or_else(|| 1 + (js_sys::Math::random() * VARIANTS as f64) as u64)
 }
 

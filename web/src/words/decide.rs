@@ -189,6 +189,10 @@ fn vote_reason(situation: &Situation, theirs: Entry) -> String {
     match situation.rule() {
         Rule::HasVoted => format!("You have one vote in term {term}, and have given it already."),
         Rule::OlderLastTerm | Rule::ShorterLog => format!("{logs} Yours is more up to date."),
+        _ if term > situation.node.term => format!(
+            "The higher term {term} makes you a follower with a new vote (rules for all servers). \
+             {logs} So its log is at least as up to date as yours."
+        ),
         _ => format!(
             "You have voted for no other node in term {term}. {logs} So its log is at least as up \
              to date as yours."

@@ -18,6 +18,7 @@ pub const COPY: &str = "Copy the link";
 pub const COPIED: &str = "The link is copied.";
 pub const NOT_COPIED: &str = "The browser does not permit copying. Select the link, and copy it.";
 pub const PREVIEW: &str = "Open as a student";
+pub const CHANGE: &str = "Change this homework";
 pub const OWN_LESSON: &str = "Address of your own lesson";
 pub const ADD: &str = "Add";
 
@@ -55,6 +56,10 @@ pub fn chosen(count: usize) -> String {
 
 pub fn solved(name: &str, solved: usize, count: usize) -> String {
     format!("{name}: {solved} of {count} solved.")
+}
+
+pub fn replace_code(place: &str) -> String {
+    format!("This browser has other code for {place}. Replace it with the code in the file?")
 }
 
 pub fn kind(task: &Task) -> &'static str {
