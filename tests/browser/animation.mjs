@@ -62,7 +62,7 @@ async function record() {
 function encode(frames) {
   /** @type {(frame: Frame) => Uint8Array} */
   const pixels = ({ png }) => new Uint8Array(PNG.sync.read(png).data);
-  const samples = frames.filter((_, number) => number % 10 === 0).map(pixels);
+  const samples = frames.filter((_, number) => number % 3 === 0).map(pixels);
   const palette = quantize(new Uint8Array(Buffer.concat(samples)), SAME);
   const whole = Array.from({ length: SAME + 1 }, (_, index) => palette[index] ?? [0, 0, 0]);
   const gif = GIFEncoder();

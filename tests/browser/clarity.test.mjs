@@ -20,6 +20,7 @@ test("no step has overlapping labels, covered controls, or text under 12 px", as
       // The next step begins with the present window, which saves a change.
       for (const window of WINDOWS.reverse()) {
         await arrange(page, window);
+        await page.locator("space-time[aria-busy=true]").waitFor({ state: "detached" });
         problems.push(...(await clarity(page, `${window.width}-${name}`)));
       }
     }
