@@ -100,6 +100,7 @@ impl Reporter {
             slow_watchers: info.slow_watchers,
             leader_changes: info.leader_changes_seen,
             recent: self.slow.recorder.as_ref().map(|recorder| recorder.recent()),
+            callers: None,
             disk: Disk {
                 size: info.db_size,
                 size_in_use: info.db_size_in_use,

@@ -3,7 +3,7 @@
 use crate::raft::{Change, Role};
 use serde::{Deserialize, Serialize};
 
-use super::{Data, Recent, Who};
+use super::{Callers, Data, Recent, Who};
 
 /// Asks for the state of all members. It needs a user, like etcd's `Status`, and no leader. The
 /// response takes up to a second if a member does not answer.
@@ -88,6 +88,8 @@ pub struct Report {
     pub leader_changes: u64,
     /// `None` if the member keeps no history.
     pub recent: Option<Recent>,
+    /// `None` from a release before 0.4.0.
+    pub callers: Option<Callers>,
     pub disk: Disk,
     /// The latest requests that took longer than `--warning-unary-request-duration`, the newest
     /// first.

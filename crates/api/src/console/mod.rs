@@ -8,11 +8,12 @@
 //! header [`DEMO_MEMBER`], or else to one that works.
 //!
 //! The page is served by the binary that answers it, so these messages are not a stable API.
-//! Only [`Cluster`], [`Timeline`] and [`Clients`] also travel between releases.
+//! Only [`Cluster`], [`Timeline`], [`Clients`] and [`Callers`] also travel between releases.
 
 mod accounts;
 mod activity;
 mod bulk;
+mod callers;
 mod cluster;
 mod keys;
 mod past;
@@ -27,6 +28,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use self::accounts::*;
 pub use self::activity::*;
 pub use self::bulk::*;
+pub use self::callers::*;
 pub use self::cluster::*;
 pub use self::keys::*;
 pub use self::past::*;
@@ -63,6 +65,8 @@ routes! {
     "cluster" GetCluster => Cluster,
     "timeline" GetTimeline => Gathered<Timeline>,
     "clients" GetClients => Gathered<Clients>,
+    "callers" GetCallers => Gathered<Callers>,
+    "disconnect" Disconnect => Gathered<Disconnected>,
     "usage" GetUsage => Usage,
     "keys" ListKeys => KeyList,
     "key" GetKey => Option<KeyValue>,
