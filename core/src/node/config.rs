@@ -183,6 +183,11 @@ impl Limits {
 }
 
 impl NodeConfig {
+    /// How long a request may wait for the cluster, as in etcd.
+    pub fn request_timeout(&self) -> Duration {
+        Duration::from_secs(5) + self.election_timeout * 2
+    }
+
     /// The options of this member's backend.
     pub fn backend_options(&self) -> BackendOptions {
         BackendOptions {

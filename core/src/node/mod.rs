@@ -336,7 +336,7 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// How long a request may take before it is answered with a timeout (etcd: `ReqTimeout`).
     fn request_timeout(&self) -> Duration {
-        Duration::from_secs(5) + self.config.election_timeout * 2
+        self.config.request_timeout()
     }
 }
 

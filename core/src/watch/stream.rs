@@ -112,6 +112,11 @@ impl WatchStream {
         self.refuse(self.hub.history.current_revision(), reason);
     }
 
+    /// The number of its watchers.
+    pub fn watchers(&self) -> usize {
+        self.watchers.len()
+    }
+
     /// Whether so many replies are waiting that the caller should take some before it reads another
     /// request: a client that sends requests without reading must not fill the memory.
     pub fn is_backlogged(&self) -> bool {

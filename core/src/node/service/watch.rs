@@ -69,7 +69,7 @@ impl<R: AsyncRuntime> NodeWatch<R> {
         match &request.request_union {
             Some(RequestUnion::CreateRequest(create)) => match self.check_create(create) {
                 Ok(()) => self.stream.request(request),
-                Err(error) => self.stream.refuse_create(&go_text(&error)),
+                Err(error) => self.refuse_create(&error),
             },
             _ => self.stream.request(request),
         }
@@ -92,6 +92,16 @@ impl<R: AsyncRuntime> NodeWatch<R> {
         };
         let key = if request.key.is_empty() { &[0] } else { &request.key[..] };
         node.state.auth.check_read(&who, &KeyRange::new(key, &request.range_end))
+    }
+
+    /// Answers a request to create a watcher that the host does not pass on.
+    pub fn refuse_create(&mut self, error: &Error) {
+        self.stream.refuse_create(&go_text(error));
+    }
+
+    /// The number of its watchers.
+    pub fn watchers(&self) -> usize {
+        self.stream.watchers()
     }
 
     /// Whether the caller should take responses before it passes more requests.
