@@ -7,7 +7,7 @@
 use std::io;
 use std::sync::{Arc, LazyLock};
 
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The fewest descriptors that clients do not get (etcd: `reservedInternalFDNum`).
 const RESERVED: u64 = 150;
@@ -17,8 +17,11 @@ const MOST_RESERVED: u64 = 4096;
 const OPEN_MAX: u64 = 10_240;
 
 /// The places for connections of clients.
-pub(crate) static CLIENTS: LazyLock<Arc<Semaphore>> =
-    LazyLock::new(|| places(total().saturating_sub(reserved())));
+pub(crate) static CLIENTS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| places(client_places()));
+/// Further places, for addresses that have few connections.
+pub(crate) static NEWCOMERS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| places(newcomer_places()));
+/// The places that the console takes before those of the clients.
+pub(crate) static CONSOLE: LazyLock<Arc<Semaphore>> = LazyLock::new(|| places(reserved() / 18));
 /// The places for connections to `--listen-metrics-urls`, which answer when clients have to wait.
 pub(crate) static METRICS: LazyLock<Arc<Semaphore>> = LazyLock::new(|| places(reserved() / 8));
 /// The places for connections to the peer URLs that are not known to come from a member.
@@ -44,19 +47,39 @@ pub fn raise() -> io::Result<()> {
     Ok(())
 }
 
-fn total() -> u64 {
-    limit().map_or(u64::MAX, |limit| limit.rlim_cur)
+/// Waits for one of `places`.
+pub(crate) async fn take(places: &Arc<Semaphore>) -> OwnedSemaphorePermit {
+    places.clone().acquire_owned().await.expect("the places are never closed")
 }
 
-/// The descriptors that clients do not get. What [`METRICS`] and [`NAMELESS`] leave of them is for
+pub(crate) fn client_places() -> u64 {
+    total().saturating_sub(reserved())
+}
+
+fn newcomer_places() -> u64 {
+    reserved() / 12
+}
+
+/// The places of clients and newcomers that are taken.
+pub(crate) fn client_connections() -> u64 {
+    let free = CLIENTS.available_permits() + NEWCOMERS.available_permits();
+    client_places() + newcomer_places() - free as u64
+}
+
+/// The limit when it was first needed. The places do not follow later changes.
+fn total() -> u64 {
+    static TOTAL: LazyLock<u64> = LazyLock::new(|| limit().map_or(u64::MAX, |it| it.rlim_cur));
+    (*TOTAL).min(Semaphore::MAX_PERMITS as u64)
+}
+
+/// The descriptors that clients do not get. What the other kinds of places leave of them is for
 /// files, runtimes and connections between members.
 fn reserved() -> u64 {
     (total() / 7).clamp(RESERVED, MOST_RESERVED)
 }
 
 fn places(count: u64) -> Arc<Semaphore> {
-    let count = usize::try_from(count).unwrap_or(usize::MAX);
-    Arc::new(Semaphore::new(count.min(Semaphore::MAX_PERMITS)))
+    Arc::new(Semaphore::new(count as usize))
 }
 
 fn limit() -> io::Result<libc::rlimit> {

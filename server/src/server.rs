@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use coracle_api::console::CLUSTER_RPC;
+use coracle_api::console::{CALLERS_RPC, CLUSTER_RPC, DISCONNECT_RPC};
 use coracle_core::journal::Journal;
 use coracle_core::limits::GRPC_OVERHEAD_BYTES;
 use coracle_core::node::{Node, StartError, StopReason};
@@ -44,6 +44,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::activity::Sampling;
 use crate::announcements::{self, Served};
 use crate::backup;
+use crate::callers::{Callers, LimitsFile, Upkeep};
 use crate::config::Config;
 use crate::console::{self, Console, Reporter};
 pub use crate::discovery::DiscoveryError;
@@ -86,6 +87,8 @@ pub enum ServeError {
     Tracing(String),
     #[error("cannot serve the console: {0}")]
     Console(io::Error),
+    #[error("cannot use --limits-file: {0}")]
+    Limits(String),
     #[error("cannot use --backup-to: {0:#}")]
     Backup(anyhow::Error),
     #[error("a file is damaged, and the disk hangs; check the disk and start the member again")]
@@ -123,6 +126,7 @@ struct Restart {
     config: Config,
     disk: Arc<NativeDisk>,
     journal: Arc<Journal>,
+    limits: Option<Arc<LimitsFile>>,
 }
 
 /// A member that serves its clients and peers.
@@ -132,6 +136,7 @@ pub struct Server {
     fronts: [Front; 2],
     node: NodeThread,
     sampling: Option<Sampling>,
+    _upkeep: Upkeep,
     serving: watch::Sender<bool>,
     traces: Option<Arc<Traces>>,
     backup: Option<coracle_backup::writer::Threads>,
@@ -144,12 +149,16 @@ impl Server {
         announcements::starting(&config);
         // Bad flags are reported before the data directory is made.
         Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
+        let limits = config.limits_file.as_deref().map(LimitsFile::open).transpose();
+        let limits = limits.map_err(ServeError::Limits)?.map(Arc::new);
         let disk = open_disk(&config)?;
         let was_etcd = takeover::run(&config, &disk).await?;
         let is_new = find_cluster_if_new(&mut config, &disk).await?;
-        let server =
-            Server::start_or_repair(Restart { config, disk, journal: Arc::default() }, is_new)
-                .await?;
+        let server = Server::start_or_repair(
+            Restart { config, disk, journal: Arc::default(), limits },
+            is_new,
+        )
+        .await?;
         if was_etcd {
             let member = server.member.clone();
             server.node.handle.spawn(async move { member.check_after_takeover().await }.boxed());
@@ -187,7 +196,12 @@ impl Server {
         let max_concurrent_streams = config.max_concurrent_streams;
         let (clients, monitoring) = listen_for_clients(&config, &security, max_message_bytes)?;
         let listeners = listen_for_peers(&config, &security)?;
-        let reporter = Arc::new(Reporter::new(&config, &restart.disk, security.expiries));
+        let reporter = Arc::new(Reporter::new(
+            &config,
+            &restart.disk,
+            security.expiries,
+            restart.limits.clone(),
+        ));
         let dial = security.to_peers;
         let peers = Peers { listeners, dial, turn_away: is_new, reporter: reporter.clone() };
 
@@ -200,6 +214,7 @@ impl Server {
         let traces = traces.map_err(ServeError::Tracing)?.map(Arc::new);
         let (node, member, outlook) = NodeThread::start(restart.clone(), secrets, peers).await?;
         let sampling = Sampling::start(&reporter, &member, &config, &node.handle).await?;
+        let _upkeep = Upkeep::start(reporter.callers.clone(), &member)?;
         served.announce_peers();
         let backup = backup::start(&config, destination, &member, &node.handle);
         let backup = backup.map_err(ServeError::Backup)?;
@@ -215,6 +230,7 @@ impl Server {
         let mut pages = Pages::new(
             member.clone(),
             router.clone(),
+            reporter.callers.clone(),
             &http,
             gates,
             max_message_bytes,
@@ -240,7 +256,7 @@ impl Server {
         tracing::info!("ready to serve client requests");
         served.announce_clients();
         let fronts = [monitoring, clients];
-        Ok(Server { member, fronts, node, sampling, serving, traces, backup, restart })
+        Ok(Server { member, fronts, node, sampling, _upkeep, serving, traces, backup, restart })
     }
 
     /// Waits until the node stops by itself; returns the reason.
@@ -472,7 +488,7 @@ impl NodeThread {
 
 fn run_node(
     runtime: &Runtime,
-    Restart { config, disk, journal }: Restart,
+    Restart { config, disk, journal, .. }: Restart,
     secrets: Secrets,
     peers: Peers,
     stopping: CancellationToken,
@@ -626,11 +642,18 @@ impl Handler for Services {
         path: &str,
         call: Call,
     ) -> Result<BoxFuture<'static, ()>, (Call, Status)> {
-        // It is not in the router, whose methods are etcd's in the metrics and in reflection.
-        if path == CLUSTER_RPC {
-            return Ok(self.reporter.clone().answer_call(self.member.clone(), call).boxed());
+        // These are not in the router, whose methods are etcd's in the metrics and in reflection.
+        let reporter = || self.reporter.clone();
+        match path {
+            CLUSTER_RPC => Ok(reporter().answer_call(self.member.clone(), call).boxed()),
+            CALLERS_RPC => Ok(reporter().answer_callers(self.member.clone(), call).boxed()),
+            DISCONNECT_RPC => Ok(reporter().answer_disconnect(self.member.clone(), call).boxed()),
+            _ => self.router.route(path, call),
         }
-        self.router.route(path, call)
+    }
+
+    fn callers(&self) -> Option<&Arc<Callers>> {
+        Some(&self.reporter.callers)
     }
 
     async fn http(

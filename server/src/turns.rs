@@ -130,7 +130,7 @@ async fn deliver(inbox: Arc<Inbox>) {
 }
 
 /// Announces the inboxes that this thread has filled.
-fn announce() {
+pub(crate) fn announce() {
     let ended = TURN.with_borrow_mut(|turn| turn.as_mut().map(Turn::end));
     announce_all(ended.unwrap_or_default());
 }

@@ -24,7 +24,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_api::console::{
-    Clients, GetClients, GetTimeline, Recent, RoundTrip, Sample, Timeline, Who,
+    Clients, Disconnect, GetCallers, GetClients, GetTimeline, Recent, RoundTrip, Sample, Timeline,
+    Who,
 };
 use coracle_core::auth::Caller;
 use coracle_core::sync::Mutex;
@@ -53,6 +54,8 @@ pub(crate) enum Question {
     /// The answers are [`Recorded`].
     Timeline(GetTimeline),
     Clients(GetClients),
+    Callers(GetCallers),
+    Disconnect(Disconnect),
 }
 
 /// The report that an older release sends instead has this field too.

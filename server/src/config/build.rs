@@ -81,6 +81,9 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
         initial_cluster_fault,
         former_peers_wait: values.duration("former-peers-wait"),
         data_dir: data_dir.into(),
+        limits_file: Some(values.text("limits-file"))
+            .filter(|path| !path.is_empty())
+            .map(Into::into),
         wal_dir: Some(values.text("wal-dir")).filter(|path| !path.is_empty()).map(Into::into),
         listen_client_urls,
         listen_client_http_urls,

@@ -35,6 +35,7 @@ pub struct Config {
     pub backup: coracle_backup::writer::Options,
     pub backup_encoding: coracle_backup::encoding::Encoding,
     pub activity_history: bool,
+    pub limits_file: Option<PathBuf>,
     pub max_concurrent_streams: u32,
     pub keepalive: KeepaliveConfig,
     pub socket_reuse_port: bool,

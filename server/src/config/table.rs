@@ -59,6 +59,9 @@ pub(super) const FLAGS: &[Flag] = &[
         "How much a write may read and compare, and the memory of a read that sorts by value or \
          has several ranges, in bytes; 0: no limit. A memory limit below 2 GiB lowers the default \
          (not in etcd)."),
+    acts(Member, "limits-file", Text, "",
+        "Path to a YAML file with limits for users, certificates and addresses. Changes apply \
+         without a restart (not in etcd)."),
     acts(Member, "max-concurrent-streams", Unsigned32, "4294967295",
         "Maximum number of open streams of one connection."),
     flag(Member, "grpc-keepalive-min-time", Time, "5s", Acts)

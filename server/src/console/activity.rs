@@ -13,9 +13,11 @@ use coracle_core::key_range::KeyRange;
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 
+use super::callers::LISTED;
 use super::site::{Refusal, json};
 use super::{Console, Reporter};
 use crate::activity::{Progress, Question, Recorded, short_name};
+use crate::callers::Link;
 use crate::front::slow::SHOWN_KEY_BYTES;
 use crate::rpc::Member;
 
@@ -25,8 +27,13 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 const QUESTION_BYTES: usize = 8_192;
 
 impl Reporter {
-    /// The answer for an administrator.
-    pub(super) fn answer_question(&self, member: &Member, question: &[u8]) -> Bytes {
+    /// The answer for an administrator, who has asked through `link` if that is given.
+    pub(super) fn answer_question(
+        &self,
+        member: &Member,
+        question: &[u8],
+        link: Option<&Link>,
+    ) -> Bytes {
         match (serde_json::from_slice(question), &self.slow.recorder) {
             (Ok(Question::Progress), _) => {
                 json(&Progress { committed: member.progress().committed })
@@ -36,6 +43,12 @@ impl Reporter {
             }
             (Ok(Question::Clients(asked)), Some(it)) => {
                 json(&Recorded { recorded: Some(it.clients(member, &asked)) })
+            }
+            (Ok(Question::Callers(asked)), _) => {
+                json(&Recorded { recorded: Some(self.callers.list(&asked.who, LISTED)) })
+            }
+            (Ok(Question::Disconnect(asked)), _) => {
+                json(&Recorded { recorded: Some(self.callers.disconnect(&asked.who, link)) })
             }
             _ => json(&Recorded::<()> { recorded: None }),
         }
@@ -92,15 +105,28 @@ impl Console {
         by: &Caller,
         question: &Question,
     ) -> Result<Gathered<T>, Refusal> {
-        let listed = self.member.member_list(by, MemberListRequest { linearizable: false }).await?;
+        Ok(self.reporter.gather(&self.member, by, question, None).await?)
+    }
+}
+
+impl Reporter {
+    /// Asks all members.
+    pub(super) async fn gather<T: DeserializeOwned>(
+        &self,
+        member: &Member,
+        by: &Caller,
+        question: &Question,
+        link: Option<&Link>,
+    ) -> Result<Gathered<T>, Error> {
+        let listed = member.member_list(by, MemberListRequest { linearizable: false }).await?;
         let question = &json(question);
         if question.len() > QUESTION_BYTES {
-            return Err(Error::RequestTooLarge.into());
+            return Err(Error::RequestTooLarge);
         }
         let ask = |pb::Member { id, name, .. }| async move {
-            let answer = match id == self.member.member_id() {
-                true => Ok(Some(self.reporter.answer_question(&self.member, question))),
-                false => self.member.ask_host(id, question.clone(), ANSWER_LIMIT).await,
+            let answer = match id == member.member_id() {
+                true => Ok(Some(self.answer_question(member, question, link))),
+                false => member.ask_host(id, question.clone(), ANSWER_LIMIT).await,
             };
             let error = answer.as_ref().err().map(ToString::to_string);
             let read = |json: Bytes| serde_json::from_slice::<Recorded<T>>(&json).ok()?.recorded;
@@ -113,7 +139,7 @@ impl Console {
         };
         let mut members = join_all(listed.members.into_iter().map(ask)).await;
         members.sort_by_cached_key(|it| (it.name.is_empty(), it.name.clone()));
-        Ok(Gathered { now_ms: self.member.platform().unix_millis(), is_restricted: false, members })
+        Ok(Gathered { now_ms: member.platform().unix_millis(), is_restricted: false, members })
     }
 }
 

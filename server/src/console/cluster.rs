@@ -21,6 +21,7 @@ use super::activity::{own_name, redact_recent};
 use super::expiry::Expiries;
 use super::site::json;
 use crate::activity::Recorder;
+use crate::callers::{Callers, LimitsFile};
 use crate::config::Config;
 use crate::front::call::Call;
 use crate::front::slow::{SHOWN_KEY_BYTES, SlowLog};
@@ -35,16 +36,23 @@ const REPORT_LIMIT: Duration = Duration::from_millis(900);
 /// Makes this member's report. Every member has one, because another member may have the console.
 pub(crate) struct Reporter {
     pub(crate) slow: Arc<SlowLog>,
+    pub(crate) callers: Arc<Callers>,
     expiries: Expiries,
     heartbeat_ms: u32,
     election_ms: u32,
 }
 
 impl Reporter {
-    pub(crate) fn new(config: &Config, disk: &NativeDisk, expiries: Expiries) -> Reporter {
+    pub(crate) fn new(
+        config: &Config,
+        disk: &NativeDisk,
+        expiries: Expiries,
+        limits: Option<Arc<LimitsFile>>,
+    ) -> Reporter {
         let recorder = config.activity_history.then(|| Arc::new(Recorder::new(disk.long_syncs())));
         Reporter {
             slow: Arc::new(SlowLog::new(config.warning_unary_request_duration, recorder)),
+            callers: Arc::new(Callers::new(limits, config.node.request_timeout())),
             expiries,
             heartbeat_ms: config.node.heartbeat_interval.as_millis() as u32,
             election_ms: config.node.election_timeout.as_millis() as u32,
@@ -61,7 +69,7 @@ impl Reporter {
         let Some(Request::Report(asked)) = &request.request else { return None };
         let answer = || match asked.question.is_empty() {
             true => json(&self.report(member)),
-            false => self.answer_question(member, &asked.question),
+            false => self.answer_question(member, &asked.question, None),
         };
         member.others().contains(&from).then(|| PeerResponse::of(Response::Report(answer())))
     }
@@ -100,7 +108,7 @@ impl Reporter {
             slow_watchers: info.slow_watchers,
             leader_changes: info.leader_changes_seen,
             recent: self.slow.recorder.as_ref().map(|recorder| recorder.recent()),
-            callers: None,
+            callers: Some(self.callers.list(&Default::default(), super::callers::REPORTED)),
             disk: Disk {
                 size: info.db_size,
                 size_in_use: info.db_size_in_use,
@@ -207,6 +215,7 @@ fn shortened(mut change: Change) -> Change {
 /// Removes what a user without the role root cannot find out through the API.
 fn redact(report: &mut Report, rights: &Rights, user: &str) {
     report.recent.iter_mut().for_each(|recent| redact_recent(recent, user));
+    report.callers.iter_mut().for_each(|callers| super::callers::redact(callers, user));
     // The causes name the server's files.
     for entry in &mut report.self_healing {
         entry.text.truncate(entry.text.find(" because ").unwrap_or(usize::MAX));

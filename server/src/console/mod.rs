@@ -7,6 +7,7 @@
 mod accounts;
 mod activity;
 mod bulk;
+mod callers;
 mod cluster;
 pub(crate) mod expiry;
 mod keys;
@@ -20,9 +21,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_api::console::{
-    CompareKeys, Edit, EditKeys, Export, GetChanges, GetClients, GetCluster, GetDeletions,
-    GetHistory, GetKey, GetPast, GetSession, GetTimeline, GetUsage, ListAccounts, ListKeys,
-    ListLeases, LogIn, Manage, PlanUndo, Route, Search, Session, Token, Undo,
+    CompareKeys, Disconnect, Edit, EditKeys, Export, GetCallers, GetChanges, GetClients,
+    GetCluster, GetDeletions, GetHistory, GetKey, GetPast, GetSession, GetTimeline, GetUsage,
+    ListAccounts, ListKeys, ListLeases, LogIn, Manage, PlanUndo, Route, Search, Session, Token,
+    Undo,
 };
 use coracle_core::api::etcdserverpb::AuthenticateRequest;
 use coracle_core::auth::{Caller, Credentials, Identity};
@@ -105,7 +107,7 @@ impl Console {
         if (writes || VOTERS_ONLY.contains(&call.name.as_str())) && self.member.is_learner() {
             return Err(Error::NotSupportedForLearner.into());
         }
-        if writes && !self.settings.can_write {
+        if (writes || call.name == Disconnect::NAME) && !self.settings.can_write {
             let text = "this console is read-only; start the member with --console-write";
             return Err(Refusal::new(Code::PermissionDenied, text));
         }
@@ -118,6 +120,16 @@ impl Console {
             }
             GetTimeline::NAME => call.run(|request| self.timeline(by, request)).await,
             GetClients::NAME => call.run(|request| self.clients(by, request)).await,
+            GetCallers::NAME => {
+                call.run(|request| self.reporter.list_callers(&self.member, by, request).err_into())
+                    .await
+            }
+            Disconnect::NAME => {
+                call.run(|request| {
+                    self.reporter.disconnect(&self.member, by, request, None).err_into()
+                })
+                .await
+            }
             GetUsage::NAME => call.run(|request| self.usage(by, request)).await,
             ListKeys::NAME => call.run(|request| self.list_keys(by, request)).await,
             GetKey::NAME => call.run(|request| self.key(by, request)).await,

@@ -27,7 +27,8 @@ use coracle_core::platform::yield_now;
 use coracle_gateway::metrics::Counters;
 use coracle_http2::Head;
 use coracle_net::socket::Remote;
-use futures_util::TryFutureExt;
+use futures_util::future::Either;
+use futures_util::{FutureExt, TryFutureExt};
 use http::HeaderMap;
 use prost::Message;
 
@@ -40,8 +41,9 @@ use super::stream::ResponseStream;
 pub(crate) use super::wire::framed;
 use super::wire::{Inbound, Outbound, Responder};
 use crate::activity::Holder;
+use crate::callers::{Demand, Link, Pass, Session};
 use crate::platform::TurnRuntime;
-use crate::rpc::credentials;
+use crate::rpc::{credentials, token};
 use crate::traces::{CallTrace, Traced};
 
 /// The longest message that etcd sends, and that gRPC's clients accept, in bytes.
@@ -72,6 +74,8 @@ pub(crate) struct Call {
     messages: Messages,
     respond: Responder,
     pub(super) remote: Remote,
+    /// `None` in the proxy, whose calls take their turns at the members.
+    pub(crate) link: Option<Arc<Link>>,
     deadline: Option<Instant>,
     counters: Started,
     watched: Option<Watched>,
@@ -83,6 +87,7 @@ impl Call {
         messages: Messages,
         respond: ResponseStream,
         remote: Remote,
+        link: Option<Arc<Link>>,
         deadline: Option<Instant>,
     ) -> Call {
         Call {
@@ -90,6 +95,7 @@ impl Call {
             messages,
             respond: Responder::Http2(respond),
             remote,
+            link,
             deadline,
             counters: Started::default(),
             watched: None,
@@ -109,6 +115,7 @@ impl Call {
             messages: Messages::new(Inbound::Local(requests), max_message_bytes, None),
             respond: Responder::Local(mailbox),
             remote: Remote::default(),
+            link: None,
             deadline: None,
             counters: Started::default(),
             watched: None,
@@ -116,9 +123,19 @@ impl Call {
     }
 
     /// Sets the client of a call from within the process. Its certificate gives no rights.
-    pub(crate) fn of(mut self, remote: Remote) -> Call {
+    pub(crate) fn of(mut self, remote: Remote, link: Option<Arc<Link>>) -> Call {
         self.remote = remote;
+        self.link = link;
         self
+    }
+
+    /// The caller on this call's connection.
+    pub(crate) fn session(&self) -> impl Future<Output = Option<Arc<Session>>> + use<> {
+        let known = self.link.as_ref().and_then(|link| link.known_session(token(self)));
+        match self.link.as_ref().filter(|_| known.is_none()) {
+            Some(link) => Either::Left(link.clone().identify(credentials(self)).map(Some).boxed()),
+            None => Either::Right(std::future::ready(known)),
+        }
     }
 
     /// Records this call of the method `path`, and logs it if it is unary and slow.
@@ -161,7 +178,7 @@ impl Call {
     /// Answers a unary call: `handle` makes the reply to the request.
     pub(crate) fn unary<Q, A, F>(self, handle: impl FnOnce(Q) -> F) -> impl Future<Output = ()>
     where
-        Q: Message + Default,
+        Q: Message + Default + 'static,
         A: Message + 'static,
         F: Future<Output = Result<A, Error>>,
     {
@@ -171,18 +188,26 @@ impl Call {
     /// As [`Call::unary`], for a response that may be long.
     pub(crate) async fn respond_to<Q, A, F>(mut self, handle: impl FnOnce(Q) -> F)
     where
-        Q: Message + Default,
+        Q: Message + Default + 'static,
         A: Message + 'static,
         F: Future<Output = Result<Response<A, TurnRuntime>, Error>>,
     {
-        let request = match self.first_message().await.and_then(decode) {
+        let body = self.first_message().await;
+        let size = body.as_ref().map_or(0, Bytes::len);
+        let request: Q = match body.and_then(decode) {
             Ok(request) => request,
             Err(status) => return self.refuse(status),
         };
+        let session = self.session();
+        let mut pass = Pass::default();
         let waiting = CancelOnDrop(&self.counters);
         let result = {
             // Not passed to another function, because that would store the work twice.
-            let mut work = pin!(handle(request));
+            let mut work = pin!(async {
+                let demand = Demand::of(&request, size);
+                pass.enter(session.await, demand).await?;
+                pass.run(pin!(handle(request))).await
+            });
             let mut has_waited = false;
             poll_fn(|cx| {
                 // Checked before the work continues, so that an ended call cannot take a lock.
@@ -203,12 +228,18 @@ impl Call {
             .await
         };
         waiting.disarm();
-        if let Some(watched) = self.watched.take() {
+        if let Some(mut watched) = self.watched.take() {
+            watched.omit(pass.delay());
             watched.ended(&self, result.as_ref().and_then(|result| result.as_ref().ok()));
         }
         let Some(result) = result else {
             return self.counters.canceled();
         };
+        match &result {
+            Ok(Response::Whole(answer)) => pass.answered(answer, &|| answer.encoded_len()),
+            Ok(Response::Long(answer)) => pass.answered(&(), &|| answer.encoded_len()),
+            Err(_) => pass.failed(),
+        }
         match result {
             Ok(Response::Whole(answer)) => self.answer(&answer),
             // Boxed, so that the future of a short call stays small.
@@ -220,7 +251,7 @@ impl Call {
     /// As [`Call::respond_to`], with a span of its own for `handle`.
     pub(crate) fn traced<Q, A, F>(self, handle: impl FnOnce(Q) -> F) -> impl Future<Output = ()>
     where
-        Q: Message + Default + Traced,
+        Q: Message + Default + Traced + 'static,
         A: Message + 'static,
         F: Future<Output = Result<Response<A, TurnRuntime>, Error>>,
     {

@@ -18,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::body::{self, Session};
 use super::io::{Socket, flushing};
 use super::{Handler, Settings, limits, report_disconnected};
+use crate::callers::Link;
 
 /// Serves a connection until the client closes it, or the server stops.
 pub(super) async fn serve<H: Handler>(
@@ -26,12 +27,14 @@ pub(super) async fn serve<H: Handler>(
     handler: Arc<H>,
     settings: Settings,
     remote: Remote,
+    link: Option<Arc<Link>>,
     stopping: CancellationToken,
 ) {
     let next: Mutex<Option<(OnUpgrade, Session)>> = Mutex::default();
     let service = service_fn(|mut request: http::Request<Incoming>| {
         let (handler, settings, next) = (handler.clone(), settings.clone(), &next);
         request.extensions_mut().insert(remote.clone());
+        request.extensions_mut().insert(link.clone());
         async move {
             let upgrade = upgrade::on(&mut request);
             let (head, body) = request.into_parts();

@@ -40,6 +40,7 @@ use super::messages::Messages;
 use super::stream::{RequestStream, ResponseStream, Shared};
 use super::wire::Inbound;
 use super::{Handler, Plain, Settings, body, deadline, headers, limits, report_disconnected};
+use crate::callers::Link;
 
 type Calls = FuturesUnordered<BoxFuture<'static, ()>>;
 
@@ -56,6 +57,7 @@ pub(super) async fn serve<H: Handler>(
     handler: Arc<H>,
     settings: Settings,
     remote: Remote,
+    link: Option<Arc<Link>>,
     stopping: CancellationToken,
 ) {
     // etcd has no minimum time between pings where gRPC shares a TLS port with HTTP.
@@ -73,6 +75,7 @@ pub(super) async fn serve<H: Handler>(
         handler,
         settings,
         remote,
+        link,
     };
     let ended = {
         let mut stop = pin!(stopping.cancelled());
@@ -176,6 +179,7 @@ struct Driver<H> {
     handler: Arc<H>,
     settings: Settings,
     remote: Remote,
+    link: Option<Arc<Link>>,
 }
 
 impl<H: Handler> Driver<H> {
@@ -335,7 +339,8 @@ impl<H: Handler> Driver<H> {
         let remote = self.remote.clone();
         if !self.settings.grpc || !headers::is_grpc(&head) {
             match http_request(&head, remote) {
-                Some(request) => {
+                Some(mut request) => {
+                    request.extensions_mut().insert(self.link.clone());
                     let (handler, settings) = (self.handler.clone(), self.settings.clone());
                     let work = plain(handler, settings, request, body, respond);
                     self.calls.push(Box::pin(work));
@@ -351,7 +356,7 @@ impl<H: Handler> Driver<H> {
         let deadline = options.timeout.and_then(|timeout| now.checked_add(timeout));
         let gzip = options.gzip.then(|| Gzip::new(self.decompressed.clone()));
         let messages = Messages::new(Inbound::Http2(body), self.settings.max_message_bytes, gzip);
-        let call = Call::new(head.clone(), messages, respond, remote, deadline);
+        let call = Call::new(head.clone(), messages, respond, remote, self.link.clone(), deadline);
         let path = head.path().split(|byte| *byte == b'?').next().unwrap_or_default();
         match self.handler.grpc(&String::from_utf8_lossy(path), call) {
             Ok(mut work) => {

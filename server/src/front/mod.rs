@@ -26,12 +26,16 @@ mod limits;
 pub(crate) mod local;
 mod messages;
 pub(crate) mod metadata;
+mod parked;
+mod places;
+pub(crate) mod rounds;
 pub(crate) mod slow;
 mod stream;
 mod wire;
 
 use std::future::Future;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -45,7 +49,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncReadExt;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -53,8 +57,10 @@ use self::body::{Answer, RequestBody};
 use self::call::{Call, Status};
 pub(crate) use self::http2::unknown_method;
 use self::io::Socket;
+use self::places::{Entrance, Placed};
+use self::rounds::Control;
+use crate::callers::{Callers, Link};
 use crate::config::settings::KeepaliveConfig;
-use crate::descriptors;
 use crate::turns;
 
 /// Answers the calls.
@@ -73,6 +79,11 @@ pub(crate) trait Handler: Send + Sync + 'static {
         settings: Settings,
         request: http::Request<RequestBody>,
     ) -> impl Future<Output = Answer> + Send;
+
+    /// The table in which clients' connections are entered, if there is one.
+    fn callers(&self) -> Option<&Arc<Callers>> {
+        None
+    }
 }
 
 /// The settings for the connections of one listener.
@@ -90,6 +101,12 @@ pub(crate) struct Settings {
     pub(crate) max_message_bytes: usize,
     pub(crate) max_concurrent_streams: u32,
     pub(crate) keepalive: KeepaliveConfig,
+}
+
+impl Settings {
+    fn serves_clients(&self) -> bool {
+        matches!(self.http, Plain::Client | Plain::Nothing)
+    }
 }
 
 /// The plain HTTP pages of a listener.
@@ -161,8 +178,8 @@ impl Front {
     }
 }
 
-/// An accepted connection on its way to its thread, with its permit.
-type Handed = (Accepted, Settings, OwnedSemaphorePermit);
+/// An accepted connection on its way to its thread.
+type Handed = (Placed, Settings);
 
 /// Hands accepted sockets to the threads in turn. An error of `accept` (no file descriptors left, a
 /// client that is gone) does not end the loop.
@@ -176,25 +193,14 @@ async fn accept(
         Ok(listener) => listener,
         Err(error) => return tracing::error!(%error, "cannot watch a listening socket"),
     };
-    // Clients without a permit wait in the listener's backlog.
-    let places = match settings.http {
-        Plain::Metrics => &*descriptors::METRICS,
-        Plain::Client | Plain::Console | Plain::Nothing => &*descriptors::CLIENTS,
-    };
+    let mut entrance = Entrance::new(listener, settings.http);
     let mut next = 0;
     loop {
-        let accept_next = async {
-            // Accepts first, so that a listener without clients holds no place.
-            let stream = listener.accept().await?;
-            // The semaphore is never closed.
-            let place = places.clone().acquire_owned().await.map_err(std_io::Error::other)?;
-            Ok::<_, std_io::Error>((stream, place))
-        };
         let accepted = tokio::select! {
-            accepted = accept_next => accepted,
+            accepted = entrance.next() => accepted,
             () = stopping.cancelled() => return,
         };
-        let (stream, place) = match accepted {
+        let placed = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection; trying again");
@@ -204,7 +210,7 @@ async fn accept(
         };
         let queue = &queues[next % queues.len()];
         next = next.wrapping_add(1);
-        if queue.send((stream, settings.clone(), place)).await.is_err() {
+        if queue.send((placed, settings.clone())).await.is_err() {
             return;
         }
     }
@@ -217,15 +223,20 @@ async fn serve_accepted<H: Handler>(
     stopping: CancellationToken,
 ) {
     let connections = tokio_util::task::TaskTracker::new();
+    tokio::spawn(rounds::begin_rounds().boxed());
     loop {
         let next = tokio::select! {
             next = accepted.recv() => next,
             () = stopping.cancelled() => None,
         };
-        let Some((stream, settings, place)) = next else { break };
-        let connection = connection(stream, settings, handler.clone(), stopping.clone());
+        let Some((Placed { stream, place }, settings)) = next else { break };
+        let control = Arc::new(Control::new(place.address));
+        let connection =
+            connection(stream, settings, handler.clone(), control.clone(), stopping.clone())
+                .boxed();
         turns::spawn(connections.track_future(async move {
-            connection.await;
+            rounds::in_rounds(&control, pin!(control.closing.run_until_cancelled(connection)))
+                .await;
             drop(place);
         }));
     }
@@ -237,6 +248,7 @@ async fn connection<H: Handler>(
     accepted: Accepted,
     settings: Settings,
     handler: Arc<H>,
+    control: Arc<Control>,
     stopping: CancellationToken,
 ) {
     // Fails if the client is gone already.
@@ -245,14 +257,22 @@ async fn connection<H: Handler>(
         return;
     }
     let address = stream.remote_address();
+    let callers = handler.callers().filter(|_| settings.serves_clients());
+    let enter = |remote: &Remote| Some(Link::open(callers?, remote, control.clone()));
+    // A connection that stays silent counts for its address.
+    let mut link = enter(&Remote { address, ..Remote::default() });
     let opening = open(stream, settings.tls.as_deref(), settings.plain);
     let opened = in_time(limits::HANDSHAKE_DEADLINE, address, opening, &stopping).await;
     let Some(Opened { stream, remote, http2, replay }) = opened else { return };
+    if remote.common_name.is_some() {
+        drop(link);
+        link = enter(&remote);
+    }
     if http2 {
-        http2::serve(stream, replay, handler, settings, remote, stopping).await;
+        http2::serve(stream, replay, handler, settings, remote, link, stopping).await;
     } else if settings.http != Plain::Nothing {
         let socket = Socket::new(stream);
-        http1::serve(socket, replay, handler, settings, remote, stopping).await;
+        http1::serve(socket, replay, handler, settings, remote, link, stopping).await;
     } else {
         report_disconnected(address, "it does not use HTTP/2, and this port serves only gRPC");
     }

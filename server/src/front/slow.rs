@@ -92,6 +92,11 @@ impl Watched {
         }
     }
 
+    /// Leaves out the time for which a limit has delayed the call, which is no sign of trouble.
+    pub(super) fn omit(&mut self, delay: Duration) {
+        self.began += delay;
+    }
+
     pub(super) fn recorder(&self) -> Option<&Arc<Recorder>> {
         self.log.recorder.as_ref()
     }

@@ -26,6 +26,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use super::{JSON, content};
+use crate::callers::Link;
 use crate::front::body::{BrokenOff, RequestBody, ResponseBody, pieces, try_pieces, whole};
 use crate::front::call::{Status, framed};
 use crate::front::deadline::exceeded;
@@ -103,9 +104,10 @@ impl Gateway {
             Err(status) => return self.error(&status),
         };
         let remote = head.extensions.get::<Remote>().cloned().unwrap_or_default();
+        let link = head.extensions.get::<Option<Arc<Link>>>().cloned().flatten();
         let call =
             LocalCall::begin(metadata(&head.headers), requests, self.max_message_bytes, |call| {
-                self.router.route(method.rpc(), call.of(remote))
+                self.router.route(method.rpc(), call.of(remote, link))
             });
         let call = answers(call.with_turn(turn), deadline);
         if method.server_streams() {

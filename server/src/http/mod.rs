@@ -29,6 +29,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, request};
 
 use self::access::Access;
 use self::gateway::Gateway;
+use crate::callers::Callers;
 use crate::config::HttpConfig;
 use crate::config::gates::FeatureGates;
 use crate::console::Console;
@@ -40,6 +41,7 @@ use crate::rpc::{Member, Router};
 pub(crate) struct Pages {
     member: Arc<Member>,
     router: Arc<Router>,
+    callers: Arc<Callers>,
     access: Access,
     /// `None` without `--enable-grpc-gateway`.
     gateway: Option<Arc<Gateway>>,
@@ -56,6 +58,7 @@ impl Pages {
     pub(crate) fn new(
         member: Arc<Member>,
         router: Arc<Router>,
+        callers: Arc<Callers>,
         config: &HttpConfig,
         gates: FeatureGates,
         max_message_bytes: usize,
@@ -75,6 +78,7 @@ impl Pages {
             scrapes: AtomicU64::new(0),
             member,
             router,
+            callers,
         }
     }
 
@@ -123,6 +127,7 @@ impl Pages {
         metrics::Sources {
             member: &self.member,
             router: &self.router,
+            callers: &self.callers,
             health: &self.health,
             gates: &self.gates,
             extensive: self.extensive_metrics,

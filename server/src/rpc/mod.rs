@@ -24,9 +24,11 @@ use futures_util::future::BoxFuture;
 use tokio::sync::watch as watch_channel;
 use tokio::time::{MissedTickBehavior, interval};
 
+pub(crate) use self::health::is_health_check;
 use self::kv::{delete_range, put, range, txn};
 use self::streams::{lease_keep_alive, observe, range_stream, snapshot};
 use self::watch::watch;
+use crate::callers::{Demand, Pass, Session};
 use crate::front::call::{Abort, Call, Status};
 use crate::front::slow::SlowLog;
 use crate::front::unknown_method;
@@ -58,6 +60,8 @@ pub(crate) struct Context {
     watch_sends: Arc<WatchSends>,
     /// Whether the client wants an error from a member without a leader (W-06).
     requires_leader: bool,
+    /// The caller of a stream.
+    session: Option<Arc<Session>>,
 }
 
 /// A method of a kind in the table of RPCs. If a client resets a call, its future is dropped.
@@ -76,25 +80,32 @@ macro_rules! method {
         })
     };
     ($service:literal $name:literal server_stream $function:ident) => {
-        $crate::rpc::method!(@ $service $name "server_stream", |context, call| {
+        $crate::rpc::method!(@ $service $name "server_stream", |mut context, call| {
             Box::pin(async move {
                 let by = context.caller(&call);
+                let session = call.session();
                 let (mut requests, mut responses) = call.stream();
-                let ended = match requests.first().await {
-                    Ok(request) => $function(&context, by, request, &mut responses).await,
-                    Err(status) => Err(status.into()),
+                context.session = session.await;
+                let work = async {
+                    let request = requests.first().await?;
+                    responses.unless_gone(context.admit(&request)).await??;
+                    $function(&context, by, request, &mut responses).await
                 };
+                let ended = context.unless_disconnected(Box::pin(work)).await;
                 responses.finish(ended);
             })
         })
     };
     ($service:literal $name:literal bidi_stream $function:ident) => {
-        $crate::rpc::method!(@ $service $name "bidi_stream", |context, call| {
+        $crate::rpc::method!(@ $service $name "bidi_stream", |mut context, call| {
             Box::pin(async move {
                 // Authentication may be enabled while the stream is open.
                 let by = $crate::rpc::credentials(&call);
+                let session = call.session();
                 let (requests, mut responses) = call.stream();
-                let ended = $function(&context, by, requests, &mut responses).await;
+                context.session = session.await;
+                let work = $function(&context, by, requests, &mut responses);
+                let ended = context.unless_disconnected(Box::pin(work)).await;
                 responses.finish(ended);
             })
         })
@@ -199,6 +210,7 @@ impl Router {
             serving: self.serving.clone(),
             watch_sends: self.watch_sends.clone(),
             requires_leader,
+            session: None,
         };
         Ok((method.run)(context, call.watched(self.slow.clone(), method.path)))
     }
@@ -242,6 +254,32 @@ impl Context {
         match self.member.auth_enabled() {
             true => credentials(call),
             false => Caller::anonymous(),
+        }
+    }
+
+    /// Waits until the caller's limits allow the `request` of a stream.
+    async fn admit(&self, request: &(impl prost::Message + 'static)) -> Result<(), Error> {
+        let mut pass = Pass::default();
+        let demand = Demand::of(request, request.encoded_len());
+        pass.enter(self.session.clone(), demand).await?;
+        pass.answered(&(), &|| 0);
+        Ok(())
+    }
+
+    /// Waits until the caller's limits allow a stream to send `message`.
+    async fn pace(&self, message: &impl prost::Message) {
+        if let Some(session) = &self.session {
+            session.pace(|| message.encoded_len()).await;
+        }
+    }
+
+    async fn unless_disconnected(
+        &self,
+        work: BoxFuture<'_, Result<(), Abort>>,
+    ) -> Result<(), Abort> {
+        match &self.session {
+            Some(session) => session.unless_ended(work).await,
+            None => work.await,
         }
     }
 

@@ -1,6 +1,6 @@
 //! The streams of etcd's services, except watches. Each sends as fast as its client reads.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use coracle_core::api::etcdserverpb::{LeaseKeepAliveRequest, RangeRequest, SnapshotRequest};
 use coracle_core::api::v3electionpb::LeaderRequest;
@@ -9,6 +9,7 @@ use coracle_core::platform::yield_now;
 use prost::Message;
 
 use super::Context;
+use crate::callers::Watchers;
 use crate::front::call::{Abort, Requests, Responses};
 
 pub(super) async fn range_stream(
@@ -21,7 +22,9 @@ pub(super) async fn range_stream(
     let mut stream = responses.unless_gone(context.member.range_stream(&by, request)).await??;
     let took = began.elapsed();
     while let Some(piece) = stream.next() {
-        responses.send_when_ready(&piece?).await?;
+        let piece = piece?;
+        responses.unless_gone(context.pace(&piece)).await?;
+        responses.send_when_ready(&piece).await?;
         yield_now().await;
     }
     if let Some(holder) = &responses.holder {
@@ -38,7 +41,9 @@ pub(super) async fn snapshot(
 ) -> Result<(), Abort> {
     let mut snapshot = responses.unless_gone(context.member.snapshot(&by)).await??;
     while let Some(blob) = responses.unless_gone(snapshot.next()).await? {
-        responses.send_when_ready(&blob?).await?;
+        let blob = blob?;
+        responses.unless_gone(context.pace(&blob)).await?;
+        responses.send_when_ready(&blob).await?;
     }
     Ok(())
 }
@@ -50,6 +55,8 @@ pub(super) async fn observe(
     request: LeaderRequest,
     responses: &mut Responses,
 ) -> Result<(), Abort> {
+    let mut watchers = Watchers::new(context.session.clone());
+    watchers.add()?;
     let mut observer = context.member.observe(by, request);
     let leaders = async {
         loop {
@@ -73,6 +80,9 @@ pub(super) async fn lease_keep_alive(
             let response = responses.unless_gone(renewal).await??;
             if let Some(holder) = responses.holder.as_mut().filter(|_| response.ttl > 0) {
                 holder.renewed(response.id);
+            }
+            if let Some(session) = &context.session {
+                session.keep_open_for(Duration::from_secs(response.ttl.max(0) as u64));
             }
             responses.send_when_ready(&response).await?;
         }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{self, Poll};
 use std::time::{Duration, Instant};
 
+use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::{WatchRequest, WatchResponse};
 use coracle_core::auth::Caller;
 use coracle_core::meters::Distribution;
@@ -16,6 +17,7 @@ use prost::Message;
 
 use super::Context;
 use crate::activity::WatchHolder;
+use crate::callers::Watchers;
 use crate::front::call::{Abort, Requests, Responses};
 use crate::platform::TurnRuntime;
 
@@ -31,8 +33,15 @@ pub(super) async fn watch(
     let mut watch = context.member.watch(by).await;
     watch.respond_in_pieces();
     let holder = responses.holder.take().map(|holder| WatchHolder::new(*holder));
-    let mut stream =
-        Stream { requests, half_closed: false, watch, sends: context.watch_sends.clone(), holder };
+    let watchers = Watchers::new(context.session.clone());
+    let mut stream = Stream {
+        requests,
+        half_closed: false,
+        watch,
+        sends: context.watch_sends.clone(),
+        holder,
+        watchers,
+    };
     context.unless_leader_lost(poll_fn(|cx| stream.poll(responses, cx).map(Err))).await
 }
 
@@ -43,6 +52,7 @@ struct Stream {
     watch: NodeWatch<TurnRuntime>,
     sends: Arc<WatchSends>,
     holder: Option<WatchHolder>,
+    watchers: Watchers,
 }
 
 impl Stream {
@@ -52,7 +62,7 @@ impl Stream {
             match self.requests.poll_next(cx) {
                 Poll::Ready(Some(Ok(request))) => {
                     self.holder.iter_mut().for_each(|holder| holder.received(&request));
-                    self.watch.request(request);
+                    self.request(request);
                 }
                 Poll::Ready(Some(Err(status))) => return Poll::Ready(status.into()),
                 Poll::Ready(None) => self.half_closed = true,
@@ -85,12 +95,24 @@ impl Stream {
         Poll::Pending
     }
 
+    /// A watcher beyond the caller's limit is cancelled alone, because an error of the stream would
+    /// end all its watchers.
+    fn request(&mut self, request: WatchRequest) {
+        let creates = matches!(request.request_union, Some(RequestUnion::CreateRequest(_)));
+        if creates && let Err(error) = self.watchers.add() {
+            return self.watch.refuse_create(&error);
+        }
+        self.watch.request(request);
+        self.watchers.reduce_to(self.watch.watchers());
+    }
+
     fn wait(&self, is_for_client: bool) -> Poll<Abort> {
         self.holder.iter().for_each(|holder| holder.set_waiting(is_for_client));
         Poll::Pending
     }
 
     fn send(&mut self, responses: &mut Responses, response: &WatchResponse) {
+        self.watchers.reduce_to(self.watch.watchers());
         let start = Instant::now();
         match self.watch.unsent_bytes() {
             0 => responses.send(response),

@@ -15,7 +15,7 @@ pub(super) async fn run(error: &StartError, restart: &Restart) -> Result<bool, S
     if error.damage().is_none() {
         return Ok(false);
     }
-    let Restart { config, disk, journal } = restart.clone();
+    let Restart { config, disk, journal, .. } = restart.clone();
     let secrets = Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
     let ports = PeerPorts::bind(&config)?;
     let native = Arc::new(Native::new(disk, ports.transport.clone(), secrets, journal));

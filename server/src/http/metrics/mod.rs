@@ -11,6 +11,7 @@ use coracle_gateway::metrics::{self, Page, Time};
 use http::Response;
 
 pub(super) use self::process::{NANOS_PER_TICK, Process};
+use crate::callers::Callers;
 use crate::config::gates::FeatureGates;
 use crate::platform::Native;
 use crate::rpc::{Member, Router, WatchSends};
@@ -19,6 +20,7 @@ use crate::rpc::{Member, Router, WatchSends};
 pub(super) struct Sources<'a> {
     pub(super) member: &'a Member,
     pub(super) router: &'a Router,
+    pub(super) callers: &'a Callers,
     pub(super) health: &'a HealthCounters,
     pub(super) gates: &'a FeatureGates,
     /// `--metrics=extensive`
@@ -28,7 +30,7 @@ pub(super) struct Sources<'a> {
 }
 
 pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
-    let Sources { member, router, health, gates, extensive, scrapes } = *sources;
+    let Sources { member, router, callers, health, gates, extensive, scrapes } = *sources;
     let mut page = Page::new(Time::Runs);
     let traffic = Native::of(member).traffic();
     let shared = metrics::Sources {
@@ -43,6 +45,7 @@ pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
     metrics::write(&mut page, &shared);
     features(&mut page, gates);
     crate::backup::metrics(&mut page, member);
+    callers.metrics(&mut page);
     watch_sends(&mut page, router.watch_sends());
     process(&mut page, &Process::read());
     metrics::answer(page)

@@ -1,0 +1,118 @@
+//! Sorts requests by what they need, and finds those that no limit may delay.
+
+use std::any::Any;
+
+use bytes::Bytes;
+use coracle_core::api::etcdserverpb::request_op::Request;
+use coracle_core::api::{etcdserverpb as pb, v3electionpb as election, v3lockpb as lock};
+use coracle_core::apply::is_read_only;
+
+use crate::rpc::is_health_check;
+
+/// A request takes about as long as this many bytes of a large one.
+const REQUEST_COST: u64 = 2_048;
+/// A larger deletion or transaction is not taken for an unlock, in bytes.
+const LARGEST_UNLOCK: usize = 4_096;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Demand {
+    pub(super) kind: Kind,
+    pub(super) bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// A health check, or a question of the console.
+    #[default]
+    Monitoring,
+    Login,
+    Read,
+    /// A read of a range of keys.
+    List,
+    Write,
+    Grant,
+    Revoke {
+        lease: i64,
+    },
+    /// `Lock` and `Campaign`, which write and then wait for other clients.
+    Lock,
+    /// `Unlock` and `Resign`.
+    Unlock,
+    /// Deletes one key whose name ends with this number. If that is a lease, this is how etcd's
+    /// client libraries unlock and resign.
+    Deletion {
+        lease: i64,
+    },
+    Other,
+}
+
+impl Demand {
+    /// `bytes` is the size of the encoded `request`.
+    pub(crate) fn of(request: &dyn Any, bytes: usize) -> Demand {
+        let kind = match kind_of(request) {
+            Kind::Deletion { .. } if bytes > LARGEST_UNLOCK => Kind::Write,
+            kind => kind,
+        };
+        Demand { kind, bytes: bytes as u64 }
+    }
+
+    /// Its weight in a queue, in bytes.
+    pub(super) fn cost(self) -> u64 {
+        REQUEST_COST + self.bytes
+    }
+}
+
+fn kind_of(request: &dyn Any) -> Kind {
+    if request.is::<pb::PutRequest>() || request.is::<election::ProclaimRequest>() {
+        Kind::Write
+    } else if let Some(range) = request.downcast_ref::<pb::RangeRequest>() {
+        match (&range.key[..], &range.range_end[..]) {
+            // `etcdctl endpoint health` reads this key.
+            (b"health", []) => Kind::Monitoring,
+            (_, []) => Kind::Read,
+            _ => Kind::List,
+        }
+    } else if let Some(txn) = request.downcast_ref::<pb::TxnRequest>() {
+        match (&txn.success[..], &txn.failure[..]) {
+            ([pb::RequestOp { request: Some(Request::RequestDeleteRange(deletion)) }], []) => {
+                kind_of_deletion(deletion)
+            }
+            _ if is_read_only(txn) => Kind::List,
+            _ => Kind::Write,
+        }
+    } else if let Some(deletion) = request.downcast_ref() {
+        kind_of_deletion(deletion)
+    } else if request.is::<pb::LeaseGrantRequest>() {
+        Kind::Grant
+    } else if let Some(pb::LeaseRevokeRequest { id }) = request.downcast_ref() {
+        Kind::Revoke { lease: *id }
+    } else if request.is::<pb::AuthenticateRequest>() {
+        Kind::Login
+    } else if request.is::<lock::LockRequest>() || request.is::<election::CampaignRequest>() {
+        Kind::Lock
+    } else if request.is::<lock::UnlockRequest>() || request.is::<election::ResignRequest>() {
+        Kind::Unlock
+    } else if is_monitoring(request) {
+        Kind::Monitoring
+    } else {
+        Kind::Other
+    }
+}
+
+fn is_monitoring(request: &dyn Any) -> bool {
+    let is_for_console = request.is::<()>() || request.is::<Bytes>();
+    let alarm = request.downcast_ref::<pb::AlarmRequest>();
+    is_for_console
+        || is_health_check(request)
+        || request.is::<pb::StatusRequest>()
+        || alarm.is_some_and(|it| it.action() == pb::alarm_request::AlarmAction::Get)
+}
+
+fn kind_of_deletion(deletion: &pb::DeleteRangeRequest) -> Kind {
+    let name = deletion.key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
+    let lease = str::from_utf8(name).ok().and_then(|name| i64::from_str_radix(name, 16).ok());
+    match lease {
+        Some(lease) if deletion.range_end.is_empty() => Kind::Deletion { lease },
+        _ => Kind::Write,
+    }
+}

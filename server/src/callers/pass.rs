@@ -1,0 +1,330 @@
+//! The way of one call through its caller's limits and its lane.
+
+use std::any::Any;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Poll;
+use std::time::Duration;
+
+use coracle_core::api::etcdserverpb::LeaseGrantResponse;
+use coracle_core::error::{Code, Error};
+use futures_util::FutureExt;
+use tokio::time::{Instant, timeout_at};
+
+use super::account::{Counted, Effect};
+use super::budget::{Budget, Limit, Resource};
+use super::demand::Kind;
+use super::lane::{Ticket, Work};
+use super::link::EXCESS_GRACE;
+use super::{Demand, Session};
+
+/// How long a call waits for its rates. It is below etcdctl's timeout of 5 seconds, so that the
+/// client learns the reason.
+pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(3);
+/// The costs of the calls that may wait for one budget.
+const WAITING_BYTES: u64 = 32 << 20;
+
+#[derive(Default)]
+pub(crate) struct Pass {
+    session: Option<Arc<Session>>,
+    demand: Demand,
+    ticket: Option<Ticket>,
+    prepaid: Option<Prepaid>,
+    holds_lease: bool,
+    /// When it began to wait for a rate, and when it stopped.
+    delayed_at: Option<Instant>,
+    resumed_at: Option<Instant>,
+}
+
+/// What was charged for a response before its size was known.
+struct Prepaid {
+    budget: Arc<Budget>,
+    bytes: u64,
+}
+
+impl Pass {
+    /// Waits until the call may go to the node. Without a `session` it may at once.
+    pub(crate) async fn enter(
+        &mut self,
+        session: Option<Arc<Session>>,
+        demand: Demand,
+    ) -> Result<(), Error> {
+        let Some(session) = session else { return Ok(()) };
+        self.session = Some(session.clone());
+        self.demand = demand;
+        if let Some(budget) = session.account.budget()
+            && !self.pay_at_once(&session, budget)?
+        {
+            // Boxed, so that the future of a call that does not wait stays small.
+            let paid = session.unless_ended(self.pay(&session)).boxed().await;
+            self.resumed_at = Some(Instant::now());
+            paid?;
+        }
+        if demand.kind == Kind::Grant {
+            session.hold(Resource::Leases)?;
+            self.holds_lease = true;
+        }
+        let mut ticket = match demand.kind {
+            Kind::Monitoring | Kind::Read | Kind::List | Kind::Other => return Ok(()),
+            Kind::Login => Ticket::take(session, Work::Login, 1),
+            _ => Ticket::take(session, Work::Write, demand.cost()),
+        };
+        if ticket.must_wait() {
+            ticket.wait().boxed().await?;
+        }
+        match demand.kind {
+            Kind::Lock => ticket.abandon(),
+            _ => self.ticket = Some(ticket),
+        }
+        Ok(())
+    }
+
+    /// Returns false if the call has to wait, and has then charged nothing.
+    fn pay_at_once(&mut self, session: &Session, budget: Arc<Budget>) -> Result<bool, Error> {
+        if session.always_passes(self.demand.kind) {
+            session.keep_open_for(EXCESS_GRACE);
+            return Ok(true);
+        }
+        session.check_connection()?;
+        let is_report_only = budget.rule.is_report_only();
+        let has_queue = budget.waiting_bytes.load(Relaxed) > 0;
+        let longest = if is_report_only { LONGEST_WAIT.as_secs_f64() } else { 0.0 };
+        let expected = self.expected(&budget).map_or(0, |bytes| bytes.load(Relaxed));
+        let rates = || {
+            let limits = self.limits().iter();
+            limits.filter_map(|limit| Some((*limit, budget.rate(*limit)?)))
+        };
+        if has_queue {
+            return Ok(rates().next().is_none());
+        }
+        let mut delayed_by = None;
+        for (paid, (limit, rate)) in rates().enumerate() {
+            let wait = rate.take_within(longest, self.amount(limit, expected));
+            if wait > longest {
+                rates().take(paid).for_each(|(it, rate)| rate.charge(-self.amount(it, expected)));
+                if is_report_only {
+                    session.account.note(Effect::Refused, limit);
+                }
+                return Ok(is_report_only);
+            }
+            delayed_by = delayed_by.or((wait > 0.0).then_some(limit));
+        }
+        delayed_by.into_iter().for_each(|limit| session.account.note(Effect::Delayed, limit));
+        self.prepaid = Some(Prepaid { budget, bytes: expected });
+        Ok(true)
+    }
+
+    /// Waits for each rate in turn. If the caller's rule changes meanwhile, the new one applies.
+    async fn pay(&mut self, session: &Session) -> Result<(), Error> {
+        let account = &session.account;
+        let _waiting = Counted::add(&account.waiting, 1);
+        let deadline = Instant::now() + LONGEST_WAIT;
+        'rule: while let Some(budget) = account.budget().filter(|it| !it.rule.is_report_only()) {
+            let queued = Counted::add(&budget.waiting_bytes, self.demand.cost());
+            let estimate = self.expected(&budget);
+            let mut expected = 0;
+            let mut first = None;
+            for &limit in self.limits() {
+                let Some(rate) = budget.rate(limit) else { continue };
+                let request = self.amount(limit, 0);
+                let mut taken = std::pin::pin!(async {
+                    // Grants that wait for their own rate do not hold up other requests.
+                    if limit != Limit::LeaseRate && first.is_none() {
+                        first = Some(session.first.lock().await);
+                    }
+                    if limit == Limit::ByteRate {
+                        expected = estimate.map_or(0, |bytes| bytes.load(Relaxed));
+                    }
+                    rate.take(request + expected as f64, || session.has(&budget)).await
+                });
+                let taken = match taken.as_mut().now_or_never() {
+                    Some(taken) => taken,
+                    None if queued.before > WAITING_BYTES => return Err(session.refuse(limit)),
+                    None => {
+                        if self.delayed_at.replace(deadline - LONGEST_WAIT).is_none() {
+                            account.note(Effect::Delayed, budget.scarcest(limit));
+                        }
+                        let waited = timeout_at(deadline, taken).await;
+                        waited.map_err(|_| session.refuse(budget.scarcest(limit)))?
+                    }
+                };
+                if !taken {
+                    continue 'rule;
+                }
+            }
+            self.prepaid = Some(Prepaid { budget: budget.clone(), bytes: expected });
+            break;
+        }
+        Ok(())
+    }
+
+    fn limits(&self) -> &'static [Limit] {
+        match self.demand.kind {
+            Kind::Grant => &[Limit::LeaseRate, Limit::RequestRate, Limit::ByteRate],
+            _ => &[Limit::RequestRate, Limit::ByteRate],
+        }
+    }
+
+    fn amount(&self, limit: Limit, response_bytes: u64) -> f64 {
+        if limit == Limit::ByteRate { (self.demand.bytes + response_bytes) as f64 } else { 1.0 }
+    }
+
+    fn expected<'a>(&self, budget: &'a Budget) -> Option<&'a AtomicU64> {
+        match self.demand.kind {
+            Kind::List => Some(&budget.list_bytes),
+            Kind::Read => Some(&budget.read_bytes),
+            _ => None,
+        }
+    }
+
+    /// Runs the call's `work`. One that waits for a lock ends when its caller is disconnected.
+    pub(crate) fn run<T>(
+        &self,
+        mut work: Pin<&mut impl Future<Output = Result<T, Error>>>,
+    ) -> impl Future<Output = Result<T, Error>> {
+        let session = self.session.as_ref().filter(|_| self.demand.kind == Kind::Lock);
+        let mut ending = session.map(|session| Box::pin(session.ending.cancelled()));
+        poll_fn(move |cx| match ending.as_mut().map(|ending| ending.as_mut().poll(cx)) {
+            Some(Poll::Ready(())) => Poll::Ready(Err(disconnected())),
+            _ => work.as_mut().poll(cx),
+        })
+    }
+
+    /// How long a limit has made the call wait.
+    pub(crate) fn delay(&self) -> Duration {
+        let until = || self.resumed_at.unwrap_or_else(Instant::now);
+        self.delayed_at.map_or(Duration::ZERO, |since| until() - since)
+    }
+
+    pub(crate) fn failed(mut self) {
+        self.ticket = None;
+        self.settle(|| 0);
+    }
+
+    /// `size` returns that of the encoded `answer`.
+    pub(crate) fn answered(mut self, answer: &dyn Any, size: &dyn Fn() -> usize) {
+        self.ticket.take().iter_mut().for_each(|ticket| ticket.was_applied = true);
+        self.settle(size);
+        let Some(session) = &self.session else { return };
+        if let Kind::Revoke { lease } = self.demand.kind {
+            session.account.revoked(lease);
+        }
+        if let Some(LeaseGrantResponse { id, .. }) = answer.downcast_ref() {
+            self.holds_lease = false;
+            session.account.granted(*id);
+        }
+    }
+
+    fn settle(&self, size: impl FnOnce() -> usize) {
+        let Some(Prepaid { budget, bytes }) = &self.prepaid else { return };
+        let Some(rate) = budget.rate(Limit::ByteRate) else { return };
+        let size = size() as u64;
+        rate.charge(size as f64 - *bytes as f64);
+        if let Some(expected) = self.expected(budget).filter(|_| size > 0) {
+            expected.store(size, Relaxed);
+        }
+    }
+}
+
+impl Drop for Pass {
+    fn drop(&mut self) {
+        self.ticket.take().into_iter().for_each(Ticket::abandon);
+        if let Some(session) = self.session.as_ref().filter(|_| self.holds_lease) {
+            session.account.release(Resource::Leases, 1);
+        }
+    }
+}
+
+fn disconnected() -> Error {
+    Error::Other(Code::Unavailable, "an administrator has disconnected this caller".to_owned())
+}
+
+impl Session {
+    /// Runs `work` until the caller is disconnected.
+    pub(crate) async fn unless_ended<E: From<Error>>(
+        &self,
+        work: impl Future<Output = Result<(), E>>,
+    ) -> Result<(), E> {
+        tokio::select! {
+            biased;
+            () = self.ending.cancelled() => Err(disconnected().into()),
+            ended = work => ended,
+        }
+    }
+
+    /// Waits until a snapshot or a streamed range may send `bytes` more. It is never refused.
+    pub(crate) async fn pace(&self, bytes: impl FnOnce() -> usize) {
+        let Some(budget) = self.account.budget() else { return };
+        let Some(rate) = budget.rate(Limit::ByteRate) else { return };
+        if !budget.rule.is_report_only() {
+            rate.take(bytes() as f64, || self.has(&budget)).await;
+        } else if rate.take_within(0.0, bytes() as f64) > 0.0 {
+            self.account.note(Effect::Delayed, Limit::ByteRate);
+        }
+    }
+
+    fn has(&self, budget: &Arc<Budget>) -> bool {
+        self.account.budget().is_some_and(|own| Arc::ptr_eq(&own, budget))
+    }
+
+    fn always_passes(&self, kind: Kind) -> bool {
+        match kind {
+            Kind::Monitoring | Kind::Login | Kind::Revoke { .. } | Kind::Unlock => true,
+            Kind::Deletion { lease } => self.callers.member().is_some_and(|it| it.has_lease(lease)),
+            Kind::Read | Kind::List | Kind::Write | Kind::Grant | Kind::Lock | Kind::Other => false,
+        }
+    }
+
+    fn check_connection(&self) -> Result<(), Error> {
+        if self.is_within_limit() { Ok(()) } else { Err(self.refuse(Limit::Connections)) }
+    }
+
+    fn hold(&self, resource: Resource) -> Result<(), Error> {
+        if self.account.try_hold(resource) { Ok(()) } else { Err(self.refuse(resource.limit())) }
+    }
+
+    fn refuse(&self, limit: Limit) -> Error {
+        self.account.note(Effect::Refused, limit);
+        Error::RequestTooManyRequests
+    }
+}
+
+/// The watchers of one stream, which count for its caller until this is dropped.
+pub(crate) struct Watchers {
+    session: Option<Arc<Session>>,
+    count: u64,
+}
+
+impl Watchers {
+    pub(crate) fn new(session: Option<Arc<Session>>) -> Watchers {
+        Watchers { session, count: 0 }
+    }
+
+    pub(crate) fn add(&mut self) -> Result<(), Error> {
+        let Some(session) = &self.session else { return Ok(()) };
+        session.check_connection()?;
+        session.hold(Resource::Watchers)?;
+        session.watchers.fetch_add(1, Relaxed);
+        self.count += 1;
+        Ok(())
+    }
+
+    /// Gives back those that have ended, or that the node has not created.
+    pub(crate) fn reduce_to(&mut self, count: usize) {
+        let ended = self.count.saturating_sub(count as u64);
+        if let Some(session) = self.session.as_ref().filter(|_| ended > 0) {
+            session.account.release(Resource::Watchers, ended);
+            session.watchers.fetch_sub(ended, Relaxed);
+            self.count -= ended;
+        }
+    }
+}
+
+impl Drop for Watchers {
+    fn drop(&mut self) {
+        self.reduce_to(0);
+    }
+}

@@ -1,0 +1,226 @@
+//! Tests limits and lanes without a node. The rates are so low that time plays no part.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::atomic::Ordering::Relaxed;
+
+use coracle_api::console::{CallerState, Disconnected, Who};
+use coracle_core::api::etcdserverpb::LeaseGrantResponse;
+use coracle_core::error::Error;
+use coracle_net::socket::Remote;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+
+use super::demand::Kind;
+use super::lane::{Ticket, Work};
+use super::window::{SMALLEST, Window};
+use super::*;
+use crate::front::rounds::Control;
+
+fn with_rules(rules: &str) -> Arc<Callers> {
+    let callers = Arc::new(Callers::new(None, Duration::from_secs(600)));
+    change(&callers, rules);
+    callers
+}
+
+fn change(callers: &Callers, rules: &str) {
+    callers.apply(&rules::parse(&format!("limits: [{rules}]")).unwrap());
+}
+
+/// A connection from 127.0.0.0 plus `host`.
+fn connect(callers: &Arc<Callers>, host: u32) -> Arc<Link> {
+    let address = IpAddr::V4(Ipv4Addr::from_bits((127 << 24) + host));
+    let remote = Remote { address: Some((address, 1).into()), ..Remote::default() };
+    Link::open(callers, &remote, Arc::new(Control::new(Some(address))))
+}
+
+fn call(link: &Link, kind: Kind, bytes: u64) -> BoxFuture<'static, Result<Pass, Error>> {
+    let session = link.known_session(None);
+    Box::pin(async move {
+        let mut pass = Pass::default();
+        pass.enter(session, Demand { kind, bytes }).await.map(|()| pass)
+    })
+}
+
+#[derive(Debug, PartialEq)]
+enum Fate {
+    Passes,
+    Waits,
+    IsRefused,
+}
+
+fn fate(link: &Link, kind: Kind) -> Fate {
+    match call(link, kind, 10).now_or_never() {
+        Some(Ok(_)) => Fate::Passes,
+        None => Fate::Waits,
+        Some(Err(error)) => {
+            assert_eq!(error, Error::RequestTooManyRequests);
+            Fate::IsRefused
+        }
+    }
+}
+
+fn only_caller(callers: &Callers) -> CallerState {
+    let [only] = callers.list(&Who::default(), 9).callers.try_into().unwrap();
+    only
+}
+
+#[test]
+fn a_wrong_file_is_refused_with_its_line() {
+    for (line, cause) in [
+        ("    request-per-second: 5", "unknown field `request-per-second`"),
+        ("    requests-per-second: 0", "is not a number from"),
+        ("    requests-per-second: NaN", "is not a number from"),
+        ("    watchers:", "is not a whole number"),
+        ("    watchers: -1", "is not a whole number"),
+        ("    bytes-per-second: 5Mb", "is not a size"),
+        ("    address: 192.0.2.0/33", "is not an IP address"),
+        ("    address: '::ffff:192.0.2.1'", "write an IPv4 address"),
+        ("    certificate: ''", "is not a name"),
+        ("  - watchers: 5", "a rule needs"),
+        ("mode: dry", "unknown variant"),
+        ("\twatchers: 5", "tab"),
+    ] {
+        let error = rules::parse(&format!("limits:\n  - user: a\n{line}\n")).unwrap_err();
+        assert!(error.contains(cause) && error.contains("at line 3"), "{line}: {error}");
+    }
+    for cut in ["", "limits:\n", "mode: report\n", "limit"] {
+        assert!(rules::parse(cut).unwrap_err().contains("at line 1"), "{cut}");
+    }
+    let saved = "\u{feff}limits:\r\n- user: 007 # a comment\r\n  bytes-per-second: 1.5 MiB\r\n";
+    assert_eq!(rules::parse(saved).unwrap()[0].title(), "user 007");
+}
+
+#[test]
+fn the_manuals_file_is_valid() {
+    let page = include_str!("../../../docs/operations/limits.md");
+    let example = page.split("```").find_map(|block| block.strip_prefix("yaml")).unwrap();
+    assert_eq!(rules::parse(example).unwrap().len(), 3);
+}
+
+#[tokio::test]
+async fn the_first_rule_applies_and_its_callers_share_it_unless_it_is_per_caller() {
+    let callers = with_rules(
+        "{address: 127.0.0.1}, {address: 127.0.0.0/30, requests-per-second: 0.001}, \
+         {address: '*', per-caller: true, requests-per-second: 0.001}",
+    );
+    let fates = [1, 1, 2, 3, 8, 9, 9].map(|host| {
+        callers.tick(1);
+        fate(&connect(&callers, host), Kind::Read) == Fate::Passes
+    });
+    assert_eq!(fates, [true, true, true, false, true, true, false]);
+}
+
+#[tokio::test]
+async fn a_waiting_call_follows_a_new_rule_and_the_queue_has_a_bound() {
+    let callers = with_rules("{address: '*', bytes-per-second: 1}");
+    let link = connect(&callers, 1);
+    call(&link, Kind::List, 0).await.unwrap().answered(&(), &|| 1_000_000);
+    let mut waiting = call(&link, Kind::Write, 40 << 20);
+    assert!((&mut waiting).now_or_never().is_none(), "the response is charged");
+    assert_eq!(fate(&link, Kind::Write), Fate::IsRefused);
+    for kind in [Kind::Login, Kind::Unlock, Kind::Revoke { lease: 1 }, Kind::Monitoring] {
+        assert_eq!(fate(&link, kind), Fate::Passes);
+    }
+    change(&callers, "");
+    assert!(waiting.await.is_ok());
+}
+
+#[tokio::test]
+async fn a_report_delays_and_refuses_nothing() {
+    let rule =
+        "{address: '*', mode: report, requests-per-second: 0.001, connections: 0, leases: 0}";
+    let callers = with_rules(rule);
+    let link = connect(&callers, 1);
+    assert_eq!([fate(&link, Kind::Grant), fate(&link, Kind::Read)], [Fate::Passes, Fate::Passes]);
+    let counts = |effects: &budget::Effects| effects.refused.each_ref().map(|it| it.load(Relaxed));
+    assert_eq!(counts(&callers.totals.reported), [1, 0, 0, 1, 0, 1]);
+    assert_eq!(counts(&callers.totals.enforced), [0; 6]);
+}
+
+#[tokio::test]
+async fn a_lower_limit_ends_nothing_and_counts_what_exists() {
+    let callers = with_rules("");
+    let [first, second] = [1, 1].map(|host| connect(&callers, host));
+    let lease = LeaseGrantResponse { id: 5, ..Default::default() };
+    call(&first, Kind::Grant, 0).await.unwrap().answered(&lease, &|| 0);
+    change(&callers, "{address: '*', connections: 1, leases: 1}");
+    assert_eq!(fate(&second, Kind::Read), Fate::Passes);
+    assert_eq!(fate(&second, Kind::Grant), Fate::IsRefused);
+    let third = connect(&callers, 1);
+    assert_eq!(fate(&third, Kind::Read), Fate::IsRefused);
+    call(&third, Kind::Revoke { lease: 5 }, 0).await.unwrap().answered(&(), &|| 0);
+    assert_eq!(only_caller(&callers).connections, 3);
+    drop([first, second]);
+    assert_eq!(fate(&third, Kind::Grant), Fate::Passes);
+    assert_eq!(only_caller(&callers).connections, 1);
+}
+
+#[test]
+fn excess_connections_are_closed_unless_they_renew_a_lease() {
+    let callers = with_rules("{address: '*', connections: 1}");
+    let links = [1; 8].map(|host| connect(&callers, host));
+    links[1].known_session(None).unwrap().keep_open_for(Duration::from_secs(600));
+    callers.close_excess_connections(tokio::time::Instant::now() + link::EXCESS_GRACE);
+    let closed = links.map(|link| link.control.closing.is_cancelled());
+    assert_eq!(closed, [false, false, true, true, false, false, false, false]);
+}
+
+#[test]
+fn a_shared_connection_stays_open_for_its_other_users() {
+    let callers = with_rules("");
+    let [shared, own] = [1, 2].map(|host| connect(&callers, host));
+    let [alice, bob] = ["alice", "bob"].map(|name| shared.session_of(name.into(), name.into()));
+    own.session_of("alice".into(), "token".into());
+    let ended = callers.disconnect(&Who { user: "alice".into(), ..Who::default() }, None);
+    assert_eq!(ended, Disconnected { connections: 1, shared_connections: 1, watchers: 0 });
+    assert!(alice.ending.is_cancelled() && own.control.closing.is_cancelled());
+    assert!(!bob.ending.is_cancelled() && !shared.control.closing.is_cancelled());
+}
+
+#[tokio::test]
+async fn a_hundred_thousand_callers_leave_a_bounded_table() {
+    let callers = with_rules("{address: '*', per-caller: true, requests-per-second: 0.001}");
+    for host in 1..=100_000 {
+        assert_eq!(fate(&connect(&callers, host), Kind::Read), Fate::Passes);
+        if host % 10_000 == 0 {
+            callers.tick(1);
+            assert_eq!(callers.all_accounts().len(), upkeep::ABSENT_CALLERS);
+        }
+    }
+    assert!(callers.links.lock().is_empty());
+}
+
+#[tokio::test]
+async fn a_flood_of_writes_waits_and_other_writes_overtake_it() {
+    let callers = with_rules("");
+    let [flood, same_caller, other] = [1, 1, 2].map(|host| connect(&callers, host));
+    let take =
+        |link: &Link, cost| Ticket::take(link.known_session(None).unwrap(), Work::Write, cost);
+    let mut flooding = Vec::from_iter((0..100).map(|_| take(&flood, 1 << 20)));
+    let running = flooding.iter().filter(|ticket| !ticket.must_wait()).count();
+    assert_eq!((running as u64) << 20, Window::new().bytes);
+    assert!(!take(&other, 3_000).must_wait());
+    let mut small = take(&same_caller, 3_000);
+    assert!(small.wait().now_or_never().is_none());
+    flooding.remove(0);
+    assert_eq!(small.wait().now_or_never(), Some(Ok(())));
+    flooding.reverse();
+    drop(flooding);
+    assert!(!take(&flood, 1 << 30).must_wait(), "cancelled writes leave nothing behind");
+}
+
+#[test]
+fn the_window_fills_a_long_link_and_stays_small_on_a_short_one() {
+    // The cluster applies 100 MB a second.
+    let settled = |round_trip: Duration| {
+        let mut window = Window::new();
+        window.adjust(100, round_trip);
+        window.adjust(100, Duration::from_secs(5));
+        for _ in 0..20 {
+            window.adjust(window.bytes, round_trip.max(Duration::from_micros(window.bytes / 100)));
+        }
+        window.bytes
+    };
+    assert_eq!(settled(Duration::from_millis(1)), SMALLEST);
+    assert!((15_000_000..60_000_000).contains(&settled(Duration::from_millis(150))));
+}
