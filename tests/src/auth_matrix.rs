@@ -431,6 +431,14 @@ pub fn console_rows(address: &str) -> Vec<Row> {
         of(address, User, console::GetCluster::default()),
         of(address, User, console::GetTimeline::default()),
         of(address, User, console::GetClients::default()),
+        of(address, User, console::GetCallers::default()),
+        of(
+            address,
+            Admin,
+            console::Disconnect {
+                who: console::Who { user: text("absent"), ..Default::default() },
+            },
+        ),
         of(address, User, console::GetUsage::default()),
         of(address, User, console::ListKeys::default()),
         of(address, User, console::GetChanges::default()),

@@ -25,6 +25,7 @@ mod healing;
 mod http2;
 mod inspect;
 mod large_data;
+mod limits;
 mod lock_and_election;
 mod long;
 mod lost_folders;

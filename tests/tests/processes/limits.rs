@@ -1,0 +1,158 @@
+//! Tests `--limits-file`, the list of callers and the places for connections on real members.
+
+use std::fs;
+use std::net::{Ipv4Addr, SocketAddr};
+
+use anyhow::Result;
+use coracle_api::console::{Callers, Disconnect, GetCallers, Who};
+use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
+use coracle_core::api::etcdserverpb::*;
+use coracle_tests::auth_matrix::{self, delete, put, token_of, with_token};
+use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::console::Console;
+use coracle_tests::grpc::{KvClient, LeaseClient, WatchClient};
+use coracle_tests::http::HttpClient;
+use coracle_tests::wait::{DEADLINE, eventually_async};
+use futures_util::stream;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpSocket, TcpStream};
+use tonic::Code;
+use tonic::transport::Channel;
+
+use crate::console::start;
+
+const TOO_MANY: &str = "etcdserver: too many requests";
+
+async fn callers_when(console: &Console, condition: impl Fn(&Callers) -> bool) -> Result<Callers> {
+    eventually_async("the callers", async || {
+        let mut members = console.ask(&GetCallers::default()).await?.members;
+        Ok(members.remove(0).answer.filter(&condition))
+    })
+    .await
+}
+
+fn watch(key: &'static str) -> WatchRequest {
+    let create = WatchCreateRequest { key: key.into(), ..Default::default() };
+    WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+}
+
+#[tokio::test]
+async fn a_limit_refuses_before_the_write_and_lets_a_holder_keep_and_free_its_lock() -> Result<()> {
+    let file = tempfile::NamedTempFile::new()?;
+    fs::write(&file, "limits: []")?;
+    let flag = format!("--limits-file={}", file.path().display());
+    let (mut cluster, console, channel) = start(&[&flag]).await?;
+    let mut kv = KvClient::new(channel.clone());
+    let mut leases = LeaseClient::new(channel.clone());
+    leases.lease_grant(LeaseGrantRequest { ttl: 600, id: 0xab }).await?;
+
+    fs::write(&file, "limits: [{address: 127.0.0.0/8, requests-per-second: 0.001, watchers: 1}]")?;
+    callers_when(&console, |it| it.callers.iter().any(|it| !it.rule.is_empty())).await?;
+    kv.put(PutRequest { lease: 0xab, ..put("lock/ab") }).await?;
+    fs::write(&file, "limits:\n- address: nowhere\n")?;
+    let error = |callers: &Callers| callers.limits.clone()?.error;
+    let refused = callers_when(&console, |it| error(it).is_some()).await?;
+    assert!(error(&refused).unwrap().contains("at line 2"), "{refused:?}");
+
+    let mut http = HttpClient::new(&cluster.client_address(0));
+    let (grpc, json) = tokio::join!(kv.put(put("a")), http.post("/v3/kv/put", r#"{"key":"YQ=="}"#));
+    let status = grpc.unwrap_err();
+    assert_eq!((status.code(), status.message()), (Code::ResourceExhausted, TOO_MANY));
+    assert_eq!(json?.status, 429);
+
+    let watchers = stream::iter([watch("lock/ab"), watch("b")]);
+    let mut events = WatchClient::new(channel).watch(watchers).await?.into_inner();
+    assert!(!events.message().await?.unwrap().canceled);
+    let excess = events.message().await?.unwrap();
+    assert!(excess.created && excess.canceled && excess.cancel_reason.ends_with(TOO_MANY));
+
+    let renewal = leases.lease_keep_alive(stream::iter([LeaseKeepAliveRequest { id: 0xab }]));
+    assert_eq!(renewal.await?.into_inner().message().await?.unwrap().ttl, 600);
+    let unlocked = kv.delete_range(delete("lock/ab", "")).await?.into_inner();
+    assert_eq!(unlocked.header.unwrap().revision, 3, "the refused puts have written nothing");
+    assert_eq!(events.message().await?.unwrap().events.len(), 1);
+    leases.lease_revoke(LeaseRevokeRequest { id: 0xab }).await?;
+    assert_eq!(http.get("/health").await?.status, 200);
+    let metrics = http.get("/metrics").await?.text();
+    assert!(metrics.contains("coracle_limits_refused_total{limit=\"requests-per-second\"} 2"));
+    assert!(metrics.contains("\ncoracle_limits_file_valid 0"));
+
+    cluster.stop(0)?;
+    cluster.restart(0)?;
+    assert_eq!(cluster.wait_for_exit(0)?.code(), Some(1));
+    assert!(cluster.log(0).contains("cannot use --limits-file"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn root_ends_a_deleted_users_watches_at_another_member() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &["--bcrypt-cost=4"])?;
+    let console = Console::add_to(&mut cluster, 0, &["--console-write"])?;
+    let connect =
+        async |index| anyhow::Ok(Channel::from_shared(cluster.endpoint(index))?.connect().await?);
+    let first = connect(0).await?;
+    let shared = connect(1).await?;
+    // The member of the watchers then knows that authentication is enabled.
+    auth_matrix::prepare(&shared).await?;
+    let root = token_of("root", &first).await?;
+    let alice = token_of("alice", &first).await?;
+    let mut streams = Vec::new();
+    for (channel, token) in [(&shared, &root), (&shared, &alice), (&connect(1).await?, &alice)] {
+        let request = with_token(stream::iter([watch("a")]), token.clone());
+        let mut events = WatchClient::new(channel.clone()).watch(request).await?.into_inner();
+        assert!(!events.message().await?.unwrap().canceled);
+        streams.push(events);
+    }
+    let mut own =
+        console.with("authorization", alice.unwrap().to_str()?).ask(&GetCallers::default()).await?;
+    let [listed] = own.members.remove(1).answer.unwrap().callers.try_into().unwrap();
+    assert_eq!((listed.who.user.as_str(), listed.connections, listed.watchers), ("alice", 2, 2));
+
+    let deletion = with_token(AuthUserDeleteRequest { name: "alice".into() }, root.clone());
+    coracle_tests::grpc::AuthClient::new(first).user_delete(deletion).await?;
+    let console = console.with("authorization", root.as_ref().unwrap().to_str()?);
+    assert!(console.refusal(&Disconnect::default()).await?.contains("name a user"));
+    let who = Who { user: "alice".into(), ..Who::default() };
+    let ended = console.ask(&Disconnect { who }).await?.members.remove(1).answer.unwrap();
+    assert_eq!([ended.connections, ended.shared_connections, ended.watchers], [1, 1, 2]);
+    KvClient::new(shared).put(with_token(put("a"), root)).await?;
+    assert_eq!(streams[0].message().await?.unwrap().events.len(), 1);
+    assert_eq!(streams[1].message().await.unwrap_err().code(), Code::Unavailable);
+    assert!(streams[2].message().await.is_err());
+    Ok(())
+}
+
+async fn ask_from(host: u8, member: SocketAddr) -> Result<TcpStream> {
+    let socket = TcpSocket::new_v4()?;
+    socket.bind((Ipv4Addr::new(127, 0, 0, host), 0).into())?;
+    let mut stream = socket.connect(member).await?;
+    stream.write_all(b"GET /version HTTP/1.1\r\nHost: a\r\n\r\n").await?;
+    Ok(stream)
+}
+
+async fn expect_answer(mut stream: TcpStream) -> Result<()> {
+    let mut answer = [0; 12];
+    tokio::time::timeout(DEADLINE, stream.read_exact(&mut answer)).await??;
+    assert_eq!(&answer, b"HTTP/1.1 200");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_full_member_serves_its_console_and_newcomers_and_later_those_that_wait() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    cluster.wrap(&["sh", "-c", "ulimit -n 200 && exec \"$0\" \"$@\""]);
+    let console = Console::add_to(&mut cluster, 0, &[])?;
+    let member = cluster.client_address(0).parse()?;
+    let mut leaked = Vec::new();
+    for _ in 0..200 {
+        leaked.push(ask_from(7, member).await?);
+    }
+    expect_answer(ask_from(8, member).await?).await?;
+    let full =
+        callers_when(&console, |it| it.callers.iter().any(|it| it.connections == 50)).await?;
+    assert_eq!((full.callers[0].who.address.as_str(), full.connection_places), ("127.0.0.7", 50));
+    for stream in leaked {
+        expect_answer(stream).await?;
+    }
+    Ok(())
+}
