@@ -25,6 +25,9 @@ pub(crate) struct Options {
     /// Compare only waits and failovers with 2, 40 and 150 ms between the members.
     #[arg(long, group = "part")]
     distance: bool,
+    /// Compare only how a quiet client fares beside one that floods, and measure the limits.
+    #[arg(long, group = "part")]
+    floods: bool,
     /// Measure Coracle with stores of 1 GB and 10 GB instead. It takes 35 GB of disk.
     #[arg(long, group = "part")]
     growth: bool,
@@ -84,6 +87,7 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
     let kind = match options.rest.is_empty() {
         _ if options.kubernetes || options.fairness => "kubernetes",
         _ if options.distance => "distance",
+        _ if options.floods => "floods",
         _ if options.growth => "growth",
         _ if options.console => "console",
         _ if options.history => "history",

@@ -7,7 +7,7 @@
 //! test spends. This client sends one request and reads one response; the caller encodes and
 //! decodes the messages. Everything runs on the caller's current-thread runtime.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -16,7 +16,7 @@ use h2::client::SendRequest;
 use h2::{RecvStream, SendStream};
 use http::{HeaderMap, HeaderValue, Method, Request, Uri};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 
 /// Flow-control windows per stream and per connection, large enough that they never slow a load.
@@ -102,6 +102,17 @@ impl Connection {
     /// Connects; fails after [`CONNECT_LIMIT`].
     pub(crate) async fn open(endpoint: SocketAddr) -> Result<Connection> {
         Connection::over(dial(endpoint).await?, format!("http://{endpoint}")).await
+    }
+
+    /// Connects from the loopback address `from`, which makes it another caller.
+    pub(crate) async fn open_from(from: Ipv4Addr, endpoint: SocketAddr) -> Result<Connection> {
+        let socket = TcpSocket::new_v4()?;
+        // Closed connections would otherwise use up the ports of that address.
+        socket.set_zero_linger()?;
+        socket.bind((from, 0).into())?;
+        let stream = tokio::time::timeout(CONNECT_LIMIT, socket.connect(endpoint)).await??;
+        stream.set_nodelay(true)?;
+        Connection::over(stream, format!("http://{endpoint}")).await
     }
 
     /// Connects with TLS; the server's certificate must name the endpoint's address.

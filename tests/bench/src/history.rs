@@ -67,7 +67,7 @@ fn fill_tables(member: SocketAddr) -> Result<()> {
     Ok(())
 }
 
-fn post(from: Ipv4Addr, to: SocketAddr, path: &str, body: &Value) -> Result<()> {
+pub(crate) fn post(from: Ipv4Addr, to: SocketAddr, path: &str, body: &Value) -> Result<()> {
     let mut socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
     socket.bind(&SocketAddr::from((from, 0)).into())?;
     socket.connect(&to.into())?;

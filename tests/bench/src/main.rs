@@ -5,6 +5,7 @@
 //! | `coracle-bench summary` | runs `kubernetes`, `distance`, `h2load`, `large` and `compare` |
 //! | `coracle-bench kubernetes` | measures both with objects of 2 to 20 kB, and their fairness |
 //! | `coracle-bench distance` | measures waits and failovers of both with members far apart |
+//! | `coracle-bench floods` | measures a quiet client of both beside one that floods them |
 //! | `coracle-bench growth` | measures Coracle with stores of several gigabytes |
 //! | `coracle-bench console` | measures what a closed and an open console cost |
 //! | `coracle-bench history` | measures what the history and the counts by client cost |
@@ -35,6 +36,7 @@ mod cluster;
 mod compare;
 mod console;
 mod distance;
+mod floods;
 mod h2load;
 mod history;
 mod kubernetes;
@@ -69,6 +71,8 @@ enum Command {
     Kubernetes(kubernetes::Options),
     /// Measure waits and failovers of Coracle and etcd with a round trip between the members.
     Distance(distance::Options),
+    /// Measure a quiet client beside one that floods the cluster, and the limits.
+    Floods(floods::Options),
     /// Measure one member of Coracle with stores of several gigabytes.
     Growth(kubernetes::growth::Options),
     /// Measure what the console costs at 10,000 puts a second.
@@ -96,6 +100,7 @@ fn main() -> ExitCode {
         Command::Summary(options) => summary::main(&options),
         Command::Kubernetes(options) => kubernetes::main(&options),
         Command::Distance(options) => distance::main(&options),
+        Command::Floods(options) => floods::main(&options),
         Command::Growth(options) => kubernetes::growth::main(&options),
         Command::Console(options) => console::main(&options),
         Command::History(options) => history::main(&options),

@@ -168,7 +168,7 @@ fn rows(millis: u64, columns: &[Column]) -> String {
 }
 
 /// The number of the member that is the leader.
-fn leader(cluster: &Cluster) -> Result<usize> {
+pub(crate) fn leader(cluster: &Cluster) -> Result<usize> {
     block_on(async {
         for (number, endpoint) in cluster.endpoints().into_iter().enumerate() {
             let connection = Connection::open(endpoint).await?;

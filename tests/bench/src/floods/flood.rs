@@ -1,0 +1,157 @@
+//! The client that floods a member.
+
+use std::cell::Cell;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use anyhow::Result;
+use bytes::Bytes;
+use coracle_api::etcdserverpb::watch_request::RequestUnion;
+use coracle_api::etcdserverpb::{
+    LeaseGrantRequest, PutRequest, RangeRequest, WatchCreateRequest, WatchRequest,
+};
+use futures_util::TryStreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::time::timeout;
+
+use crate::client::{Connection, Rpc, framed};
+
+pub(super) const LARGE_BYTES: usize = 300_000;
+pub(super) const LIST_BYTES: usize = LISTED_KEYS * LISTED_BYTES;
+const LISTED_KEYS: usize = 1_000;
+const LISTED_BYTES: usize = 5_000;
+const WATCHERS_PER_STREAM: usize = 1_500;
+/// Each client of the flood of connections keeps this many, and then replaces its oldest.
+const KEPT_CONNECTIONS: usize = 100;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Flood {
+    SmallPuts,
+    LargePuts,
+    Lists,
+    Watchers,
+    Leases,
+    Connections,
+}
+
+impl Flood {
+    pub(super) const ALL: [Flood; 6] = [
+        Flood::SmallPuts,
+        Flood::LargePuts,
+        Flood::Lists,
+        Flood::Watchers,
+        Flood::Leases,
+        Flood::Connections,
+    ];
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Flood::SmallPuts => "small puts: 256 bytes, 4,000 at once",
+            Flood::LargePuts => "large puts: 300 kB, 100 at once",
+            Flood::Lists => "lists of 5 MB, 40 at once",
+            Flood::Watchers => "30,000 watchers of the quiet client's key (responses)",
+            Flood::Leases => "new leases of 5 seconds, 4,000 at once",
+            Flood::Connections => "new connections with one read each, 4,000 kept open",
+        }
+    }
+
+    /// The clients on each of the flood's 20 connections.
+    fn clients(self) -> usize {
+        match self {
+            Flood::SmallPuts | Flood::Leases => 200,
+            Flood::LargePuts => 5,
+            Flood::Lists | Flood::Connections => 2,
+            Flood::Watchers => 1,
+        }
+    }
+
+    pub(super) async fn prepare(self, member: SocketAddr) -> Result<()> {
+        if self == Flood::Lists {
+            let mut caller = Connection::open(member).await?.caller(Rpc::Put)?;
+            for number in 0..LISTED_KEYS {
+                caller.call(put(format!("listed/{number}"), LISTED_BYTES)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the successful operations a second.
+    pub(super) async fn run(self, from: Ipv4Addr, to: SocketAddr, length: Duration) -> Result<f64> {
+        let done = &Cell::new(0);
+        let clients = FuturesUnordered::new();
+        for _ in 0..20 {
+            let connection = Connection::open_from(from, to).await?;
+            for _ in 0..self.clients() {
+                let connection = connection.clone();
+                let key = format!("flood/{}", clients.len());
+                clients.push(async move {
+                    match self {
+                        Flood::SmallPuts => {
+                            repeat(&connection, Rpc::Put, put(key, 256), done).await
+                        }
+                        Flood::LargePuts => {
+                            repeat(&connection, Rpc::Put, put(key, LARGE_BYTES), done).await
+                        }
+                        Flood::Lists => repeat(&connection, Rpc::Range, list(), done).await,
+                        Flood::Leases => {
+                            let grant = framed(&LeaseGrantRequest { ttl: 5, id: 0 });
+                            repeat(&connection, Rpc::LeaseGrant, grant, done).await
+                        }
+                        Flood::Watchers => watch(&connection, done).await,
+                        Flood::Connections => connect(from, to, done).await,
+                    }
+                });
+            }
+        }
+        timeout(length, clients.try_collect::<()>()).await.unwrap_or(Ok(()))?;
+        Ok(done.get() as f64 / length.as_secs_f64())
+    }
+}
+
+pub(super) fn put(key: String, bytes: usize) -> Bytes {
+    framed(&PutRequest { key: key.into(), value: vec![7; bytes].into(), ..Default::default() })
+}
+
+fn list() -> Bytes {
+    framed(&RangeRequest {
+        key: "listed/".into(),
+        range_end: "listed0".into(),
+        ..Default::default()
+    })
+}
+
+/// A refused request is sent again at once.
+async fn repeat(connection: &Connection, rpc: Rpc, request: Bytes, done: &Cell<u64>) -> Result<()> {
+    let mut caller = connection.caller(rpc)?;
+    loop {
+        match async { caller.send(request.clone()).await?.discard().await }.await {
+            Ok(_) => done.set(done.get() + 1),
+            Err(error) if error.is::<h2::Error>() => return Err(error),
+            Err(_) => {}
+        }
+    }
+}
+
+async fn watch(connection: &Connection, done: &Cell<u64>) -> Result<()> {
+    let create = WatchCreateRequest { key: super::quiet::KEY.into(), ..Default::default() };
+    let request =
+        framed(&WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) });
+    let requests = request.repeat(WATCHERS_PER_STREAM).into();
+    let (_sender, mut responses) = connection.stream(Rpc::Watch, requests).await?;
+    while responses.next().await?.is_some() {
+        done.set(done.get() + 1);
+    }
+    Ok(())
+}
+
+async fn connect(from: Ipv4Addr, to: SocketAddr, done: &Cell<u64>) -> Result<()> {
+    let read = framed(&RangeRequest { key: "none".into(), ..Default::default() });
+    let mut kept = vec![None; KEPT_CONNECTIONS];
+    for place in (0..KEPT_CONNECTIONS).cycle() {
+        let connection = Connection::open_from(from, to).await?;
+        connection.caller(Rpc::Range)?.call(read.clone()).await?;
+        kept[place] = Some(connection);
+        done.set(done.get() + 1);
+    }
+    Ok(())
+}

@@ -1,0 +1,78 @@
+//! How exactly limits hold, and what they cost.
+
+use std::fs;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use anyhow::Result;
+use serde_json::json;
+
+use super::flood::{Flood, LARGE_BYTES, LIST_BYTES};
+use super::{OTHER, Options};
+use crate::cluster::{Cluster, Programs, System};
+use crate::{distance, history, load, process};
+
+const CALLERS: u32 = 100_000;
+
+struct Case {
+    flood: Flood,
+    field: &'static str,
+    limit: usize,
+    /// How much of the limit one operation takes.
+    each: usize,
+}
+
+const CASES: [Case; 4] = [
+    Case { flood: Flood::SmallPuts, field: "requests-per-second", limit: 500, each: 1 },
+    Case {
+        flood: Flood::LargePuts,
+        field: "bytes-per-second",
+        limit: 5_000_000,
+        each: LARGE_BYTES,
+    },
+    Case { flood: Flood::Lists, field: "bytes-per-second", limit: 20_000_000, each: LIST_BYTES },
+    Case { flood: Flood::Leases, field: "leases-per-second", limit: 50, each: 1 },
+];
+
+pub(super) fn measure(options: &Options) -> Result<String> {
+    let length = Duration::from_secs(options.seconds);
+    let mut text = "| flood | limit | the flood gets, at the leader | at a follower |\n".to_owned();
+    text += "|---|---|--:|--:|\n";
+    for Case { flood, field, limit, each } in CASES {
+        let cluster = start(&options.programs, 3, &format!("address: {OTHER}, {field}: {limit}"))?;
+        let leader = distance::leader(&cluster)?;
+        load::block_on(flood.prepare(cluster.endpoints()[leader]))?;
+        text += &format!("| {} | `{field}: {limit}` |", flood.name());
+        for member in [leader, (leader + 1) % 3] {
+            let rate = load::block_on(flood.run(OTHER, cluster.endpoints()[member], length))?;
+            text += &format!(" {:.0} % |", rate * each as f64 / limit as f64 * 100.0);
+        }
+        text += "\n";
+    }
+    Ok(text + &memory(&options.programs)?)
+}
+
+fn start(programs: &Programs, members: usize, rule: &str) -> Result<Cluster> {
+    let path = programs.folder().join("limits.yaml");
+    fs::write(&path, format!("limits: [{{{rule}}}]"))?;
+    super::start(programs, System::Coracle, members, &[format!("--limits-file={}", path.display())])
+}
+
+/// The rate is so low that the member has a reason to remember every caller.
+fn memory(programs: &Programs) -> Result<String> {
+    let member = start(programs, 1, "address: '*', per-caller: true, requests-per-second: 0.01")?;
+    let mut megabytes = Vec::new();
+    for number in 0..=CALLERS {
+        if number.is_multiple_of(CALLERS / 4) {
+            let bytes = process::anonymous_memory(member.processes()[0])?;
+            megabytes.push((bytes / 1_000_000).to_string());
+        }
+        let from = Ipv4Addr::from_bits(Ipv4Addr::new(127, 1, 0, 1).to_bits() + number);
+        history::post(from, member.endpoints()[0], "kv/range", &json!({ "key": "YQ==" }))?;
+    }
+    Ok(format!(
+        "\nA member's anonymous memory at its start and after each 25,000 of 100,000 callers, each \
+         with a limit of its own: {} MB.\n",
+        megabytes.join(", ")
+    ))
+}
