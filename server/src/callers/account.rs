@@ -2,12 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use coracle_api::console::{CallerState, Who};
 use coracle_core::sync::Mutex;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::budget::{Budget, Limit, Resource, Totals};
@@ -18,6 +20,8 @@ use crate::front::rounds::caller_id;
 const LOGGED_LINES: u64 = 20;
 /// A caller's leases are checked so rarely that each tick checks this many on average.
 const LEASES_PER_TICK: u64 = 5_000;
+/// After this time, a grant without a result whose lease does not exist counts as failed.
+const GRANT_DOUBT: Duration = Duration::from_secs(5);
 
 /// A name is empty if the caller has none. Unlike in [`Who`], names are not shortened.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -61,6 +65,7 @@ pub(super) struct Account {
     pub(super) waiting: AtomicU64,
     /// Connections beyond its limit, which are not among what it holds.
     pub(super) excess_connections: AtomicU64,
+    pub(super) gateway_streams: OnceLock<Arc<Semaphore>>,
     /// Lets the calls of a caller without a rule omit the lock.
     has_budget: AtomicBool,
     state: Mutex<State>,
@@ -72,8 +77,15 @@ struct State {
     /// The leases include those that are being granted.
     held: [u64; Resource::ALL.len()],
     leases: BTreeSet<i64>,
+    unanswered: Vec<Unanswered>,
     earlier: Period,
     current: Period,
+}
+
+/// A grant whose call has ended without a result.
+struct Unanswered {
+    lease: i64,
+    since: Instant,
 }
 
 #[derive(Clone, Copy)]
@@ -124,6 +136,7 @@ impl Account {
             budget: None,
             held: Default::default(),
             leases: BTreeSet::new(),
+            unanswered: Vec::new(),
             earlier: Period::new(),
             current: Period::new(),
         };
@@ -134,6 +147,7 @@ impl Account {
             logging_in: AtomicU64::new(0),
             waiting: AtomicU64::new(0),
             excess_connections: AtomicU64::new(0),
+            gateway_streams: OnceLock::new(),
             has_budget: AtomicBool::new(false),
             state: Mutex::new(state),
             totals,
@@ -187,6 +201,14 @@ impl Account {
         }
     }
 
+    pub(super) fn may_have_granted(&self, lease: i64) {
+        self.state.lock().unanswered.push(Unanswered { lease, since: Instant::now() });
+    }
+
+    pub(super) fn held_leases(&self) -> u64 {
+        self.state.lock().held[Resource::Leases as usize]
+    }
+
     pub(super) fn revoked(&self, lease: i64) {
         let mut state = self.state.lock();
         if state.leases.remove(&lease) {
@@ -196,6 +218,16 @@ impl Account {
 
     /// Forgets leases that have expired, or that another caller or member has revoked.
     pub(super) fn check_leases(&self, tick: u64, exists: impl Fn(i64) -> bool) {
+        let unanswered = std::mem::take(&mut self.state.lock().unanswered);
+        for grant in unanswered {
+            if exists(grant.lease) {
+                self.granted(grant.lease);
+            } else if grant.since.elapsed() < GRANT_DOUBT {
+                self.state.lock().unanswered.push(grant);
+            } else {
+                self.release(Resource::Leases, 1);
+            }
+        }
         let state = self.state.lock();
         if tick.is_multiple_of(1 + state.leases.len() as u64 / LEASES_PER_TICK) {
             let leases = Vec::from_iter(state.leases.iter().copied());

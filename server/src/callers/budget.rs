@@ -87,7 +87,9 @@ pub(super) struct Budget {
     /// The size of the last list. The next one pays this in advance, because otherwise all waiting
     /// lists would begin before the first is charged.
     pub(super) list_bytes: AtomicU64,
-    /// The same for other reads.
+    /// A list pays at least this in advance, because large ones may follow small ones.
+    pub(super) least_list_bytes: u64,
+    /// What other reads pay in advance.
     pub(super) read_bytes: AtomicU64,
 }
 
@@ -103,6 +105,7 @@ impl Budget {
             held: Default::default(),
             waiting_bytes: AtomicU64::new(0),
             list_bytes: burst.into(),
+            least_list_bytes: (burst / 4).min(1 << 20),
             read_bytes: burst.into(),
         }
     }

@@ -14,13 +14,13 @@ const REQUEST_COST: u64 = 2_048;
 /// A larger deletion or transaction is not taken for an unlock, in bytes.
 const LARGEST_UNLOCK: usize = 4_096;
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Demand {
     pub(super) kind: Kind,
     pub(super) bytes: u64,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum Kind {
     /// A health check, or a question of the console.
     #[default]
@@ -30,7 +30,9 @@ pub(super) enum Kind {
     /// A read of a range of keys.
     List,
     Write,
-    Grant,
+    Grant {
+        lease: i64,
+    },
     Revoke {
         lease: i64,
     },
@@ -38,17 +40,20 @@ pub(super) enum Kind {
     Lock,
     /// `Unlock` and `Resign`.
     Unlock,
-    /// Deletes one key whose name ends with this number. If that is a lease, this is how etcd's
-    /// client libraries unlock and resign.
+    /// Deletes one key. If the key has a lease, this is how client libraries unlock and resign.
     Deletion {
-        lease: i64,
+        key: Bytes,
     },
     Other,
 }
 
 impl Demand {
-    /// `bytes` is the size of the encoded `request`.
-    pub(crate) fn of(request: &dyn Any, bytes: usize) -> Demand {
+    /// `bytes` is the size of the encoded `request`. A grant gets its lease's ID here, so that the
+    /// lease counts for its caller even if the client leaves before the answer.
+    pub(crate) fn of(request: &mut dyn Any, bytes: usize) -> Demand {
+        if let Some(pb::LeaseGrantRequest { id: id @ 0, .. }) = request.downcast_mut() {
+            *id = rand::random_range(1..=i64::MAX);
+        }
         let kind = match kind_of(request) {
             Kind::Deletion { .. } if bytes > LARGEST_UNLOCK => Kind::Write,
             kind => kind,
@@ -57,7 +62,7 @@ impl Demand {
     }
 
     /// Its weight in a queue, in bytes.
-    pub(super) fn cost(self) -> u64 {
+    pub(super) fn cost(&self) -> u64 {
         REQUEST_COST + self.bytes
     }
 }
@@ -82,8 +87,8 @@ fn kind_of(request: &dyn Any) -> Kind {
         }
     } else if let Some(deletion) = request.downcast_ref() {
         kind_of_deletion(deletion)
-    } else if request.is::<pb::LeaseGrantRequest>() {
-        Kind::Grant
+    } else if let Some(pb::LeaseGrantRequest { id, .. }) = request.downcast_ref() {
+        Kind::Grant { lease: *id }
     } else if let Some(pb::LeaseRevokeRequest { id }) = request.downcast_ref() {
         Kind::Revoke { lease: *id }
     } else if request.is::<pb::AuthenticateRequest>() {
@@ -109,10 +114,8 @@ fn is_monitoring(request: &dyn Any) -> bool {
 }
 
 fn kind_of_deletion(deletion: &pb::DeleteRangeRequest) -> Kind {
-    let name = deletion.key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
-    let lease = str::from_utf8(name).ok().and_then(|name| i64::from_str_radix(name, 16).ok());
-    match lease {
-        Some(lease) if deletion.range_end.is_empty() => Kind::Deletion { lease },
-        _ => Kind::Write,
+    match deletion.range_end.is_empty() {
+        true => Kind::Deletion { key: deletion.key.clone() },
+        false => Kind::Write,
     }
 }

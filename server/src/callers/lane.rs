@@ -10,7 +10,7 @@ use coracle_core::error::Error;
 use coracle_core::limits::MAX_PASSWORD_JOBS;
 use coracle_core::sync::Mutex;
 use futures_channel::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Session;
 use super::account::Counted;
@@ -139,16 +139,19 @@ impl Ticket {
         self.turn.is_some()
     }
 
+    /// Returns the time by which the work must end.
     /// Fails as the node does when it is too busy for this kind of work.
-    pub(super) async fn wait(&mut self) -> Result<(), Error> {
-        let Some(turn) = &mut self.turn else { return Ok(()) };
+    pub(super) async fn wait(&mut self) -> Result<Instant, Error> {
+        let deadline = Instant::now() + self.work.lane(&self.session).longest_wait;
+        let Some(turn) = &mut self.turn else { return Ok(deadline) };
         let own_costs = self.work.own_costs(&self.session).load(Relaxed);
         if self.work == Work::Login && own_costs > 4 * MAX_PASSWORD_JOBS as u64 {
             return Err(Error::RequestTooManyRequests);
         }
         let _waiting = Counted::add(&self.session.account.waiting, 1);
-        let waited = timeout(self.work.lane(&self.session).longest_wait, turn).await;
-        waited.map(|_| self.turn = None).map_err(|_| Error::Timeout)
+        _ = timeout_at(deadline, turn).await.map_err(|_| Error::Timeout)?;
+        self.turn = None;
+        Ok(deadline)
     }
 
     /// Ends the turn a little later, because the work may go on without its call.

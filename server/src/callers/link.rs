@@ -10,12 +10,14 @@ use coracle_api::console::{Disconnected, Who};
 use coracle_core::auth::Caller;
 use coracle_core::sync::Mutex;
 use coracle_net::socket::Remote;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::Callers;
-use super::account::{Account, Names};
-use super::budget::Resource;
+use super::account::{Account, Effect, Names};
+use super::budget::{Limit, Resource};
+use crate::descriptors;
 use crate::front::rounds::Control;
 
 /// The tokens whose users a connection remembers, because checking a signed token is costly.
@@ -24,6 +26,8 @@ const REMEMBERED_TOKENS: usize = 256;
 const REMEMBERED_USERS: usize = 1_024;
 /// How long a connection beyond the limit stays after it opens, and after a login or a revocation.
 pub(super) const EXCESS_GRACE: Duration = Duration::from_secs(3);
+/// How many connections beyond its limit a caller may have while the member's places are scarce.
+const SCARCE_EXCESS: u64 = 32;
 
 pub(crate) struct Link {
     callers: Arc<Callers>,
@@ -46,6 +50,8 @@ pub(crate) struct Session {
     pub(super) account: Arc<Account>,
     pub(super) connection: u64,
     pub(super) watchers: AtomicU64,
+    /// Its running logins, revocations and unlocks, if it has a rule.
+    pub(super) vital_calls: AtomicU64,
     /// Ends its calls, and leaves the connection open.
     pub(super) ending: CancellationToken,
     /// Held by its first call that waits for a rate, so that a rule's connections take turns.
@@ -82,6 +88,29 @@ impl Link {
         let link = Arc::new(Link { callers: callers.clone(), control, anonymous, users });
         callers.links.lock().insert(link.control.id, Arc::downgrade(&link));
         link
+    }
+
+    /// Whether to close the new connection before any answer. etcd's Go client then waits before it
+    /// connects again, whereas it replaces a connection that has worked at once.
+    pub(crate) fn is_unwelcome(&self) -> bool {
+        let account = &self.anonymous.account;
+        let is_unwelcome = !self.anonymous.is_within_limit()
+            && account.excess_connections.load(Relaxed) > SCARCE_EXCESS
+            && descriptors::client_connections() > descriptors::client_places() / 4 * 3;
+        if is_unwelcome {
+            account.note(Effect::Refused, Limit::Connections);
+        }
+        is_unwelcome
+    }
+
+    pub(super) fn is_logging_in(&self) -> bool {
+        self.anonymous.vital_calls.load(Relaxed) > 0
+    }
+
+    /// The `count` places for the JSON calls of this address and certificate.
+    pub(crate) fn gateway_streams(&self, count: usize) -> Arc<Semaphore> {
+        let streams = &self.anonymous.account.gateway_streams;
+        streams.get_or_init(|| Arc::new(Semaphore::new(count))).clone()
     }
 
     /// The session of a call with `token`, unless [`Link::identify`] has to find it.
@@ -188,6 +217,7 @@ impl Session {
             account,
             connection,
             watchers: AtomicU64::new(0),
+            vital_calls: AtomicU64::new(0),
             ending: CancellationToken::new(),
             first: Default::default(),
             was_excess: is_excess.into(),
@@ -233,6 +263,7 @@ impl Session {
     pub(super) fn is_dispensable(&self, now: Instant) -> bool {
         let standing = *self.standing.lock();
         matches!(standing, Standing::Excess { needed_until } if needed_until <= now)
+            && self.vital_calls.load(Relaxed) == 0
             && !self.is_within_limit()
     }
 }

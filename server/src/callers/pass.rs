@@ -1,6 +1,5 @@
 //! The way of one call through its caller's limits and its lane.
 
-use std::any::Any;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,10 +8,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Duration;
 
-use coracle_core::api::etcdserverpb::LeaseGrantResponse;
+use bytes::Bytes;
+use coracle_core::api::etcdserverpb::RangeRequest;
+use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
 use futures_util::FutureExt;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::account::{Counted, Effect};
 use super::budget::{Budget, Limit, Resource};
@@ -23,9 +24,11 @@ use super::{Demand, Session};
 
 /// How long a call waits for its rates. It is below etcdctl's timeout of 5 seconds, so that the
 /// client learns the reason.
-pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(3);
+const LONGEST_WAIT: Duration = Duration::from_secs(3);
 /// The costs of the calls that may wait for one budget.
 const WAITING_BYTES: u64 = 32 << 20;
+/// A caller may have this many calls waiting even if others have filled the budget's queue.
+const OWN_WAITING_CALLS: u64 = 4;
 
 #[derive(Default)]
 pub(crate) struct Pass {
@@ -33,7 +36,12 @@ pub(crate) struct Pass {
     demand: Demand,
     ticket: Option<Ticket>,
     prepaid: Option<Prepaid>,
-    holds_lease: bool,
+    /// The lease that it grants, which counts for its caller already.
+    lease: Option<i64>,
+    /// Whether it keeps a connection open that is beyond the limit.
+    is_vital: bool,
+    /// The node's own timeout would begin only after the wait for a turn.
+    deadline: Option<Instant>,
     /// When it began to wait for a rate, and when it stopped.
     delayed_at: Option<Instant>,
     resumed_at: Option<Instant>,
@@ -63,19 +71,20 @@ impl Pass {
             self.resumed_at = Some(Instant::now());
             paid?;
         }
-        if demand.kind == Kind::Grant {
+        if let Kind::Grant { lease } = self.demand.kind {
             session.hold(Resource::Leases)?;
-            self.holds_lease = true;
+            self.lease = Some(lease);
         }
-        let mut ticket = match demand.kind {
+        let mut ticket = match self.demand.kind {
             Kind::Monitoring | Kind::Read | Kind::List | Kind::Other => return Ok(()),
             Kind::Login => Ticket::take(session, Work::Login, 1),
-            _ => Ticket::take(session, Work::Write, demand.cost()),
+            _ => Ticket::take(session, Work::Write, self.demand.cost()),
         };
         if ticket.must_wait() {
-            ticket.wait().boxed().await?;
+            let deadline = ticket.wait().boxed().await?;
+            self.deadline = Some(deadline).filter(|_| self.demand.kind != Kind::Lock);
         }
-        match demand.kind {
+        match self.demand.kind {
             Kind::Lock => ticket.abandon(),
             _ => self.ticket = Some(ticket),
         }
@@ -84,8 +93,9 @@ impl Pass {
 
     /// Returns false if the call has to wait, and has then charged nothing.
     fn pay_at_once(&mut self, session: &Session, budget: Arc<Budget>) -> Result<bool, Error> {
-        if session.always_passes(self.demand.kind) {
-            session.keep_open_for(EXCESS_GRACE);
+        if session.always_passes(&self.demand.kind) {
+            self.is_vital = self.demand.kind != Kind::Monitoring;
+            session.vital_calls.fetch_add(u64::from(self.is_vital), Relaxed);
             return Ok(true);
         }
         session.check_connection()?;
@@ -120,7 +130,7 @@ impl Pass {
     /// Waits for each rate in turn. If the caller's rule changes meanwhile, the new one applies.
     async fn pay(&mut self, session: &Session) -> Result<(), Error> {
         let account = &session.account;
-        let _waiting = Counted::add(&account.waiting, 1);
+        let own = Counted::add(&account.waiting, 1);
         let deadline = Instant::now() + LONGEST_WAIT;
         'rule: while let Some(budget) = account.budget().filter(|it| !it.rule.is_report_only()) {
             let queued = Counted::add(&budget.waiting_bytes, self.demand.cost());
@@ -142,7 +152,9 @@ impl Pass {
                 });
                 let taken = match taken.as_mut().now_or_never() {
                     Some(taken) => taken,
-                    None if queued.before > WAITING_BYTES => return Err(session.refuse(limit)),
+                    None if queued.before > WAITING_BYTES && own.before >= OWN_WAITING_CALLS => {
+                        return Err(session.refuse(limit));
+                    }
                     None => {
                         if self.delayed_at.replace(deadline - LONGEST_WAIT).is_none() {
                             account.note(Effect::Delayed, budget.scarcest(limit));
@@ -163,7 +175,7 @@ impl Pass {
 
     fn limits(&self) -> &'static [Limit] {
         match self.demand.kind {
-            Kind::Grant => &[Limit::LeaseRate, Limit::RequestRate, Limit::ByteRate],
+            Kind::Grant { .. } => &[Limit::LeaseRate, Limit::RequestRate, Limit::ByteRate],
             _ => &[Limit::RequestRate, Limit::ByteRate],
         }
     }
@@ -187,9 +199,15 @@ impl Pass {
     ) -> impl Future<Output = Result<T, Error>> {
         let session = self.session.as_ref().filter(|_| self.demand.kind == Kind::Lock);
         let mut ending = session.map(|session| Box::pin(session.ending.cancelled()));
-        poll_fn(move |cx| match ending.as_mut().map(|ending| ending.as_mut().poll(cx)) {
-            Some(Poll::Ready(())) => Poll::Ready(Err(disconnected())),
-            _ => work.as_mut().poll(cx),
+        let mut timer = self.deadline.map(|deadline| Box::pin(sleep_until(deadline)));
+        poll_fn(move |cx| {
+            if ending.as_mut().is_some_and(|ending| ending.poll_unpin(cx).is_ready()) {
+                return Poll::Ready(Err(disconnected()));
+            }
+            match (work.as_mut().poll(cx), &mut timer) {
+                (Poll::Pending, Some(timer)) => timer.poll_unpin(cx).map(|()| Err(Error::Timeout)),
+                (polled, _) => polled,
+            }
         })
     }
 
@@ -199,41 +217,49 @@ impl Pass {
         self.delayed_at.map_or(Duration::ZERO, |since| until() - since)
     }
 
-    pub(crate) fn failed(mut self) {
-        self.ticket = None;
-        self.settle(|| 0);
+    pub(crate) fn failed(mut self, error: &Error) {
+        // After a timeout, the write may still be applied.
+        self.ticket.take_if(|_| error.code() != Code::Unavailable);
     }
 
-    /// `size` returns that of the encoded `answer`.
-    pub(crate) fn answered(mut self, answer: &dyn Any, size: &dyn Fn() -> usize) {
+    /// `size` returns that of the encoded answer.
+    pub(crate) fn answered(mut self, size: &dyn Fn() -> usize) {
         self.ticket.take().iter_mut().for_each(|ticket| ticket.was_applied = true);
         self.settle(size);
         let Some(session) = &self.session else { return };
         if let Kind::Revoke { lease } = self.demand.kind {
             session.account.revoked(lease);
         }
-        if let Some(LeaseGrantResponse { id, .. }) = answer.downcast_ref() {
-            self.holds_lease = false;
-            session.account.granted(*id);
+        if let Some(lease) = self.lease.take() {
+            session.account.granted(lease);
         }
     }
 
-    fn settle(&self, size: impl FnOnce() -> usize) {
-        let Some(Prepaid { budget, bytes }) = &self.prepaid else { return };
+    fn settle(&mut self, size: impl FnOnce() -> usize) {
+        let Some(Prepaid { budget, bytes }) = self.prepaid.take() else { return };
         let Some(rate) = budget.rate(Limit::ByteRate) else { return };
         let size = size() as u64;
-        rate.charge(size as f64 - *bytes as f64);
-        if let Some(expected) = self.expected(budget).filter(|_| size > 0) {
-            expected.store(size, Relaxed);
+        rate.charge(size as f64 - bytes as f64);
+        if let Some(expected) = self.expected(&budget).filter(|_| size > 0) {
+            let least = if self.demand.kind == Kind::List { budget.least_list_bytes } else { 0 };
+            expected.store(size.max(least).max(expected.load(Relaxed) / 2), Relaxed);
         }
     }
 }
 
 impl Drop for Pass {
     fn drop(&mut self) {
+        self.settle(|| 0);
+        let Some(session) = &self.session else { return };
+        match (self.lease, &self.ticket) {
+            (Some(lease), Some(_)) => session.account.may_have_granted(lease),
+            (Some(_), None) => session.account.release(Resource::Leases, 1),
+            (None, _) => {}
+        }
         self.ticket.take().into_iter().for_each(Ticket::abandon);
-        if let Some(session) = self.session.as_ref().filter(|_| self.holds_lease) {
-            session.account.release(Resource::Leases, 1);
+        if self.is_vital {
+            session.keep_open_for(EXCESS_GRACE);
+            session.vital_calls.fetch_sub(1, Relaxed);
         }
     }
 }
@@ -270,12 +296,23 @@ impl Session {
         self.account.budget().is_some_and(|own| Arc::ptr_eq(&own, budget))
     }
 
-    fn always_passes(&self, kind: Kind) -> bool {
+    fn always_passes(&self, kind: &Kind) -> bool {
         match kind {
             Kind::Monitoring | Kind::Login | Kind::Revoke { .. } | Kind::Unlock => true,
-            Kind::Deletion { lease } => self.callers.member().is_some_and(|it| it.has_lease(lease)),
-            Kind::Read | Kind::List | Kind::Write | Kind::Grant | Kind::Lock | Kind::Other => false,
+            Kind::Deletion { key } => self.lease_of(key).is_some_and(|lease| lease != 0),
+            Kind::Read
+            | Kind::List
+            | Kind::Write
+            | Kind::Grant { .. }
+            | Kind::Lock
+            | Kind::Other => false,
         }
+    }
+
+    fn lease_of(&self, key: &Bytes) -> Option<i64> {
+        let request = RangeRequest { key: key.clone(), serializable: true, ..Default::default() };
+        let found = self.callers.member()?.range(&Caller::Internal, request).now_or_never()?;
+        Some(found.ok()?.kvs.first()?.lease)
     }
 
     fn check_connection(&self) -> Result<(), Error> {

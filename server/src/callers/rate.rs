@@ -4,18 +4,20 @@
 use std::time::Duration;
 
 use coracle_core::sync::Mutex;
-use tokio::time::{Instant, sleep};
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
 
 /// An idle caller saves up the amount of this many seconds.
 pub(super) const BURST_SECONDS: f64 = 0.2;
-/// A waiting call looks this often whether it got a refund, or its rule has changed.
-const LONGEST_SLEEP_SECONDS: f64 = 0.02;
+/// A waiting call looks this often whether its rule has changed.
+const LONGEST_SLEEP_SECONDS: f64 = 0.1;
 
 pub(super) struct Rate {
     pub(super) per_second: f64,
     bucket: Mutex<Bucket>,
     /// Held by the first of the waiting calls. tokio's lock is passed on in the order of arrival.
     first: tokio::sync::Mutex<()>,
+    refunded: Notify,
 }
 
 struct Bucket {
@@ -26,7 +28,12 @@ struct Bucket {
 impl Rate {
     pub(super) fn new(per_second: f64) -> Rate {
         let bucket = Bucket { tokens: per_second * BURST_SECONDS, at: Instant::now() };
-        Rate { per_second, bucket: Mutex::new(bucket), first: Default::default() }
+        Rate {
+            per_second,
+            bucket: Mutex::new(bucket),
+            first: Default::default(),
+            refunded: Notify::new(),
+        }
     }
 
     /// Takes `amount` if the debt is repaid within `seconds`. Returns the seconds until then.
@@ -51,10 +58,13 @@ impl Rate {
     /// A negative `amount` is a refund.
     pub(super) fn charge(&self, amount: f64) {
         self.bucket.lock().tokens -= amount;
+        if amount < 0.0 {
+            self.refunded.notify_one();
+        }
     }
 
-    /// Waits until there is no debt, and takes `amount`; a dropped call takes nothing. Returns false
-    /// when the rate no longer `applies`.
+    /// Waits until there is no debt, and takes `amount`; a dropped call takes nothing. Returns
+    /// false when the rate no longer `applies`.
     pub(super) async fn take(&self, amount: f64, applies: impl Fn() -> bool) -> bool {
         let _first = self.first.lock().await;
         while applies() {
@@ -62,7 +72,8 @@ impl Rate {
             if wait <= 0.0 {
                 return true;
             }
-            sleep(Duration::from_secs_f64(wait.min(LONGEST_SLEEP_SECONDS))).await;
+            let pause = Duration::from_secs_f64(wait.min(LONGEST_SLEEP_SECONDS));
+            _ = timeout(pause, self.refunded.notified()).await;
         }
         false
     }

@@ -4,17 +4,18 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::Ordering::Relaxed;
 
 use coracle_api::console::{CallerState, Disconnected, Who};
-use coracle_core::api::etcdserverpb::LeaseGrantResponse;
 use coracle_core::error::Error;
 use coracle_net::socket::Remote;
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, try_join_all};
 
 use super::demand::Kind;
 use super::lane::{Ticket, Work};
 use super::window::{SMALLEST, Window};
 use super::*;
 use crate::front::rounds::Control;
+
+const GRANT: Kind = Kind::Grant { lease: 5 };
 
 fn with_rules(rules: &str) -> Arc<Callers> {
     let callers = Arc::new(Callers::new(None, Duration::from_secs(600)));
@@ -107,16 +108,17 @@ async fn the_first_rule_applies_and_its_callers_share_it_unless_it_is_per_caller
         callers.tick(1);
         fate(&connect(&callers, host), Kind::Read) == Fate::Passes
     });
-    assert_eq!(fates, [true, true, true, false, true, true, false]);
+    assert_eq!(fates, [true, true, true, false, false, true, false]);
 }
 
 #[tokio::test]
 async fn a_waiting_call_follows_a_new_rule_and_the_queue_has_a_bound() {
     let callers = with_rules("{address: '*', bytes-per-second: 1}");
     let link = connect(&callers, 1);
-    call(&link, Kind::List, 0).await.unwrap().answered(&(), &|| 1_000_000);
-    let mut waiting = call(&link, Kind::Write, 40 << 20);
+    call(&link, Kind::List, 0).await.unwrap().answered(&|| 1_000_000);
+    let mut waiting = try_join_all([10 << 20; 4].map(|bytes| call(&link, Kind::Other, bytes)));
     assert!((&mut waiting).now_or_never().is_none(), "the response is charged");
+    assert_eq!(fate(&connect(&callers, 2), Kind::Write), Fate::Waits);
     assert_eq!(fate(&link, Kind::Write), Fate::IsRefused);
     for kind in [Kind::Login, Kind::Unlock, Kind::Revoke { lease: 1 }, Kind::Monitoring] {
         assert_eq!(fate(&link, kind), Fate::Passes);
@@ -131,7 +133,7 @@ async fn a_report_delays_and_refuses_nothing() {
         "{address: '*', mode: report, requests-per-second: 0.001, connections: 0, leases: 0}";
     let callers = with_rules(rule);
     let link = connect(&callers, 1);
-    assert_eq!([fate(&link, Kind::Grant), fate(&link, Kind::Read)], [Fate::Passes, Fate::Passes]);
+    assert_eq!([fate(&link, GRANT), fate(&link, Kind::Read)], [Fate::Passes, Fate::Passes]);
     let counts = |effects: &budget::Effects| effects.refused.each_ref().map(|it| it.load(Relaxed));
     assert_eq!(counts(&callers.totals.reported), [1, 0, 0, 1, 0, 1]);
     assert_eq!(counts(&callers.totals.enforced), [0; 6]);
@@ -141,25 +143,39 @@ async fn a_report_delays_and_refuses_nothing() {
 async fn a_lower_limit_ends_nothing_and_counts_what_exists() {
     let callers = with_rules("");
     let [first, second] = [1, 1].map(|host| connect(&callers, host));
-    let lease = LeaseGrantResponse { id: 5, ..Default::default() };
-    call(&first, Kind::Grant, 0).await.unwrap().answered(&lease, &|| 0);
+    call(&first, GRANT, 0).await.unwrap().answered(&|| 0);
     change(&callers, "{address: '*', connections: 1, leases: 1}");
     assert_eq!(fate(&second, Kind::Read), Fate::Passes);
-    assert_eq!(fate(&second, Kind::Grant), Fate::IsRefused);
+    assert_eq!(fate(&second, GRANT), Fate::IsRefused);
     let third = connect(&callers, 1);
     assert_eq!(fate(&third, Kind::Read), Fate::IsRefused);
-    call(&third, Kind::Revoke { lease: 5 }, 0).await.unwrap().answered(&(), &|| 0);
+    call(&third, Kind::Revoke { lease: 5 }, 0).await.unwrap().answered(&|| 0);
     assert_eq!(only_caller(&callers).connections, 3);
     drop([first, second]);
-    assert_eq!(fate(&third, Kind::Grant), Fate::Passes);
+    assert_eq!(fate(&third, GRANT), Fate::Passes);
     assert_eq!(only_caller(&callers).connections, 1);
 }
 
-#[test]
-fn excess_connections_are_closed_unless_they_renew_a_lease() {
+#[tokio::test]
+async fn a_grant_counts_although_its_client_has_left() {
+    let callers = with_rules("{address: '*', leases: 1}");
+    let link = connect(&callers, 1);
+    call(&link, GRANT, 0).await.unwrap().failed(&Error::LeaseTTLTooLarge);
+    assert_eq!([fate(&link, GRANT), fate(&link, GRANT)], [Fate::Passes, Fate::IsRefused]);
+    let account = &callers.all_accounts()[0];
+    account.check_leases(1, |_| true);
+    assert_eq!(only_caller(&callers).leases, 1);
+    account.check_leases(2, |_| false);
+    assert_eq!(fate(&link, GRANT), Fate::Passes);
+}
+
+#[tokio::test]
+async fn excess_connections_are_closed_unless_they_renew_or_log_in() {
     let callers = with_rules("{address: '*', connections: 1}");
     let links = [1; 8].map(|host| connect(&callers, host));
     links[1].known_session(None).unwrap().keep_open_for(Duration::from_secs(600));
+    let _login = call(&links[2], Kind::Login, 0).await;
+    let _probe = call(&links[3], Kind::Monitoring, 0).await;
     callers.close_excess_connections(tokio::time::Instant::now() + link::EXCESS_GRACE);
     let closed = links.map(|link| link.control.closing.is_cancelled());
     assert_eq!(closed, [false, false, true, true, false, false, false, false]);
@@ -203,7 +219,7 @@ async fn a_flood_of_writes_waits_and_other_writes_overtake_it() {
     let mut small = take(&same_caller, 3_000);
     assert!(small.wait().now_or_never().is_none());
     flooding.remove(0);
-    assert_eq!(small.wait().now_or_never(), Some(Ok(())));
+    assert!(matches!(small.wait().now_or_never(), Some(Ok(_))));
     flooding.reverse();
     drop(flooding);
     assert!(!take(&flood, 1 << 30).must_wait(), "cancelled writes leave nothing behind");

@@ -65,7 +65,7 @@ impl Callers {
         let mut by_budget = BTreeMap::new();
         for link in self.all_links().into_iter().rev() {
             let sessions = link.sessions();
-            if sessions.iter().all(|session| session.is_dispensable(now)) {
+            if !link.is_logging_in() && sessions.iter().all(|session| session.is_dispensable(now)) {
                 let account = &sessions[0].account;
                 let budget = account.budget().as_ref().map(Arc::as_ptr);
                 let count = by_budget.entry(budget).or_insert(0);
@@ -96,12 +96,13 @@ impl Callers {
 /// limit, which also bounds the number of such callers.
 fn worth(account: &Account) -> Option<u64> {
     let figures = account.figures();
-    let mut worth = figures.leases + figures.granted_leases + figures.delayed + figures.refused;
+    let leases = account.held_leases();
+    let mut worth = leases + figures.granted_leases + figures.delayed + figures.refused;
     if let Some(budget) = account.budget() {
         let rule = &budget.rule;
         if rule.per_caller {
             worth += u64::from(!budget.is_rested());
-        } else if figures.leases > 0 && rule.leases.is_some() && !rule.is_report_only() {
+        } else if leases > 0 && rule.leases.is_some() && !rule.is_report_only() {
             return None;
         }
     }

@@ -194,7 +194,7 @@ impl Call {
     {
         let body = self.first_message().await;
         let size = body.as_ref().map_or(0, Bytes::len);
-        let request: Q = match body.and_then(decode) {
+        let mut request: Q = match body.and_then(decode) {
             Ok(request) => request,
             Err(status) => return self.refuse(status),
         };
@@ -204,7 +204,7 @@ impl Call {
         let result = {
             // Not passed to another function, because that would store the work twice.
             let mut work = pin!(async {
-                let demand = Demand::of(&request, size);
+                let demand = Demand::of(&mut request, size);
                 pass.enter(session.await, demand).await?;
                 pass.run(pin!(handle(request))).await
             });
@@ -236,9 +236,9 @@ impl Call {
             return self.counters.canceled();
         };
         match &result {
-            Ok(Response::Whole(answer)) => pass.answered(answer, &|| answer.encoded_len()),
-            Ok(Response::Long(answer)) => pass.answered(&(), &|| answer.encoded_len()),
-            Err(_) => pass.failed(),
+            Ok(Response::Whole(answer)) => pass.answered(&|| answer.encoded_len()),
+            Ok(Response::Long(answer)) => pass.answered(&|| answer.encoded_len()),
+            Err(error) => pass.failed(error),
         }
         match result {
             Ok(Response::Whole(answer)) => self.answer(&answer),

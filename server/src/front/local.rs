@@ -97,8 +97,8 @@ pub(crate) struct LocalCall {
 
 impl LocalCall {
     /// Keeps `turn` until the call has ended.
-    pub(crate) fn with_turn(mut self, turn: OwnedSemaphorePermit) -> LocalCall {
-        self.turn = Some(turn);
+    pub(crate) fn with_turn(mut self, turn: Option<OwnedSemaphorePermit>) -> LocalCall {
+        self.turn = turn;
         self
     }
 

@@ -268,6 +268,9 @@ async fn connection<H: Handler>(
         drop(link);
         link = enter(&remote);
     }
+    if link.as_deref().is_some_and(Link::is_unwelcome) {
+        return;
+    }
     if http2 {
         http2::serve(stream, replay, handler, settings, remote, link, stopping).await;
     } else if settings.http != Plain::Nothing {

@@ -1,8 +1,10 @@
 //! A queue of open connections that take no file descriptors.
 //!
 //! Each is sent into a pair of unix sockets (`SCM_RIGHTS`), where the kernel keeps it open until it
-//! is received again. The sockets' buffer limits the queue: to about 550 with Linux's defaults.
+//! is received again. With Linux's defaults, a pair's buffer has room for about 550, and a user
+//! other than root can have as many in all buffers as its limit of open files.
 
+use std::collections::VecDeque;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::os::fd::AsFd;
@@ -21,16 +23,42 @@ const BUFFER_BYTES: usize = 256 * 1024;
 const TCP: u8 = 0;
 const UNIX: u8 = 1;
 
-#[derive(Default)]
 pub(super) struct Parked {
-    /// Opened for the first connection.
-    sockets: Option<Sockets>,
-    count: usize,
+    /// The oldest first. None is empty.
+    pairs: VecDeque<Sockets>,
+    most_pairs: usize,
+}
+
+impl Parked {
+    pub(super) fn new(most_pairs: usize) -> Parked {
+        Parked { pairs: VecDeque::new(), most_pairs }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.pairs.iter().map(|pair| pair.count).sum()
+    }
+
+    /// Returns whether there was room. Dropping `stream` then does not close the connection.
+    pub(super) fn push(&mut self, stream: &Accepted) -> bool {
+        if self.pairs.back_mut().is_some_and(|pair| pair.push(stream).is_ok()) {
+            return true;
+        }
+        let open = || Sockets::open().and_then(|mut pair| pair.push(stream).map(|()| pair));
+        self.pairs.len() < self.most_pairs && open().map(|pair| self.pairs.push_back(pair)).is_ok()
+    }
+
+    /// The oldest connection.
+    pub(super) fn pop(&mut self) -> io::Result<Accepted> {
+        let oldest = self.pairs.front_mut().ok_or(io::ErrorKind::WouldBlock)?.pop();
+        self.pairs.pop_front_if(|pair| pair.count == 0);
+        oldest
+    }
 }
 
 struct Sockets {
     sender: UnixStream,
     receiver: UnixStream,
+    count: usize,
 }
 
 impl Sockets {
@@ -39,21 +67,10 @@ impl Sockets {
         sender.set_nonblocking(true)?;
         receiver.set_nonblocking(true)?;
         SockRef::from(&sender).set_send_buffer_size(BUFFER_BYTES)?;
-        Ok(Sockets { sender, receiver })
-    }
-}
-
-impl Parked {
-    pub(super) fn is_empty(&self) -> bool {
-        self.count == 0
+        Ok(Sockets { sender, receiver, count: 0 })
     }
 
-    /// After a success, dropping `stream` does not close the connection.
-    pub(super) fn push(&mut self, stream: &Accepted) -> io::Result<()> {
-        let sockets = match &self.sockets {
-            Some(sockets) => sockets,
-            None => self.sockets.insert(Sockets::open()?),
-        };
+    fn push(&mut self, stream: &Accepted) -> io::Result<()> {
         let (kind, descriptors) = match stream {
             Accepted::Tcp(stream) => (TCP, [stream.as_fd()]),
             Accepted::Unix(stream) => (UNIX, [stream.as_fd()]),
@@ -61,19 +78,17 @@ impl Parked {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = SendAncillaryBuffer::new(&mut space);
         control.push(SendAncillaryMessage::ScmRights(&descriptors));
-        sendmsg(&sockets.sender, &[IoSlice::new(&[kind])], &mut control, SendFlags::empty())?;
+        sendmsg(&self.sender, &[IoSlice::new(&[kind])], &mut control, SendFlags::empty())?;
         self.count += 1;
         Ok(())
     }
 
-    /// The oldest connection.
-    pub(super) fn pop(&mut self) -> io::Result<Accepted> {
-        let sockets = self.sockets.as_ref().ok_or(io::ErrorKind::WouldBlock)?;
+    fn pop(&mut self) -> io::Result<Accepted> {
         let mut kind = [0];
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut control = RecvAncillaryBuffer::new(&mut space);
         let data = &mut [IoSliceMut::new(&mut kind)];
-        recvmsg(&sockets.receiver, data, &mut control, RecvFlags::empty())?;
+        recvmsg(&self.receiver, data, &mut control, RecvFlags::empty())?;
         self.count -= 1;
         let descriptor = control.drain().find_map(|message| match message {
             RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),

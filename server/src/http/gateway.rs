@@ -42,14 +42,17 @@ const METADATA: &str = "grpc-metadata-";
 /// Upper bound for the size of a message's JSON relative to the message: base64 adds a third, field
 /// names the rest.
 const JSON_PER_MESSAGE: usize = 2;
+/// The calls that must not wait behind those that a limit delays.
+const UNCOUNTED: [&str; 5] =
+    ["/Authenticate", "/LeaseKeepAlive", "/LeaseRevoke", "/Unlock", "/Resign"];
 
 /// The gateway of a server.
 pub(super) struct Gateway {
     router: Arc<Router>,
     max_message_bytes: usize,
-    /// Limits the calls at the same time. In etcd they are streams of one connection, which has
-    /// this limit.
-    streams: Arc<Semaphore>,
+    /// Limits the calls of one address at the same time. In etcd all JSON calls are streams of one
+    /// connection, which has this limit.
+    streams: usize,
     form: ErrorForm,
 }
 
@@ -61,7 +64,7 @@ impl Gateway {
         form: ErrorForm,
     ) -> Gateway {
         let streams = (max_concurrent_streams as usize).min(Semaphore::MAX_PERMITS);
-        Gateway { router, max_message_bytes, streams: Arc::new(Semaphore::new(streams)), form }
+        Gateway { router, max_message_bytes, streams, form }
     }
 
     /// The longest request, in bytes of JSON.
@@ -95,16 +98,17 @@ impl Gateway {
                 Err(status) => return self.error(&status),
             }
         };
-        let turn = match in_time(deadline, self.streams.clone().acquire_owned()).await {
-            Ok(Ok(turn)) => turn,
-            // The semaphore is never closed.
-            Ok(Err(_)) => {
-                return self.error(&Status::new(Code::Unavailable, "the gateway is closed"));
-            }
+        let link = head.extensions.get::<Option<Arc<Link>>>().cloned().flatten();
+        let is_counted = !UNCOUNTED.iter().any(|name| method.rpc().ends_with(name));
+        let turn = async {
+            let streams = link.as_ref().filter(|_| is_counted)?.gateway_streams(self.streams);
+            streams.acquire_owned().await.ok()
+        };
+        let turn = match in_time(deadline, turn).await {
+            Ok(turn) => turn,
             Err(status) => return self.error(&status),
         };
         let remote = head.extensions.get::<Remote>().cloned().unwrap_or_default();
-        let link = head.extensions.get::<Option<Arc<Link>>>().cloned().flatten();
         let call =
             LocalCall::begin(metadata(&head.headers), requests, self.max_message_bytes, |call| {
                 self.router.route(method.rpc(), call.of(remote, link))

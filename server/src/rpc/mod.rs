@@ -87,8 +87,8 @@ macro_rules! method {
                 let (mut requests, mut responses) = call.stream();
                 context.session = session.await;
                 let work = async {
-                    let request = requests.first().await?;
-                    responses.unless_gone(context.admit(&request)).await??;
+                    let mut request = requests.first().await?;
+                    responses.unless_gone(context.admit(&mut request)).await??;
                     $function(&context, by, request, &mut responses).await
                 };
                 let ended = context.unless_disconnected(Box::pin(work)).await;
@@ -258,11 +258,12 @@ impl Context {
     }
 
     /// Waits until the caller's limits allow the `request` of a stream.
-    async fn admit(&self, request: &(impl prost::Message + 'static)) -> Result<(), Error> {
+    async fn admit(&self, request: &mut (impl prost::Message + 'static)) -> Result<(), Error> {
         let mut pass = Pass::default();
-        let demand = Demand::of(request, request.encoded_len());
+        let size = request.encoded_len();
+        let demand = Demand::of(request, size);
         pass.enter(self.session.clone(), demand).await?;
-        pass.answered(&(), &|| 0);
+        pass.answered(&|| 0);
         Ok(())
     }
 

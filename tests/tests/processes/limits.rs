@@ -147,7 +147,8 @@ async fn a_full_member_serves_its_console_and_newcomers_and_later_those_that_wai
     for _ in 0..200 {
         leaked.push(ask_from(7, member).await?);
     }
-    expect_answer(ask_from(8, member).await?).await?;
+    let newcomers = (0..10).map(async |_| expect_answer(ask_from(8, member).await?).await);
+    futures_util::future::try_join_all(newcomers).await?;
     let full =
         callers_when(&console, |it| it.callers.iter().any(|it| it.connections == 50)).await?;
     assert_eq!((full.callers[0].who.address.as_str(), full.connection_places), ("127.0.0.7", 50));
