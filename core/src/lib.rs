@@ -35,4 +35,4 @@ pub mod watch;
 
 use logging::log;
 
-pub use coracle_api::{humanize, rpcs, sync};
+pub use coracle_api::{hidden, humanize, rpcs, sync};

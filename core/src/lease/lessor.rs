@@ -202,6 +202,11 @@ impl Lessor {
         })
     }
 
+    /// The smallest ID of a lease from `least` on.
+    pub fn first_from(&self, least: i64) -> Option<i64> {
+        self.state.lock().leases.range(least..).next().map(|(id, _)| *id)
+    }
+
     /// The number of keys of lease `id`.
     pub fn key_count(&self, id: i64) -> usize {
         self.state.lock().leases.get(&id).map_or(0, |lease| lease.keys.len())

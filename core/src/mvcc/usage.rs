@@ -55,6 +55,8 @@ pub struct Usage {
     pub by_bytes: Vec<PrefixUsage>,
     pub by_writes: Vec<PrefixUsage>,
     pub total: PrefixUsage,
+    /// The part of the total bytes that the newest versions of the existing keys take.
+    pub current_bytes: u64,
     pub is_estimate: bool,
     /// The number of revisions in which writes were counted.
     pub revisions: i64,
@@ -81,6 +83,7 @@ pub struct UsageScan {
     prefix: Option<Bytes>,
     /// The size of the last sample.
     size: u64,
+    current_bytes: u64,
     tally: Tally,
 }
 
@@ -97,6 +100,7 @@ impl UsageScan {
             runs: VecDeque::new(),
             prefix: None,
             size: 0,
+            current_bytes: 0,
             tally: Tally::default(),
         }
     }
@@ -117,6 +121,7 @@ impl UsageScan {
                 samples += 1;
             }
             usage.bytes = changes * self.size;
+            self.current_bytes += usage.keys * self.size;
             self.tally.add(&usage);
         }
         Ok(self.runs.is_empty() && self.ranges.is_empty())
@@ -170,6 +175,7 @@ impl UsageScan {
             by_bytes: bytes.finish(&plain),
             by_writes: writes.finish(&plain),
             total,
+            current_bytes: self.current_bytes,
             is_estimate: self.sampler.has_skipped,
             revisions: self.revisions,
         }

@@ -110,8 +110,8 @@ impl<R: AsyncRuntime> Node<R> {
         }
     }
 
-    /// Sends `question` to the host of `member`. Neither an answer nor its absence affects this
-    /// node.
+    /// Sends `question` to the host of `member`. Neither an answer nor its absence affects what
+    /// this node does.
     pub async fn ask_host(
         &self,
         member: u64,
@@ -126,7 +126,9 @@ impl<R: AsyncRuntime> Node<R> {
             PeerRequest { request, ..Default::default() },
             timeout,
         );
-        Ok(match call.await?.response {
+        let answer = call.await?;
+        self.contacts.answered(member, self.clock.now());
+        Ok(match answer.response {
             Some(Response::Report(answer)) => Some(answer),
             _ => None,
         })

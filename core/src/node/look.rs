@@ -32,6 +32,16 @@ impl<R: AsyncRuntime> Node<R> {
         found
     }
 
+    /// Passes each key of the first lease above `after` to `visit`, and returns that lease.
+    pub fn look_at_next_lease(&self, after: i64, visit: &mut dyn FnMut(i64, &[u8])) -> Option<i64> {
+        let id = self.state.lessor.first_from(after.checked_add(1)?)?;
+        self.state.lessor.every_key(id, &mut |key| {
+            visit(id, key);
+            true
+        });
+        Some(id)
+    }
+
     /// Returns all leases. Only the leader knows how much time they have left.
     pub fn look_at_leases(&self) -> Vec<LeaseView> {
         self.state.lessor.look(self.clock.now())

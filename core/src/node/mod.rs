@@ -15,6 +15,7 @@ mod bootstrap;
 mod clock;
 mod comparison;
 mod config;
+mod contacts;
 mod forward;
 mod hand_over;
 mod healing;
@@ -47,6 +48,7 @@ use std::time::Duration;
 
 pub use comparison::{DIFFERENCES_FILES, Difference, Ledger, REPLACE_FILE, Standing};
 pub use config::{InitialClusterState, Limits, NodeConfig};
+pub use contacts::Contact;
 pub use healing::{MEMBER_FILE, MissingState, Repair};
 pub use info::{NodeInfo, NodeProgress, StartError, StopReason};
 pub use leadership::LeaderLoss;
@@ -100,6 +102,7 @@ pub struct Node<R: AsyncRuntime> {
     leadership: Arc<Leadership>,
     hand_over: Arc<HandOver<R>>,
     peer_clocks: clock::PeerClocks,
+    contacts: contacts::Contacts,
     lost_cluster: LostCluster,
 
     // Work in progress.

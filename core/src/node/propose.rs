@@ -77,10 +77,24 @@ impl<R: AsyncRuntime> Node<R> {
     /// Fails with `RequestTooLarge`, `RequestTooManyRequests`, a timeout (the write may or may not
     /// take place; the error names a leader's failure if the leader changed meanwhile), etcd's
     /// `context deadline exceeded` (no leader accepted it), `Stopped`, or the error of applying it.
-    pub(super) async fn propose(&self, who: &Identity, request: CommandRequest) -> Outcome {
+    pub(super) fn propose(
+        &self,
+        who: &Identity,
+        request: CommandRequest,
+    ) -> impl Future<Output = Outcome> {
+        self.propose_up_to(self.config.max_request_bytes, who, request)
+    }
+
+    /// As [`Node::propose`], with another limit for the size of the command.
+    pub(super) async fn propose_up_to(
+        &self,
+        max_bytes: usize,
+        who: &Identity,
+        request: CommandRequest,
+    ) -> Outcome {
         let id = self.shared.command_ids.next();
         let change = MemberChange::of(&request);
-        let encoded = self.encode(id, who, request)?;
+        let encoded = self.encode(id, who, request, max_bytes)?;
         if encoded.len() > limits::PORTABLE_MESSAGE_BYTES {
             Box::pin(self.check_large_command()).await?;
         }
@@ -102,7 +116,9 @@ impl<R: AsyncRuntime> Node<R> {
     /// Raft receives the request. It is tried once and not forwarded, because it follows from what
     /// only the leader of that term knows.
     pub(super) async fn propose_as_leader(&self, term: u64, request: CommandRequest) -> Outcome {
-        let encoded = self.encode(self.shared.command_ids.next(), &Identity::Internal, request)?;
+        let id = self.shared.command_ids.next();
+        let encoded =
+            self.encode(id, &Identity::Internal, request, self.config.max_request_bytes)?;
         self.propose_encoded_as_leader(term, encoded).await
     }
 
@@ -128,14 +144,20 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// Encodes the command for the log. Rejects commands that are too large, and all commands while
     /// this member is too far behind in applying, or may have the wrong data.
-    fn encode(&self, id: u64, who: &Identity, request: CommandRequest) -> Result<Bytes, Error> {
+    fn encode(
+        &self,
+        id: u64,
+        who: &Identity,
+        request: CommandRequest,
+        max_bytes: usize,
+    ) -> Result<Bytes, Error> {
         // This also stops the expiry of leases and compactions, which would destroy evidence.
         if self.comparison.has_stopped_serving() {
             return Err(comparison::refusal());
         }
         let command =
             Command { id, request: Some(request), asker: who.to_asker(), ..Command::default() };
-        if command.encoded_len() > self.config.max_request_bytes {
+        if command.encoded_len() > max_bytes {
             return Err(Error::RequestTooLarge);
         }
         check_backlog(self.committed_index(), self.shared.applied.get())?;

@@ -222,6 +222,7 @@ impl<R: AsyncRuntime> Opened<R> {
             meters: shared.meters.clone(),
             clock: shared.clock.clone(),
             peer_clocks: Default::default(),
+            contacts: Default::default(),
             incoming: Default::default(),
             trace: platform.trace(),
             read_index: ReadIndexQueue::new(),

@@ -11,6 +11,7 @@ pub mod backup;
 pub mod console;
 pub mod error;
 pub mod go;
+pub mod hidden;
 pub mod humanize;
 pub mod moment;
 pub mod raft;

@@ -66,14 +66,31 @@ impl<R: AsyncRuntime> Node<R> {
     ) -> Result<pb::TxnResponse, Error> {
         match apply::is_read_only(&request) {
             true => self.read_only_txn(by, &request).await,
-            false => Ok(self.write_txn(by, request).await?.0),
+            false => Ok(self.write_txn(by, request, self.config.max_request_bytes).await?.0),
         }
+    }
+
+    /// A transaction that the host has built around writes. If it has a single put, only that key
+    /// and value count as its size, so that every value that a put has stored can be written again.
+    pub async fn guarded_write(
+        &self,
+        by: &Caller,
+        request: pb::TxnRequest,
+    ) -> Result<pb::TxnResponse, Error> {
+        if let [only] = &request.success[..]
+            && let Some(pb::request_op::Request::RequestPut(put)) = &only.request
+            && put.key.len() + put.value.len() <= self.config.max_request_bytes
+        {
+            return Ok(self.write_txn(by, request, usize::MAX).await?.0);
+        }
+        self.txn(by, request).await
     }
 
     pub(super) async fn write_txn(
         &self,
         by: &Caller,
         request: pb::TxnRequest,
+        max_bytes: usize,
     ) -> Result<(pb::TxnResponse, Option<Reservation>), Error> {
         validate::check_txn(&request, self.config.max_txn_ops)?;
         // A transaction without puts may free space, so it passes without this check (MNT-02).
@@ -83,7 +100,7 @@ impl<R: AsyncRuntime> Node<R> {
         }
         let (who, request) = (self.identify(by).await?, CommandRequest::Txn(request));
         let share = self.admit(&who, &request).await?;
-        match self.propose(&who, request).await? {
+        match self.propose_up_to(max_bytes, &who, request).await? {
             Reply::Txn(mut response) => {
                 response.header = Some(self.header(revision_of(&response.header)));
                 Ok((response, share))

@@ -90,7 +90,7 @@ impl<R: AsyncRuntime> Node<R> {
         request: pb::TxnRequest,
     ) -> Result<Response<pb::TxnResponse, R>, Error> {
         if !apply::is_read_only(&request) {
-            let response = self.write_txn(by, request).await?;
+            let response = self.write_txn(by, request, self.config.max_request_bytes).await?;
             return Ok(self.written(response, |response| Encoder::of_txn(response, Vec::new())));
         }
         let mut reading = Reading::new(true);

@@ -32,6 +32,7 @@ impl<R: AsyncRuntime> Node<R> {
         loop {
             let others = self.others();
             silent.retain(|id, _| others.contains(id));
+            self.contacts.keep_only(&others);
             let answers = join_all(others.iter().map(|id| self.probe(*id))).await;
             for (id, answer) in others.into_iter().zip(answers) {
                 match answer {
@@ -51,11 +52,18 @@ impl<R: AsyncRuntime> Node<R> {
         let question = PeerMessage::Members(Members {});
         let answer = self.call_peer(id, question, self.config.election_timeout).await;
         match &answer {
-            Ok(_) => peer.round_trip.took(self.clock.since(start)),
-            Err(_) => peer.send_failures.add(1),
+            Ok(_) => {
+                peer.round_trip.took(self.clock.since(start));
+                self.contacts.answered(id, self.clock.now());
+            }
+            Err(_) => {
+                peer.send_failures.add(1);
+                self.contacts.probe_failed(id, start);
+            }
         }
         if let Ok(PeerAnswer::Members(answer)) = &answer {
             self.note_clock(id, answer.unix_millis);
+            self.measure_drift(id, answer.unix_millis, self.clock.since(start));
         }
         answer.map(drop)
     }

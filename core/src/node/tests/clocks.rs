@@ -20,6 +20,27 @@ fn a_leader_whose_clock_is_a_year_ahead_uses_the_time_of_its_peers() {
     assert!(time.abs_diff(cluster.executor.now().as_millis() as u64) < 1_000, "{time}");
 }
 
+#[test]
+fn probes_find_a_wrong_clock_and_a_dead_link_between_followers() {
+    let cluster = Cluster::with(3, |config| {
+        config.revision_times = true;
+        config.probe_interval = Duration::from_secs(4);
+    });
+    let leader = cluster.leader();
+    let [one, other] = cluster.others(leader).try_into().unwrap();
+    let heard_by = |tag| cluster.nodes[&tag].contact(cluster.nodes[&other].member_id()).unwrap();
+    cluster.set_clock(other, 600_000);
+    cluster.run(Duration::from_secs(10));
+    assert!(heard_by(one).clock_ahead_ms.unwrap().abs_diff(600_000) < 100);
+    cluster.partition(&[one], &[other]);
+    cluster.run(Duration::from_secs(10));
+    assert!(heard_by(one).is_silent && heard_by(one).quiet >= Duration::from_secs(10));
+    assert!(!heard_by(leader).is_silent);
+    cluster.heal();
+    cluster.run(Duration::from_secs(3));
+    assert!(!heard_by(one).is_silent);
+}
+
 fn revision_at(cluster: &Cluster, unix_millis: u64) -> Result<i64, Error> {
     let request = MomentRequest { revision: 0, unix_millis: Some(unix_millis), serializable: true };
     cluster.nodes[&1].moment(&Caller::Internal, request).on(cluster).map(|it| it.revision)

@@ -10,6 +10,7 @@ use std::fmt;
 use std::io;
 use std::path::PathBuf;
 
+use coracle_core::hidden::visible;
 use serde_json::Value;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -125,7 +126,7 @@ where
             line.extend(fields.others);
             writeln!(writer, "{}", object(&line, ",", ":"))
         } else {
-            write!(writer, "{time}\t{level}\t{caller}\t{}", fields.message)?;
+            write!(writer, "{time}\t{level}\t{caller}\t{}", visible(&fields.message))?;
             if !fields.others.is_empty() {
                 // zap's console format has spaces in its JSON.
                 write!(writer, "\t{}", object(&fields.others, ", ", ": "))?;
@@ -138,7 +139,7 @@ where
 /// A JSON object that keeps the order of its fields.
 fn object(fields: &[(String, Value)], comma: &str, colon: &str) -> String {
     let field = |(key, value): &(String, Value)| format!("{}{colon}{value}", Value::from(&key[..]));
-    format!("{{{}}}", fields.iter().map(field).collect::<Vec<_>>().join(comma))
+    visible(&format!("{{{}}}", fields.iter().map(field).collect::<Vec<_>>().join(comma)))
 }
 
 /// The fields of an event in their order, because scripts that search logs rely on etcd's order.
