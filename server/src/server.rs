@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use coracle_api::console::{CALLERS_RPC, CLUSTER_RPC, DISCONNECT_RPC};
+use coracle_api::console::{CALLERS_RPC, CLUSTER_RPC, DISCONNECT_RPC, LOCKS_RPC};
 use coracle_core::journal::Journal;
 use coracle_core::limits::GRPC_OVERHEAD_BYTES;
 use coracle_core::node::{Node, StartError, StopReason};
@@ -227,10 +227,11 @@ impl Server {
             reflection,
             traces.clone(),
         ));
+        reporter.slow.recorder.iter().for_each(|recorder| recorder.follow(&router));
         let mut pages = Pages::new(
             member.clone(),
             router.clone(),
-            reporter.callers.clone(),
+            &reporter,
             &http,
             gates,
             max_message_bytes,
@@ -648,6 +649,7 @@ impl Handler for Services {
             CLUSTER_RPC => Ok(reporter().answer_call(self.member.clone(), call).boxed()),
             CALLERS_RPC => Ok(reporter().answer_callers(self.member.clone(), call).boxed()),
             DISCONNECT_RPC => Ok(reporter().answer_disconnect(self.member.clone(), call).boxed()),
+            LOCKS_RPC => Ok(reporter().answer_locks(self.member.clone(), call).boxed()),
             _ => self.router.route(path, call),
         }
     }

@@ -447,6 +447,7 @@ pub fn console_rows(address: &str) -> Vec<Row> {
         of(address, Keys, console::GetHistory { key: data("a/own"), before: None }),
         of(address, OtherKeys, console::GetHistory { key: data("z/held"), before: None }),
         of(address, OtherKeys, console::ListLeases::default()),
+        of(address, User, console::ListLocks::default()),
         of(address, Keys, edit("a/new", Some(data("v")))),
         of(address, OtherKeys, edit("z/new", Some(data("v")))),
         of(address, OtherKeys, edit("z/new", None)),

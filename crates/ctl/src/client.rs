@@ -171,9 +171,9 @@ pub trait Client {
     /// Opens a keep-alive stream; returns at once, and asks for a leader, like [`Client::watch`].
     fn lease_keep_alive(&self) -> Duplex<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
 
-    /// The JSON of [`coracle_api::console::Cluster`].
-    fn cluster_reports(&self) -> Reply<'_, Vec<u8>> {
-        Box::pin(std::future::ready(Err(unimplemented("Cluster"))))
+    /// Calls one of the RPCs of [`coracle_api::console`], whose messages are JSON.
+    fn console(&self, path: &'static str, _: Effect, _request: Vec<u8>) -> Reply<'_, Vec<u8>> {
+        Box::pin(std::future::ready(Err(unimplemented(path))))
     }
 
     /// A range in pieces (RS-01).

@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 
 use super::history::{AFTER_CRASH, DAY_MS};
 use super::{Recorder, now_ms};
-use crate::platform::Native;
+use crate::console::contacts::reaches;
 use crate::rpc::Member;
 
 pub(super) struct Events<'a> {
@@ -109,7 +109,7 @@ impl Events<'_> {
         let others = self.member.others();
         known.retain(|id, _| others.contains(id));
         for id in others {
-            let is_active = Native::of(self.member).traffic().counts(id).active;
+            let is_active = reaches(self.member, id);
             if (is_active || known.contains_key(&id))
                 && known.insert(id, is_active) == Some(!is_active)
             {

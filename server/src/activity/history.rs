@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
-use coracle_api::console::{GetTimeline, Occurrence, OccurrenceKind, Sample, Timeline};
+use coracle_api::console::{GetTimeline, Growth, Occurrence, OccurrenceKind, Sample, Timeline};
 use serde::{Deserialize, Serialize};
 
 const HOUR_MS: u64 = 3_600_000;
@@ -23,11 +23,18 @@ const NOTABLE_DELETIONS: usize = 3;
 pub(super) const AFTER_CRASH: &str = "restarted after a crash or a kill";
 /// With more records that wait for the disk, the whole file is written instead.
 const UNSAVED: usize = 200;
+/// Each half of a shorter period says too little about the database's growth.
+const GROWTH_HALF_MS: u64 = 10_000;
+/// The format of the records. Format 1 names no number, and its samples lack the durations, the
+/// memory, the connections and the leases. These are read as unknown, and the first save replaces
+/// the file. Releases of format 1 skip the line and the fields that they do not know.
+const FORMAT: u32 = 2;
 
 /// A line of the file.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Record {
+    Format(u32),
     Sample(Sample),
     Event(Occurrence),
 }
@@ -79,6 +86,7 @@ impl History {
         self.unsaved.take_if(|unsaved| unsaved.len() >= UNSAVED);
         self.unsaved.iter_mut().for_each(|unsaved| unsaved.push(record.clone()));
         match record {
+            Record::Format(_) => {}
             Record::Sample(sample) => self.push(sample),
             Record::Event(event) => {
                 let events = self.events.entry(event.kind.clone()).or_default();
@@ -110,7 +118,8 @@ impl History {
     /// The records from which this history can be built again.
     pub(super) fn records(&self) -> Vec<Record> {
         let samples = self.coarse.iter().chain(&self.fine).cloned().map(Record::Sample);
-        samples.chain(self.events.values().flatten().cloned().map(Record::Event)).collect()
+        let events = self.events.values().flatten().cloned().map(Record::Event);
+        [Record::Format(FORMAT)].into_iter().chain(samples).chain(events).collect()
     }
 
     pub(super) fn timeline(&self, asked: &GetTimeline, now_ms: u64) -> Timeline {
@@ -136,6 +145,22 @@ impl History {
             samples: steps.into_values().collect(),
             events: events.cloned().collect(),
         }
+    }
+
+    /// The database's growth in the last hour, from when it began. One import is no growth, so the
+    /// slower half counts.
+    pub(super) fn steady_growth(&self, now_ms: u64) -> Option<Growth> {
+        let hour = || self.fine.iter().filter(|it| now_ms.abs_diff(it.at_ms) <= HOUR_MS);
+        let first = hour().rev().min_by_key(|sample| sample.size)?;
+        let last = hour().next_back()?;
+        let middle = hour().find(|it| it.at_ms >= first.at_ms.midpoint(last.at_ms))?;
+        let rate = |from: &Sample, to: &Sample| {
+            let millis = to.at_ms.checked_sub(from.at_ms).filter(|it| *it >= GROWTH_HALF_MS)?;
+            Some(to.size.saturating_sub(from.size).saturating_mul(1_000) / millis)
+        };
+        let bytes_per_second = rate(first, middle)?.min(rate(middle, last)?);
+        let seconds = (last.at_ms - first.at_ms) / 1_000;
+        (bytes_per_second > 0).then_some(Growth { seconds, bytes_per_second })
     }
 
     /// The events for a report.
@@ -168,7 +193,8 @@ pub(super) fn add(sum: &mut Sample, more: &Sample) {
     combine!(plus: reads puts deletes txns syncs);
     combine!(saturating_add: millis others failed slow read_bytes written_bytes);
     combine!(saturating_add: cpu_us node_cpu_us node_wait_us);
-    combine!(max: longest_us lag size keys watchers);
+    combine!(max: longest_us lag size keys watchers memory connections leases);
+    sum.durations.add(&more.durations);
     for (peer, trips) in &more.round_trips {
         match sum.round_trips.iter_mut().find(|(known, _)| known == peer) {
             Some((_, known)) => *known = known.plus(*trips),

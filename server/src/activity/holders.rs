@@ -88,6 +88,18 @@ impl Holders {
         self.leases.retain(|id, _| member.has_lease(*id));
     }
 
+    /// The holder of the lease with this ID in hexadecimal.
+    pub(super) fn of_lease(&self, id: &str) -> Option<HeldLease> {
+        let (who, port, at_ms) = self.leases.get(&(u64::from_str_radix(id, 16).ok()? as i64))?;
+        Some(HeldLease {
+            id: id.into(),
+            who: Who::clone(who),
+            port: *port,
+            at_ms: *at_ms,
+            key: None,
+        })
+    }
+
     pub(super) fn slow_watches(&self) -> Vec<HeldWatch> {
         self.watches
             .values()

@@ -10,6 +10,7 @@ mod events;
 mod file;
 mod history;
 mod holders;
+mod minute;
 mod operations;
 mod periods;
 mod phases;
@@ -24,8 +25,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_api::console::{
-    Clients, Disconnect, GetCallers, GetClients, GetTimeline, Recent, RoundTrip, Sample, Timeline,
-    Who,
+    Clients, Disconnect, GetCallers, GetClients, GetTimeline, HeldLease, Recent, RoundTrip, Sample,
+    Share, Timeline, Who,
 };
 use coracle_core::auth::Caller;
 use coracle_core::sync::Mutex;
@@ -36,14 +37,19 @@ use serde::{Deserialize, Serialize};
 use self::history::History;
 use self::holders::Holders;
 pub(crate) use self::holders::{Holder, WatchHolder};
+use self::minute::Counters;
 use self::periods::Periods;
 pub(crate) use self::requests::Ended;
 use self::requests::Requests;
 pub(crate) use self::sampler::Sampling;
-use crate::rpc::Member;
+use crate::rpc::{Member, Router};
 
 /// How much of a user's or a certificate's name is kept, in bytes.
 const NAME_BYTES: usize = 64;
+/// The round trips from which a report has the least and the median.
+const RECENT_TRIPS: usize = 5;
+/// etcd's alert takes a longer round trip for slow.
+const LONG_TRIP_MS: f64 = 150.0;
 
 /// What a member asks another one's host besides its report.
 #[derive(Serialize, Deserialize)]
@@ -56,6 +62,8 @@ pub(crate) enum Question {
     Clients(GetClients),
     Callers(GetCallers),
     Disconnect(Disconnect),
+    /// With the IDs in hexadecimal.
+    LeaseHolders(Vec<String>),
 }
 
 /// The report that an older release sends instead has this field too.
@@ -73,6 +81,7 @@ pub(crate) struct Recorded<T> {
 #[derive(Default)]
 pub(crate) struct Recorder {
     member: OnceLock<Weak<Member>>,
+    router: OnceLock<Weak<Router>>,
     syncs: Arc<LongSyncs>,
     requests: Requests,
     holders: Mutex<Holders>,
@@ -86,20 +95,23 @@ pub(crate) struct Recorder {
 struct Latest {
     /// The oldest first.
     samples: VecDeque<Sample>,
-    /// The milliseconds of the last round trips to each peer.
+    /// The milliseconds of the last round trips to each peer, the newest first.
     trips: BTreeMap<u64, VecDeque<f64>>,
     /// The last term with a leader, and when it was first seen.
     elected: Option<(u64, Instant)>,
     cores: u64,
+    counters: Counters,
 }
 
 impl Latest {
     fn round_trips(&self) -> Vec<RoundTrip> {
         let summary = |(&peer, trips): (&u64, &VecDeque<f64>)| {
-            let mut trips = Vec::from(trips.clone());
+            let count = trips.iter().filter(|took| **took > LONG_TRIP_MS).count() as u64;
+            let long = Share { count, of: trips.len() as u64 };
+            let mut trips: Vec<_> = trips.iter().copied().take(RECENT_TRIPS).collect();
             trips.sort_by(f64::total_cmp);
             let (count, least_ms) = (trips.len() as u64, *trips.first()?);
-            Some(RoundTrip { peer, count, least_ms, median_ms: trips[trips.len() / 2] })
+            Some(RoundTrip { peer, count, least_ms, median_ms: trips[trips.len() / 2], long })
         };
         self.trips.iter().filter_map(summary).collect()
     }
@@ -108,6 +120,11 @@ impl Latest {
 impl Recorder {
     pub(crate) fn new(syncs: Arc<LongSyncs>) -> Recorder {
         Recorder { syncs, ..Recorder::default() }
+    }
+
+    /// Reads the counts of failed calls from `router` from now on.
+    pub(crate) fn follow(&self, router: &Arc<Router>) {
+        self.router.get_or_init(|| Arc::downgrade(router));
     }
 
     fn member(&self) -> Option<Arc<Member>> {
@@ -128,10 +145,17 @@ impl Recorder {
         let mut recent = self.periods.lock().loads();
         recent.slow_watches = self.holders.lock().slow_watches();
         recent.events = self.history.lock().notable(now_ms());
+        recent.steady_growth = self.history.lock().steady_growth(now_ms());
         let latest = self.latest.lock();
+        recent.minute = latest.counters.minute();
         latest.samples.iter().for_each(|sample| history::add(&mut recent.sample, sample));
         let growth = recent.sample.size - latest.samples.front().map_or(0, |first| first.size);
         Recent { growth, cores: latest.cores, round_trips: latest.round_trips(), ..recent }
+    }
+
+    pub(crate) fn lease_holders(&self, ids: &[String]) -> Vec<HeldLease> {
+        let holders = self.holders.lock();
+        ids.iter().filter_map(|id| holders.of_lease(id)).collect()
     }
 
     pub(crate) fn timeline(&self, asked: &GetTimeline) -> Timeline {

@@ -128,6 +128,7 @@ impl Recorder {
         };
         *timing = timing.plus(Timing { count: 1, micros });
         sample.longest_us = sample.longest_us.max(micros);
+        sample.durations.note(micros);
         sample.slow += u64::from(ended.is_slow);
         sample.read_bytes += all.read_bytes;
         sample.written_bytes += all.written_bytes;

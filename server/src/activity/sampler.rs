@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
@@ -19,10 +19,13 @@ use tokio::time::{MissedTickBehavior, interval, timeout};
 
 use super::events::Events;
 use super::file::HistoryFile;
+use super::minute::Totals;
 use super::{Progress, Question, Recorder, history, now_ms};
 use crate::config::Config;
 use crate::console::Reporter;
 use crate::console::site::json;
+use crate::descriptors::client_connections;
+use crate::http::metrics::resident_bytes;
 use crate::rpc::Member;
 
 /// How often the leader is looked at, and after how many looks a sample is taken.
@@ -30,7 +33,7 @@ const LOOK: Duration = Duration::from_millis(200);
 const LOOKS_PER_SAMPLE: u32 = 5;
 /// The samples and the round trips that a report summarises.
 const RECENT_SAMPLES: usize = 10;
-const RECENT_TRIPS: usize = 5;
+const KEPT_TRIPS: usize = 60;
 const TRIP_LIMIT: Duration = Duration::from_secs(5);
 /// How long a stop waits for the last write of the history.
 const STOP_LIMIT: Duration = Duration::from_secs(3);
@@ -164,7 +167,7 @@ impl Sampler<'_> {
         let mut latest = self.events.recorder.latest.lock();
         let trips = latest.trips.entry(peer).or_default();
         let Some((took, committed)) = answer else { return trips.clear() };
-        trips.truncate(RECENT_TRIPS - 1);
+        trips.truncate(KEPT_TRIPS - 1);
         trips.push_front(took.as_secs_f64() * 1e3);
         self.pending
             .round_trips
@@ -182,6 +185,9 @@ impl Sampler<'_> {
         let [cpu_us, node_cpu_us, node_wait_us] =
             [0, 1, 2].map(|at| cpu[at].saturating_sub(before.cpu[at]));
         let (syncs, earlier) = (&info.wal_fsync, &before.info.wal_fsync);
+        let router = recorder.router.get().and_then(Weak::upgrade);
+        let totals = Totals::read(member, info, router.as_deref());
+        recorder.latest.lock().counters.add(totals);
         let mut sample = Sample {
             at_ms: until_ms,
             millis,
@@ -196,6 +202,9 @@ impl Sampler<'_> {
             size: info.db_size,
             keys: info.keys,
             watchers: info.watchers,
+            memory: resident_bytes(),
+            connections: Some(client_connections()),
+            leases: Some(info.leases),
             ..counted
         };
         history::add(&mut sample, &std::mem::take(&mut self.pending));

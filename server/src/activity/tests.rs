@@ -166,3 +166,37 @@ fn records_keep_the_format_of_other_releases() {
     let asked: GetClients = serde_json::from_str(r#"{"group":"planet"}"#).unwrap();
     assert_eq!(serde_json::to_value(asked).unwrap()["group"], "");
 }
+
+#[test]
+fn a_history_of_format_1_is_read_and_saved_as_format_2() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("history");
+    std::fs::copy("../tests/data/released/history-format-1.txt", &path).unwrap();
+    let open = || {
+        let history = Mutex::<History>::default();
+        let mut file = HistoryFile::new(path.clone(), 0xcdf818194e3a8c32, 0x8e9e05c52164694d);
+        file.load(&history);
+        file.save(&history, true);
+        let history = history.lock();
+        history.timeline(&DAY, history.last_ms().unwrap() + 5_000)
+    };
+    let day = open();
+    assert_eq!(day.samples.iter().map(|it| it.puts.count).sum::<u64>(), 3);
+    assert!(day.events.iter().any(|event| event.deletion.is_some()));
+    assert!(day.samples.iter().all(|it| it.leases.is_none() && it.p99_ms().is_none()));
+    assert_eq!(std::fs::read_to_string(&path).unwrap().lines().nth(1), Some(r#"{"format":2}"#));
+    assert_eq!(open(), day);
+}
+
+#[test]
+fn one_import_is_no_growth() {
+    let rate = |size: fn(u64) -> u64| {
+        let mut history = History::default();
+        for at_ms in (0..600_000).step_by(5_000) {
+            history.measure(&Sample { at_ms, size: size(at_ms), ..Sample::default() });
+        }
+        history.steady_growth(600_000).map(|growth| growth.bytes_per_second)
+    };
+    assert_eq!(rate(|at_ms| at_ms.max(400_000)), Some(1_000));
+    assert_eq!(rate(|at_ms| if at_ms < 400_000 { 1 } else { 1 << 30 }), None);
+}

@@ -50,6 +50,9 @@ impl Reporter {
             (Ok(Question::Disconnect(asked)), _) => {
                 json(&Recorded { recorded: Some(self.callers.disconnect(&asked.who, link)) })
             }
+            (Ok(Question::LeaseHolders(ids)), Some(it)) => {
+                json(&Recorded { recorded: Some(it.lease_holders(&ids)) })
+            }
             _ => json(&Recorded::<()> { recorded: None }),
         }
     }

@@ -106,12 +106,14 @@ impl Console {
         check_batch(edits.len())?;
         let (mut parts, mut skipped) = (vec![&edits[..]], Vec::new());
         while let Some(part) = parts.pop() {
-            match self.member.txn(by, transaction(part)).await {
+            match self.member.guarded_write(by, transaction(part)).await {
                 Ok(response) if response.succeeded => {}
                 Ok(_) | Err(Error::TooManyOps | Error::RequestTooLarge) if part.len() > 1 => {
                     parts.extend(part.rchunks(part.len().div_ceil(2)));
                 }
-                Ok(_) => skipped.extend(part.iter().map(|edit| edit.key.clone())),
+                Ok(_) | Err(Error::RequestTooLarge) => {
+                    skipped.extend(part.iter().map(|edit| edit.key.clone()))
+                }
                 Err(error) => return Err(error.into()),
             }
         }

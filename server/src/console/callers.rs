@@ -87,7 +87,7 @@ pub(super) fn redact(callers: &mut Callers, user: &str) {
     }
 }
 
-fn parse<T: DeserializeOwned>(request: Bytes) -> Result<T, Error> {
+pub(super) fn parse<T: DeserializeOwned>(request: Bytes) -> Result<T, Error> {
     serde_json::from_slice(&request).map_err(|error| invalid(&error.to_string()))
 }
 

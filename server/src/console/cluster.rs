@@ -14,30 +14,36 @@ use coracle_core::journal;
 use coracle_core::key_range::KeyRange;
 use coracle_core::node::Difference;
 use coracle_core::trace::Change;
+use coracle_ctl::findings::warnings::is_nearly_full;
 use coracle_native::disk::NativeDisk;
 use futures_util::future::join_all;
 
 use super::activity::{own_name, redact_recent};
+use super::contacts::{contacts, reaches};
 use super::expiry::Expiries;
+use super::history_share::HistoryShare;
 use super::site::json;
 use crate::activity::Recorder;
 use crate::callers::{Callers, LimitsFile};
 use crate::config::Config;
 use crate::front::call::Call;
 use crate::front::slow::{SHOWN_KEY_BYTES, SlowLog};
-use crate::platform::Native;
 use crate::rpc::{Member, credentials};
 
 /// The number of entries at the end of the log in a report.
 const TAIL: u64 = 5;
 /// How long another member may take for its report.
-const REPORT_LIMIT: Duration = Duration::from_millis(900);
+pub(super) const REPORT_LIMIT: Duration = Duration::from_millis(900);
 
 /// Makes this member's report. Every member has one, because another member may have the console.
 pub(crate) struct Reporter {
     pub(crate) slow: Arc<SlowLog>,
     pub(crate) callers: Arc<Callers>,
-    expiries: Expiries,
+    pub(crate) expiries: Expiries,
+    history_share: HistoryShare,
+    /// Held during a search for locks, so that such searches take at most one core.
+    pub(super) finding_locks: tokio::sync::Mutex<()>,
+    auto_compaction: bool,
     heartbeat_ms: u32,
     election_ms: u32,
 }
@@ -54,6 +60,9 @@ impl Reporter {
             slow: Arc::new(SlowLog::new(config.warning_unary_request_duration, recorder)),
             callers: Arc::new(Callers::new(limits, config.node.request_timeout())),
             expiries,
+            history_share: HistoryShare::default(),
+            finding_locks: Default::default(),
+            auto_compaction: config.node.auto_compaction.is_some(),
             heartbeat_ms: config.node.heartbeat_interval.as_millis() as u32,
             election_ms: config.node.election_timeout.as_millis() as u32,
         }
@@ -85,7 +94,7 @@ impl Reporter {
             first_write: write.map(shortened),
         };
         let mut unreachable = member.others();
-        unreachable.retain(|id| !Native::of(member).traffic().counts(*id).active);
+        unreachable.retain(|id| !reaches(member, *id));
         let standing = member.standing();
         Report {
             refuses_clients: standing.is_refusing,
@@ -101,6 +110,7 @@ impl Reporter {
             compact_revision: info.compact_revision.max(0),
             tail: member.log_tail(TAIL).into_iter().map(entry).collect(),
             unreachable,
+            contacts: contacts(member),
             alarms: info.alarms.iter().map(alarm).collect(),
             keys: info.keys,
             leases: info.leases,
@@ -112,6 +122,8 @@ impl Reporter {
             disk: Disk {
                 size: info.db_size,
                 size_in_use: info.db_size_in_use,
+                history_percent: None,
+                auto_compaction: Some(self.auto_compaction),
                 quota: info.db_quota.try_into().ok(),
                 free: info.disk_free_bytes,
                 syncs: info.wal_fsync.count,
@@ -120,7 +132,7 @@ impl Reporter {
             },
             slow_requests: self.slow.latest(),
             certificates: self.expiries.get(),
-            self_healing: member.platform().journal().latest().into_iter().map(healed).collect(),
+            self_healing: self_healing(member),
             backup: crate::backup::status(member).map(|(backup, _)| backup),
         }
     }
@@ -144,6 +156,13 @@ impl Reporter {
         let mut members = join_all(described).await;
         members.sort_by(|one, other| order(one).cmp(&order(other)));
         let rights = node.rights(by).await?;
+        let is_full = |report: &Report| is_nearly_full(report) || !report.alarms.is_empty();
+        if members.iter().flat_map(|it| &it.report).any(is_full)
+            && let Some(own) = members.iter_mut().find(|it| it.id == node.member_id())
+            && let Some(report) = &mut own.report
+        {
+            report.disk.history_percent = self.history_share.percent(node).await;
+        }
         if let Some(rights) = &rights {
             let user = own_name(node, by)?;
             let reports = members.iter_mut().filter_map(|member| member.report.as_mut());
@@ -179,6 +198,12 @@ impl Reporter {
 /// Members that have never started come last, so that adding one changes no other's number.
 fn order(member: &console::Member) -> (bool, &str, u64) {
     (member.name.is_empty(), &member.name, member.id)
+}
+
+/// The journal also has the backup's snapshots, which the charts show.
+fn self_healing(member: &Member) -> Vec<console::SelfHealing> {
+    let entries = member.platform().journal().latest().into_iter();
+    entries.filter(|entry| entry.action != journal::Action::Backup).map(healed).collect()
 }
 
 fn healed(entry: journal::Entry) -> console::SelfHealing {

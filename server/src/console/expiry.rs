@@ -1,11 +1,12 @@
-//! When the certificates in a member's files expire, for the console.
+//! When the certificates in a member's files expire, for the console and the metrics.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coracle_api::console::Certificate;
 use coracle_core::sync::Mutex;
-use coracle_net::tls::{TlsFlags, earliest_expiry};
+use coracle_gateway::metrics::Page;
+use coracle_net::tls::{TlsFlags, first_to_expire};
 
 /// The files are read again after this time, because a rotation replaces them.
 const MAX_AGE: Duration = Duration::from_secs(5);
@@ -48,13 +49,27 @@ impl Expiries {
         }
         known.1.clone()
     }
+
+    pub(crate) fn metrics(&self, page: &mut Page) {
+        let all = self.get();
+        if all.is_empty() {
+            return;
+        }
+        let name = "coracle_certificate_expiry_timestamp_seconds";
+        page.family(name, "gauge", "The earliest expiry in the file of a flag, in Unix seconds.");
+        all.iter().for_each(|it| page.sample(name, &[("flag", &it.flag)], it.expires));
+        let name = "coracle_certificate_lifetime_seconds";
+        page.family(name, "gauge", "For how long that certificate was issued.");
+        all.iter().for_each(|it| page.sample(name, &[("flag", &it.flag)], it.expires - it.begins));
+    }
 }
 
 impl Shared {
     fn refresh(&self) {
         let read = |(path, flag): &(String, String)| {
             // The next handshake logs a file that cannot be used.
-            Some(Certificate { flag: flag.clone(), expires: earliest_expiry(path)? })
+            let (begins, expires) = first_to_expire(path)?.into_inner();
+            Some(Certificate { flag: flag.clone(), expires, begins })
         };
         let found = self.files.iter().filter_map(read).collect();
         *self.known.lock() = (Some(Instant::now()), found);

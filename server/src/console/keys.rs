@@ -171,7 +171,8 @@ impl Console {
     }
 
     pub(super) async fn edit(&self, by: &Caller, edit: Edit) -> Result<Edited, Refusal> {
-        let response = self.member.txn(by, transaction(std::slice::from_ref(&edit))).await?;
+        let response =
+            self.member.guarded_write(by, transaction(std::slice::from_ref(&edit))).await?;
         if response.succeeded {
             return Ok(Edited::Done { revision: response.header.unwrap_or_default().revision });
         }

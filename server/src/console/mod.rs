@@ -9,8 +9,11 @@ mod activity;
 mod bulk;
 mod callers;
 mod cluster;
+pub(crate) mod contacts;
 pub(crate) mod expiry;
+mod history_share;
 mod keys;
+mod locks;
 pub(crate) mod page;
 mod past;
 mod preview;
@@ -23,8 +26,8 @@ use bytes::Bytes;
 use coracle_api::console::{
     CompareKeys, Disconnect, Edit, EditKeys, Export, GetCallers, GetChanges, GetClients,
     GetCluster, GetDeletions, GetHistory, GetKey, GetPast, GetSession, GetTimeline, GetUsage,
-    ListAccounts, ListKeys, ListLeases, LogIn, Manage, PlanUndo, Route, Search, Session, Token,
-    Undo,
+    ListAccounts, ListKeys, ListLeases, ListLocks, LogIn, Manage, PlanUndo, Route, Search, Session,
+    Token, Undo,
 };
 use coracle_core::api::etcdserverpb::AuthenticateRequest;
 use coracle_core::auth::{Caller, Credentials, Identity};
@@ -53,6 +56,7 @@ const WRITES: [&str; 4] = [Edit::NAME, Undo::NAME, EditKeys::NAME, Manage::NAME]
 pub(crate) struct Settings {
     site: Site,
     can_write: bool,
+    max_put_bytes: u64,
 }
 
 impl Settings {
@@ -74,6 +78,7 @@ impl Settings {
         Ok(Some(Settings {
             site: Site::new(page, advertised.chain(listed).collect(), max_body_bytes),
             can_write: config.console_write,
+            max_put_bytes: config.node.max_request_bytes as u64,
         }))
     }
 }
@@ -136,6 +141,9 @@ impl Console {
             GetHistory::NAME => call.run(|request| self.history(by, request)).await,
             GetChanges::NAME => call.run(|request| self.changes(by, request)).await,
             ListLeases::NAME => call.run(|request| self.leases(by, request)).await,
+            ListLocks::NAME => {
+                call.run(|request| self.reporter.locks(&self.member, by, request).err_into()).await
+            }
             Edit::NAME => call.run(|request| self.edit(by, request)).await,
             Search::NAME => call.run(|request| self.search(by, request)).await,
             Export::NAME => call.run(|request| self.export(by, request)).await,
@@ -157,7 +165,8 @@ impl Console {
             _ => None,
         };
         let (auth_enabled, can_write) = (self.member.auth_enabled(), self.settings.can_write);
-        Ok(Session { auth_enabled, user, can_write, is_demo: false })
+        let max_put_bytes = Some(self.settings.max_put_bytes);
+        Ok(Session { auth_enabled, user, can_write, is_demo: false, max_put_bytes })
     }
 
     async fn log_in(&self, by: &Caller, LogIn { name, password }: LogIn) -> Result<Token, Refusal> {

@@ -106,9 +106,10 @@ impl Console {
 
     /// Returns the key if it was left alone.
     async fn carry_out(&self, by: &Caller, step: Step) -> Result<Option<Data>, Error> {
-        match self.member.txn(by, step.txn()).await {
+        match self.member.guarded_write(by, step.txn()).await {
             Ok(response) if step.outcome(&response) != Outcome::WrittenMeanwhile => Ok(None),
-            Ok(_) | Err(Error::LeaseNotFound | Error::PermissionDenied) => {
+            Ok(_)
+            | Err(Error::LeaseNotFound | Error::PermissionDenied | Error::RequestTooLarge) => {
                 Ok(Some(step.key[..].into()))
             }
             Err(error) => Err(error),

@@ -32,7 +32,8 @@ use self::gateway::Gateway;
 use crate::callers::Callers;
 use crate::config::HttpConfig;
 use crate::config::gates::FeatureGates;
-use crate::console::Console;
+use crate::console::expiry::Expiries;
+use crate::console::{Console, Reporter};
 use crate::front::body::{Answer, RequestBody, ResponseBody, whole};
 use crate::front::{Plain, Settings};
 use crate::rpc::{Member, Router};
@@ -48,6 +49,7 @@ pub(crate) struct Pages {
     /// `None` without `--listen-console-urls`.
     pub(crate) console: Option<Console>,
     health: HealthCounters,
+    expiries: Expiries,
     gates: FeatureGates,
     extensive_metrics: bool,
     pprof: bool,
@@ -58,7 +60,7 @@ impl Pages {
     pub(crate) fn new(
         member: Arc<Member>,
         router: Arc<Router>,
-        callers: Arc<Callers>,
+        reporter: &Reporter,
         config: &HttpConfig,
         gates: FeatureGates,
         max_message_bytes: usize,
@@ -73,12 +75,13 @@ impl Pages {
             console: None,
             health: HealthCounters::default(),
             gates,
+            expiries: reporter.expiries.clone(),
             extensive_metrics: config.extensive_metrics,
             pprof: config.pprof,
             scrapes: AtomicU64::new(0),
             member,
             router,
-            callers,
+            callers: reporter.callers.clone(),
         }
     }
 
@@ -130,6 +133,7 @@ impl Pages {
             callers: &self.callers,
             health: &self.health,
             gates: &self.gates,
+            expiries: &self.expiries,
             extensive: self.extensive_metrics,
             scrapes: &self.scrapes,
         }

@@ -16,7 +16,7 @@ use crate::accounts::AccountsView;
 use crate::activity::{Charts, ClientsView};
 use crate::api::{Api, Error};
 use crate::header::Header;
-use crate::keys::{Browser, ChangeList, Leases, unsaved};
+use crate::keys::{Browser, ChangeList, Leases, LockList, unsaved};
 use crate::login::Login;
 use crate::overview::Overview;
 use crate::past::PastView;
@@ -137,7 +137,9 @@ fn Views(props: &ViewsProps) -> Html {
         (View::Overview, Some(seen)) => html! { <Overview {seen} {is_old} {session} /> },
         (View::Overview, None) => parts::loading(None),
         (View::Charts, _) => html! { <Charts place={place.clone()} /> },
-        (View::Clients, _) => html! { <ClientsView place={place.clone()} {onplace} /> },
+        (View::Clients, _) => {
+            html! { <ClientsView place={place.clone()} can_write={session.can_write} {onplace} /> }
+        }
         (View::Keys, _) => {
             html! { <Browser place={place.clone()} can_write={session.can_write} {onprefix} /> }
         }
@@ -145,7 +147,12 @@ fn Views(props: &ViewsProps) -> Html {
         (View::History, _) => {
             html! { <PastView place={place.clone()} can_write={session.can_write} /> }
         }
-        (View::Leases, _) => html! { <Leases can_write={session.can_write} /> },
+        (View::Leases, _) => html! {
+            <div class="stack">
+                <LockList prefix={place.prefix.clone()} {onprefix} />
+                <Leases can_write={session.can_write} />
+            </div>
+        },
         (View::Users, _) => html! { <AccountsView {session} /> },
     };
     html! {

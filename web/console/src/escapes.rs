@@ -6,14 +6,7 @@ use std::fmt::Write;
 use std::str::Bytes;
 
 use coracle_api::console::Data;
-
-/// Whether a character is invisible, changes the direction of the text, or is changed by a text
-/// field, as a carriage return is.
-fn is_hidden(letter: char) -> bool {
-    letter.is_control()
-        || matches!(letter, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}')
-        || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}')
-}
+use coracle_api::hidden::is_hidden;
 
 fn is_layout(letter: char) -> bool {
     matches!(letter, '\n' | '\t')

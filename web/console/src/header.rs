@@ -61,7 +61,7 @@ pub(super) fn Header(props: &Props) -> Html {
                 </nav>
             }
             if let Some(user) = &session.user {
-                <span class="user" data-testid="user">{ user }</span>
+                <span class="user" data-testid="user">{ words::visible(user) }</span>
             }
             if can_log_out {
                 <button data-testid="log-out" onclick={log_out}>{ words::LOG_OUT }</button>

@@ -1,7 +1,7 @@
 //! Converts the state of a real cluster to the laboratory's, so that the same components draw it.
 
 use coracle_api::console::{Cluster, Entry, Member, Process, Report};
-use coracle_core::trace::Role;
+use coracle_core::trace::{Change, Role};
 use coracle_ctl::findings::observation::{Observation, Trend};
 use coracle_ctl::findings::standing::misses;
 use coracle_lab::conductor::entry_label;
@@ -94,6 +94,8 @@ fn node(seen: &Observation, id: NodeNumber, (member, trend): (&Member, Trend)) -
 fn entry(entry: &Entry) -> String {
     match &entry.first_write {
         Some(write) => format!("txn {}", entry_label(write)),
+        // The backup and the comparison of members put their marks on an empty checkpoint.
+        None if entry.change == (Change::LeaseCheckpoint { leases: 0 }) => words::MARK.to_owned(),
         None => entry_label(&entry.change),
     }
 }

@@ -1,9 +1,9 @@
 //! Tests of what the console concludes from reports: trends, captions and warnings.
 
 use coracle_api::console::{
-    Certificate, Cluster, Disk, Link, Member, Process, Report, SlowRequest,
+    Certificate, Cluster, Disk, Entry, Link, Member, Process, Report, SlowRequest,
 };
-use coracle_core::trace::Role;
+use coracle_core::trace::{Change, Role};
 use coracle_ctl::findings::observation::{Observation, Observer};
 
 use super::picture::picture;
@@ -80,6 +80,8 @@ fn a_silent_member_is_not_called_dead() {
         "m1 is the leader of term 2. It reaches 2 of 3 voting members, a majority: writes work. \
          m3 does not answer m1."
     );
+    assert_eq!(only_warning(&cluster).commands.len(), 1, "m2 may still reach it");
+    report(&mut cluster, 2).unreachable = vec![3];
     assert_eq!(
         only_warning(&cluster).commands[1],
         "etcdctl --endpoints=http://m1:2379 member remove 3"
@@ -179,6 +181,7 @@ fn critical_warnings_come_first() {
     let certificate = |days: i64| Certificate {
         flag: "--cert-file".into(),
         expires: (NOW_MS / 1_000) as i64 + days * 86_400,
+        begins: 0,
     };
     let slow = |age_ms| SlowRequest { at_ms: NOW_MS - age_ms, ..SlowRequest::default() };
     report(&mut cluster, 1).certificates = vec![certificate(12), certificate(300)];
@@ -206,4 +209,17 @@ fn keys_may_be_stale_if_the_answering_member_has_no_leader() {
     report(&mut cluster, 2).leader = None;
     assert!(!observe(&cluster).may_be_stale());
     assert!(observe(&Cluster { viewpoint: 2, ..cluster }).may_be_stale());
+}
+
+#[test]
+fn a_mark_in_the_log_is_not_called_a_lease_checkpoint() {
+    let mut cluster = cluster(1);
+    let entry = |leases| Entry {
+        index: leases,
+        term: 2,
+        change: Change::LeaseCheckpoint { leases },
+        first_write: None,
+    };
+    report(&mut cluster, 1).tail = vec![entry(0), entry(1)];
+    assert_eq!(picture(&observe(&cluster)).0.nodes[0].tail, ["progress mark", "lease checkpoint"]);
 }

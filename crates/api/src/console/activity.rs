@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::Data;
+use super::{Data, Durations};
 
 /// The RPC on the client port that answers like [`GetCluster`](super::GetCluster). Its request is
 /// empty, and its response is a `google.protobuf.BytesValue` with the JSON.
@@ -65,6 +65,9 @@ pub struct Sample {
     pub failed: u64,
     /// Reads and writes that took longer than `--warning-unary-request-duration`.
     pub slow: u64,
+    /// How long the reads and writes took.
+    #[serde(skip_serializing_if = "Durations::is_empty")]
+    pub durations: Durations,
     pub read_bytes: u64,
     pub written_bytes: u64,
     pub syncs: Timing,
@@ -81,6 +84,10 @@ pub struct Sample {
     pub size: u64,
     pub keys: u64,
     pub watchers: u64,
+    /// Releases before 0.4.0 have not recorded these. `memory` is the resident bytes, on Linux.
+    pub memory: Option<u64>,
+    pub connections: Option<u64>,
+    pub leases: Option<u64>,
 }
 
 /// A number of operations, and their microseconds together. In JSON it is a list of the two.
@@ -117,6 +124,11 @@ impl From<Timing> for [u64; 2] {
 }
 
 impl Sample {
+    /// The 99th percentile of the reads and writes.
+    pub fn p99_ms(&self) -> Option<f64> {
+        Some(self.durations.percentile(99)?.min(self.longest_us) as f64 / 1e3)
+    }
+
     pub fn writes(&self) -> Timing {
         self.puts.plus(self.deletes).plus(self.txns)
     }
@@ -342,6 +354,53 @@ pub struct Recent {
     pub slow_watches: Vec<HeldWatch>,
     /// The latest elections and the largest deletions of the last hour.
     pub events: Vec<Occurrence>,
+    pub minute: Minute,
+    /// `None` unless the database has grown in both halves of the period.
+    pub steady_growth: Option<Growth>,
+}
+
+/// What has failed or taken long in the last minute, by the measures of etcd's alerts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Minute {
+    /// Syncs of the log above 512 ms, and commits of the database above 256 ms.
+    pub long_syncs: Share,
+    pub long_commits: Share,
+    /// Writes that were not applied within the request timeout.
+    pub failed_proposals: u64,
+    pub failed_calls: Vec<FailedCalls>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Share {
+    pub count: u64,
+    pub of: u64,
+}
+
+impl Share {
+    pub fn exceeds(self, percent: u64) -> bool {
+        self.count.saturating_mul(100) > self.of.saturating_mul(percent)
+    }
+}
+
+/// The calls of one method that have failed for another reason than their arguments or rights.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FailedCalls {
+    pub method: String,
+    /// The name of their most frequent gRPC code.
+    pub code: String,
+    pub share: Share,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Growth {
+    /// The length of the period, up to an hour.
+    pub seconds: u64,
+    /// The rate in its slower half.
+    pub bytes_per_second: u64,
 }
 
 /// The last few round trips to a peer.
@@ -352,6 +411,8 @@ pub struct RoundTrip {
     pub count: u64,
     pub least_ms: f64,
     pub median_ms: f64,
+    /// Those above 150 ms among the last 60.
+    pub long: Share,
 }
 
 /// A caller's requests below the longest prefix that has most of them.

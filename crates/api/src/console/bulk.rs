@@ -49,7 +49,8 @@ pub struct Compared {
     pub is_equal: bool,
 }
 
-/// Carries out edits. The response has the keys that were skipped because they have changed.
+/// Carries out edits. The response has the keys that were skipped because they have changed, or
+/// are too large.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EditKeys {
     pub edits: Vec<Edit>,

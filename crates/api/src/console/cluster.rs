@@ -74,8 +74,10 @@ pub struct Report {
     pub compact_revision: i64,
     /// The last entries of the log, the oldest first.
     pub tail: Vec<Entry>,
-    /// The members to which it has no connection.
+    /// The members to which it has no connection, or one that carries no answers.
     pub unreachable: Vec<u64>,
+    /// Empty from a release before 0.4.0.
+    pub contacts: Vec<Contact>,
     /// The cluster's alarms: the member that has raised one, and `NOSPACE` or `CORRUPT`.
     pub alarms: Vec<(u64, String)>,
     /// Whether it refuses reads and writes, because no majority agrees with its data.
@@ -99,6 +101,21 @@ pub struct Report {
     pub self_healing: Vec<SelfHealing>,
     /// `None` without `--backup-to`, unless the cluster has a backup that was not ended.
     pub backup: Option<Backup>,
+}
+
+/// What the reporting member has heard from another one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Contact {
+    pub peer: u64,
+    /// Whether the peer has answered since the reporting member's start.
+    pub has_answered: bool,
+    /// The time since its last answer, or else since the first question.
+    pub quiet_ms: u64,
+    /// Whether it is reached only through a connection that it has opened itself.
+    pub is_one_way: bool,
+    /// How far its clock is ahead of the reporting member's, within half a second.
+    pub clock_ahead_ms: Option<i64>,
 }
 
 /// Another member whose data differs from that of the reporting one.
@@ -163,6 +180,11 @@ pub struct Disk {
     pub size: u64,
     /// What remains of it after a defragmentation.
     pub size_in_use: u64,
+    /// The percentage of the stored bytes that a compaction would discard. Only the member that
+    /// was asked estimates it, and only near the quota.
+    pub history_percent: Option<u64>,
+    /// Whether it compacts automatically; `None` from a release before 0.4.0.
+    pub auto_compaction: Option<bool>,
     pub quota: Option<u64>,
     pub free: Option<u64>,
     /// The syncs of the log since the start, and their duration together.
@@ -198,6 +220,8 @@ pub struct Certificate {
     pub flag: String,
     /// In seconds since 1970.
     pub expires: i64,
+    /// When it became valid; 0 from a release before 0.4.0.
+    pub begins: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

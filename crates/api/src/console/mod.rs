@@ -15,7 +15,9 @@ mod activity;
 mod bulk;
 mod callers;
 mod cluster;
+mod durations;
 mod keys;
+mod locks;
 mod past;
 
 use std::ops::Deref;
@@ -30,7 +32,9 @@ pub use self::activity::*;
 pub use self::bulk::*;
 pub use self::callers::*;
 pub use self::cluster::*;
+pub use self::durations::*;
 pub use self::keys::*;
+pub use self::locks::*;
 pub use self::past::*;
 
 /// The beginning of all paths.
@@ -73,6 +77,7 @@ routes! {
     "history" GetHistory => History,
     "changes" GetChanges => Changes,
     "leases" ListLeases => LeaseList,
+    "locks" ListLocks => Locks,
     "edit" Edit => Edited,
     "search" Search => KeyPage,
     "export" Export => KeyPage,
@@ -111,6 +116,8 @@ pub struct Session {
     pub can_write: bool,
     /// Whether this is the demo, which carries out [`Fault`]s.
     pub is_demo: bool,
+    /// The most bytes of a key and its value together; `None` if no member has answered the demo.
+    pub max_put_bytes: Option<u64>,
 }
 
 /// etcd's `Authenticate`.

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use coracle_api::console::{CLUSTER_RPC, GetCluster};
 use coracle_api::error::Error;
 use serde_json::json;
 
-use super::{Context, Exit, Failure, UNIMPLEMENTED};
+use super::console::{ask, print_json};
+use super::{Context, Exit, Failure};
 use crate::args::Command;
-use crate::client::RpcError;
+use crate::client::{Effect, RpcError};
 use crate::findings::observation::{Observation, Observer};
 use crate::findings::warnings::{Severity, Warning, warnings};
 use crate::findings::words::{names, plural};
@@ -44,7 +46,7 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
             if is_json {
                 let unknown =
                     json!({"status": "unknown", "error": message, "findings": [], "unchecked": []});
-                context.print(&unknown.to_string());
+                print_json(context, &unknown);
             }
             return Err(Failure { exit: Exit::Program(3), message, rpc });
         }
@@ -57,7 +59,7 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
     };
     if is_json {
         let all = json!({"status": status, "findings": findings, "unchecked": unchecked});
-        context.print(&all.to_string());
+        print_json(context, &all);
     } else {
         let members = plural(seen.cluster.members.len() as u64, "member");
         let count = |severity| findings.iter().filter(|it| it.severity == severity).count() as u64;
@@ -70,8 +72,7 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
             }
         };
         for line in findings.iter().flat_map(lines).chain([summary]).chain(unchecked) {
-            // Clients choose their names, which must not control the terminal.
-            context.print(&line.replace(char::is_control, "\u{fffd}"));
+            context.print(&line);
         }
     }
     if code == 0 { Ok(()) } else { Err(Failure { exit: Exit::Program(code), ..Failure::silent() }) }
@@ -94,14 +95,8 @@ fn advice(context: &Context<'_>, error: &RpcError) -> &'static str {
 async fn observe(context: &Context<'_>) -> Result<Observation, Failure> {
     let (client, mut observer) = (context.client().await?, Observer::default());
     let mut look = async || -> Result<Observation, Failure> {
-        let json = context.within_timeout(client.cluster_reports()).await.map_err(|error| {
-            let text = "this endpoint makes no reports: it is etcd, a proxy, the edge, or an older \
-                        release of Coracle";
-            if error.code == UNIMPLEMENTED { Failure::new(Exit::Error, text) } else { error.into() }
-        })?;
-        let cluster = serde_json::from_slice(&json).map_err(|error| {
-            Failure::new(Exit::Error, format!("cannot read the reports: {error}"))
-        })?;
+        let cluster =
+            ask(context, &*client, CLUSTER_RPC, Effect::Reads, &GetCluster::default()).await?;
         Ok(observer.observe(cluster, context.environment.now().as_secs_f64() * 1e3))
     };
     look().await?;
@@ -122,6 +117,15 @@ fn unchecked(seen: &Observation) -> Vec<String> {
             "The clients and the processor of {} were not checked: an older release, or \
              --activity-history=false.",
             names(&without)
+        ));
+    }
+    let older = seen.reports().filter(|(_, report)| report.callers.is_none());
+    let older: Vec<_> = older.map(|(member, _)| member).collect();
+    if !older.is_empty() {
+        all.push(format!(
+            "The connections, watchers, leases and failed requests at {} were not checked: an \
+             older release.",
+            names(&older)
         ));
     }
     all

@@ -24,10 +24,14 @@ mod auth;
 #[cfg(feature = "native")]
 mod backup;
 #[cfg(feature = "native")]
+mod caller;
+#[cfg(feature = "native")]
 mod check;
 mod compaction;
 #[cfg(feature = "native")]
 mod completion;
+#[cfg(feature = "native")]
+mod console;
 mod defrag;
 mod del;
 #[cfg(feature = "native")]
@@ -39,6 +43,8 @@ mod endpoint;
 mod get;
 mod lease;
 mod lock;
+#[cfg(feature = "native")]
+mod locks;
 #[cfg(feature = "native")]
 mod make_mirror;
 mod member;
@@ -88,6 +94,8 @@ pub(crate) static ROOT: Command = Command {
         auth::COMMAND,
         #[cfg(feature = "native")]
         backup::COMMAND,
+        #[cfg(feature = "native")]
+        caller::COMMAND,
         compaction::COMMAND,
         #[cfg(feature = "native")]
         completion::COMMAND,
@@ -112,6 +120,8 @@ pub(crate) static ROOT: Command = Command {
         },
         lease::COMMAND,
         lock::COMMAND,
+        #[cfg(feature = "native")]
+        locks::COMMAND,
         #[cfg(feature = "native")]
         make_mirror::COMMAND,
         member::COMMAND,

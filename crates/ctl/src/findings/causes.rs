@@ -2,12 +2,12 @@
 
 use std::cmp::Reverse;
 
-use coracle_api::console::{Load, Member, OccurrenceKind, Recent, Timing, Who};
+use coracle_api::console::{Load, Member, OccurrenceKind, Recent, Timing};
 
 use super::STARVED_PERCENT;
 use super::observation::Observation;
 use super::warnings::{Details, Warning, contact, warning};
-use super::words::{caller, count, duration, list, millis, name, plural, size};
+use super::words::{count, duration, list, millis, name, plural, size, subject, text};
 
 /// From this mean duration of requests on, a busy processor or client counts as a cause.
 const SLOW_MS: f64 = 50.0;
@@ -27,11 +27,13 @@ const ELECTIONS_MIN: usize = 4;
 const ELECTIONS_MS: u64 = 300_000;
 /// Smaller deletions are only in the history.
 const DELETED_MIN: u64 = 10;
+/// This many long round trips in a minute cause a note.
+const LONG_TRIPS_MIN: u64 = 3;
 /// The most findings of one kind about clients.
-const CLIENTS_MAX: usize = 3;
+pub(super) const CLIENTS_MAX: usize = 3;
 
 pub(super) fn all(seen: &Observation) -> Vec<Warning> {
-    let mut all = Vec::from_iter(slow_links(seen));
+    let mut all = Vec::from_iter(slow_links(seen).or_else(|| uneven_link(seen)));
     all.extend(seen.recents().filter_map(|(member, recent)| busy_processor(member, recent)));
     let (listers, writers) = (loads(seen, |it| &it.listers), loads(seen, |it| &it.writers));
     all.extend(listers.iter().filter_map(|it| large_lists(seen, it)).take(CLIENTS_MAX));
@@ -71,6 +73,23 @@ fn slow_links(seen: &Observation) -> Option<Warning> {
         write_time(seen)
     );
     Some(warning("slow-link", title, advice).note_if(are_explained).see(Details::Charts))
+}
+
+/// The link with most long round trips. A busy processor causes them too, so this is a note.
+fn uneven_link(seen: &Observation) -> Option<Warning> {
+    let all = seen.recents().flat_map(|(from, it)| it.round_trips.iter().map(move |it| (from, it)));
+    let (from, trip) = all.max_by_key(|(_, trip)| trip.long.count)?;
+    let title = format!(
+        "{} of the last {} round trips between {} and {} took more than 150 ms",
+        trip.long.count,
+        trip.long.of,
+        name(from),
+        name(seen.member(trip.peer)?)
+    );
+    let advice = "If that goes on, look for lost packets on this link, and for a busy processor at \
+                  either end.";
+    let found = warning("uneven-link", title, advice).note_if(true).see(Details::Charts);
+    (trip.long.count >= LONG_TRIPS_MIN).then_some(found)
 }
 
 fn is_starved(member: &Member) -> bool {
@@ -193,7 +212,7 @@ fn heavy_writer(seen: &Observation, Load { who, prefix, counts }: &Load) -> Opti
     let is_harmless = filled.is_none() && !delays;
     advice += &write_time(seen);
     if !is_harmless {
-        advice += "Check whether it writes in a loop, and limit its rate.";
+        advice += "Check whether it writes in a loop, and limit its rate with --limits-file.";
     }
     let title = format!("{} writes {} a second{}", subject(who), size(bytes as u64), below(prefix));
     Some(
@@ -297,23 +316,6 @@ fn deletions(seen: &Observation) -> Vec<Warning> {
         found.push(note);
     }
     found
-}
-
-/// A caller at the beginning of a sentence.
-fn subject(who: &Who) -> String {
-    if who.user.is_empty() && who.certificate.is_empty() {
-        return format!("The client at {}", caller(who));
-    }
-    let mut text = caller(who);
-    text[..1].make_ascii_uppercase();
-    text
-}
-
-fn text(key: &[u8]) -> String {
-    match str::from_utf8(key) {
-        Ok(text) => text.escape_debug().to_string(),
-        Err(_) => key.escape_ascii().to_string(),
-    }
 }
 
 fn below(prefix: &[u8]) -> String {

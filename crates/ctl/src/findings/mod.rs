@@ -1,8 +1,13 @@
 //! What the members' reports say about a cluster, for the console's page and for `diagnose`.
 
+mod callers;
 mod causes;
+mod clocks;
 mod differences;
+mod failures;
 pub mod observation;
+mod reach;
+mod space;
 pub mod standing;
 #[cfg(test)]
 mod tests;

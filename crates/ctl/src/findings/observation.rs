@@ -4,6 +4,8 @@ use std::collections::VecDeque;
 
 use coracle_api::console::{Cluster, Member, Recent, Report, RoundTrip};
 
+use super::clocks;
+
 /// Reports are compared for this long.
 const WINDOW_MS: f64 = 10_000.0;
 /// A member lags if it has not applied what was committed this long ago. Reports of the same round
@@ -109,6 +111,7 @@ impl Observer {
         self.samples.retain(|sample| is_same && at_ms - sample.at_ms <= WINDOW_MS);
         self.cluster_id = cluster.cluster_id;
         let mut seen = Observation { cluster, trends: Vec::new() };
+        clocks::align(&mut seen);
         // A member with other data may have any index.
         let serving = seen.reports().filter(|(_, report)| !report.refuses_clients);
         let committed = serving.map(|(_, report)| report.committed).max().unwrap_or(0);

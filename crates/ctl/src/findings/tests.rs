@@ -1,5 +1,7 @@
 //! Tests of the findings that come from what members have recorded.
 
+mod reports;
+
 use coracle_api::console::*;
 use coracle_api::raft::Role;
 
@@ -58,7 +60,9 @@ fn load(counts: Counts) -> Vec<Load> {
 
 #[test]
 fn a_link_is_slow_only_if_all_its_round_trips_are() {
-    let trips = |least_ms| vec![RoundTrip { peer: 2, count: 5, least_ms, median_ms: 200.0 }];
+    let trips = |least_ms| {
+        vec![RoundTrip { peer: 2, count: 5, least_ms, median_ms: 200.0, ..<_>::default() }]
+    };
     assert_eq!(found(|it| it.round_trips = trips(1.0)), []);
     let title = only(|it| it.round_trips = trips(190.0)).title;
     assert_eq!(title, "Slow link: a round trip takes 200 ms between a and b");
@@ -101,7 +105,13 @@ fn many_writes_cause_a_warning_only_if_they_do_harm() {
     assert_eq!(delaying.severity, Severity::Warning);
     let distant = only(|it| {
         (it.writers, it.sample.puts.count) = (writes(29_000, 300), 300);
-        it.round_trips = vec![RoundTrip { peer: 2, count: 5, least_ms: 30.0, median_ms: 30.0 }];
+        it.round_trips = vec![RoundTrip {
+            peer: 2,
+            count: 5,
+            least_ms: 30.0,
+            median_ms: 30.0,
+            ..<_>::default()
+        }];
     });
     assert_eq!(distant.severity, Severity::Note);
     let filling = only(|it| it.writers = writes(300, 1_000_000));
@@ -147,4 +157,48 @@ fn a_deleted_prefix_is_in_a_command_only_if_a_shell_takes_it_literally() {
     assert_eq!(commands(b"/"), ["etcdctl watch --prefix --rev=8 '/'"]);
     assert_eq!(commands(b""), ["etcdctl watch --prefix --rev=8 ''"]);
     assert!(commands(b"/a'$(id)").is_empty());
+}
+
+#[test]
+fn failed_calls_warn_from_a_hundredth_and_only_while_they_go_on() {
+    let failing = |of, failed_now| {
+        found(|it| {
+            let share = Share { count: 20, of };
+            it.minute.failed_calls =
+                vec![FailedCalls { method: "Put".into(), code: "Unavailable".into(), share }];
+            it.sample.failed = failed_now;
+        })
+    };
+    assert_eq!(failing(10_000, 1), []);
+    assert_eq!(failing(100, 1)[0].title, "20 of 100 Put requests at a failed in the last minute");
+    assert_eq!(
+        [1, 0].map(|now| failing(100, now)[0].severity),
+        [Severity::Warning, Severity::Note]
+    );
+}
+
+#[test]
+fn what_a_mean_hides_is_named() {
+    let long = Share { count: 5, of: 60 };
+    assert_eq!(only(|it| it.minute.long_syncs = long).kind, "slow-disk");
+    assert_eq!(only(|it| it.minute.long_commits = long).kind, "slow-commits");
+    assert_eq!(only(|it| it.minute.failed_proposals = 9).kind, "failed-proposals");
+    let trip = RoundTrip { peer: 2, long, ..RoundTrip::default() };
+    assert_eq!(only(|it| it.round_trips = vec![trip]).kind, "uneven-link");
+    let slow = only(|it| {
+        it.sample.longest_us = 200_000;
+        it.sample.durations.note(200_000);
+    });
+    assert_eq!(slow.title, "Slow requests at a: the 99th percentile is 200 ms");
+}
+
+#[test]
+fn growth_warns_only_after_it_has_lasted() {
+    let growing = |seconds, bytes_per_second| {
+        let all = found(|it| it.steady_growth = Some(Growth { seconds, bytes_per_second }));
+        all.first().map(|it| it.severity)
+    };
+    assert_eq!(growing(3_600, 10_000), None);
+    assert_eq!(growing(60, 500_000), Some(Severity::Note));
+    assert_eq!(growing(3_600, 500_000), Some(Severity::Warning));
 }

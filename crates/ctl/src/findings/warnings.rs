@@ -1,12 +1,13 @@
 //! What is wrong with a real cluster, and what its operator can do about it.
 
 use coracle_api::console::{Data, Member, Process, Report};
+use coracle_api::hidden::visible;
 use serde::Serialize;
 
 use super::observation::{Observation, Trend};
-use super::standing::{Standing, asker, misses, no_answer, standing};
-use super::words::{count, duration, list, millis, name, names, phases, plural, size};
-use super::{causes, differences};
+use super::standing::{Standing, asker, standing};
+use super::words::{count, duration, list, millis, name, names, phases, plural};
+use super::{callers, causes, clocks, differences, failures, reach, space};
 
 /// From this mean duration of several syncs on, a disk is slow. etcd recommends 10 ms at most.
 const SLOW_SYNC_MS: f64 = 25.0;
@@ -14,10 +15,11 @@ const SYNCS_MIN: u64 = 5;
 pub const STALLED_MS: u64 = 1_000;
 /// The percentage of the quota from which a warning appears.
 const NEARLY_FULL: u64 = 80;
-/// The free space that the log needs besides the copy of a defragmentation.
-const SPARE_BYTES: u64 = 256_000_000;
 /// A slow request causes a warning for this long.
 const RECENT_MS: u64 = 60_000;
+/// A certificate causes a warning in the last fifth of its lifetime, but for at most 30 days. Tools
+/// that renew short-lived ones usually do so when a third is left.
+const EXPIRY_PART: i64 = 5;
 const EXPIRY_SECONDS: i64 = 30 * 86_400;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -98,26 +100,44 @@ impl Warning {
 
 /// All warnings, the critical ones first.
 pub fn warnings(seen: &Observation) -> Vec<Warning> {
-    let mut all: Vec<_> =
-        [leadership(seen), corruption(seen), quota(seen), silence(seen), backup(seen)]
-            .into_iter()
-            .flatten()
-            .collect();
+    let mut all: Vec<_> = [
+        leadership(seen),
+        corruption(seen),
+        space::quota(seen),
+        reach::silence(seen),
+        backup(seen),
+    ]
+    .into_iter()
+    .flatten()
+    .collect();
     all.splice(0..0, differences::all(seen));
     for (member, trend) in seen.members() {
+        all.extend(reach::connections(seen, member));
         match &member.report {
             None => all.extend(absence(seen, member)),
             Some(report) => {
-                all.extend(connections(seen, member));
+                all.extend(reach::one_way(seen, member));
                 all.extend(lag(member, trend).filter(|_| !differences::concerns(seen, member)));
-                all.extend(slow_disk(member, report, trend));
-                all.extend(free_space(member, report));
+                all.extend(
+                    slow_disk(member, report, trend)
+                        .or_else(|| failures::long_syncs(member, report)),
+                );
+                all.extend(space::free_space(member, report));
             }
         }
     }
+    all.extend(callers::all(seen));
     all.extend(causes::all(seen));
+    all.extend(failures::all(seen));
+    all.extend(clocks::all(seen));
+    all.extend(space::outlook(seen));
     all.extend(certificates(seen));
-    all.extend(slow_requests(seen));
+    all.extend(slow_requests(seen).or_else(|| failures::slow_percentile(seen)));
+    // Errors and events can quote names too.
+    for warning in &mut all {
+        warning.title = visible(&warning.title);
+        warning.advice = visible(&warning.advice);
+    }
     all.sort_by_key(|warning| warning.severity);
     all
 }
@@ -133,6 +153,15 @@ fn leadership(seen: &Observation) -> Option<Warning> {
         Standing::Led(..) => return None,
         Standing::Minority(_) if seen.is_demo() => "No majority of the members answers".into(),
         Standing::Minority(_) => format!("{} reaches no majority", asker(seen)),
+        Standing::Unconfirmed(leader) if reach::is_cut_from_asker(seen, leader) => {
+            let title = format!("{} does not reach the leader {}", asker(seen), name(leader));
+            let others = reach::witnesses(seen, leader);
+            let advice = format!(
+                "The leader still answers {}. Send clients there, and repair the link.",
+                names(&others)
+            );
+            return Some(warning("leader", title, advice).critical());
+        }
         Standing::Unconfirmed(_) | Standing::Leaderless => "No leader is confirmed".into(),
     };
     if seen.is_demo() {
@@ -149,11 +178,11 @@ fn leadership(seen: &Observation) -> Option<Warning> {
 }
 
 /// A member without a report, if the reason is known.
-fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
+pub(super) fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
     let name = name(member);
     let again = "Click it in the picture, and choose “Start again”.";
     let removal = format!("member remove {:x}", member.id);
-    let found = match (&member.process, &member.error) {
+    let mut found = match (&member.process, &member.error) {
         (Some(Process::Removed), _) => return None,
         (Some(Process::Killed), _) => warning("down", format!("{name} was killed"), again),
         (Some(Process::Stopped(line)), _) => {
@@ -184,46 +213,8 @@ fn absence(seen: &Observation, member: &Member) -> Option<Warning> {
         }
         (_, Some(_)) => return None,
     };
+    found.advice += &reach::since(seen, member);
     Some(if member.is_learner { found } else { found.critical() })
-}
-
-/// The members that do not answer for an unknown reason.
-fn silence(seen: &Observation) -> Option<Warning> {
-    let is_silent = |member: &&Member| member.error.is_some() && absence(seen, member).is_none();
-    let silent: Vec<_> = seen.cluster.members.iter().filter(is_silent).collect();
-    let first = silent.first()?;
-    let advice = format!(
-        "A member may be down, overloaded or cut off. Check its process, its log and the network. \
-         The error for {}: {}.",
-        name(first),
-        first.error.as_deref()?
-    );
-    let mut found =
-        warning("silent", no_answer(seen, &silent), advice).command(&silent, "endpoint health");
-    if first.process.is_none() && matches!(standing(seen), Standing::Led(..)) {
-        found.advice += " Remove it only if it is lost for good.";
-        found = found.command(&contact(seen), &format!("member remove {:x}", first.id));
-    }
-    Some(if silent.iter().all(|member| member.is_learner) { found } else { found.critical() })
-}
-
-/// Missing connections between members that both answer. A pair is reported at the member that
-/// misses more of them.
-fn connections(seen: &Observation, member: &Member) -> Option<Warning> {
-    let cluster = &seen.cluster;
-    let missed = |from: &Member| -> Vec<&Member> {
-        let is_missed = |to: &&Member| misses(cluster, from, to) || misses(cluster, to, from);
-        seen.reports().map(|(other, _)| other).filter(is_missed).collect()
-    };
-    let rank = |member: &Member| (missed(member).len(), member.id);
-    let mut others = missed(member);
-    others.retain(|other| rank(other) < rank(member));
-    let advice = match seen.is_demo() {
-        true => "Click a cut or slow link and choose “Repair”, or use “Repair everything”.",
-        false => "Check the network, the firewall and the certificates of their peer URLs.",
-    };
-    let title = format!("{} has no connection to {}", name(member), names(&others));
-    (!others.is_empty()).then(|| warning("connection", title, advice))
 }
 
 /// A member that lags or is cut off overstates the backup's lag, so the one that knows the newest
@@ -285,18 +276,6 @@ fn slow_disk(member: &Member, report: &Report, trend: Trend) -> Option<Warning> 
         .then(|| warning("slow-disk", title, advice).see(Details::Charts))
 }
 
-fn free_space(member: &Member, report: &Report) -> Option<Warning> {
-    let needed = report.disk.size_in_use.saturating_add(SPARE_BYTES);
-    let free = report.disk.free.filter(|free| *free < needed)?;
-    let title = format!("The disk of {} has only {} free", name(member), size(free));
-    let advice = format!(
-        "The member stops if a write fails. Delete other files or enlarge the disk: the log and a \
-         defragmentation need about {}.",
-        size(needed)
-    );
-    Some(warning("free-space", title, advice))
-}
-
 /// The percentage of its quota that a member uses.
 pub fn percent_of_quota(report: &Report) -> Option<u64> {
     report.disk.size.saturating_mul(100).checked_div(report.disk.quota?)
@@ -304,32 +283,6 @@ pub fn percent_of_quota(report: &Report) -> Option<u64> {
 
 pub fn is_nearly_full(report: &Report) -> bool {
     percent_of_quota(report).is_some_and(|percent| percent >= NEARLY_FULL)
-}
-
-fn quota(seen: &Observation) -> Option<Warning> {
-    let (member, report) = seen.reports().max_by_key(|(_, report)| percent_of_quota(report))?;
-    let is_raised = seen.has_alarm("NOSPACE");
-    let found = if is_raised {
-        let advice = "Delete the keys that you do not need, or raise --quota-backend-bytes. Then \
-                      discard the history, free its space, and end the alarm. After a deletion, \
-                      read this warning again: compact needs the new revision.";
-        warning("nospace", "The quota is used up (NOSPACE): puts are refused".into(), advice)
-            .critical()
-    } else {
-        let percent = percent_of_quota(report).filter(|_| is_nearly_full(report))?;
-        let advice = "At 100 %, puts are refused. Delete the keys that you do not need, or raise \
-                      --quota-backend-bytes. Then discard the history and free its space. After a \
-                      deletion, read this warning again: compact needs the new revision.";
-        warning("quota", format!("{} uses {percent} % of its quota", name(member)), advice)
-    };
-    let (contact, newest) = (contact(seen), seen.newest()?);
-    // A second compaction at the same revision fails.
-    let found = match newest.compact_revision < newest.revision {
-        true => found.command(&contact, &format!("compact --physical {}", newest.revision)),
-        false => found,
-    };
-    let found = found.command(&contact, "defrag --cluster");
-    Some(if is_raised { found.command(&contact, "alarm disarm") } else { found })
 }
 
 fn corruption(seen: &Observation) -> Option<Warning> {
@@ -350,7 +303,9 @@ fn certificates(seen: &Observation) -> Option<Warning> {
         for certificate in &report.certificates {
             let left = certificate.expires.saturating_sub((seen.cluster.now_ms / 1_000) as i64);
             let place = format!("{} of {}", certificate.flag, name(member));
-            soon.extend((left < EXPIRY_SECONDS).then_some((left, place)));
+            let lifetime = certificate.expires.saturating_sub(certificate.begins);
+            let notice = (lifetime / EXPIRY_PART).clamp(1, EXPIRY_SECONDS);
+            soon.extend((left < notice).then_some((left, place)));
         }
     }
     let (left, first) = soon.iter().min()?;

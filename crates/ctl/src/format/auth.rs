@@ -4,6 +4,7 @@ use std::io::Write;
 
 use coracle_api::authpb::Permission;
 use coracle_api::authpb::permission::Type;
+use coracle_api::hidden::visible;
 
 use super::Output;
 use crate::commands::prefix_end;
@@ -18,7 +19,7 @@ macro_rules! line {
 pub(super) fn simple(out: &mut Vec<u8>, output: &Output) {
     match output {
         Output::AuthChanged { text, .. } => {
-            line!(out, "{text}");
+            line!(out, "{}", visible(text));
         }
         Output::AuthStatus(response) => {
             line!(out, "Authentication Status: {}", response.enabled);
@@ -26,12 +27,12 @@ pub(super) fn simple(out: &mut Vec<u8>, output: &Output) {
         }
         Output::UserGet(name, response) => {
             let roles: String = response.roles.iter().map(|role| format!(" {role}")).collect();
-            line!(out, "User: {name}\nRoles:{roles}");
+            line!(out, "User: {}\nRoles:{}", visible(name), visible(&roles));
         }
         Output::UserList(response) => names(out, &response.users),
         Output::RoleList(response) => names(out, &response.roles),
         Output::RoleGet(name, response) => {
-            line!(out, "Role {name}");
+            line!(out, "Role {}", visible(name));
             for (heading, kind) in [("KV Read:", Type::Read), ("KV Write:", Type::Write)] {
                 line!(out, "{heading}");
                 // etcd 3.5 lists nothing for this role, although it permits everything.
@@ -48,7 +49,7 @@ pub(super) fn simple(out: &mut Vec<u8>, output: &Output) {
 
 fn names(out: &mut Vec<u8>, names: &[String]) {
     for name in names {
-        line!(out, "{name}");
+        line!(out, "{}", visible(name));
     }
 }
 

@@ -15,6 +15,7 @@ use coracle_api::etcdserverpb::{
     AlarmMember, DeleteRangeResponse, LeaseTimeToLiveResponse, Member, PutResponse, RangeResponse,
     ResponseHeader, StatusResponse, TxnResponse, WatchResponse, response_op,
 };
+use coracle_api::hidden::is_hidden;
 use coracle_api::mvccpb::{Event, KeyValue};
 
 use super::{EndpointHealth, Output, Style};
@@ -393,7 +394,8 @@ fn base64_text(out: &mut Vec<u8>, value: &[u8]) {
     out.push(b'"');
 }
 
-/// A text with Go's escapes, which keep it safe inside HTML and JavaScript.
+/// A text with Go's escapes, which keep it safe inside HTML and JavaScript. Unlike Go, it also
+/// escapes the characters that control a terminal or the direction of the text.
 fn text(out: &mut Vec<u8>, value: &str) {
     out.push(b'"');
     for character in value.chars() {
@@ -403,7 +405,7 @@ fn text(out: &mut Vec<u8>, value: &str) {
             '\n' => out.extend_from_slice(b"\\n"),
             '\r' => out.extend_from_slice(b"\\r"),
             '\t' => out.extend_from_slice(b"\\t"),
-            '\0'..' ' | '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
+            _ if is_hidden(character) || matches!(character, '<' | '>' | '&') => {
                 let _ = write!(out, "\\u{:04x}", u32::from(character));
             }
             _ => {

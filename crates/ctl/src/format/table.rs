@@ -1,6 +1,7 @@
 //! `-w table`: columns and rows for members and endpoints.
 
 use coracle_api::etcdserverpb::{HashKvResponse, Member, StatusResponse};
+use coracle_api::hidden::visible;
 use coracle_api::humanize::humanize_bytes;
 
 use super::{EndpointHealth, Output, Style, Unsupported};
@@ -80,7 +81,7 @@ fn member(member: &Member) -> Vec<String> {
     vec![
         format!("{:x}", member.id),
         status.into(),
-        member.name.clone(),
+        visible(&member.name),
         member.peer_ur_ls.join(","),
         member.client_ur_ls.join(","),
         member.is_learner.to_string(),

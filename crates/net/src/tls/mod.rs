@@ -34,6 +34,7 @@ mod verify;
 mod x509;
 
 use std::io;
+use std::ops::RangeInclusive;
 
 use tokio_rustls::rustls::{self, AlertDescription};
 
@@ -54,10 +55,11 @@ pub enum SetupError {
     File(String),
 }
 
-/// When the first certificate in a file expires, in Unix seconds; `None` if it cannot be read.
-pub fn earliest_expiry(path: &str) -> Option<i64> {
+/// The Unix seconds in which that certificate of a file is valid which expires first; `None` if the
+/// file cannot be read.
+pub fn first_to_expire(path: &str) -> Option<RangeInclusive<i64>> {
     let certificates = files::certificates(&reload::read_file(path).ok()?).ok()?;
-    certificates.iter().filter_map(|der| x509::expiry(der)).min()
+    certificates.iter().filter_map(|der| x509::valid_seconds(der)).min_by_key(|it| *it.end())
 }
 
 /// The common name of the first certificate in a file, if it has one and can be read.

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_api::backup::{self, EndBackupRequest, EndBackupResponse};
-use coracle_api::console::CLUSTER_RPC;
+use coracle_api::console::{CALLERS_RPC, CLUSTER_RPC, DISCONNECT_RPC, LOCKS_RPC};
 use coracle_api::error::{Code, Error};
 use coracle_api::etcdserverpb::*;
 use coracle_api::moment::{self, Moment, MomentRequest};
@@ -238,10 +238,10 @@ fn path_of(rpc: &str) -> Result<PathAndQuery, Status> {
     match PATHS
         .iter()
         .chain(&[("Moment", moment::PATH), ("EndBackup", backup::END_PATH)])
+        .chain(&[CLUSTER_RPC, CALLERS_RPC, DISCONNECT_RPC, LOCKS_RPC].map(|path| (path, path)))
         .find(|(name, _)| name.eq_ignore_ascii_case(rpc))
     {
         Some((_, path)) => Ok(PathAndQuery::from_static(path)),
-        None if rpc == CLUSTER_RPC => Ok(PathAndQuery::from_static(CLUSTER_RPC)),
         None => Err(Status::unimplemented(format!("unknown method {rpc}"))),
     }
 }
@@ -298,8 +298,8 @@ impl Client for GrpcClient {
         duplex(|requests| self.replies("Watch", requests.boxed(), Leader::Optional))
     }
 
-    fn cluster_reports(&self) -> Reply<'_, Vec<u8>> {
-        decode_reply(Box::pin(self.call(Effect::Reads, CLUSTER_RPC, Bytes::new())))
+    fn console(&self, path: &'static str, effect: Effect, request: Vec<u8>) -> Reply<'_, Vec<u8>> {
+        decode_reply(Box::pin(self.call(effect, path, encode(&request))))
     }
 
     fn range_stream(&self, request: RangeRequest) -> Replies<RangeStreamResponse> {

@@ -10,9 +10,11 @@ use coracle_gateway::health::HealthCounters;
 use coracle_gateway::metrics::{self, Page, Time};
 use http::Response;
 
+pub(crate) use self::process::resident_bytes;
 pub(super) use self::process::{NANOS_PER_TICK, Process};
 use crate::callers::Callers;
 use crate::config::gates::FeatureGates;
+use crate::console::expiry::Expiries;
 use crate::platform::Native;
 use crate::rpc::{Member, Router, WatchSends};
 
@@ -23,6 +25,7 @@ pub(super) struct Sources<'a> {
     pub(super) callers: &'a Callers,
     pub(super) health: &'a HealthCounters,
     pub(super) gates: &'a FeatureGates,
+    pub(super) expiries: &'a Expiries,
     /// `--metrics=extensive`
     pub(super) extensive: bool,
     /// How many times this page was requested.
@@ -30,7 +33,7 @@ pub(super) struct Sources<'a> {
 }
 
 pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
-    let Sources { member, router, callers, health, gates, extensive, scrapes } = *sources;
+    let Sources { member, router, callers, health, gates, expiries, extensive, scrapes } = *sources;
     let mut page = Page::new(Time::Runs);
     let traffic = Native::of(member).traffic();
     let shared = metrics::Sources {
@@ -44,6 +47,7 @@ pub(super) fn metrics(sources: &Sources<'_>) -> Response<Bytes> {
     };
     metrics::write(&mut page, &shared);
     features(&mut page, gates);
+    expiries.metrics(&mut page);
     crate::backup::metrics(&mut page, member);
     callers.metrics(&mut page);
     watch_sends(&mut page, router.watch_sends());

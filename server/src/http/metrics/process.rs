@@ -42,6 +42,11 @@ impl Process {
     }
 }
 
+/// Much cheaper than [`Process::read`], which lists the open files.
+pub(crate) fn resident_bytes() -> Option<u64> {
+    Some(field(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")? * 1024)
+}
+
 /// User plus system time, and the start time after boot, from `/proc/self/stat`.
 fn parse_stat(stat: &str) -> Option<(Duration, Duration)> {
     // The second field is the program's name in parentheses, which may contain anything.

@@ -42,6 +42,11 @@ impl Traffic {
         peers.get(&id).map(|peer| peer.counts()).unwrap_or_default()
     }
 
+    /// Whether a connection with member `id` is open, in either direction.
+    pub(crate) fn is_connected(&self, id: u64) -> bool {
+        self.lock().get(&id).is_some_and(|peer| peer.presence.is_connected())
+    }
+
     #[cfg(test)]
     pub(super) fn identifiers(&self) -> Vec<u64> {
         self.lock().keys().copied().collect()

@@ -1,6 +1,7 @@
 //! What users and roles share: their entry in a list, and the way in which they are changed.
 
 use coracle_api::console::Manage;
+use coracle_api::hidden::visible;
 use yew::prelude::*;
 
 use crate::controls::{Button, Job, job};
@@ -88,7 +89,9 @@ pub(super) fn Entry(Props { name, offers, removal, children }: &Props) -> Html {
     });
     html! {
         <li class="stack">
-            <div class="actions"><strong>{ name }</strong>{ for buttons }{ removal.clone() }</div>
+            <div class="actions">
+                <strong>{ visible(name) }</strong>{ for buttons }{ removal.clone() }
+            </div>
             { children.clone() }
             if let Some(offer) = open.and_then(|place| offers.get(place)) { { offer.form.clone() } }
         </li>

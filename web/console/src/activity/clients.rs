@@ -3,6 +3,7 @@
 use coracle_api::console::{Counts, Data, GetClients, Grouping, Who};
 use yew::prelude::*;
 
+use super::connected::Connected;
 use super::holders::{caller_link, leases, watches};
 use super::ranking::{Column, ranking};
 use super::{DAY, MINUTE, answers, frame, missing, periods, seconds};
@@ -18,12 +19,13 @@ const PAUSE_MS: u32 = 2_000;
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
     pub(crate) place: Place,
+    pub(crate) can_write: bool,
     /// Changes the address without a new entry in the browser's history.
     pub(crate) onplace: Callback<Place>,
 }
 
 #[component]
-pub(crate) fn ClientsView(Props { place, onplace }: &Props) -> Html {
+pub(crate) fn ClientsView(Props { place, can_write, onplace }: &Props) -> Html {
     let request = GetClients {
         seconds: seconds(place, MINUTE),
         until_ms: place.until_ms,
@@ -43,14 +45,17 @@ pub(crate) fn ClientsView(Props { place, onplace }: &Props) -> Html {
     let lease = use_typed(&place.lease, &onlease);
     let content = polled.value.as_deref().map(|answer| {
         let all = &answer.response;
+        let connected = html! { <Connected place={place.clone()} {can_write} /> };
         if answers(all).next().is_none() {
-            return parts::section("counted", text::CLIENTS, missing(all));
+            let counted = parts::section("counted", text::CLIENTS, missing(all));
+            return html! { <div class="activity">{ counted }{ connected }</div> };
         }
         html! {
             <div class="activity">
                 { head(place, answer, search(text::PREFIX, prefix)) }
                 { callers(place, answer) }
                 { prefixes(place, answer) }
+                { connected }
                 { watches(place, all) }
                 { leases(place, all, search(text::LEASE_ID, lease)) }
             </div>

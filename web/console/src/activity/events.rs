@@ -10,6 +10,7 @@ use crate::parts;
 use crate::place::{Place, Show, View};
 use crate::words::activity as text;
 use crate::words::keys::keys;
+use crate::words::visible;
 
 /// Members that report the same text within this time have seen the same event.
 const SAME_MS: u64 = 60_000;
@@ -85,6 +86,8 @@ pub(super) fn EventList(Props { events, place, onchoose }: &Props) -> Html {
     };
     let item = |event: &&Occurrence| {
         let at_ms = event.at_ms;
+        let sentence =
+            event.deletion.as_ref().map_or_else(|| visible(&event.text).into(), deletion);
         html! {
             <li>
                 <button onclick={onchoose.reform(move |_| at_ms)}>{ text::clock(at_ms) }</button>
@@ -92,7 +95,7 @@ pub(super) fn EventList(Props { events, place, onchoose }: &Props) -> Html {
                     { sign(&event.kind) }
                 </span>
                 <span>
-                    if let Some(it) = &event.deletion { { deletion(it) } } else { { &event.text } }
+                    { sentence }
                 </span>
             </li>
         }

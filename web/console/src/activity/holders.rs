@@ -75,7 +75,7 @@ pub(super) fn leases(place: &Place, all: &Gathered<Clients>, search: Html) -> Ht
 }
 
 /// The items of all members, each with its member's name.
-fn with_members<T>(all: &Gathered<Clients>, items: fn(&Clients) -> &[T]) -> Vec<(&str, &T)> {
+fn with_members<T>(all: &Gathered<Clients>, items: fn(&Clients) -> &[T]) -> Vec<(String, &T)> {
     let mut held = Vec::new();
     for member in &all.members {
         held.extend(member.answer.iter().flat_map(items).map(|item| (name(member), item)));

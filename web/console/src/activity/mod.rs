@@ -7,10 +7,12 @@
 //! | [`events`] | its list of events |
 //! | [`clients`] | the view "Clients" |
 //! | [`ranking`], [`holders`] | its tables of requests, and of watches and leases |
+//! | [`connected`] | its table of what callers hold now, with the button that disconnects them |
 //! | this file | what both views share |
 
 mod charts;
 mod clients;
+mod connected;
 mod events;
 mod holders;
 mod plot;
@@ -18,6 +20,7 @@ mod ranking;
 mod series;
 
 use coracle_api::console::{Gathered, Part};
+use coracle_ctl::findings::words::part_name as name;
 use yew::prelude::*;
 
 pub(crate) use self::charts::Charts;
@@ -56,10 +59,6 @@ fn frame<T>(polled: &Polled<T>, content: Option<Html>) -> Html {
     }
 }
 
-fn name<T>(member: &Part<T>) -> &str {
-    if member.name.is_empty() { &member.id } else { &member.name }
-}
-
 fn answers<T>(all: &Gathered<T>) -> impl Iterator<Item = &T> {
     all.members.iter().filter_map(|member| member.answer.as_ref())
 }
@@ -67,8 +66,8 @@ fn answers<T>(all: &Gathered<T>) -> impl Iterator<Item = &T> {
 /// Says which members are missing from an answer.
 fn missing<T>(all: &Gathered<T>) -> Html {
     let line = |member: &Part<T>| match member.error {
-        Some(_) => parts::faint(&text::silent(name(member))),
-        None => parts::faint(&text::records_nothing(name(member))),
+        Some(_) => parts::faint(&text::silent(&name(member))),
+        None => parts::faint(&text::records_nothing(&name(member))),
     };
     let lines = all.members.iter().filter(|member| member.answer.is_none()).map(line);
     html! { <div class="missing" data-testid="missing">{ for lines }</div> }

@@ -25,7 +25,7 @@ pub(super) struct Series {
 pub(super) fn plots(members: &[Member]) -> Vec<Plot> {
     let each = |title, format, measure: fn(&Sample) -> Option<f64>| {
         let line = |member| Series {
-            name: name(member).to_owned(),
+            name: name(member),
             values: samples(member).filter_map(|it| Some((it.at_ms, measure(it)?))).collect(),
         };
         Plot { title, format, lines: members.iter().map(line).collect() }
@@ -51,14 +51,18 @@ pub(super) fn plots(members: &[Member]) -> Vec<Plot> {
         Plot { title: text::TRAFFIC, format: bytes, lines: traffic },
         each(text::WRITE_TIME, millis, |it| mean(it.writes())),
         each(text::READ_TIME, millis, |it| mean(it.reads)),
+        each(text::P99, millis, Sample::p99_ms),
         each(text::SLOWEST, millis, |it| (it.longest_us > 0).then(|| it.longest_us as f64 / 1e3)),
         each(text::SYNC, millis, |it| mean(it.syncs)),
         Plot { title: text::ROUND_TRIP, format: millis, lines: links },
         each(text::LAG, number, |it| Some(it.lag as f64)),
         each(text::PROCESSOR, number, |it| Some(per_second(it, it.cpu_us)? / 1e6 * 100.0)),
+        each(text::MEMORY, bytes, |it| Some(it.memory? as f64)),
         each(text::SIZE, bytes, |it| Some(it.size as f64)),
         each(text::KEYS, number, |it| Some(it.keys as f64)),
         each(text::WATCHERS, number, |it| Some(it.watchers as f64)),
+        each(text::CONNECTIONS, number, |it| Some(it.connections? as f64)),
+        each(text::LEASE_COUNT, number, |it| Some(it.leases? as f64)),
     ];
     plots.retain(|plot| !plot.lines.is_empty());
     plots

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use coracle_api::console::{CompareKeys, Data};
+use coracle_api::console::{CompareKeys, Data, GetSession};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -18,7 +18,7 @@ use super::preview::Preview;
 use crate::api::{Api, Error};
 use crate::browser;
 use crate::load::use_progress;
-use crate::parts::faint;
+use crate::parts::{self, faint};
 use crate::words::bulk as text;
 
 #[derive(Properties, PartialEq)]
@@ -39,6 +39,9 @@ async fn preview(api: &Api, file: &File, report: &Callback<String>) -> Result<Ht
     let entries = parse(&browser::read(file).await?)
         .map_err(|reason| Error::InPage(text::no_export(&file.name(), &reason)))?;
     let count = entries.len();
+    let most = api.call(&GetSession {}).await?.max_put_bytes.unwrap_or(u64::MAX);
+    let (entries, too_large): (Vec<_>, Vec<_>) =
+        entries.into_iter().partition(|it| (it.key.len() + it.value.len()) as u64 <= most);
     report.emit(text::comparing_file(count));
     let mut compared = Vec::new();
     for batch in batches(&entries, |it| it.key.len() + it.value.len()) {
@@ -61,7 +64,11 @@ async fn preview(api: &Api, file: &File, report: &Callback<String>) -> Result<Ht
     let changed = steps.len();
     Ok(html! {
         <Preview plan={Rc::new(Plan { source: Source::File, steps })} can_write=true>
-            { faint(&text::about_file(&file.name(), count, count - changed)) }
+            { faint(&text::about_file(&file.name(), count, count - changed - too_large.len())) }
+            if !too_large.is_empty() {
+                { parts::problem(Some(&text::too_large(too_large.len(), most))) }
+                { parts::first_keys(too_large.iter().map(|entry| parts::key(&entry.key))) }
+            }
             if has_only_keys && changed > 0 { { faint(text::ONLY_KEYS) } }
             if leased > 0 { { faint(&text::lose_leases(leased)) } }
         </Preview>
@@ -81,6 +88,9 @@ struct Written {
     header: Option<IgnoredAny>,
     /// etcdctl omits an empty list.
     kvs: Option<Vec<WrittenEntry>>,
+    /// Whether a limit has left keys out.
+    #[serde(default)]
+    more: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -100,7 +110,11 @@ fn parse(json: &str) -> Result<Vec<Entry>, String> {
     if json.trim_start().starts_with(['"', '[']) {
         return Err(text::NO_LIST.into());
     }
-    let Written { header, kvs } = serde_json::from_str(json).map_err(|error| error.to_string())?;
+    let Written { header, kvs, more } =
+        serde_json::from_str(json).map_err(|error| error.to_string())?;
+    if more {
+        return Err(text::IS_CUT.into());
+    }
     let kvs = kvs.or(header.map(|_| Vec::new())).ok_or(text::NO_LIST)?;
     let mut keys = HashSet::new();
     let mut entries = Vec::new();
@@ -138,6 +152,7 @@ mod tests {
     fn other_files_are_refused_with_a_reason() {
         for (json, reason) in [
             ("{}", "no list"),
+            (r#"{"kvs":[{"key":"YQ=="}],"more":true,"count":2}"#, "--limit"),
             ("null", "expected an object"),
             (r#"{"kvs":[{"value":"YQ=="}]}"#, "entry 1 needs a key"),
             (r#"{"kvs":[{"key":"YQ==","value":"YQ"}]}"#, "entry 1 needs a key"),

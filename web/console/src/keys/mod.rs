@@ -18,6 +18,7 @@ mod history;
 mod key;
 mod lease_actions;
 mod leases;
+mod locks;
 mod prefix;
 mod tools;
 pub(super) mod unsaved;
@@ -26,6 +27,7 @@ pub(super) use self::browser::Browser;
 pub(super) use self::changes::ChangeList;
 pub(super) use self::found::Found;
 pub(super) use self::leases::Leases;
+pub(crate) use self::locks::LockList;
 
 /// The pause between two requests for a list.
 const REFRESH_MS: u32 = 1_000;

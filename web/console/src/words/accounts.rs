@@ -4,6 +4,7 @@ use coracle_api::console::Grant;
 use coracle_ctl::prefix_range;
 use yew::{Html, html};
 
+use super::visible;
 use crate::parts;
 
 /// By the numbers of [`Grant::access`].
@@ -46,23 +47,23 @@ pub(crate) const PREFIX_OR_KEY: &str = "Prefix or key";
 pub(crate) const GRANTED_PERMISSION: &str = "Granted the permission.";
 
 pub(crate) fn user(user: &str) -> String {
-    format!("the user {user}")
+    visible(&format!("the user {user}"))
 }
 
 pub(crate) fn role(role: &str) -> String {
-    format!("the role {role}")
+    visible(&format!("the role {role}"))
 }
 
 pub(crate) fn role_of(role: &str, user: &str) -> String {
-    format!("the role {role} of {user}")
+    visible(&format!("the role {role} of {user}"))
 }
 
 pub(crate) fn has_role(role: &str) -> String {
-    format!("has the role {role}")
+    visible(&format!("has the role {role}"))
 }
 
 pub(crate) fn added(name: &str) -> String {
-    format!("Added {name}.")
+    visible(&format!("Added {name}."))
 }
 
 pub(crate) fn deleted(what: &str) -> String {
@@ -74,7 +75,7 @@ pub(crate) fn revoked(what: &str) -> String {
 }
 
 pub(crate) fn right_of(role: &str, grant: &Grant) -> String {
-    format!("the right of {role} to {}", right(grant, parts::key_name).concat())
+    visible(&format!("the right of {role} to {}", right(grant, parts::key_name).concat()))
 }
 
 pub(crate) fn may(grant: &Grant) -> Html {

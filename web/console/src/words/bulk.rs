@@ -1,6 +1,6 @@
 //! The texts of export, import and undo.
 
-use super::{count, counted};
+use super::{count, counted, size};
 
 pub(crate) const READING: &str = "Reading the keys…";
 pub(crate) const TOO_LARGE: &str =
@@ -8,6 +8,7 @@ pub(crate) const TOO_LARGE: &str =
 pub(crate) const HAS_SECRETS: &str = "The file contains all their values, including secrets.";
 pub(crate) const ONLY_KEYS: &str = "The file has no values. Was it made with --keys-only?";
 pub(crate) const NO_LIST: &str = "it has no list \"kvs\"";
+pub(crate) const IS_CUT: &str = "it lacks keys, because --limit has cut it (\"more\" is true)";
 pub(crate) const NO_CHANGE: &str = "There is nothing to change.";
 pub(crate) const IMPORT: &str = "Import";
 pub(crate) const BRING_BACK: &str = "Bring back";
@@ -57,6 +58,10 @@ pub(crate) fn about_file(file: &str, all: usize, equal: usize) -> String {
     format!("{file} has {}. Already equal: {equal}.", keys(all))
 }
 
+pub(crate) fn too_large(number: usize, most: u64) -> String {
+    format!("This leaves out {} above --max-request-bytes ({}):", keys(number), size(most))
+}
+
 pub(crate) fn lose_leases(number: usize) -> String {
     format!("{} had a lease, and will be created without one.", keys(number))
 }
@@ -92,5 +97,5 @@ pub(crate) fn stopped(number: usize) -> String {
 }
 
 pub(crate) fn skipped(number: usize) -> String {
-    format!("Skipped {} that changed after the preview, or that you may not write:", keys(number))
+    format!("Skipped {} that changed after the preview, or that cannot be written:", keys(number))
 }

@@ -5,12 +5,14 @@
 //! | [`caption`] | the sentence above the cluster |
 //! | [`overview`] | the labels of the first screen |
 //! | [`keys`] | the labels of keys, changes and leases |
+//! | [`callers`] | the labels of connected callers, and of locks |
 //! | [`accounts`], [`activity`], [`bulk`], [`past`], [`values`] | the texts of these modules |
 //! | this file | the texts around all views |
 
 pub(crate) mod accounts;
 pub(crate) mod activity;
 pub(crate) mod bulk;
+pub(crate) mod callers;
 pub(crate) mod caption;
 pub(crate) mod keys;
 pub(crate) mod overview;
@@ -18,6 +20,7 @@ pub(crate) mod past;
 pub(crate) mod values;
 
 use coracle_api::console::{Member, Process};
+pub(crate) use coracle_api::hidden::visible;
 use coracle_core::trace::Role;
 use coracle_ctl::findings::observation::Trend;
 pub(crate) use coracle_ctl::findings::warnings;
@@ -31,6 +34,7 @@ pub(crate) const VIEWS: &str = "Views of the console";
 pub(crate) const TAGLINE: &str = "Console";
 pub(crate) const DEMO_TAGLINE: &str = "Three real processes on this machine";
 pub(crate) const LOADING: &str = "Loading…";
+pub(crate) const MARK: &str = "progress mark";
 pub(crate) const NONE: &str = "None.";
 pub(crate) const NO_SERVER: &str = "The console's server does not answer.";
 pub(crate) const RETRIES: &str = "The page keeps trying.";

@@ -89,9 +89,11 @@ pub fn public_key(certificate: &[u8]) -> Option<Vec<u8>> {
     body(certificate)?.public_key.to_der().ok()
 }
 
-/// The last second in which a certificate is valid. The contents of other fields are not checked.
-pub(in crate::tls) fn expiry(certificate: &[u8]) -> Option<i64> {
-    aws_lc::unix_time(&body(certificate)?.validity.until.to_der().ok()?)
+/// The seconds in which a certificate is valid. The contents of other fields are not checked.
+pub(in crate::tls) fn valid_seconds(certificate: &[u8]) -> Option<RangeInclusive<i64>> {
+    let validity = body(certificate)?.validity;
+    let seconds = |time: AnyRef<'_>| aws_lc::unix_time(&time.to_der().ok()?);
+    Some(seconds(validity.from)?..=seconds(validity.until)?)
 }
 
 /// A certificate's encoded subject. The contents of other fields are not checked.

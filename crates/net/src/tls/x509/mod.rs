@@ -18,8 +18,8 @@ mod policies;
 mod revocation_list;
 
 pub(super) use self::certificate::Certificate;
-pub(super) use self::certificate::expiry;
 pub use self::certificate::public_key;
+pub(super) use self::certificate::valid_seconds;
 pub(super) use self::chain::{Authorities, Purpose};
 pub(super) use self::revocation_list::RevocationList;
 

@@ -1,0 +1,57 @@
+//! Calls the console's RPCs and prints their answers, for `diagnose`, `caller` and `locks`.
+
+use coracle_api::console::Route;
+use coracle_api::hidden::visible;
+use serde::Serialize;
+
+use super::{Context, Exit, Failure, UNIMPLEMENTED};
+use crate::client::{Client, Effect};
+use crate::format::{Format, draw_table};
+
+pub(super) async fn ask<R: Route>(
+    context: &Context<'_>,
+    client: &dyn Client,
+    path: &'static str,
+    effect: Effect,
+    request: &R,
+) -> Result<R::Response, Failure> {
+    let reply = client.console(path, effect, json(request).into_bytes());
+    let answer = context.within_timeout(reply).await.map_err(|error| {
+        let text = "this endpoint makes no reports: it is etcd, a proxy, the edge, or an older \
+                    release of Coracle";
+        if error.code == UNIMPLEMENTED { Failure::new(Exit::Error, text) } else { error.into() }
+    })?;
+    serde_json::from_slice(&answer)
+        .map_err(|error| Failure::new(Exit::Error, format!("cannot read the reports: {error}")))
+}
+
+fn json(message: &impl Serialize) -> String {
+    serde_json::to_string(message).expect("the keys of all maps are texts")
+}
+
+pub(super) fn print_json(context: &Context<'_>, message: &impl Serialize) {
+    context.print(&visible(&json(message)));
+}
+
+/// Whether `-w` asks for JSON, and not for text.
+pub(super) fn wants_json(context: &Context<'_>) -> Result<bool, Failure> {
+    match context.format()? {
+        Format::Json => Ok(true),
+        Format::Simple | Format::Table => Ok(false),
+        _ => Err(Failure::new(Exit::BadFeature, "this command prints only simple, table and json")),
+    }
+}
+
+/// Prints aligned columns, with a frame for `-w table`.
+pub(super) fn print_rows(context: &Context<'_>, heading: &[&str], mut rows: Vec<Vec<String>>) {
+    if matches!(context.format(), Ok(Format::Table)) {
+        return context.print(draw_table(heading, &rows).trim_end());
+    }
+    rows.insert(0, heading.iter().map(|title| (*title).to_owned()).collect());
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max();
+    let widths: Vec<_> = (0..heading.len()).filter_map(width).collect();
+    for row in &rows {
+        let cells = row.iter().zip(&widths).map(|(cell, &width)| format!("{cell:width$}"));
+        context.print(cells.collect::<Vec<_>>().join("  ").trim_end());
+    }
+}

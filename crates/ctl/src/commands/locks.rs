@@ -1,0 +1,57 @@
+//! `locks`: the holders and waiters of locks and elections.
+
+use coracle_api::console::{Contender, Data, LOCKS_RPC, ListLocks, Lock};
+
+use super::console::{ask, print_json, print_rows, wants_json};
+use super::{Context, Failure};
+use crate::args::Command;
+use crate::client::Effect;
+use crate::findings::words::{caller, tenure, text};
+
+pub(super) const COMMAND: Command = command!(
+    "locks" "[prefix]" "Lists locks and elections with their holders and waiters (not in etcd)"
+    &[], locks
+);
+
+const HEADING: [&str; 6] = ["NAME", "STATE", "FOR", "CALLER", "LEASE", "VALUE"];
+
+async fn locks(context: &Context<'_>) -> Result<(), Failure> {
+    let prefix = match context.arguments() {
+        [] => Data::default(),
+        [prefix] => Data(prefix.clone()),
+        _ => return Err(Failure::arguments("locks takes at most one prefix")),
+    };
+    let is_json = wants_json(context)?;
+    let client = context.client().await?;
+    let found = ask(context, &*client, LOCKS_RPC, Effect::Reads, &ListLocks { prefix }).await?;
+    match is_json {
+        true => print_json(context, &found),
+        false => print_rows(context, &HEADING, found.locks.iter().flat_map(rows).collect()),
+    }
+    if found.has_more {
+        context.complain("There are more. Give a prefix to see them.");
+    }
+    Ok(())
+}
+
+fn rows(lock: &Lock) -> Vec<Vec<String>> {
+    let row = |state: &str, contender: &Contender| {
+        vec![
+            text(&lock.name),
+            state.to_owned(),
+            tenure(contender),
+            contender.who.as_ref().map_or_else(|| "unknown".into(), caller),
+            contender.lease.clone().unwrap_or_else(|| format!("none on {}", text(&contender.key))),
+            text(&contender.value),
+        ]
+    };
+    let mut rows = vec![row("holds", &lock.holder)];
+    rows.extend(lock.waiters.iter().map(|waiter| row("waits", waiter)));
+    let more = lock.waiter_count.saturating_sub(lock.waiters.len() as u64);
+    if more > 0 {
+        let mut last = vec![text(&lock.name), format!("{more} more")];
+        last.resize(HEADING.len(), String::new());
+        rows.push(last);
+    }
+    rows
+}

@@ -1,0 +1,186 @@
+//! Callers that hold too many connections, watchers or leases, and what the limits do to them.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use coracle_api::console::{CallerState, Callers, Member, Report, Who};
+
+use super::causes::CLIENTS_MAX;
+use super::observation::Observation;
+use super::warnings::{Details, Warning, contact, warning};
+use super::words::{caller, count, name, subject};
+
+/// The percentage of a member's places for connections from which a warning appears.
+const CROWDED_PERCENT: u64 = 80;
+/// One caller causes a warning with this many at all members together. Kubernetes' API server has
+/// a connection and a watcher for each kind of resource, which are some hundreds.
+const CONNECTIONS: u64 = 5_000;
+const WATCHERS: u64 = 10_000;
+const LEASES: u64 = 10_000;
+/// A storm is this many new leases a second, if the caller also has this many. One that revokes
+/// its leases, as after a lock, has few.
+const STORM_RATE: u64 = 50;
+const STORM_LEASES: u64 = 1_000;
+
+pub(super) fn all(seen: &Observation) -> Vec<Warning> {
+    let mut all = Vec::new();
+    for (member, callers) in lists(seen) {
+        all.extend(crowded(seen, member, callers));
+    }
+    if all.is_empty() {
+        all.extend(many_connections(seen));
+    }
+    all.extend(many_watchers(seen));
+    all.extend(many_leases(seen));
+    for (member, callers) in lists(seen) {
+        all.extend(callers.callers.iter().filter_map(|it| limited(member, it)).take(CLIENTS_MAX));
+        all.extend(refused_file(member, callers));
+    }
+    all
+}
+
+fn lists(seen: &Observation) -> impl Iterator<Item = (&Member, &Callers)> {
+    seen.reports().filter_map(|(member, report)| Some((member, report.callers.as_ref()?)))
+}
+
+/// Each caller's figure at all members together.
+fn sums(seen: &Observation, figure: fn(&CallerState) -> u64) -> BTreeMap<&Who, u64> {
+    let mut sums = BTreeMap::new();
+    for state in lists(seen).flat_map(|(_, list)| &list.callers) {
+        *sums.entry(&state.who).or_default() += figure(state);
+    }
+    sums
+}
+
+/// The callers whose figure is at least `least`, the largest first.
+fn largest(
+    seen: &Observation,
+    least: u64,
+    figure: fn(&CallerState) -> u64,
+) -> impl Iterator<Item = (&Who, u64)> {
+    let mut all = Vec::from_iter(sums(seen, figure));
+    all.retain(|(who, sum)| *sum >= least && **who != Who::default());
+    all.sort_by_key(|(_, sum)| Reverse(*sum));
+    all.into_iter().take(CLIENTS_MAX)
+}
+
+fn crowded(seen: &Observation, member: &Member, list: &Callers) -> Option<Warning> {
+    let percent = list.connections.saturating_mul(100).checked_div(list.connection_places)?;
+    if percent < CROWDED_PERCENT {
+        return None;
+    }
+    let places = count(list.connection_places);
+    let mut title = match percent {
+        100.. => format!("{} has used up its {places} connections", name(member)),
+        _ => format!("{} uses {percent} % of its {places} connections", name(member)),
+    };
+    let most = list.callers.iter().max_by_key(|it| it.connections);
+    let holder = most.filter(|it| it.connections >= list.connections / 4);
+    let remedy = match holder {
+        Some(CallerState { who, connections, .. }) => {
+            title += &format!(", and {} holds {}", caller(who), count(*connections));
+            "Let that client reuse one connection, or limit its connections with --limits-file."
+        }
+        None => "Raise the member's limit of open files, or spread the clients over the members.",
+    };
+    let advice = format!("When all are in use, only a few new clients can connect. {remedy}");
+    let found = warning("client-connections", title, advice);
+    let found = with_commands(seen, found, holder.map(|it| &it.who));
+    Some(if percent >= 100 { found.critical() } else { found })
+}
+
+fn many_connections(seen: &Observation) -> impl Iterator<Item = Warning> {
+    largest(seen, CONNECTIONS, |it| it.connections).map(|(who, held)| {
+        let title = format!("{} holds {} connections", subject(who), count(held));
+        let advice = "Each takes memory and an open file. Unless it is a proxy, let it reuse one \
+                      connection, or limit its connections with --limits-file.";
+        with_commands(seen, warning("client-connections", title, advice), Some(who))
+    })
+}
+
+fn many_watchers(seen: &Observation) -> impl Iterator<Item = Warning> {
+    let all: u64 = seen.reports().map(|(_, Report { watchers, .. })| watchers).sum();
+    largest(seen, WATCHERS, |it| it.watchers).map(move |(who, held)| {
+        let title = format!("{} holds {} watchers", subject(who), count(held));
+        let advice = format!(
+            "That is {} % of all, and each takes memory. Check that it cancels the watches that it \
+             no longer needs, let it watch a prefix, or limit its watchers with --limits-file.",
+            held * 100 / all.max(held)
+        );
+        with_commands(seen, warning("many-watchers", title, advice), Some(who))
+    })
+}
+
+fn many_leases(seen: &Observation) -> impl Iterator<Item = Warning> {
+    let rates = sums(seen, |it| it.granted_leases * 1_000 / it.recent_ms.max(10_000));
+    let held = sums(seen, |it| it.leases);
+    let suspects = largest(seen, STORM_LEASES, |it| it.leases.max(it.granted_leases));
+    suspects.filter_map(move |(who, _)| {
+        let leases = count(held[who]);
+        let title = match rates[who] {
+            rate @ STORM_RATE.. => {
+                format!(
+                    "{} grants {} leases a second, and holds {leases}",
+                    subject(who),
+                    count(rate)
+                )
+            }
+            _ if held[who] >= LEASES => format!("{} holds {leases} leases", subject(who)),
+            _ => return None,
+        };
+        let advice = "Each grant and each expiry is a write. Let it attach many keys to one lease, \
+                      and renew that one, or limit its new leases with --limits-file.";
+        let found = warning("many-leases", title, advice).note_if(held[who] < STORM_LEASES);
+        Some(with_commands(seen, found, None))
+    })
+}
+
+/// A limit that only delays does what it was set for.
+fn limited(member: &Member, state: &CallerState) -> Option<Warning> {
+    let verb = match (state.refused, state.is_report_only) {
+        (0, _) if state.delayed == 0 => return None,
+        (0, false) => "delays",
+        (0, true) => "would delay",
+        (_, false) => "refuses",
+        (_, true) => "would refuse",
+    };
+    let title = format!("A limit of {} {verb} calls of {}", name(member), caller(&state.who));
+    let advice = format!(
+        "In the last {} s, the rule “{}” {} {} and refused {}. Correct that client, or raise the \
+         limit in --limits-file.",
+        state.recent_ms.div_ceil(1_000),
+        state.rule,
+        if state.is_report_only { "would have delayed" } else { "delayed" },
+        count(state.delayed),
+        count(state.refused)
+    );
+    let is_harmless = state.refused == 0 || state.is_report_only;
+    Some(warning("limit", title, advice).note_if(is_harmless).see(Details::Clients))
+}
+
+fn refused_file(member: &Member, list: &Callers) -> Option<Warning> {
+    let error = list.limits.as_ref()?.error.as_ref()?;
+    let advice = format!(
+        "The last good rules stay in force. Correct the file before the member restarts. The \
+         error: {error}"
+    );
+    Some(warning("limits-file", format!("{} refuses its --limits-file", name(member)), advice))
+}
+
+/// Adds the command that lists the callers, and the one that disconnects `holder`.
+fn with_commands(seen: &Observation, found: Warning, holder: Option<&Who>) -> Warning {
+    let contact = contact(seen);
+    let found = found.see(Details::Clients).command_of("coracle ctl", &contact, "caller list");
+    let Some(Who { user, certificate, address }) = holder else { return found };
+    let mut line = "caller disconnect".to_owned();
+    for (flag, name) in [("name", user), ("certificate", certificate), ("address", address)] {
+        // Clients choose their names, and the operator pastes the command into a shell.
+        if !name.chars().all(|it| it.is_ascii_alphanumeric() || ":/._-@".contains(it)) {
+            return found;
+        }
+        if !name.is_empty() {
+            line += &format!(" --{flag}={name}");
+        }
+    }
+    found.command_of("coracle ctl", &contact, &line)
+}

@@ -1,0 +1,243 @@
+//! Tests of the findings about links, clocks, space, certificates and callers.
+
+use super::*;
+
+/// Healthy members `m1`, `m2` and so on. The first one leads.
+struct Members(Vec<Member>);
+
+impl Members {
+    fn new(size: u64) -> Members {
+        let contact = |peer| Contact {
+            peer,
+            has_answered: true,
+            quiet_ms: 500,
+            clock_ahead_ms: Some(0),
+            is_one_way: false,
+        };
+        let member = |id| {
+            let report = Report {
+                role: if id == 1 { Role::Leader } else { Role::Follower },
+                leader: Some(1),
+                revision: 9,
+                contacts: (1..=size).filter(|peer| *peer != id).map(contact).collect(),
+                ..Report::default()
+            };
+            Member { id, name: format!("m{id}"), report: Some(report), ..Member::default() }
+        };
+        Members((1..=size).map(member).collect())
+    }
+
+    fn report(&mut self, id: u64) -> &mut Report {
+        self.0[id as usize - 1].report.as_mut().unwrap()
+    }
+
+    fn contact(&mut self, from: u64, to: u64) -> &mut Contact {
+        self.report(from).contacts.iter_mut().find(|it| it.peer == to).unwrap()
+    }
+
+    /// The links have been dead for five minutes.
+    fn cut(mut self, one: u64, others: &[u64]) -> Members {
+        for (from, to) in others.iter().flat_map(|&other| [(one, other), (other, one)]) {
+            self.report(from).unreachable.push(to);
+            self.contact(from, to).quiet_ms = 300_000;
+        }
+        self
+    }
+
+    fn skew(mut self, id: u64, ahead_ms: i64) -> Members {
+        for other in (1..=self.0.len() as u64).filter(|other| *other != id) {
+            *self.contact(other, id).clock_ahead_ms.as_mut().unwrap() += ahead_ms;
+            *self.contact(id, other).clock_ahead_ms.as_mut().unwrap() -= ahead_ms;
+        }
+        self
+    }
+
+    fn found_at(&mut self, viewpoint: u64) -> Vec<Warning> {
+        let mut members = self.0.clone();
+        for id in &self.report(viewpoint).unreachable {
+            members[*id as usize - 1].report = None;
+            members[*id as usize - 1].error = Some("timed out".into());
+        }
+        let cluster = Cluster { viewpoint, now_ms: NOW_MS, members, ..Cluster::default() };
+        warnings(&Observer::default().observe(cluster, 0.0))
+    }
+
+    fn only_at(&mut self, viewpoint: u64) -> Warning {
+        let [warning] = self.found_at(viewpoint).try_into().unwrap();
+        warning
+    }
+
+    fn offers_removal_at(&mut self, viewpoint: u64) -> bool {
+        self.found_at(viewpoint).iter().flat_map(|it| &it.commands).any(|it| it.contains("remove"))
+    }
+}
+
+#[test]
+fn every_member_names_a_dead_link_between_followers() {
+    for viewpoint in 1..=3 {
+        let found = Members::new(3).cut(2, &[3]).only_at(viewpoint);
+        assert_eq!(found.title, "m3 has no connection to m2");
+        assert!(found.advice.starts_with("If m1 fails,") && found.commands.is_empty(), "{found:?}");
+        assert_eq!(found.severity, Severity::Critical);
+    }
+}
+
+#[test]
+fn a_dead_link_is_critical_only_if_requests_or_the_next_election_need_it() {
+    assert_eq!(Members::new(5).cut(2, &[3]).only_at(2).severity, Severity::Warning);
+    assert_eq!(Members::new(5).cut(1, &[3]).only_at(2).severity, Severity::Critical);
+    let mut two_pairs = Members::new(5).cut(2, &[4, 5]).cut(3, &[4, 5]);
+    assert_eq!(two_pairs.found_at(1)[0].severity, Severity::Critical);
+    let mut with_learner = Members::new(4).cut(2, &[4]);
+    with_learner.0[3].is_learner = true;
+    for viewpoint in 1..=4 {
+        assert_eq!(with_learner.only_at(viewpoint).severity, Severity::Warning);
+    }
+    let found = Members::new(3).cut(1, &[3]).found_at(3);
+    assert_eq!(found[0].title, "m3 does not reach the leader m1");
+}
+
+#[test]
+fn a_removal_needs_the_evidence_of_all_that_answer() {
+    assert!(!Members::new(3).cut(3, &[1]).offers_removal_at(1));
+    assert!(!Members::new(5).cut(5, &[1, 2, 3]).offers_removal_at(1));
+    let mut older = Members::new(3).cut(3, &[2]);
+    older.report(1).contacts.clear();
+    assert!(older.only_at(2).advice.contains("still connected to m1"));
+    assert!(!older.offers_removal_at(2));
+    older.0[0].report = None;
+    assert!(!older.offers_removal_at(2));
+
+    let mut down = Members::new(3).cut(3, &[1, 2]);
+    assert!(down.offers_removal_at(2) && !down.offers_removal_at(3));
+    // A member that has started later does not shorten the time.
+    *down.contact(2, 3) = Contact { peer: 3, quiet_ms: 9_000, ..Contact::default() };
+    assert!(down.only_at(2).advice.contains("m3 has not answered for 5 min, since 07:55 UTC."));
+}
+
+#[test]
+fn a_member_that_has_just_hung_is_no_dead_link() {
+    let mut members = Members::new(3).cut(3, &[1]);
+    members.contact(1, 3).quiet_ms = 4_000;
+    members.contact(2, 3).quiet_ms = 3_000;
+    assert_eq!(members.only_at(1).title, "m3 does not answer m1");
+}
+
+#[test]
+fn a_link_that_only_one_side_can_open_is_a_warning() {
+    let mut members = Members::new(3);
+    members.contact(1, 3).is_one_way = true;
+    let Warning { title, severity, .. } = members.only_at(2);
+    assert_eq!((&*title, severity), ("m1 cannot open a connection to m3", Severity::Warning));
+}
+
+#[test]
+fn every_member_blames_the_clock_that_most_contradict() {
+    for viewpoint in 1..=3 {
+        let title = |id, ahead_ms| Members::new(3).skew(id, ahead_ms).only_at(viewpoint).title;
+        assert_eq!(title(3, 599_990), "The clock of m3 is 10 min ahead of those of m1 and m2");
+        assert_eq!(title(1, -5_000), "The clock of m1 is 5 s behind those of m2 and m3");
+    }
+    assert_eq!(Members::new(3).skew(2, 900).found_at(1), []);
+    let title = Members::new(2).skew(2, 9_000).only_at(1).title;
+    assert_eq!(title, "The clocks of m1 and m2 differ by 9 s");
+}
+
+#[test]
+fn a_wrong_clock_does_not_make_old_requests_recent() {
+    let mut members = Members::new(3).skew(3, 600_000);
+    members.report(3).slow_requests = vec![SlowRequest { at_ms: NOW_MS, ..<_>::default() }];
+    assert_eq!(members.only_at(1).kind, "clock");
+}
+
+#[test]
+fn the_advice_about_space_follows_what_fills_it() {
+    let found = |[size, size_in_use]: [u64; 2], history| {
+        let mut members = Members::new(1);
+        members.report(1).disk = Disk {
+            size: size << 20,
+            size_in_use: size_in_use << 20,
+            quota: Some(1_000 << 20),
+            history_percent: Some(history),
+            ..Disk::default()
+        };
+        members.only_at(1)
+    };
+    let advice = found([900, 900], 99).advice;
+    assert!(advice.contains("--auto-compaction-mode") && !advice.contains("Delete"), "{advice}");
+    assert!(found([900, 900], 5).advice.contains("Delete the keys"));
+    assert_eq!(found([900, 10], 5).commands, ["etcdctl defrag --cluster"]);
+    assert_eq!(found([500, 200], 5).kind, "fragmentation");
+}
+
+#[test]
+fn a_certificate_warns_in_the_last_part_of_its_lifetime() {
+    let warns = |[days, left]: [i64; 2]| {
+        let mut members = Members::new(1);
+        let expires = (NOW_MS / 1_000) as i64 + left * 86_400;
+        let begins = expires - days * 86_400;
+        members.report(1).certificates = vec![Certificate { expires, begins, ..<_>::default() }];
+        !members.found_at(1).is_empty()
+    };
+    assert_eq!([[7, 7], [7, 2], [90, 29], [3_650, 31]].map(warns), [false; 4]);
+    assert_eq!([[7, 1], [7, -1], [3_650, 29]].map(warns), [true; 3]);
+}
+
+/// The findings if the user `ada` is in this state at the only member.
+fn with_caller(change: impl FnOnce(&mut CallerState)) -> Vec<Warning> {
+    let who = Who { user: "ada".into(), address: "::1".into(), ..Who::default() };
+    let mut state = CallerState { who, recent_ms: 30_000, ..CallerState::default() };
+    change(&mut state);
+    let mut members = Members::new(1);
+    members.report(1).callers = Some(Callers {
+        connections: state.connections + 4,
+        connection_places: 874,
+        callers: vec![state],
+        ..Callers::default()
+    });
+    members.found_at(1)
+}
+
+#[test]
+fn the_holder_of_a_leak_is_named() {
+    let busy = with_caller(|it| {
+        it.connections = 300;
+        it.watchers = 3_000;
+        it.leases = 3_000;
+    });
+    assert_eq!(busy, []);
+    let full = &with_caller(|it| it.connections = 870)[0];
+    assert_eq!(full.title, "m1 has used up its 874 connections, and user ada at ::1 holds 870");
+    assert_eq!(full.commands[1], "coracle ctl caller disconnect --name=ada --address=::1");
+    let storm = |leases| {
+        with_caller(|it| {
+            it.granted_leases = 6_000;
+            it.leases = leases;
+        })
+    };
+    assert_eq!(
+        storm(6_000)[0].title,
+        "User ada at ::1 grants 200 leases a second, and holds 6,000"
+    );
+    assert_eq!([6_000, 9].map(|it| storm(it)[0].severity), [Severity::Warning, Severity::Note]);
+}
+
+#[test]
+fn a_name_neither_reverses_a_finding_nor_reaches_a_shell() {
+    let found = &with_caller(|it| {
+        it.who.user = "a\u{202e}\u{9b}\n$(id)".into();
+        it.watchers = 30_000;
+    })[0];
+    assert_eq!(found.title, r"User a\u202e\u009b\u000a$(id) at ::1 holds 30,000 watchers");
+    assert_eq!(found.commands, ["coracle ctl caller list"]);
+}
+
+#[test]
+fn a_limit_warns_only_if_it_refuses() {
+    assert_eq!(with_caller(|it| it.delayed = 9)[0].severity, Severity::Note);
+    assert_eq!(with_caller(|it| it.refused = 9)[0].severity, Severity::Warning);
+    let mut members = Members::new(1);
+    let limits = Some(LimitsFile { rules: 1, error: Some("line 3".into()) });
+    members.report(1).callers = Some(Callers { limits, ..Callers::default() });
+    assert!(members.only_at(1).advice.ends_with("line 3"));
+}

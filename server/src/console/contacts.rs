@@ -1,0 +1,29 @@
+//! The part of a member's report that says which peers it reaches.
+
+use coracle_api::console::Contact;
+
+use crate::platform::Native;
+use crate::rpc::Member;
+
+/// A relay, or the system of a paused peer, keeps a connection open that carries no answers. So
+/// the probes count too.
+pub(crate) fn reaches(member: &Member, peer: u64) -> bool {
+    let traffic = Native::of(member).traffic();
+    let is_connected = traffic.counts(peer).active || traffic.is_connected(peer);
+    is_connected && !member.contact(peer).is_some_and(|contact| contact.is_silent)
+}
+
+pub(super) fn contacts(member: &Member) -> Vec<Contact> {
+    let contact = |peer| {
+        let heard = member.contact(peer)?;
+        let is_reached = reaches(member, peer);
+        Some(Contact {
+            peer,
+            has_answered: heard.has_answered,
+            quiet_ms: heard.quiet.as_millis() as u64,
+            is_one_way: is_reached && !Native::of(member).traffic().counts(peer).active,
+            clock_ahead_ms: heard.clock_ahead_ms.filter(|_| is_reached),
+        })
+    };
+    member.others().into_iter().filter_map(contact).collect()
+}

@@ -1,0 +1,49 @@
+//! The texts about connected callers, and about locks.
+
+use coracle_api::console::{Callers, Contender, Part, Who};
+pub(crate) use coracle_ctl::findings::words::{disconnected, limited};
+use coracle_ctl::findings::words::{part_name, tenure, unanswered};
+
+use super::{caller, count, counted};
+
+pub(crate) const CONNECTED: &str = "What callers hold now";
+pub(crate) const FIGURES: [&str; 4] = ["Connections", "Watchers", "Leases", "Waiting calls"];
+pub(crate) const ACTION: &str = "Action";
+pub(crate) const DISCONNECT: &str = "Disconnect";
+pub(crate) const LOCKS: &str = "Locks and elections";
+pub(crate) const LOCK_COLUMNS: [&str; 3] = ["Name", "Holder", "Waiters, the next one first"];
+pub(crate) const LOCK_PREFIX: &str = "Beginning of a name";
+pub(crate) const MORE_LOCKS: &str = "There are more. Type the beginning of a name to see them.";
+pub(crate) const UNKNOWN_CALLER: &str = "unknown caller";
+
+/// How many connections a member has.
+pub(crate) fn places(part: &Part<Callers>) -> String {
+    let Some(list) = &part.answer else { return format!("{}.", unanswered(part)) };
+    let [open, places] = [list.connections, list.connection_places].map(count);
+    format!("{} has {open} of {places} possible connections.", part_name(part))
+}
+
+pub(crate) fn omitted(number: u64) -> String {
+    format!("Left out: {}. Choose a caller to see it.", counted(number, "smaller row"))
+}
+
+pub(crate) fn disconnect(who: &Who) -> String {
+    format!("{DISCONNECT} {}", caller(who))
+}
+
+pub(crate) fn confirm_disconnect(who: &Who) -> String {
+    // The names that a caller lacks match every caller.
+    let all = if who.user.is_empty() { ", for all of its users" } else { "" };
+    format!(
+        "End the connections and watches of {} at all members{all}? Its leases stay, and it may \
+         connect again.",
+        caller(who)
+    )
+}
+
+pub(crate) fn time_and_lease(contender: &Contender) -> String {
+    match &contender.lease {
+        Some(lease) => format!("for {}, lease {lease}", tenure(contender)),
+        None => format!("for {}, a key without a lease", tenure(contender)),
+    }
+}
