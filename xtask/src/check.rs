@@ -330,6 +330,10 @@ impl Plan<'_> {
             clippy.args(["clippy", "--manifest-path=crates/concurrency/Cargo.toml"]).args(CLIPPY);
             run(clippy.env("CARGO_TARGET_DIR", paths::target()).env("PROTOC", setup::protoc()?))
         });
+        self.check("prometheus-rules", || {
+            let tests = paths::root().join("xtask/packaging/prometheus/rules.test.yaml");
+            run(Command::new(setup::promtool()?).args(["test", "rules"]).arg(tests))
+        });
         for (name, mut command) in scripts::checks()? {
             self.check(name, || run(&mut command));
         }

@@ -8,6 +8,7 @@
 //! | `root/tmp` | an empty folder that every user can write to |
 //! | `Dockerfile` | for an image with the content of `root/` |
 //! | `coracle.service`, `kubernetes/` | a systemd unit and example manifests |
+//! | `prometheus/` | alert rules |
 //! | `man/`, `completions/` | manual pages, completions for bash, zsh and fish |
 //! | `coracle.debug` | the binary's symbols, which debuggers find beside it |
 //!
@@ -165,6 +166,7 @@ fn lay_out(binary: &Path, dist: &Path) -> Result<()> {
     }
     let packaging = paths::root().join("xtask/packaging");
     fs::create_dir_all(dist.join("kubernetes"))?;
+    fs::create_dir_all(dist.join("prometheus"))?;
     for file in [
         "Dockerfile",
         "compaction.env",
@@ -172,6 +174,7 @@ fn lay_out(binary: &Path, dist: &Path) -> Result<()> {
         "coracle.service",
         "kubernetes/static-pod.yaml",
         "kubernetes/stateful-set.yaml",
+        "prometheus/rules.yaml",
     ] {
         let text = fs::read_to_string(packaging.join(file)).with_context(|| file.to_owned())?;
         fs::write(dist.join(file), text.replace("RELEASE", env!("CARGO_PKG_VERSION")))?;

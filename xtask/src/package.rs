@@ -86,6 +86,7 @@ fn lay_out(dist: &Path, top: &Path) -> Result<()> {
         }
     }
     run(Command::new("cp").arg("-r").arg(dist.join("root/usr/share/doc")).arg(top.join("share")))?;
+    copy("prometheus/rules.yaml", &top.join("share/coracle/prometheus"))?;
     texts::manual(&top.join("share/doc").join(NAME))
 }
 
@@ -160,6 +161,7 @@ serve coracle /var/lib/coracle /etc/coracle/coracle.env
 test \"$(etcdctl get --print-value-only from)\" = etcd || { cat /tmp/log; exit 1; }
 grep -q ^openraft /usr/share/doc/coracle/THIRD-PARTY-NOTICES
 test -e /usr/share/doc/coracle/docs/operations.md
+test -e /usr/share/coracle/prometheus/rules.yaml
 etcdctl put greeting hello || { cat /tmp/log; exit 1; }
 test \"$(etcdctl get --print-value-only greeting)\" = hello
 test \"$(etcdutl version | head -c 7)\" = etcdutl

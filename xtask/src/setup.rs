@@ -125,7 +125,7 @@ pub(crate) fn test_tools() -> Result<Tools> {
     }
     Ok(Tools {
         etcd: distro.join("etcd"),
-        etcd34: debian_etcd()?,
+        etcd34: unpacked("etcd-server", "debian", "etcd")?,
         etcdutl: distro.join("etcdutl"),
         etcdctl35: distro.join("etcdctl"),
         etcdctl34,
@@ -182,39 +182,47 @@ fn conda(name: &str, packages: &[&str], programs: &[&str]) -> Result<PathBuf> {
     Ok(bin)
 }
 
+/// Installs the program that checks and tests Prometheus' rules; returns its path.
+pub(crate) fn promtool() -> Result<PathBuf> {
+    // Some releases have it in a package of its own.
+    let own = run::capture(Command::new("apt-cache").args(["pkgnames", "promtool"]));
+    let package = if own.is_ok_and(|name| !name.is_empty()) { "promtool" } else { "prometheus" };
+    paths::program("promtool").map_or_else(|| unpacked(package, "prometheus", "promtool"), Ok)
+}
+
 /// Installs `h2load`, the load generator of nghttp2.
 pub(crate) fn h2load() -> Result<PathBuf> {
     programs(&[("h2load", "nghttp2-client")])?;
     located("h2load")
 }
 
-/// Unpacks Debian's etcd 3.4 into `.cache`. It is not installed, because the package would start a
-/// service.
-fn debian_etcd() -> Result<PathBuf> {
-    let folder = paths::cache().join("debian");
-    let etcd = folder.join("usr/bin/etcd");
-    if !paths::is_program(&etcd) {
-        println!("    unpacking Debian's etcd-server into .cache/debian");
+/// Unpacks a Debian package into `.cache/FOLDER`; returns the path of its program `name`. It is not
+/// installed, because it would start a service.
+fn unpacked(package: &str, folder: &str, name: &str) -> Result<PathBuf> {
+    let folder = paths::cache().join(folder);
+    let program = folder.join("usr/bin").join(name);
+    if !paths::is_program(&program) {
+        println!("    unpacking Debian's {package} into {}", paths::shown(&folder));
         fs::create_dir_all(&folder)?;
         let download = || {
             let mut command = Command::new("apt-get");
-            run::run(command.args(["-qq", "download", "etcd-server"]).current_dir(&folder))
+            run::run(command.args(["-qq", "download", package]).current_dir(&folder))
         };
         if download().is_err() {
             // The package lists may be missing or old.
             run::run(apt_get()?.arg("update"))?;
-            download().context("Debian's etcd-server cannot be downloaded")?;
+            download().with_context(|| format!("Debian's {package} cannot be downloaded"))?;
         }
         let archives = fs::read_dir(&folder)?.collect::<Result<Vec<_>, _>>()?;
         let archive = archives
             .iter()
             .map(|entry| entry.path())
             .find(|path| path.extension().is_some_and(|extension| extension == "deb"))
-            .context("apt-get left no package of etcd-server")?;
+            .with_context(|| format!("apt-get left no package of {package}"))?;
         run::run(Command::new("dpkg").arg("-x").arg(archive).arg(&folder))?;
     }
-    println!("    etcd 3.4 is in {}", paths::shown(&folder));
-    Ok(etcd)
+    println!("    {name} is in {}", paths::shown(&folder));
+    Ok(program)
 }
 
 fn located(name: &str) -> Result<PathBuf> {

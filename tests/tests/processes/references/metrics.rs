@@ -77,11 +77,25 @@ fn section(title: &str, mut metrics: Vec<Metric>) -> String {
     text
 }
 
+/// A rule with a misspelt metric would never fire, although its own test passes.
+fn check_rules(page: &str) -> Result<()> {
+    let rules = fs::read_to_string("../xtask/packaging/prometheus/rules.yaml")?;
+    for name in Regex::new(r"(coracle|process)_\w+")?.find_iter(&rules).map(|it| it.as_str()) {
+        let is_sample = |line: &str| line.split([' ', '{']).next() == Some(name);
+        ensure!(page.lines().any(is_sample), "a rule needs {name}, which is not served");
+    }
+    let tests = fs::read_to_string("../xtask/packaging/prometheus/rules.test.yaml")?;
+    for alert in Regex::new(r"alert: (\w+)")?.captures_iter(&rules) {
+        ensure!(tests.contains(&format!("\"{}\"", &alert[1])), "{} has no test", &alert[1]);
+    }
+    Ok(())
+}
+
 #[test]
 fn the_page_of_metrics_has_all_of_coracles_own() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let flag = format!("--backup-to={}", folder.path().display());
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &[&flag])?;
+    let cluster = Cluster::start_with(Kind::Coracle, 1, &[&flag, "--peer-auto-tls"])?;
     let page = eventually("the backup's metrics", || {
         let page = http_get(&cluster.client_address(0), "/metrics")?;
         Ok(page.contains(BACKUP).then_some(page))
@@ -99,5 +113,6 @@ fn the_page_of_metrics_has_all_of_coracles_own() -> Result<()> {
             ensure!(text.contains(&found[1]), "this test's member does not serve {}", &found[1]);
         }
     }
+    check_rules(&page)?;
     super::expect_page("metrics.md", &text)
 }

@@ -1,0 +1,148 @@
+# For `promtool test rules`. In each test, the alert must fire for the instance `bad` only.
+rule_files: [rules.yaml]
+tests:
+  - name: BackupBehind
+    interval: 1m
+    input_series:
+      - {series: 'coracle_backup_lag_seconds{instance="good"}', values: 5x20}
+      - {series: 'coracle_backup_lag_seconds{instance="bad"}', values: 90x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleBackupBehind",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: BackupFailing
+    interval: 1m
+    input_series:
+      - {series: 'coracle_backup_failures_total{instance="good"}', values: 0x16 1x3}
+      - {series: 'coracle_backup_failures_total{instance="bad"}', values: 0+1x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleBackupFailing",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: BackupGap
+    interval: 1m
+    input_series:
+      - {series: 'coracle_backup_gaps_total{instance="good"}', values: 1x20}
+      - {series: 'coracle_backup_gaps_total{instance="bad"}', values: 0x9 1x10}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleBackupGap",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: MemberDiffers
+    interval: 1m
+    input_series:
+      - {series: 'coracle_member_differs{instance="good"}', values: 0x20}
+      - {series: 'coracle_member_differs{instance="bad"}', values: 1x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleMemberDiffers",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="critical"}', value: 1}]
+  - name: PeerDiffers
+    interval: 1m
+    input_series:
+      - {series: 'coracle_differing_peers{instance="good"}', values: 0x20}
+      - {series: 'coracle_differing_peers{instance="bad"}', values: 1x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoraclePeerDiffers",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: a repair during the start
+    interval: 1m
+    input_series:
+      - {series: 'coracle_self_healing_total{instance="good",action="repair_log"}', values: 1x20}
+      - {series: 'coracle_self_healing_total{instance="bad",action="repair_log"}', values: 1x20}
+      - {series: 'process_start_time_seconds{instance="good"}', values: -90000x20}
+      - {series: 'process_start_time_seconds{instance="bad"}', values: 0x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleDamageRepaired",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: DamageRepaired
+    interval: 1m
+    input_series:
+      - {series: 'coracle_self_healing_total{instance="good",action="repair_log"}', values: 0x20}
+      - {series: 'coracle_self_healing_total{instance="bad",action="repair_log"}', values: 0x9 1x10}
+      - {series: 'coracle_self_healing_total{instance="good",action="scrub"}', values: 0+1x20}
+      - {series: 'coracle_self_healing_total{instance="bad",action="scrub"}', values: 0x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleDamageRepaired",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: DiskNearlyFull
+    interval: 1m
+    input_series:
+      - {series: 'coracle_disk_free_bytes{instance="good"}', values: 900x20}
+      - {series: 'coracle_disk_free_bytes{instance="bad"}', values: 90x20}
+      - {series: 'coracle_disk_db_bytes{instance="good"}', values: 100x20}
+      - {series: 'coracle_disk_db_bytes{instance="bad"}', values: 100x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleDiskNearlyFull",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: LimitRefuses
+    interval: 1m
+    input_series:
+      - {series: 'coracle_limits_refused_total{instance="good"}', values: 0x16 9x3}
+      - {series: 'coracle_limits_refused_total{instance="bad"}', values: 0+9x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleLimitRefuses",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: LimitDelays
+    interval: 1m
+    input_series:
+      - {series: 'coracle_limits_delayed_total{instance="good"}', values: 9x20}
+      - {series: 'coracle_limits_delayed_total{instance="bad"}', values: 0+9x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleLimitDelays",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="info"}', value: 1}]
+  - name: LimitWouldRefuse
+    interval: 1m
+    input_series:
+      - {series: 'coracle_limits_would_refuse_total{instance="good"}', values: 9x20}
+      - {series: 'coracle_limits_would_refuse_total{instance="bad"}', values: 0+9x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleLimitWouldRefuse",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="info"}', value: 1}]
+  - name: LimitsFileRefused
+    interval: 1m
+    input_series:
+      - {series: 'coracle_limits_file_valid{instance="good"}', values: 1x20}
+      - {series: 'coracle_limits_file_valid{instance="bad"}', values: 0x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleLimitsFileRefused",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: ConnectionsNearlyUsedUp
+    interval: 1m
+    input_series:
+      - {series: 'coracle_client_connections{instance="good"}', values: 100x20}
+      - {series: 'coracle_client_connections{instance="bad"}', values: 800x20}
+      - {series: 'coracle_client_connection_places{instance="good"}', values: 874x20}
+      - {series: 'coracle_client_connection_places{instance="bad"}', values: 874x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleConnectionsNearlyUsedUp",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: CertificateExpiresSoon
+    interval: 1m
+    input_series:
+      - {series: 'coracle_certificate_expiry_timestamp_seconds{instance="good"}', values: 604800x20}
+      - {series: 'coracle_certificate_expiry_timestamp_seconds{instance="bad"}', values: 604800x20}
+      - {series: 'coracle_certificate_lifetime_seconds{instance="good"}', values: 604800x20}
+      - {series: 'coracle_certificate_lifetime_seconds{instance="bad"}', values: 31536000x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleCertificateExpiresSoon",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="warning"}', value: 1}]
+  - name: CertificateExpired
+    interval: 1m
+    input_series:
+      - {series: 'coracle_certificate_expiry_timestamp_seconds{instance="good"}', values: 9000x20}
+      - {series: 'coracle_certificate_expiry_timestamp_seconds{instance="bad"}', values: 60x20}
+    promql_expr_test:
+      - expr: sum by (instance, severity) (ALERTS{alertname="CoracleCertificateExpired",alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{instance="bad",severity="critical"}', value: 1}]

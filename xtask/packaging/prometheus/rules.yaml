@@ -1,0 +1,113 @@
+# Alerts for the metrics that Coracle adds to etcd's. Use etcd's own rules beside them.
+groups:
+  - name: coracle-backup
+    rules:
+      - alert: CoracleBackupBehind
+        expr: coracle_backup_lag_seconds > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Recent writes are not backed up. Check the destination; the log has its error.
+      - alert: CoracleBackupFailing
+        expr: increase(coracle_backup_failures_total[5m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Attempts at the backup keep failing. The log has the error.
+      - alert: CoracleBackupGap
+        expr: increase(coracle_backup_gaps_total[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The backup has a gap, whose moments cannot be restored.
+  - name: coracle-data
+    rules:
+      - alert: CoracleMemberDiffers
+        expr: coracle_member_differs == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: This member refuses clients, because no majority agrees with its data. Run coracle ctl diagnose.
+      - alert: CoraclePeerDiffers
+        expr: coracle_differing_peers > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: Another member has other data than this one. Run coracle ctl diagnose.
+      # A repair during the start comes before the first scrape, so the counter does not increase.
+      - alert: CoracleDamageRepaired
+        expr: |-
+          sum without (action) (increase(coracle_self_healing_total{action=~"repair.*"}[1d])) > 0
+          or
+          sum without (action) (coracle_self_healing_total{action=~"repair.*"}) > 0
+            and time() - process_start_time_seconds < 86400
+        labels:
+          severity: warning
+        annotations:
+          summary: This member has repaired a damaged file. Check its disk and its memory.
+      - alert: CoracleDiskNearlyFull
+        expr: coracle_disk_free_bytes < coracle_disk_db_bytes
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: A repair or a defragmentation may not fit on the disk. Free space there.
+  - name: coracle-clients
+    rules:
+      - alert: CoracleLimitRefuses
+        expr: rate(coracle_limits_refused_total[5m]) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: A limit keeps refusing calls. coracle ctl caller list names the caller.
+      - alert: CoracleLimitDelays
+        expr: rate(coracle_limits_delayed_total[5m]) > 0
+        for: 15m
+        labels:
+          severity: info
+        annotations:
+          summary: A limit keeps delaying calls. coracle ctl caller list names the caller.
+      - alert: CoracleLimitWouldRefuse
+        expr: rate(coracle_limits_would_refuse_total[5m]) > 0
+        for: 10m
+        labels:
+          severity: info
+        annotations:
+          summary: A limit that only reports would keep refusing calls.
+      - alert: CoracleLimitsFileRefused
+        expr: coracle_limits_file_valid == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The member refuses its --limits-file, and keeps the last good rules. The log has the line.
+      - alert: CoracleConnectionsNearlyUsedUp
+        expr: coracle_client_connections / coracle_client_connection_places > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Few places for connections are left. coracle ctl caller list shows who holds them.
+  - name: coracle-certificates
+    rules:
+      - alert: CoracleCertificateExpiresSoon
+        expr: |-
+          coracle_certificate_expiry_timestamp_seconds - time()
+            < clamp_max(coracle_certificate_lifetime_seconds / 5, 30 * 86400)
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: A certificate expires soon. Renew the file that the label flag names.
+      - alert: CoracleCertificateExpired
+        expr: coracle_certificate_expiry_timestamp_seconds < time()
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: A certificate has expired, so new connections fail. Renew the file that the label flag names.
