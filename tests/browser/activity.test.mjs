@@ -4,6 +4,7 @@ import { test } from "node:test";
 
 import { DEADLINE_MS, LONG, assert, browser, newTab, until, violations } from "./harness.mjs";
 import { cluster, freeUrl } from "./members.mjs";
+import { base64, operator } from "./operator.mjs";
 import { Troubles } from "./troubles.mjs";
 
 const { CORACLE_BIN } = process.env;
@@ -63,6 +64,30 @@ test("on a dark phone, the keyboard leads from a deletion to its caller's prefix
   await shows(page, "prefixes", `${prefix}deep/12`);
   assert.equal(await page.locator("img").count(), 0);
   await isUsable(page);
+});
+
+test("a lock leads to its holder, which the operator disconnects", async (t) => {
+  const phone = { viewport: { width: 360, height: 740 } };
+  const { page, client, post, go, answer } = await operator(t, undefined, phone);
+  for (const lease of [2, 1]) {
+    await post("lease/grant", { ID: lease, TTL: 600 });
+    await post("kv/put", { key: base64(`boss/${lease}`), value: base64(`pod-${lease}`), lease });
+  }
+  const body = JSON.stringify({ create_request: { key: base64("a") } });
+  const watch = await fetch(`${client}/v3/watch`, { method: "POST", body });
+  const ended = watch.text().catch(() => {});
+  await go("leases");
+  await shows(page, "locks", /boss127\.0\.0\.1: pod-2for \d+ .*pod-1/);
+  await isUsable(page);
+  await page.getByTestId("locks").getByRole("link", { name: "127.0.0.1" }).first().click();
+  await shows(page, "held", /127\.0\.0\.1through ada\d+120/);
+  await isUsable(page);
+  assert.match(await answer(true, "disconnect"), /127\.0\.0\.1 at all members/);
+  await shows(page, "status", "ended 1 watcher");
+  await ended;
+  await go("charts");
+  await shows(page, "chart", /^Memory.*ada \d+ MB$/);
+  await shows(page, "chart", /^Leases.*ada 2$/);
 });
 
 test("the console and the command name six troubles, and none before", LONG, async (t) => {

@@ -28,7 +28,7 @@ use crate::console::start;
 const HOUR: GetTimeline = GetTimeline { seconds: 3_600, until_ms: None };
 
 /// Waits until the response fulfils `condition`.
-async fn when<R: Route>(
+pub(crate) async fn when<R: Route>(
     console: &Console,
     request: &R,
     condition: impl Fn(&R::Response) -> bool,
@@ -53,7 +53,7 @@ fn operations<const N: usize>(all: [Op; N]) -> Vec<RequestOp> {
     all.map(|request| RequestOp { request: Some(request) }).into()
 }
 
-fn watch(key: &'static str) -> WatchRequest {
+pub(crate) fn watch(key: &'static str) -> WatchRequest {
     let create = WatchCreateRequest { key: key.into(), ..Default::default() };
     WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
 }

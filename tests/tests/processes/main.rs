@@ -20,6 +20,7 @@ mod differences;
 mod discovery;
 mod durability;
 mod errors;
+mod findings;
 mod gateway;
 mod healing;
 mod http2;

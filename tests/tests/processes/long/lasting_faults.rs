@@ -107,7 +107,7 @@ async fn measure(kind: Kind, on_leader: bool, fault: Fault) -> Result<Option<Dur
 }
 
 /// Starts three members behind relays, and waits until each confirms a write.
-async fn start(
+pub(super) async fn start(
     kind: Kind,
     folder: &TempDir,
     network: &Arc<Network>,

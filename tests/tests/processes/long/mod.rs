@@ -1,6 +1,7 @@
 //! Tests that take minutes. Only `cargo xtask test --long` runs them.
 
 mod applications;
+mod dead_link;
 mod largest_requests;
 mod lasting_faults;
 mod network;

@@ -20,6 +20,8 @@ pub(crate) enum LinkFault {
     /// Connections to its peer port are closed; its own connections work.
     NotDialled,
     Slow,
+    /// Nothing passes between it and this other member.
+    Apart(usize),
 }
 
 /// Shared by the relays of one cluster. Members are identified by their index.
@@ -58,7 +60,11 @@ impl Links for LinksTo {
         };
         if network.has(self.member, LinkFault::NotDialled) {
             Passage::Cut
-        } else if network.has(from, LinkFault::Mute) || network.has(to, LinkFault::Deaf) {
+        } else if network.has(from, LinkFault::Mute)
+            || network.has(to, LinkFault::Deaf)
+            || network.has(from, LinkFault::Apart(to))
+            || network.has(to, LinkFault::Apart(from))
+        {
             Passage::Lost
         } else if network.has(from, LinkFault::Slow) || network.has(to, LinkFault::Slow) {
             Passage::Delayed(DELAY)

@@ -1,0 +1,157 @@
+//! Causes troubles in real members, and checks what `diagnose`, `caller` and `locks` print.
+
+use anyhow::{Result, anyhow};
+use coracle_api::console::*;
+use coracle_api::hidden::is_hidden;
+use coracle_core::api::etcdserverpb::{LeaseGrantRequest, PutRequest};
+use coracle_tests::auth_matrix::{self, put, token_of};
+use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::commands::coracle_ctl;
+use coracle_tests::console::data;
+use coracle_tests::grpc::{KvClient, LeaseClient, WatchClient};
+use coracle_tests::wait::eventually;
+use futures_util::stream;
+
+use crate::activity::{watch, when};
+use crate::console::start;
+
+/// What the command prints, whether or not it succeeds.
+fn ctl(endpoint: &str, line: &str) -> Result<String> {
+    let output = coracle_ctl()?.args(["--endpoints", endpoint]).args(line.split(' ')).output()?;
+    Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
+}
+
+/// Waits until `diagnose` prints `wanted`, and returns all that it has printed.
+pub(crate) fn diagnosis_with(endpoint: &str, wanted: &str) -> Result<String> {
+    eventually(wanted, || {
+        let text = ctl(endpoint, "diagnose")?;
+        Ok(if text.contains(wanted) { Ok(text) } else { Err(anyhow!(text)) })
+    })
+}
+
+#[tokio::test]
+async fn a_store_full_of_history_is_told_to_compact_and_its_failures_are_named() -> Result<()> {
+    let (cluster, _, channel) = start(&["--quota-backend-bytes=3000000"]).await?;
+    let mut kv = KvClient::new(channel);
+    let mut refused = 0;
+    while refused < 10 {
+        let request = PutRequest { value: vec![0; 50_000].into(), ..put("state") };
+        refused += u32::from(kv.put(request).await.is_err());
+    }
+    let text = diagnosis_with(&cluster.endpoint(0), "Most got the code ResourceExhausted")?;
+    assert!(text.contains("% of the data is history") && !text.contains("Delete"), "{text}");
+    assert!(text.contains("--auto-compaction-mode"), "{text}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_holder_of_leaked_watchers_is_named_listed_and_disconnected() -> Result<()> {
+    let (cluster, console, channel) = start(&[]).await?;
+    let endpoint = &cluster.endpoint(0);
+    KvClient::new(channel.clone()).put(put("a")).await?;
+    let requests = stream::iter(vec![watch("job"); 10_000]);
+    let mut responses = WatchClient::new(channel).watch(requests).await?.into_inner();
+    for _ in 0..10_000 {
+        responses.message().await?;
+    }
+    diagnosis_with(endpoint, "The client at 127.0.0.1 holds 10,000 watchers")?;
+    let is_charted =
+        |it: &Sample| it.connections > Some(0) && it.leases == Some(0) && it.p99_ms().is_some();
+    when(&console, &GetTimeline { seconds: 3_600, until_ms: None }, |all| {
+        all.members[0].answer.iter().flat_map(|it| &it.samples).any(is_charted)
+    })
+    .await?;
+    assert!(ctl(endpoint, "caller list")?.contains(" 10000 "));
+    assert!(ctl(endpoint, "caller disconnect")?.contains("give at least one"));
+    assert!(ctl(endpoint, "caller disconnect --name= --address=127.0.0.1")?.contains("is empty"));
+    let text = ctl(endpoint, "caller disconnect --address=127.0.0.1")?;
+    assert!(text.contains("ended 10000 watchers"), "{text}");
+    assert!(responses.message().await.is_err());
+    Ok(())
+}
+
+#[test]
+fn no_output_has_the_hidden_characters_of_a_name() -> Result<()> {
+    let flags = ["--unsafe-no-fsync", "--warning-unary-request-duration=1ns"];
+    let cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+    let run = |line: &str| ctl(&cluster.endpoint(0), line);
+    let name = "eve\u{202e}\u{9b}\u{7f}";
+    for user in ["root", name] {
+        run(&format!("user add {user}:pw"))?;
+        run(&format!("user grant-role {user} root"))?;
+    }
+    run("auth enable")?;
+    let as_eve = |line: &str| run(&format!("--user={name}:pw {line}"));
+    for number in 0..10 {
+        as_eve(&format!("put k/{number} v"))?;
+    }
+    as_eve("del --prefix k/")?;
+    let lines = [
+        "diagnose -w=json",
+        "caller list",
+        "caller list -w=json",
+        "user list",
+        "user list -w=json",
+    ];
+    for text in lines.map(as_eve).into_iter().chain([Ok(cluster.log(0))]) {
+        let text = text?;
+        assert!(text.contains(r"\u202e"), "{text}");
+        assert!(text.lines().all(|line| !line.contains(is_hidden)), "{text:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_import_and_an_undo_write_the_largest_value_of_a_put() -> Result<()> {
+    let (_cluster, console, channel) =
+        start(&["--console-write", "--max-request-bytes=9000"]).await?;
+    let mut kv = KvClient::new(channel);
+    let mut size = 9_000;
+    while kv.put(PutRequest { value: vec![1; size].into(), ..put("large") }).await.is_err() {
+        size -= 1;
+    }
+    let edit = |key, size, mod_revision| Edit {
+        key: data(key),
+        value: Some(Data(vec![2; size])),
+        mod_revision,
+    };
+    assert_eq!(console.ask(&EditKeys { edits: vec![edit("large", size, 2)] }).await?, []);
+    assert_eq!(console.ask(&Undo { revision: 2, keys: vec![(data("large"), 3)] }).await?, []);
+    let edits = vec![edit("larger", 9_001, 0), edit("small", 1, 0)];
+    assert_eq!(console.ask(&EditKeys { edits }).await?, [data("larger")]);
+    let stored = console.ask(&Export::default()).await?.kvs.into_iter().map(|kv| kv.value.0);
+    assert_eq!(Vec::from_iter(stored), [vec![1; size], vec![2]]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_lock_is_held_from_when_the_holder_before_has_left() -> Result<()> {
+    let (cluster, console, channel) = start(&[]).await?;
+    let run = |line: &str| ctl(&cluster.endpoint(0), line);
+    for id in [0xc1, 0xb1, 0xa1] {
+        LeaseClient::new(channel.clone()).lease_grant(LeaseGrantRequest { ttl: 600, id }).await?;
+        run(&format!("put job/{id:x} node-{id:x} --lease={id:x}"))?;
+    }
+    run("put service/web up --lease=a1")?;
+    let all = ListLocks::default();
+    let found = when(&console, &all, |it| it.locks[0].waiters[1].seconds >= Some(2)).await?;
+    let [Lock { holder, waiter_count: 2, .. }] = &found.locks[..] else { panic!("{found:?}") };
+    assert_eq!((&holder.key, &holder.value), (&data("job/c1"), &data("node-c1")));
+
+    run("lease revoke c1")?;
+    let Lock { holder, waiters, .. } = console.ask(&all).await?.locks.remove(0);
+    assert!(holder.seconds.is_some() && holder.seconds < waiters[0].seconds, "{holder:?}");
+    run("put other x")?;
+    run("compact 7")?;
+    let text = run("locks jo")?;
+    let row = regex::Regex::new(r"job +holds +at least .* 127.0.0.1 +0+b1 +node-b1\njob +waits")?;
+    assert!(row.is_match(&text), "{text}");
+    assert!(!run("locks x")?.contains("job"));
+
+    run("put a/lock/a1 x --lease=a1")?;
+    auth_matrix::prepare(&channel).await?;
+    let token = token_of("alice", &channel).await?.unwrap();
+    let own = console.with("authorization", token.to_str()?).ask(&all).await?.locks.into_iter();
+    assert_eq!(Vec::from_iter(own.map(|it| (it.name, it.holder.who))), [(data("a/lock"), None)]);
+    Ok(())
+}
