@@ -80,7 +80,7 @@ pub(super) fn silence(seen: &Observation) -> Option<Warning> {
         found = found.command(&contact(seen), &format!("member remove {:x}", lost.id));
     } else if !connected(seen, first).is_empty() {
         let others = names(&connected(seen, first));
-        found.advice += &format!(" It is still connected to {others}, so only a link may be dead.");
+        found.advice += &format!(" It is still connected to {others}, so it may be a dead link.");
     }
     Some(if silent.iter().all(|member| member.is_learner) { found } else { found.critical() })
 }
