@@ -106,6 +106,11 @@ test("the console searches, exports and imports any keys", async (t) => {
   await shows("status", "nothing to change");
   await choose(await ctl(["get", "--prefix", "/b/", "--keys-only", "-w", "json"]));
   await shows("plan", /This would empty 1 key.*The file has no values/);
+  await choose(await ctl(["get", "--prefix", "/", "--limit=2", "-w", "json"]));
+  await shows("problem", "--limit has cut it");
+  const kvs = [{ key: btoa("huge"), value: btoa("x".repeat(1_600_000)) }, { key: btoa("next") }];
+  await choose(JSON.stringify({ kvs }));
+  await shows("plan", /would create 1 key.*leaves out 1 key above --max-request-bytes.*huge/);
   await choose('{"kvs":[{"key":"L2IvaXRlbQ==","value":"MQ=="}]}');
   await shows("plan", "This would change 1 key");
 });

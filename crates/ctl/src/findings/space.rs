@@ -129,7 +129,8 @@ pub(super) fn outlook(seen: &Observation) -> Vec<Warning> {
 
 fn growth(seen: &Observation) -> Option<Warning> {
     let all = seen.reports().filter_map(|(_, Report { disk, recent, .. })| {
-        let growth = recent.as_ref()?.steady_growth?;
+        // After a large compaction, writes reuse its space.
+        let growth = recent.as_ref()?.steady_growth.filter(|_| !is_mostly_unused(disk))?;
         Some((disk.quota?.saturating_sub(disk.size).checked_div(growth.bytes_per_second)?, growth))
     });
     let (left, growth) =
