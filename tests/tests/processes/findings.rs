@@ -72,8 +72,7 @@ async fn the_holder_of_leaked_watchers_is_named_listed_and_disconnected() -> Res
 
 #[test]
 fn no_output_has_the_hidden_characters_of_a_name() -> Result<()> {
-    let flags = ["--unsafe-no-fsync", "--warning-unary-request-duration=1ns"];
-    let cluster = Cluster::start_with(Kind::Coracle, 1, &flags)?;
+    let cluster = Cluster::start_with(Kind::Coracle, 1, &["--unsafe-no-fsync"])?;
     let run = |line: &str| ctl(&cluster.endpoint(0), line);
     let name = "eve\u{202e}\u{9b}\u{7f}";
     for user in ["root", name] {
@@ -81,6 +80,8 @@ fn no_output_has_the_hidden_characters_of_a_name() -> Result<()> {
         run(&format!("user grant-role {user} root"))?;
     }
     run("auth enable")?;
+    // The log names the user of a failed login.
+    run(&format!("--user={name}:wrong get k"))?;
     let as_eve = |line: &str| run(&format!("--user={name}:pw {line}"));
     for number in 0..10 {
         as_eve(&format!("put k/{number} v"))?;

@@ -100,9 +100,19 @@ fn the_page_of_metrics_has_all_of_coracles_own() -> Result<()> {
         let page = http_get(&cluster.client_address(0), "/metrics")?;
         Ok(page.contains(BACKUP).then_some(page))
     })?;
-    let (backup, general) = served(&page)?.into_iter().partition(|it| it.name.starts_with(BACKUP));
+    let mut general = served(&page)?;
+    let mut take = |prefixes: &[&str]| -> Vec<Metric> {
+        general
+            .extract_if(.., |it| prefixes.iter().any(|start| it.name.starts_with(start)))
+            .collect()
+    };
+    let backup = take(&[BACKUP]);
+    let clients = take(&["coracle_client_", "coracle_limits_"]);
+    let certificates = take(&["coracle_certificate_"]);
     let text = INTRODUCTION.to_owned()
         + &section("Storage and repairs", general)
+        + &section("Clients and limits", clients)
+        + &section("Only with TLS, for each flag that gives a certificate", certificates)
         + &section("Only in a cluster with a backup", backup)
         + &section("Only at the edge", of_edge()?);
 
