@@ -74,7 +74,11 @@ impl Watch {
 
 impl Holders {
     pub(super) fn hold_lease(&mut self, id: i64, who: Arc<Who>, port: u16) {
-        if self.leases.len() < HELD || self.leases.contains_key(&id) {
+        self.record_lease(HELD, id, who, port);
+    }
+
+    fn record_lease(&mut self, room: usize, id: i64, who: Arc<Who>, port: u16) {
+        if self.leases.len() < room || self.leases.contains_key(&id) {
             self.leases.insert(id, (who, port, now_ms()));
         }
     }
@@ -155,7 +159,8 @@ impl Holder {
 
     pub(crate) fn renewed(&mut self, lease: i64) {
         let who = self.who();
-        self.recorder.holders.lock().hold_lease(lease, who, port(&self.remote));
+        // Leaked leases are not renewed, and must leave room for those of locks.
+        self.recorder.holders.lock().record_lease(HELD + HELD / 2, lease, who, port(&self.remote));
     }
 
     /// Counts a `RangeStream` that has sent `size` bytes. `took` excludes the sending.

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use coracle_api::console::{CallerState, Who};
+use coracle_api::hidden::visible;
 use coracle_core::sync::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -44,7 +45,7 @@ impl Names {
     /// Whether it has those names of `wanted` that are not empty, whole or as they are listed.
     pub(super) fn matches(&self, wanted: &Who) -> bool {
         let fits = |wanted: &str, name: &str| {
-            wanted.is_empty() || wanted == name || wanted == short_name(name)
+            wanted.is_empty() || wanted == name || visible(wanted) == visible(&short_name(name))
         };
         let has_address = match wanted.address.parse::<IpAddr>() {
             Ok(address) => self.address == Some(address.to_canonical()),

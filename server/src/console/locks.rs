@@ -156,6 +156,9 @@ async fn read_lock(member: &Member, by: &Caller, name: &[u8]) -> Result<Option<L
     };
     let found = member.range(by, oldest).await?;
     let Some((first, rest)) = found.kvs.split_first() else { return Ok(None) };
+    // Any older key blocks the lock, but plain keys and those of nested locks do not wait for it.
+    let waits = |kv: &&KeyValue| name_in(&kv.key, kv.lease) == Some(name);
+    let (rest, others): (Vec<_>, Vec<_>) = rest.iter().partition(waits);
     let compacted = member.info().compact_revision;
     let contender = |kv: &KeyValue, since: i64| Contender {
         key: kv.key[..kv.key.len().min(KEY_BYTES)].into(),
@@ -170,8 +173,8 @@ async fn read_lock(member: &Member, by: &Caller, name: &[u8]) -> Result<Option<L
     Ok(Some(Lock {
         name: Data::from(name),
         holder: contender(first, first_revision_without(member, older, revisions).await),
-        waiters: rest.iter().map(|kv| contender(kv, kv.create_revision)).collect(),
-        waiter_count: found.count as u64 - 1,
+        waiters: rest.into_iter().map(|kv| contender(kv, kv.create_revision)).collect(),
+        waiter_count: found.count as u64 - 1 - others.len() as u64,
     }))
 }
 

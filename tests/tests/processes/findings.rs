@@ -134,6 +134,7 @@ async fn a_lock_is_held_from_when_the_holder_before_has_left() -> Result<()> {
         run(&format!("put job/{id:x} node-{id:x} --lease={id:x}"))?;
     }
     run("put service/web up --lease=a1")?;
+    run("put job/config plain")?;
     let all = ListLocks::default();
     let found = when(&console, &all, |it| it.locks[0].waiters[1].seconds >= Some(2)).await?;
     let [Lock { holder, waiter_count: 2, .. }] = &found.locks[..] else { panic!("{found:?}") };
@@ -143,7 +144,7 @@ async fn a_lock_is_held_from_when_the_holder_before_has_left() -> Result<()> {
     let Lock { holder, waiters, .. } = console.ask(&all).await?.locks.remove(0);
     assert!(holder.seconds.is_some() && holder.seconds < waiters[0].seconds, "{holder:?}");
     run("put other x")?;
-    run("compact 7")?;
+    run("compact 8")?;
     let text = run("locks jo")?;
     let row = regex::Regex::new(r"job +holds +at least .* 127.0.0.1 +0+b1 +node-b1\njob +waits")?;
     assert!(row.is_match(&text), "{text}");

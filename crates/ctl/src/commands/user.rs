@@ -5,6 +5,7 @@ use coracle_api::etcdserverpb::{
     AuthRoleGetRequest, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest,
     AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest,
 };
+use coracle_api::hidden::visible;
 
 use super::script::Script;
 use super::{Context, Failure};
@@ -116,7 +117,7 @@ async fn get(context: &Context<'_>) -> Result<(), Failure> {
     if !context.parsed.is_on("detail") {
         return context.show(&Output::UserGet(name, response));
     }
-    context.print(&format!("User: {name}"));
+    context.print(&format!("User: {}", visible(&name)));
     for role in response.roles {
         context.print("");
         let request = AuthRoleGetRequest { role: role.clone() };

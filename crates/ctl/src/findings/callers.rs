@@ -32,6 +32,7 @@ pub(super) fn all(seen: &Observation) -> Vec<Warning> {
     }
     all.extend(many_watchers(seen));
     all.extend(many_leases(seen));
+    all.extend(unclaimed_leases(seen));
     for (member, callers) in lists(seen) {
         all.extend(callers.callers.iter().filter_map(|it| limited(member, it)).take(CLIENTS_MAX));
         all.extend(refused_file(member, callers));
@@ -100,8 +101,22 @@ fn many_connections(seen: &Observation) -> impl Iterator<Item = Warning> {
 
 fn many_watchers(seen: &Observation) -> impl Iterator<Item = Warning> {
     let all: u64 = seen.reports().map(|(_, Report { watchers, .. })| watchers).sum();
-    largest(seen, WATCHERS, |it| it.watchers).map(move |(who, held)| {
-        let title = format!("{} holds {} watchers", subject(who), count(held));
+    let single = largest(seen, WATCHERS, |it| it.watchers);
+    let mut holders = Vec::from_iter(single.map(|(who, held)| (who.clone(), held)));
+    if holders.is_empty() {
+        // The replicas of a program leak alike, from several addresses.
+        let mut named = BTreeMap::<Who, u64>::new();
+        for (who, held) in sums(seen, |it| it.watchers) {
+            *named.entry(Who { address: String::new(), ..who.clone() }).or_default() += held;
+        }
+        named.retain(|who, held| *held >= WATCHERS && *who != Who::default());
+        holders.extend(named.into_iter().take(CLIENTS_MAX));
+    }
+    holders.into_iter().map(move |(who, held)| {
+        let who = &who;
+        // A report lists only the largest callers.
+        let least = if who.address.is_empty() { "at least " } else { "" };
+        let title = format!("{} holds {least}{} watchers", subject(who), count(held));
         let advice = format!(
             "That is {} % of all, and each takes memory. Check that it cancels the watches that it \
              no longer needs, let it watch a prefix, or limit its watchers with --limits-file.",
@@ -133,6 +148,17 @@ fn many_leases(seen: &Observation) -> impl Iterator<Item = Warning> {
         let found = warning("many-leases", title, advice).note_if(held[who] < STORM_LEASES);
         Some(with_commands(seen, found, None))
     })
+}
+
+/// Only a note, because many callers may rightly hold one each.
+fn unclaimed_leases(seen: &Observation) -> Option<Warning> {
+    let all = seen.newest()?.leases;
+    let known: u64 = sums(seen, |it| it.leases).values().sum();
+    let title = format!("The cluster has {} leases", count(all));
+    let advice = "They belong to many callers, or are older than the members' last start. If you \
+                  expect fewer, look at their keys.";
+    (all.saturating_sub(known) >= LEASES)
+        .then(|| warning("many-leases", title, advice).note_if(true))
 }
 
 /// A limit that only delays does what it was set for.
@@ -172,6 +198,16 @@ fn with_commands(seen: &Observation, found: Warning, holder: Option<&Who>) -> Wa
     let contact = contact(seen);
     let found = found.see(Details::Clients).command_of("coracle ctl", &contact, "caller list");
     let Some(Who { user, certificate, address }) = holder else { return found };
+    // A name that the holder lacks would match every caller.
+    let is_hit_too = |other: &Who| {
+        other.address == *address
+            && (user.is_empty() || other.user == *user)
+            && (certificate.is_empty() || other.certificate == *certificate)
+            && Some(other) != holder
+    };
+    if lists(seen).flat_map(|(_, list)| &list.callers).any(|it| is_hit_too(&it.who)) {
+        return found;
+    }
     let mut line = "caller disconnect".to_owned();
     for (flag, name) in [("name", user), ("certificate", certificate), ("address", address)] {
         // Clients choose their names, and the operator pastes the command into a shell.

@@ -47,7 +47,9 @@ fn failed_calls(member: &Member, recent: &Recent) -> Option<Warning> {
         _ => "The logs of the member and of the client have the error.",
     };
     let found = warning("failed-requests", title, format!("Most got the code {code}. {cause}"));
-    Some(found.note_if(recent.sample.failed == 0).see(Details::Clients))
+    // Scripts that create what may exist already get this code from a healthy cluster.
+    let is_harmless = recent.sample.failed == 0 || code == "FailedPrecondition";
+    Some(found.note_if(is_harmless).see(Details::Clients))
 }
 
 fn failed_proposals(member: &Member, recent: &Recent) -> Option<Warning> {

@@ -112,6 +112,11 @@ fn compacts(seen: &Observation) -> bool {
 fn lasting_remedy(seen: &Observation) -> &'static str {
     match compacts(seen) {
         true => "To keep less history, shorten --auto-compaction-retention.",
+        false if seen.newest().is_some_and(|it| it.compact_revision > 0) => {
+            "If a client compacts, as Kubernetes does, check its interval and the current keys. \
+             Otherwise start all members with --auto-compaction-mode=space \
+             --auto-compaction-retention=5m."
+        }
         false => {
             "To keep the history from filling the quota, start all members with \
              --auto-compaction-mode=space --auto-compaction-retention=5m."

@@ -171,6 +171,13 @@ fn the_advice_about_space_follows_what_fills_it() {
 }
 
 #[test]
+fn many_leases_without_a_known_holder_are_a_note() {
+    let mut members = Members::new(1);
+    members.report(1).leases = 30_000;
+    assert_eq!(members.only_at(1).title, "The cluster has 30,000 leases");
+}
+
+#[test]
 fn a_certificate_warns_in_the_last_part_of_its_lifetime() {
     let warns = |[days, left]: [i64; 2]| {
         let mut members = Members::new(1);
@@ -230,6 +237,19 @@ fn a_name_neither_reverses_a_finding_nor_reaches_a_shell() {
     })[0];
     assert_eq!(found.title, r"User a\u202e\u009b\u000a$(id) at ::1 holds 30,000 watchers");
     assert_eq!(found.commands, ["coracle ctl caller list"]);
+}
+
+#[test]
+fn a_leak_from_several_addresses_is_named() {
+    let state = |address: &str| CallerState {
+        who: Who { user: "ada".into(), address: address.into(), ..Who::default() },
+        watchers: 7_500,
+        ..CallerState::default()
+    };
+    let mut members = Members::new(1);
+    let callers = vec![state("::1"), state("::2")];
+    members.report(1).callers = Some(Callers { callers, ..Callers::default() });
+    assert_eq!(members.only_at(1).title, "User ada holds at least 15,000 watchers");
 }
 
 #[test]
