@@ -214,7 +214,8 @@ impl Server {
         let traces = traces.map_err(ServeError::Tracing)?.map(Arc::new);
         let (node, member, outlook) = NodeThread::start(restart.clone(), secrets, peers).await?;
         let sampling = Sampling::start(&reporter, &member, &config, &node.handle).await?;
-        let _upkeep = Upkeep::start(reporter.callers.clone(), &member)?;
+        let _upkeep =
+            Upkeep::start(reporter.callers.clone(), &member, reporter.slow.recorder.clone())?;
         served.announce_peers();
         let backup = backup::start(&config, destination, &member, &node.handle);
         let backup = backup.map_err(ServeError::Backup)?;

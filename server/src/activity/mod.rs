@@ -22,7 +22,7 @@ mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use coracle_api::console::{
     Clients, Disconnect, GetCallers, GetClients, GetTimeline, HeldLease, Recent, RoundTrip, Sample,
@@ -42,6 +42,7 @@ use self::periods::Periods;
 pub(crate) use self::requests::Ended;
 use self::requests::Requests;
 pub(crate) use self::sampler::Sampling;
+use crate::callers::Traffic;
 use crate::rpc::{Member, Router};
 
 /// How much of a user's or a certificate's name is kept, in bytes.
@@ -66,10 +67,12 @@ pub(crate) enum Question {
     LeaseHolders(Vec<String>),
 }
 
-/// The report that an older release sends instead has this field too.
-#[derive(Serialize, Deserialize)]
+/// The report that an older release sends instead has `committed` too.
+#[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Progress {
     pub(crate) committed: u64,
+    #[serde(default)]
+    pub(crate) traffic: Traffic,
 }
 
 /// The report that an older release sends instead lacks this field.
@@ -97,6 +100,7 @@ struct Latest {
     samples: VecDeque<Sample>,
     /// The milliseconds of the last round trips to each peer, the newest first.
     trips: BTreeMap<u64, VecDeque<f64>>,
+    traffic: BTreeMap<u64, Traffic>,
     /// The last term with a leader, and when it was first seen.
     elected: Option<(u64, Instant)>,
     cores: u64,
@@ -156,6 +160,17 @@ impl Recorder {
     pub(crate) fn lease_holders(&self, ids: &[String]) -> Vec<HeldLease> {
         let holders = self.holders.lock();
         ids.iter().filter_map(|id| holders.of_lease(id)).collect()
+    }
+
+    /// What the connected peers have last told about their clients.
+    pub(crate) fn peer_traffic(&self) -> Vec<Traffic> {
+        self.latest.lock().traffic.values().cloned().collect()
+    }
+
+    /// The shortest recent round trip to the farthest peer.
+    pub(crate) fn distance(&self) -> Option<Duration> {
+        let trips = self.latest.lock().round_trips();
+        trips.iter().map(|trip| Duration::from_secs_f64(trip.least_ms / 1e3)).max()
     }
 
     pub(crate) fn timeline(&self, asked: &GetTimeline) -> Timeline {

@@ -145,6 +145,7 @@ impl Sampler<'_> {
                 self.sample();
                 self.events.look_at_peers(&mut peers);
                 recorder.latest.lock().trips.retain(|id, _| peers.get(id) == Some(&true));
+                recorder.latest.lock().traffic.retain(|id, _| peers.get(id) == Some(&true));
                 // A peer without a connection is not dialled, and each has one question at a time.
                 for (peer, _) in peers.iter().filter(|(id, active)| **active && asked.insert(**id))
                 {
@@ -162,13 +163,14 @@ impl Sampler<'_> {
         self.events.stopped();
     }
 
-    fn note_trip(&mut self, peer: u64, answer: Option<(Duration, u64)>) {
+    fn note_trip(&mut self, peer: u64, answer: Option<(Duration, Progress)>) {
         let applied = self.events.member.progress().applied;
         let mut latest = self.events.recorder.latest.lock();
         let trips = latest.trips.entry(peer).or_default();
-        let Some((took, committed)) = answer else { return trips.clear() };
+        let Some((took, Progress { committed, traffic })) = answer else { return trips.clear() };
         trips.truncate(KEPT_TRIPS - 1);
         trips.push_front(took.as_secs_f64() * 1e3);
+        latest.traffic.insert(peer, traffic);
         self.pending
             .round_trips
             .push((format!("{peer:x}"), Timing { count: 1, micros: took.as_micros() as u64 }));
@@ -218,13 +220,13 @@ impl Sampler<'_> {
     }
 }
 
-/// The round trip to `peer` and its committed index, if it answers.
-async fn ask(member: &Member, peer: u64) -> (u64, Option<(Duration, u64)>) {
+/// The round trip to `peer` and its progress, if it answers.
+async fn ask(member: &Member, peer: u64) -> (u64, Option<(Duration, Progress)>) {
     let began = Instant::now();
     let answer = member.ask_host(peer, json(&Question::Progress), TRIP_LIMIT).await;
     let measured = answer.ok().map(|answer| {
         let progress = answer.and_then(|json| serde_json::from_slice::<Progress>(&json).ok());
-        (began.elapsed(), progress.map_or(0, |progress| progress.committed))
+        (began.elapsed(), progress.unwrap_or_default())
     });
     (peer, measured)
 }

@@ -60,6 +60,12 @@ impl Lane {
         Lane::new(Capacity::Fixed((cores + 4).min(MAX_PASSWORD_JOBS / 2) as u64), LOGIN_WAIT)
     }
 
+    pub(super) fn change_window(&self, change: impl FnOnce(&mut Window)) {
+        if let Capacity::Measured(window) = &mut self.state.lock().capacity {
+            change(window);
+        }
+    }
+
     fn new(capacity: Capacity, longest_wait: Duration) -> Lane {
         let state = State { capacity, running: 0, waiting: FairQueue::default(), tickets: 0 };
         Lane { longest_wait, state: Mutex::new(state) }
@@ -70,7 +76,7 @@ impl State {
     /// The next call may exceed the capacity, so a call of any size gets its turn.
     fn has_room(&self) -> bool {
         match &self.capacity {
-            Capacity::Measured(window) => self.running < window.bytes,
+            Capacity::Measured(window) => self.running < window.limit(),
             Capacity::Fixed(capacity) => self.running < *capacity,
         }
     }

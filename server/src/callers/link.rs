@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::Callers;
 use super::account::{Account, Effect, Names};
 use super::budget::{Limit, Resource};
+use super::competition::Usage;
 use crate::descriptors;
 use crate::front::rounds::Control;
 
@@ -49,6 +50,7 @@ pub(crate) struct Session {
     pub(super) callers: Arc<Callers>,
     pub(super) account: Arc<Account>,
     pub(super) connection: u64,
+    pub(super) usage: Arc<Usage>,
     pub(super) watchers: AtomicU64,
     /// Its running logins, revocations and unlocks, if it has a rule.
     pub(super) vital_calls: AtomicU64,
@@ -214,6 +216,7 @@ impl Session {
         };
         Arc::new(Session {
             callers: callers.clone(),
+            usage: Arc::new(Usage::new(account.names.clone())),
             account,
             connection,
             watchers: AtomicU64::new(0),

@@ -12,6 +12,7 @@
 
 mod account;
 mod budget;
+mod competition;
 mod demand;
 mod file;
 mod lane;
@@ -33,6 +34,8 @@ use coracle_core::sync::Mutex;
 
 use self::account::{Account, Names};
 use self::budget::{Budget, Totals};
+use self::competition::Competition;
+pub(crate) use self::competition::Traffic;
 pub(crate) use self::demand::Demand;
 pub(crate) use self::file::LimitsFile;
 use self::lane::Lane;
@@ -50,6 +53,7 @@ pub(crate) struct Callers {
     accounts: Mutex<Accounts>,
     writes: Lane,
     logins: Lane,
+    competition: Mutex<Competition>,
     totals: Arc<Totals>,
 }
 
@@ -71,6 +75,7 @@ impl Callers {
             accounts: Mutex::default(),
             writes: Lane::of_writes(request_timeout),
             logins: Lane::of_logins(),
+            competition: Mutex::default(),
             totals: Arc::default(),
         };
         callers.apply(&rules);

@@ -62,6 +62,9 @@ impl Pass {
     ) -> Result<(), Error> {
         let Some(session) = session else { return Ok(()) };
         self.session = Some(session.clone());
+        if demand.kind != Kind::Monitoring {
+            session.count_call(demand.cost());
+        }
         self.demand = demand;
         if let Some(budget) = session.account.budget()
             && !self.pay_at_once(&session, budget)?

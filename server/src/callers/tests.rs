@@ -11,7 +11,7 @@ use futures_util::future::{BoxFuture, try_join_all};
 
 use super::demand::Kind;
 use super::lane::{Ticket, Work};
-use super::window::{SMALLEST, Window};
+use super::window::{SMALLEST_ALONE, Window};
 use super::*;
 use crate::front::rounds::Control;
 
@@ -225,6 +225,32 @@ async fn a_flood_of_writes_waits_and_other_writes_overtake_it() {
     assert!(!take(&flood, 1 << 30).must_wait(), "cancelled writes leave nothing behind");
 }
 
+#[tokio::test]
+async fn the_window_is_large_only_while_one_client_has_all_members_to_itself() {
+    let callers = with_rules("");
+    let links = [1, 1, 2].map(|host| connect(&callers, host));
+    let count = |place: usize, cost| links[place].known_session(None).unwrap().count_call(cost);
+    let is_large = || {
+        let mut limit = 0;
+        callers.writes.change_window(|window| limit = window.limit());
+        limit == SMALLEST_ALONE
+    };
+    let after = |costs: &[u64], peer: Traffic| {
+        costs.iter().enumerate().for_each(|(place, cost)| count(place, *cost));
+        callers.judge_competition(vec![peer]);
+        is_large()
+    };
+    assert!(!after(&[900, 900, 900], Traffic::Idle), "another caller");
+    assert!(!after(&[900, 9], Traffic::Idle), "a quiet connection");
+    assert!(after(&[9], Traffic::Idle));
+    assert!(!after(&[900], callers.traffic()), "a quiet connection at another member");
+    assert!(after(&[900, 500], callers.traffic()));
+    count(0, 1);
+    assert!(is_large());
+    count(2, 1);
+    assert!(!is_large());
+}
+
 #[test]
 fn the_window_fills_a_long_link_and_stays_small_on_a_short_one() {
     // The cluster applies 100 MB a second.
@@ -237,6 +263,6 @@ fn the_window_fills_a_long_link_and_stays_small_on_a_short_one() {
         }
         window.bytes
     };
-    assert_eq!(settled(Duration::from_millis(1)), SMALLEST);
+    assert!(settled(Duration::from_millis(1)) < 1_500_000);
     assert!((15_000_000..60_000_000).contains(&settled(Duration::from_millis(150))));
 }

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::Callers;
 use super::account::{Account, Effect};
 use super::budget::Limit;
+use crate::activity::Recorder;
 use crate::rpc::Member;
 
 const TICK: Duration = Duration::from_millis(500);
@@ -26,12 +27,25 @@ pub(crate) struct Upkeep {
 }
 
 impl Upkeep {
-    pub(crate) fn start(callers: Arc<Callers>, member: &Arc<Member>) -> io::Result<Upkeep> {
+    pub(crate) fn start(
+        callers: Arc<Callers>,
+        member: &Arc<Member>,
+        recorder: Option<Arc<Recorder>>,
+    ) -> io::Result<Upkeep> {
         _ = callers.member.set(Arc::downgrade(member));
         let (running, stopped) = mpsc::channel();
         let is_due =
             move |_: &u64| stopped.recv_timeout(TICK) == Err(mpsc::RecvTimeoutError::Timeout);
-        let run = move || (1..=u64::MAX).take_while(is_due).for_each(|tick| callers.tick(tick));
+        let run = move || {
+            (1..=u64::MAX).take_while(is_due).for_each(|tick| {
+                let distance = recorder.as_deref().and_then(Recorder::distance);
+                callers.writes.change_window(|window| window.distance = distance);
+                callers.judge_competition(
+                    recorder.as_deref().map(Recorder::peer_traffic).unwrap_or_default(),
+                );
+                callers.tick(tick);
+            })
+        };
         thread::Builder::new().name("callers".to_owned()).spawn(run)?;
         Ok(Upkeep { _running: running })
     }

@@ -8,7 +8,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-pub(super) const SMALLEST: u64 = 2 << 20;
+pub(super) const SMALLEST: u64 = 512 << 10;
+/// The smallest window while no other client competes.
+pub(super) const SMALLEST_ALONE: u64 = 16 << 20;
+/// The throughput that is assumed when a load begins.
+const FIRST_BYTES_PER_SECOND: f64 = 100e6;
 const LARGEST: u64 = 64 << 20;
 const EXTRA_DELAY: Duration = Duration::from_millis(10);
 /// Under load a write takes twice as long even without a queue, because it waits for the running
@@ -16,11 +20,17 @@ const EXTRA_DELAY: Duration = Duration::from_millis(10);
 const TRIPS: u32 = 3;
 /// With at most this many bytes under way, a write counts as one without load.
 const UNLOADED_BYTES: u64 = 64 << 10;
+const USUAL_SYNC: Duration = Duration::from_millis(3);
 
 pub(super) struct Window {
     pub(super) bytes: u64,
+    pub(super) has_one_client: bool,
     /// The duration of a write without load.
     unloaded: Option<Duration>,
+    /// Whether any such write was timed. Until then `unloaded` is too long.
+    has_unloaded: bool,
+    /// The round trip to the farthest member, if it is known.
+    pub(super) distance: Option<Duration>,
     timed: Option<Timed>,
 }
 
@@ -33,7 +43,18 @@ struct Timed {
 
 impl Window {
     pub(super) fn new() -> Window {
-        Window { bytes: 4 * SMALLEST, unloaded: None, timed: None }
+        Window {
+            bytes: 4 * SMALLEST,
+            has_one_client: false,
+            unloaded: None,
+            has_unloaded: false,
+            distance: None,
+            timed: None,
+        }
+    }
+
+    pub(super) fn limit(&self) -> u64 {
+        if self.has_one_client { self.bytes.max(SMALLEST_ALONE) } else { self.bytes }
     }
 
     pub(super) fn began(&mut self, number: u64, running: u64) {
@@ -60,8 +81,16 @@ impl Window {
             Some(known) => took.min(known),
         };
         self.unloaded = Some(unloaded);
-        if running >= SMALLEST / 2 {
-            let allowed = EXTRA_DELAY + unloaded * TRIPS;
+        self.has_unloaded |= running <= UNLOADED_BYTES;
+        let unloaded = match self.distance.filter(|_| !self.has_unloaded) {
+            // A follower's write travels to the leader, and from there to a majority.
+            Some(distance) => unloaded.min(distance * 2 + USUAL_SYNC),
+            None => unloaded,
+        };
+        let allowed = EXTRA_DELAY + unloaded * TRIPS;
+        if running <= UNLOADED_BYTES {
+            self.bytes = ((allowed.as_secs_f64() * FIRST_BYTES_PER_SECOND) as u64).min(LARGEST);
+        } else if running >= self.bytes / 2 {
             let fitting = (running as f64 * allowed.div_duration_f64(took)) as u64;
             self.bytes = fitting.clamp(self.bytes / 2, self.bytes * 2).clamp(SMALLEST, LARGEST);
         }

@@ -35,9 +35,10 @@ impl Reporter {
         link: Option<&Link>,
     ) -> Bytes {
         match (serde_json::from_slice(question), &self.slow.recorder) {
-            (Ok(Question::Progress), _) => {
-                json(&Progress { committed: member.progress().committed })
-            }
+            (Ok(Question::Progress), _) => json(&Progress {
+                committed: member.progress().committed,
+                traffic: self.callers.traffic(),
+            }),
             (Ok(Question::Timeline(asked)), Some(it)) => {
                 json(&Recorded { recorded: Some(it.timeline(&asked)) })
             }
