@@ -19,6 +19,9 @@ pub(crate) struct Options {
     /// Compare only the loads with objects of Kubernetes' sizes.
     #[arg(long, group = "part")]
     kubernetes: bool,
+    /// Compare only the loads of etcd's own benchmark, memory, and the bytes that reach the disk.
+    #[arg(long, group = "part")]
+    patterns: bool,
     /// Compare only how small requests fare beside large ones, and write nothing.
     #[arg(long, group = "part")]
     fairness: bool,
@@ -86,6 +89,7 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
     };
     let kind = match options.rest.is_empty() {
         _ if options.kubernetes || options.fairness => "kubernetes",
+        _ if options.patterns => "patterns",
         _ if options.distance => "distance",
         _ if options.floods => "floods",
         _ if options.growth => "growth",

@@ -2,8 +2,9 @@
 //!
 //! | command | does |
 //! |---|---|
-//! | `coracle-bench summary` | runs `kubernetes`, `distance`, `h2load`, `large` and `compare` |
+//! | `coracle-bench summary` | runs the next three, `h2load`, `large` and `compare` |
 //! | `coracle-bench kubernetes` | measures both with objects of 2 to 20 kB, and their fairness |
+//! | `coracle-bench patterns` | measures both with the loads of etcd's benchmark, and disk wear |
 //! | `coracle-bench distance` | measures waits and failovers of both with members far apart |
 //! | `coracle-bench floods` | measures a quiet client of both beside one that floods them |
 //! | `coracle-bench growth` | measures Coracle with stores of several gigabytes |
@@ -44,6 +45,7 @@ mod large;
 mod load;
 mod machine;
 mod meter;
+mod patterns;
 mod process;
 mod report;
 mod scale;
@@ -69,6 +71,8 @@ enum Command {
     Summary(summary::Options),
     /// Measure Coracle and etcd with objects of Kubernetes' sizes.
     Kubernetes(kubernetes::Options),
+    /// Measure both with the loads of etcd's benchmark, and their memory and disk wear.
+    Patterns(patterns::Options),
     /// Measure waits and failovers of Coracle and etcd with a round trip between the members.
     Distance(distance::Options),
     /// Measure a quiet client beside one that floods the cluster, and the limits.
@@ -99,6 +103,7 @@ fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Command::Summary(options) => summary::main(&options),
         Command::Kubernetes(options) => kubernetes::main(&options),
+        Command::Patterns(options) => patterns::main(&options),
         Command::Distance(options) => distance::main(&options),
         Command::Floods(options) => floods::main(&options),
         Command::Growth(options) => kubernetes::growth::main(&options),

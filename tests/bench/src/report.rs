@@ -23,6 +23,8 @@ pub(crate) const H2LOAD: &str = "h2load";
 pub(crate) const SCALE: &str = "scale";
 /// The part with objects of Kubernetes' sizes.
 pub(crate) const KUBERNETES: &str = "kubernetes";
+/// The part with the loads of etcd's benchmark tool.
+pub(crate) const PATTERNS: &str = "patterns";
 /// The part about members that are far apart.
 pub(crate) const DISTANCE: &str = "distance";
 /// The part about stores of several gigabytes.

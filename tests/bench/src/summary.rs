@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use crate::cluster::Programs;
 use crate::report::{self, Comparison, Figures, Section, Unit};
-use crate::{compare, distance, h2load, kubernetes, large, machine};
+use crate::{compare, distance, h2load, kubernetes, large, machine, patterns};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -30,6 +30,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     programs.prepare()?;
     machine::wait_until_quiet(Duration::from_secs(60 * patience));
     kubernetes::main(&kubernetes::Options::all(programs, h2load, output))?;
+    patterns::main(&patterns::Options::all(programs, output))?;
     distance::main(&distance::Options::all(programs, output))?;
     let runs = h2load::Runs {
         h2load: h2load.clone(),

@@ -15,7 +15,7 @@ mod maintenance;
 mod objects;
 mod sides;
 mod store;
-mod table;
+pub(crate) mod table;
 mod watchers;
 
 use std::path::{Path, PathBuf};
@@ -25,6 +25,8 @@ use clap::ValueEnum;
 
 use crate::cluster::Programs;
 use crate::{machine, report};
+pub(crate) use loads::closest;
+pub(crate) use store::{guarded_put, puts};
 use table::Table;
 
 /// The sizes for which the report is written.

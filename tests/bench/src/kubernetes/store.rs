@@ -273,7 +273,7 @@ impl Store {
 }
 
 /// A transaction that puts these keys and values.
-pub(super) fn puts(pairs: impl IntoIterator<Item = (Bytes, Bytes)>) -> TxnRequest {
+pub(crate) fn puts(pairs: impl IntoIterator<Item = (Bytes, Bytes)>) -> TxnRequest {
     let put = |(key, value)| RequestOp {
         request: Some(Request::RequestPut(PutRequest { key, value, ..Default::default() })),
     };
@@ -281,7 +281,7 @@ pub(super) fn puts(pairs: impl IntoIterator<Item = (Bytes, Bytes)>) -> TxnReques
 }
 
 /// Kubernetes' write: puts the value if the key has this revision, and else reads the key.
-fn guarded_put(key: &Bytes, value: &Bytes, revision: i64) -> TxnRequest {
+pub(crate) fn guarded_put(key: &Bytes, value: &Bytes, revision: i64) -> TxnRequest {
     let unchanged = Compare {
         target: CompareTarget::Mod.into(),
         key: key.clone(),

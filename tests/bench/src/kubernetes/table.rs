@@ -7,20 +7,20 @@ use crate::meter::Usage;
 use crate::report::{Unit, marked};
 
 /// A figure of which less is better, and how it is shown.
-pub(super) struct Figure {
-    pub(super) value: f64,
-    pub(super) text: String,
+pub(crate) struct Figure {
+    pub(crate) value: f64,
+    pub(crate) text: String,
 }
 
 impl Figure {
-    pub(super) fn new(unit: Unit, value: f64) -> Figure {
+    pub(crate) fn new(unit: Unit, value: f64) -> Figure {
         Figure { value, text: unit.show(value) }
     }
 }
 
 /// The finished rows. Each is also printed when it is added, to show the progress.
 #[derive(Default)]
-pub(super) struct Table {
+pub(crate) struct Table {
     loads: Vec<String>,
     /// The loads for which etcd needs less CPU time.
     behind: Vec<String>,
@@ -29,7 +29,7 @@ pub(super) struct Table {
 
 impl Table {
     /// Adds what etcd and Coracle have used for a load.
-    pub(super) fn add_load(&mut self, name: &str, usage: [Usage; 2]) {
+    pub(crate) fn add_load(&mut self, name: &str, usage: [Usage; 2]) {
         let cpu = usage.map(|usage| Figure::new(Unit::Time, usage.mean_cpu()));
         let memory = usage.map(|usage| Figure::new(Unit::Bytes, usage.memory as f64));
         let time = usage.map(|usage| Figure::new(Unit::Time, usage.mean_time()));
@@ -43,7 +43,7 @@ impl Table {
     }
 
     /// Adds any other figure of etcd and Coracle.
-    pub(super) fn add_figure(&mut self, name: String, figures: [Figure; 2]) {
+    pub(crate) fn add_figure(&mut self, name: String, figures: [Figure; 2]) {
         let row = format!("| {name} | {} | {} |", pair(&figures), ratio(&figures));
         eprintln!("{row}");
         self.figures.push(row);
@@ -63,6 +63,7 @@ fn pair(figures @ [etcd, coracle]: &[Figure; 2]) -> String {
 fn ratio(figures @ [etcd, coracle]: &[Figure; 2]) -> String {
     let ratio = etcd.value / coracle.value;
     match is_behind(figures) {
+        _ if coracle.value == 0.0 => "–".to_owned(),
         true => format!("**{ratio:.2}, etcd is better**"),
         false => format!("{ratio:.2}"),
     }
