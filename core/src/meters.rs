@@ -60,6 +60,11 @@ impl Distribution {
     }
 
     pub fn observe(&self, value: f64) {
+        self.observe_times(value, 1);
+    }
+
+    /// Records `count` observations of `value`.
+    pub fn observe_times(&self, value: f64, count: u64) {
         let mut bound = self.first_bound;
         let last = self.buckets.len() - 1;
         let mut bucket = 0;
@@ -67,8 +72,8 @@ impl Distribution {
             bucket += 1;
             bound *= 2.0;
         }
-        self.buckets[bucket].fetch_add(1, Ordering::Relaxed);
-        let add = |sum| Some((f64::from_bits(sum) + value).to_bits());
+        self.buckets[bucket].fetch_add(count, Ordering::Relaxed);
+        let add = |sum| Some((f64::from_bits(sum) + value * count as f64).to_bits());
         // Fails only if the closure returns `None`.
         _ = self.sum.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
     }

@@ -43,6 +43,21 @@ pub(super) struct Batch {
     /// The rest of the last response, if it was returned without all of its events.
     unsent: Unsent,
     previous: PreviousValues,
+    /// The last response, if the next delivery has the same events.
+    repeatable: Option<Repeatable>,
+}
+
+/// The options of the watcher for which a response was made.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Repeatable {
+    prev_kv: bool,
+    fragment: bool,
+}
+
+impl Repeatable {
+    fn of(watcher: &Watcher) -> Repeatable {
+        Repeatable { prev_kv: watcher.prev_kv, fragment: watcher.fragment }
+    }
 }
 
 /// The events for one watcher, in one response or, if that would be too large, several.
@@ -114,8 +129,27 @@ impl Batch {
     /// Drops the next delivery, because its watcher is gone.
     pub(super) fn skip(&mut self) {
         self.deliveries.pop_front();
-        (self.fragmented, self.draft) = Default::default();
+        (self.fragmented, self.draft, self.repeatable) = Default::default();
         self.release();
+    }
+
+    /// Takes the next delivery, which is for `watcher`, if its response would be the last one with
+    /// another ID. Returns whether it did.
+    pub(super) fn repeat(&mut self, watcher: &Watcher, hub: &Hub) -> bool {
+        let is_alike = self.repeatable == Some(Repeatable::of(watcher));
+        let Some(delivery) = self.deliveries.pop_front_if(|_| is_alike) else { return false };
+        hub.count_events(delivery.events.len());
+        self.note_whole(&delivery, watcher);
+        self.release();
+        true
+    }
+
+    /// Notes that the last response had all of `delivery`.
+    fn note_whole(&mut self, delivery: &Delivery, watcher: &Watcher) {
+        let next = self.deliveries.front();
+        let alike =
+            next.filter(|it| it.revision == delivery.revision && it.events == delivery.events);
+        self.repeatable = alike.map(|_| Repeatable::of(watcher));
     }
 
     /// The next response for `watcher`. It is cut before it exceeds the largest request plus the
@@ -134,6 +168,7 @@ impl Batch {
         let limit = hub.options.max_request_bytes + GRPC_OVERHEAD_BYTES - EMPTY_RESPONSE_BYTES;
         let Draft { mut events, mut bytes, mut cut, mut measured } =
             std::mem::take(&mut self.draft);
+        self.repeatable = None;
         let mut work = 0;
         while let Some(&place) = delivery.events.get(events.len() + measured.0) {
             if work >= STEP_BYTES {
@@ -169,6 +204,9 @@ impl Batch {
             }
         }
         hub.count_events(events.len() + measured.0);
+        if events.len() == delivery.events.len() {
+            self.note_whole(&delivery, watcher);
+        }
         delivery.events.drain(..events.len());
         let unsent = delivery.events.drain(..measured.0).collect();
         self.unsent = Unsent { events: unsent, bytes: measured.1, prev_kv: watcher.prev_kv };

@@ -191,6 +191,7 @@ impl Hub {
     /// # Panics
     /// If the snapshot is older than the last published revision.
     pub fn reset(&self, revision: i64) {
+        self.previous.forget();
         let mut state = self.state.lock();
         assert!(revision >= state.published, "a raft snapshot never takes revisions back");
         let missed = state.published + 1;

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
+use super::EVENT_OVERHEAD_BYTES;
 use super::batch::Place;
 use super::hub::Hub;
 use crate::api::mvccpb::event::EventType;
@@ -13,17 +14,67 @@ use crate::error::Fatal;
 use crate::limits::WATCH_BATCH_BYTES;
 use crate::sync::Mutex;
 
+/// [`Newest`] has this part of the memory of the hub's ring.
+const NEWEST_PART: usize = 16;
+
 /// The previous values of one revision, by key.
 type OfRevision = Mutex<HashMap<Bytes, Option<KeyValue>>>;
 
-/// The previous values of large revisions, for all streams. A response has its revision whole, so
-/// each stream would otherwise read and hold a copy of the same values.
+/// The previous values that all streams share.
 #[derive(Default)]
-pub(super) struct SharedPrevious(Mutex<BTreeMap<i64, Weak<OfRevision>>>);
+pub(super) struct SharedPrevious {
+    /// Those of large revisions. A response has its revision whole, so each stream would otherwise
+    /// read and hold a copy of the same values.
+    large: Mutex<BTreeMap<i64, Weak<OfRevision>>>,
+    newest: Mutex<Newest>,
+}
+
+/// The previous values of the newest events for which a stream has read them. Streams that keep up
+/// need the same ones within moments.
+#[derive(Default)]
+struct Newest {
+    /// By the event's revision; one for each, because most revisions have one event.
+    values: BTreeMap<i64, KeyValue>,
+    bytes: usize,
+}
+
+impl Newest {
+    fn insert(&mut self, revision: i64, value: &KeyValue, limit: usize) {
+        let bytes = |kv: &KeyValue| EVENT_OVERHEAD_BYTES + kv.key.len() + kv.value.len();
+        self.bytes += bytes(value);
+        self.bytes -= self.values.insert(revision, value.clone()).as_ref().map_or(0, bytes);
+        while self.bytes > limit
+            && let Some((_, oldest)) = self.values.pop_first()
+        {
+            self.bytes -= bytes(&oldest);
+        }
+    }
+}
 
 impl SharedPrevious {
+    /// The value that `kv` has replaced, unless it is compacted.
+    fn before(&self, kv: &KeyValue, hub: &Hub) -> Result<Option<KeyValue>, Fatal> {
+        let revision = kv.mod_revision;
+        if revision > hub.history.compact_revision()
+            && let Some(known) = self.newest.lock().values.get(&revision)
+            && known.key == kv.key
+        {
+            return Ok(Some(known.clone()));
+        }
+        let value = hub.history.value_at(&kv.key, revision - 1)?;
+        if let Some(value) = &value {
+            self.newest.lock().insert(revision, value, hub.options.ring_bytes / NEWEST_PART);
+        }
+        Ok(value)
+    }
+
+    /// For a store whose content is replaced.
+    pub(super) fn forget(&self) {
+        *self.newest.lock() = Newest::default();
+    }
+
     fn of(&self, revision: i64) -> Arc<OfRevision> {
-        let mut revisions = self.0.lock();
+        let mut revisions = self.large.lock();
         revisions.retain(|_, values| values.strong_count() > 0);
         let values = revisions.get(&revision).and_then(Weak::upgrade).unwrap_or_default();
         revisions.insert(revision, Arc::downgrade(&values));
@@ -60,7 +111,7 @@ impl PreviousValues {
         if is_large {
             return self.read_shared(kv, hub);
         }
-        let value = hub.history.value_at(&kv.key, kv.mod_revision - 1)?;
+        let value = hub.previous.before(kv, hub)?;
         let bytes = value.as_ref().map_or(0, |kv| kv.key.len() + kv.value.len());
         if self.bytes + bytes <= WATCH_BATCH_BYTES {
             self.bytes += bytes;

@@ -249,6 +249,22 @@ impl WatchStream {
         self.in_pieces = true;
     }
 
+    /// Whether the next response needs no further search for events.
+    pub fn has_response(&self) -> bool {
+        !self.replies.is_empty() || self.batch.next_serial().is_some()
+    }
+
+    /// Takes the next response if it differs from the last one with events only by its watcher, and
+    /// returns that watcher's ID. The caller then need not encode the events again.
+    pub fn next_alike(&mut self) -> Option<i64> {
+        let serial = self.batch.next_serial().filter(|_| self.replies.is_empty())?;
+        let watcher = self.watchers.get_mut(&serial)?;
+        self.batch.repeat(watcher, &self.hub).then(|| {
+            watcher.quiet = false;
+            watcher.id
+        })
+    }
+
     /// How many bytes must follow the encoding of the last response.
     pub fn unsent_bytes(&self) -> usize {
         self.batch.unsent_bytes()

@@ -6,6 +6,8 @@
 /// The data of this many streams is not limited here, so that some large responses, or some
 /// streams that the client does not read, do not stop its other requests.
 const FEW_STREAMS: usize = 16;
+/// From this many bytes on, a stream adds a message only to an empty queue.
+const GATHER_BYTES: usize = 1024 * 1024;
 /// From this many bytes on, new requests wait.
 const HOLD_BYTES: usize = 64 * 1024 * 1024;
 /// From this many bytes on, whole responses are dropped. Only requests that began before the
@@ -29,6 +31,10 @@ impl Backlog {
 
     pub(crate) fn streams(&self) -> usize {
         self.streams
+    }
+
+    pub(crate) fn lets_streams_gather(&self) -> bool {
+        self.bytes < GATHER_BYTES
     }
 
     pub(crate) fn holds_requests(&self) -> bool {

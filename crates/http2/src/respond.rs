@@ -15,6 +15,8 @@ use crate::streams::{End, StreamKey, remember, wake};
 const WORTHWHILE: usize = 256;
 /// How many ended streams the scheduler may contain, besides one for each stream with data.
 const ENDED_IN_SCHEDULER: usize = 64;
+/// A stream collects further messages for the next write while it has fewer bytes than this.
+const GATHERED: i64 = 128 * 1024;
 
 impl Connection {
     /// The data that has arrived, cut anywhere; `None` at the end of the request. Taking data lets
@@ -89,6 +91,16 @@ impl Connection {
         let Some(stream) = self.streams.get(key) else { return Poll::Ready(Err(Gone)) };
         remember(&mut stream.writer, cx);
         if stream.queue.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
+    }
+
+    /// As [`Connection::poll_ready`], but also ready while the earlier data is short and the client
+    /// accepts more. So the messages that a stream has at the same time share frames and a write.
+    pub fn poll_room(&mut self, key: StreamKey, cx: &Context<'_>) -> Poll<Result<(), Gone>> {
+        let ready = self.poll_ready(key, cx);
+        let Some(stream) = self.streams.get(key) else { return ready };
+        let room = GATHERED.min(stream.send_window).min(self.outgoing.window);
+        let has_room = (stream.queue.len() as i64) < room && self.backlog.lets_streams_gather();
+        if has_room { Poll::Ready(Ok(())) } else { ready }
     }
 
     /// Bytes of the response that are not in the output yet.
@@ -169,6 +181,16 @@ impl Connection {
         self.schedule(key);
     }
 
+    /// Adds a small message of `length` bytes, which `write` appends, to the stream's queue. See
+    /// [`Connection::poll_room`].
+    pub fn send_with(&mut self, key: StreamKey, length: usize, write: impl FnOnce(&mut Vec<u8>)) {
+        let Some(stream) = self.streams.get(key) else { return };
+        let before = stream.queue.len();
+        stream.queue.append(length, write);
+        self.backlog.update(before, stream.queue.len());
+        self.schedule(key);
+    }
+
     /// Ends the response with trailers.
     pub fn send_trailers(&mut self, key: StreamKey, trailers: &Block) {
         self.end(key, End::Trailers(trailers.bytes().to_vec()));
@@ -237,7 +259,8 @@ impl Connection {
     pub(crate) fn send_queued(&mut self) {
         while self.outgoing.has_room_for_data()
             && self.outgoing.window > 0
-            && let Some(key) = self.scheduler.pop()
+            && let Some(key) =
+                self.scheduler.pop(|key| self.streams.get(key).map_or(0, |it| it.queue.len()))
         {
             self.send_frame(key);
         }

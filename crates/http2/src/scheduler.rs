@@ -32,7 +32,11 @@ impl Scheduler {
         if queued <= SMALL { &mut self.small } else { &mut self.large }.push_back(key);
     }
 
-    pub(crate) fn pop(&mut self) -> Option<StreamKey> {
+    /// The stream whose turn it is. `queued` tells how many bytes a stream has now.
+    pub(crate) fn pop(&mut self, mut queued: impl FnMut(StreamKey) -> usize) -> Option<StreamKey> {
+        while let Some(grown) = self.small.pop_front_if(|key| queued(*key) > SMALL) {
+            self.large.push_back(grown);
+        }
         if (self.overtakers < MOST_OVERTAKERS || self.large.is_empty())
             && let Some(key) = self.small.pop_front()
         {

@@ -410,7 +410,7 @@ pub(crate) struct Responses {
 }
 
 impl Responses {
-    /// Waits until the client has taken the earlier messages, so at most one message is buffered.
+    /// Waits until there is room for another message, so little is buffered for a slow client.
     /// Returns false if the client is gone.
     pub(crate) fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
         match &mut self.send {

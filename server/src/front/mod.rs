@@ -27,6 +27,7 @@ pub(crate) mod local;
 mod messages;
 pub(crate) mod metadata;
 mod parked;
+mod pieces;
 mod places;
 pub(crate) mod rounds;
 pub(crate) mod slow;

@@ -78,9 +78,9 @@ impl ResponseStream {
         self.connection.lock().poll_gone(self.key, cx)
     }
 
-    /// Waits until the earlier data has left the queue. Returns false if the client is gone.
+    /// Waits until the queue has room for more data. Returns false if the client is gone.
     pub(super) fn poll_ready(&self, cx: &Context<'_>) -> Poll<bool> {
-        self.connection.lock().poll_ready(self.key, cx).map(|ready| ready.is_ok())
+        self.connection.lock().poll_room(self.key, cx).map(|ready| ready.is_ok())
     }
 
     /// Sends a whole response; `write` appends the `length` bytes of its data.
@@ -107,6 +107,11 @@ impl ResponseStream {
 
     pub(super) fn send_data(&self, data: &[u8]) {
         self.connection.lock().send_data(self.key, data, false);
+    }
+
+    /// Queues the `length` bytes that `write` appends.
+    pub(super) fn send_with(&self, length: usize, write: &dyn Fn(&mut Vec<u8>)) {
+        self.connection.lock().send_with(self.key, length, write);
     }
 
     /// Queues `data` without copying it; see [`Connection::send_bytes`].

@@ -11,6 +11,7 @@ use prost::Message;
 
 use super::call::Status;
 use super::local::{LocalRequests, Mailbox};
+use super::pieces::Pieces;
 use super::stream::{RequestStream, ResponseStream};
 
 pub(super) static HEAD: LazyLock<Block> =
@@ -18,6 +19,8 @@ pub(super) static HEAD: LazyLock<Block> =
 static OK: LazyLock<Block> = LazyLock::new(|| Block::new().with("grpc-status", b"0"));
 /// The compression flag and the length before each message.
 pub(super) const FRAME_HEADER: usize = 5;
+/// From this size on, a message of a stream is queued without copying its values.
+const LARGE_MESSAGE: usize = 16 * 1024;
 
 /// The source of a call's requests, each with its frame header.
 pub(super) enum Inbound {
@@ -109,7 +112,7 @@ impl Outbound {
         }
     }
 
-    /// Waits until the client has taken the earlier messages. Returns false if the client is gone.
+    /// Waits until there is room for another message. Returns false if the client is gone.
     pub(super) fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<bool> {
         match self {
             Outbound::Http2(stream) => stream.poll_ready(cx),
@@ -123,9 +126,14 @@ impl Outbound {
         match self {
             Outbound::Http2(stream) => {
                 let size = message.encoded_len();
-                let mut frame = Vec::with_capacity(FRAME_HEADER + size);
-                put_frame(&mut frame, message, size);
-                stream.send_bytes(frame.into());
+                if size < LARGE_MESSAGE {
+                    let write = |output: &mut Vec<u8>| put_frame(output, message, size);
+                    stream.send_with(FRAME_HEADER + size, &write);
+                } else {
+                    let mut pieces = Pieces::default();
+                    put_frame(&mut pieces, message, size);
+                    pieces.finish().for_each(|piece| stream.send_bytes(piece));
+                }
                 size
             }
             Outbound::Local(mailbox) => mailbox.send(message),
@@ -164,9 +172,9 @@ impl Outbound {
 }
 
 /// Appends a message of `size` bytes with its five-byte header.
-fn put_frame(output: &mut Vec<u8>, message: &impl Message, size: usize) {
+fn put_frame(output: &mut impl BufMut, message: &impl Message, size: usize) {
     put_header(output, size);
-    message.encode(output).expect("a Vec has room");
+    message.encode(output).expect("the buffer grows as needed");
 }
 
 fn put_header(output: &mut impl BufMut, size: usize) {

@@ -1,13 +1,14 @@
 //! `etcdserverpb.Watch`: one stream with many watchers.
 //!
 //! The node's watch stream is a cursor, so nothing is queued here: it is polled only when the
-//! client has taken the earlier responses. A slow client delays only its own stream.
+//! connection has room for a response. A slow client delays only its own stream.
 
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{self, Poll};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::{WatchRequest, WatchResponse};
 use coracle_core::auth::Caller;
@@ -21,8 +22,11 @@ use crate::callers::Watchers;
 use crate::front::call::{Abort, Requests, Responses};
 use crate::platform::TurnRuntime;
 
-/// Responses that are sent before other streams of the connection get their turn (WATCH-21).
-const BURST: usize = 64;
+/// Different responses that are sent before other streams of the connection get their turn
+/// (WATCH-21). The turn also ends when the stream has no more room.
+const BURST: usize = 512;
+/// Searches for events in such a turn. One that reads the history can take milliseconds.
+const SEARCHES: usize = 2;
 
 pub(super) async fn watch(
     context: &Context,
@@ -71,6 +75,7 @@ impl Stream {
         }
         // Requests stay unread until responses have made room.
         let unread = self.watch.is_backlogged();
+        let mut searches = 0;
         for _ in 0..BURST {
             match responses.poll_ready(cx) {
                 Poll::Ready(true) => {}
@@ -84,8 +89,12 @@ impl Stream {
                 }
                 break;
             }
+            searches += usize::from(!self.watch.has_response());
+            if searches > SEARCHES {
+                break;
+            }
             match self.watch.poll_next(cx) {
-                Poll::Ready(Some(response)) => self.send(responses, &response),
+                Poll::Ready(Some(response)) => self.send(responses, &response, cx),
                 Poll::Ready(None) => return Poll::Ready(self.watch.end().into()),
                 Poll::Pending if unread => break,
                 Poll::Pending => return self.wait(false),
@@ -111,7 +120,12 @@ impl Stream {
         Poll::Pending
     }
 
-    fn send(&mut self, responses: &mut Responses, response: &WatchResponse) {
+    fn send(
+        &mut self,
+        responses: &mut Responses,
+        response: &WatchResponse,
+        cx: &mut task::Context<'_>,
+    ) {
         self.watchers.reduce_to(self.watch.watchers());
         let start = Instant::now();
         match self.watch.unsent_bytes() {
@@ -121,8 +135,52 @@ impl Stream {
                 responses.send_piece(response.encode_to_vec().into());
             }
         }
-        self.sends.sent(response, start.elapsed());
+        let count = 1 + self.send_alike(responses, response, cx);
+        self.sends.sent(response, count, start.elapsed());
         self.holder.iter_mut().for_each(|holder| holder.sent(response, responses.sent_bytes));
+    }
+
+    /// Sends `response` to the next watchers that get the same events, while there is room. Returns
+    /// their number.
+    fn send_alike(
+        &mut self,
+        responses: &mut Responses,
+        response: &WatchResponse,
+        cx: &mut task::Context<'_>,
+    ) -> u64 {
+        let mut encoded = None;
+        let mut count = 0;
+        while !response.events.is_empty()
+            && responses.poll_ready(cx) == Poll::Ready(true)
+            && let Some(watch_id) = self.watch.next_alike()
+        {
+            let encoded = encoded.get_or_insert_with(|| EncodedEvents::of(response));
+            encoded.watch_id = watch_id;
+            responses.send(encoded);
+            count += 1;
+        }
+        count
+    }
+}
+
+/// A [`WatchResponse`] with events, whose nested messages are encoded already.
+#[derive(Message)]
+struct EncodedEvents {
+    #[prost(bytes = "vec", optional, tag = "1")]
+    header: Option<Vec<u8>>,
+    #[prost(int64, tag = "2")]
+    watch_id: i64,
+    #[prost(bytes = "bytes", repeated, tag = "11")]
+    events: Vec<Bytes>,
+}
+
+impl EncodedEvents {
+    fn of(response: &WatchResponse) -> EncodedEvents {
+        EncodedEvents {
+            header: response.header.as_ref().map(Message::encode_to_vec),
+            watch_id: response.watch_id,
+            events: response.events.iter().map(|event| event.encode_to_vec().into()).collect(),
+        }
     }
 }
 
@@ -143,15 +201,17 @@ impl Default for WatchSends {
 }
 
 impl WatchSends {
-    fn sent(&self, response: &WatchResponse, took: Duration) {
+    /// `count` watchers have got the events of `response`.
+    fn sent(&self, response: &WatchResponse, count: u64, took: Duration) {
         let events = response.events.len();
         if response.created || response.canceled {
             self.control.took(took);
         } else if events == 0 {
             self.progress.took(took);
         } else {
-            self.events.took(took);
-            self.per_event.observe(took.as_secs_f64() / events as f64);
+            let each = took.as_secs_f64() / count as f64;
+            self.events.observe_times(each, count);
+            self.per_event.observe_times(each / events as f64, count);
         }
     }
 }

@@ -404,3 +404,37 @@ fn w_05_the_log_says_why_a_client_was_disconnected() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn the_events_of_a_put_for_all_watchers_of_a_stream_share_one_frame() -> Result<()> {
+    const WATCHERS: i64 = 100;
+    let cluster = Cluster::start_with(Kind::Coracle, 1, &["--unsafe-no-fsync"])?;
+    let mut connection = Http2::connect(cluster.endpoint(0).trim_start_matches("http://"))?;
+    let stream = connection.watch()?;
+    let next_data = |connection: &mut Http2| loop {
+        let frame = connection.next()?;
+        if frame.stream == stream && frame.kind == DATA {
+            return anyhow::Ok(frame.payload);
+        }
+    };
+    let create = pb::WatchCreateRequest { key: "key".into(), ..Default::default() };
+    let create = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+    for _ in 1..WATCHERS {
+        connection.message(stream, &create, false)?;
+        next_data(&mut connection)?;
+    }
+    let put = pb::PutRequest { key: "key".into(), value: "changed".into(), ..Default::default() };
+    connection.call("/etcdserverpb.KV/Put", &put, true)?;
+    let mut data = next_data(&mut connection)?;
+    let mut responses = Vec::new();
+    while let Some([0, 0, 0, 0, length]) = data.first_chunk() {
+        let end = 5 + usize::from(*length);
+        responses.push(pb::WatchResponse::decode(&data[5..end])?);
+        data.drain(..end);
+    }
+    assert_eq!(responses[0].events[0].kv.as_ref().map(|kv| &kv.value), Some(&put.value));
+    let alike =
+        (0..WATCHERS).map(|watch_id| pb::WatchResponse { watch_id, ..responses[0].clone() });
+    assert_eq!(responses, alike.collect::<Vec<_>>());
+    Ok(())
+}

@@ -127,6 +127,16 @@ impl<R: AsyncRuntime> NodeWatch<R> {
         self.stream.respond_in_pieces();
     }
 
+    /// See [`WatchStream::has_response`].
+    pub fn has_response(&self) -> bool {
+        self.stream.has_response()
+    }
+
+    /// See [`WatchStream::next_alike`]. The trace does not learn of such a response.
+    pub fn next_alike(&mut self) -> Option<i64> {
+        self.stream.next_alike()
+    }
+
     /// See [`WatchStream::unsent_bytes`].
     pub fn unsent_bytes(&self) -> usize {
         self.stream.unsent_bytes()

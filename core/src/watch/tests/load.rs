@@ -2,7 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
+use futures_util::FutureExt;
+
 use super::{Harness, from, on, short};
+use crate::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use crate::limits::{WATCH_RING_BYTES, WATCH_RING_REVISIONS, WATCH_STREAM_LAG};
 use crate::watch::WatchOptions;
 
@@ -121,4 +124,46 @@ fn watch_15_ten_thousand_watchers_on_one_stream_see_an_event_each() {
     }
     harness.put("a", "1");
     assert_eq!(client.drain().len(), 6_667);
+}
+
+#[test]
+fn streams_share_one_read_of_a_previous_value_until_it_is_compacted() {
+    let harness = Harness::new();
+    harness.put("a", "old");
+    let mut clients = [(); 4].map(|()| harness.stream());
+    for client in &mut clients {
+        client.watch(WatchCreateRequest { prev_kv: true, ..on("a") });
+    }
+    let revision = harness.put("a", "new");
+    let mut previous = clients.iter_mut().map(|it| it.drain().remove(0).events.remove(0).prev_kv);
+    assert!(previous.by_ref().take(3).all(|kv| kv.unwrap().value == "old"));
+    assert_eq!(harness.store.lookups.load(Ordering::Relaxed), 1);
+    harness.store.compact(revision);
+    assert_eq!(previous.next(), Some(None));
+}
+
+#[test]
+fn responses_that_are_taken_as_alike_are_those_that_would_be_made() {
+    let harness = Harness::new();
+    harness.put("a", "old");
+    let [mut plain, mut repeating] = [(); 2].map(|()| harness.stream());
+    let previous = WatchCreateRequest { prev_kv: true, ..on("a") };
+    for request in [on("a"), on("a"), on("a"), previous.clone(), previous, on("b"), on("a")] {
+        plain.watch(request.clone());
+        repeating.watch(request);
+    }
+    harness.apply(&[("a", Some("1")), ("b", Some("2"))]);
+    harness.put("a", "3");
+    let mut responses = Vec::new();
+    let mut made = 0;
+    while let Some(response) = repeating.stream.next().now_or_never() {
+        let response = response.unwrap().unwrap();
+        made += 1;
+        responses.push(response.clone());
+        while let Some(watch_id) = repeating.stream.next_alike() {
+            responses.push(WatchResponse { watch_id, ..response.clone() });
+        }
+    }
+    assert_eq!(responses, plain.drain());
+    assert_eq!((made, responses.len(), harness.hub.stats().events), (7, 13, 26));
 }

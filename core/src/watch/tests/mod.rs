@@ -26,6 +26,8 @@ pub(super) struct TestStore {
     state: Mutex<StoreState>,
     /// The number of calls to [`History::events`].
     pub(super) reads: AtomicUsize,
+    /// The same for [`History::value_at`].
+    pub(super) lookups: AtomicUsize,
 }
 
 struct StoreState {
@@ -118,6 +120,7 @@ impl History for TestStore {
     }
 
     fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
+        self.lookups.fetch_add(1, Ordering::Relaxed);
         let compacted = revision < self.compact_revision();
         Ok(if compacted { None } else { self.value_before(key, revision + 1) })
     }
@@ -143,6 +146,7 @@ impl Harness {
         let store = Arc::new(TestStore {
             state: Mutex::new(StoreState { log: Vec::new(), compacted: -1 }),
             reads: AtomicUsize::new(0),
+            lookups: AtomicUsize::new(0),
         });
         let hub = Hub::new(store.clone(), options);
         Harness { store, hub }

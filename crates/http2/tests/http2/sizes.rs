@@ -239,3 +239,49 @@ fn a_stream_that_ends_within_a_frame_does_not_use_up_the_connections_window() {
         pair.server.receive(&frame[10_000..], pair.now).unwrap();
     }
 }
+
+/// Sends messages of 100 bytes while the stream has room; returns their number.
+fn gather(pair: &mut Pair, stream: StreamKey) -> usize {
+    let mut count = 0;
+    while pair.server.poll_room(stream, &context()).is_ready() {
+        pair.server.send_with(stream, 100, |bytes| bytes.extend([count as u8; 100]));
+        count += 1;
+    }
+    count
+}
+
+#[test]
+fn messages_that_are_ready_together_leave_in_one_write_and_in_order() {
+    let mut pair = with_windows(1 << 30, 1 << 30);
+    let stream = begin(&mut pair, 1, &Bytes::from_static(b"first"));
+    assert_eq!(gather(&mut pair, stream), 1_311);
+    pair.server.send_bytes(stream, Bytes::from_static(b"last"));
+    let frames = Frame::parse(pair.server.output());
+    assert_eq!(senders(&frames).len(), 9);
+    let messages = (0..1_311).flat_map(|count| [count as u8; 100]);
+    let sent = b"first".iter().copied().chain(messages).chain(*b"last");
+    assert!(frames[1..].iter().flat_map(|frame| frame.payload.iter().copied()).eq(sent));
+}
+
+#[test]
+fn streams_that_gather_take_turns_behind_a_lone_message() {
+    let mut pair = with_windows(1 << 30, 1 << 30);
+    for number in [1, 3] {
+        let stream = begin(&mut pair, number, &Bytes::new());
+        gather(&mut pair, stream);
+    }
+    begin(&mut pair, 5, &zeroes(10));
+    assert_eq!(senders(&pair.frames())[..5], [5, 1, 3, 1, 3]);
+}
+
+#[test]
+fn little_is_gathered_for_a_client_that_does_not_read() {
+    for (window, messages) in [(0, 100), (1 << 30, 10_578)] {
+        let mut pair = with_windows(window, 1 << 30);
+        let counts = (0..100).map(|number| {
+            let stream = begin(&mut pair, 2 * number + 1, &Bytes::new());
+            gather(&mut pair, stream)
+        });
+        assert_eq!(counts.sum::<usize>(), messages);
+    }
+}

@@ -1,0 +1,79 @@
+//! Encodes a message without copying its large values.
+
+use bytes::buf::UninitSlice;
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+
+/// A field of this many bytes becomes a piece of its own.
+const SHARED_BYTES: usize = 4 * 1024;
+/// The size of the buffers for everything else.
+const COPIED_BYTES: usize = 32 * 1024;
+
+/// A buffer that keeps references to large [`Bytes`], and copies everything else.
+#[derive(Default)]
+pub(super) struct Pieces {
+    complete: Vec<Bytes>,
+    last: BytesMut,
+}
+
+impl Pieces {
+    /// All bytes, in their order.
+    pub(super) fn finish(self) -> impl Iterator<Item = Bytes> {
+        self.complete.into_iter().chain([self.last.into()])
+    }
+}
+
+// SAFETY: the three required methods are those of `last`.
+unsafe impl BufMut for Pieces {
+    fn remaining_mut(&self) -> usize {
+        self.last.remaining_mut()
+    }
+
+    unsafe fn advance_mut(&mut self, count: usize) {
+        // SAFETY: the caller has initialised so many bytes of the chunk, which belongs to `last`.
+        unsafe { self.last.advance_mut(count) };
+    }
+
+    fn chunk_mut(&mut self) -> &mut UninitSlice {
+        self.last.chunk_mut()
+    }
+
+    fn put_slice(&mut self, bytes: &[u8]) {
+        self.last.extend_from_slice(bytes);
+    }
+
+    /// prost passes each field of the type [`Bytes`] to this method.
+    fn put<T: Buf>(&mut self, mut field: T) {
+        if field.remaining() >= SHARED_BYTES {
+            self.complete.push(self.last.split().freeze());
+            return self.complete.push(field.copy_to_bytes(field.remaining()));
+        }
+        // Growing a long piece would copy it.
+        if self.last.len() >= SHARED_BYTES && self.last.spare_capacity_mut().len() < SHARED_BYTES {
+            let next = BytesMut::with_capacity(COPIED_BYTES);
+            self.complete.push(std::mem::replace(&mut self.last, next).into());
+        }
+        self.last.put(field);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_core::api::etcdserverpb::RangeResponse;
+    use coracle_core::api::mvccpb::KeyValue;
+    use prost::Message;
+
+    use super::*;
+
+    #[test]
+    fn the_pieces_are_the_encoding_and_share_the_large_values() {
+        let large = Bytes::from(vec![7; 100_000]);
+        let values = (0..500).map(|number| large.slice(..number * 10)).chain([large.clone()]);
+        let kvs = values.map(|value| KeyValue { value, lease: 5, ..KeyValue::default() }).collect();
+        let message = RangeResponse { kvs, count: 501, ..RangeResponse::default() };
+        let mut pieces = Pieces::default();
+        message.encode(&mut pieces).unwrap();
+        let pieces: Vec<Bytes> = pieces.finish().collect();
+        assert_eq!(pieces.concat(), message.encode_to_vec());
+        assert_eq!(pieces.iter().filter(|piece| piece.as_ptr() == large.as_ptr()).count(), 91);
+    }
+}
