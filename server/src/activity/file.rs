@@ -3,6 +3,9 @@
 //!
 //! The member does not depend on it. It is never synced, unreadable lines are skipped, and a failed
 //! write is only logged.
+//!
+//! The file system writes tens of kilobytes for each append, so the samples of a quiet member wait
+//! in memory.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, BufWriter, Read, Write};
@@ -10,12 +13,18 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use coracle_api::console::Sample;
 use coracle_core::sync::Mutex;
+use serde_json::{Value, json};
 
 use super::history::{History, Record};
 
-/// After this many appended records, the file is replaced by one without those that have expired.
-const APPENDED: usize = 1_000;
+/// After this many appended bytes, the file is replaced by one without the expired records.
+const APPENDED: usize = 1 << 20;
+/// How many quiet samples are appended together: those of half an hour.
+const QUIET_SAMPLES: usize = 360;
+/// A quiet sample has at most this many requests, such as those of health checks.
+const QUIET_REQUESTS: u64 = 5;
 /// The least time between two replacements, or two attempts at one.
 const REPLACE_PAUSE: Duration = Duration::from_secs(30);
 const READ_BYTES: u64 = 8 << 20;
@@ -43,6 +52,13 @@ impl HistoryFile {
         }
     }
 
+    /// Whether `history` has records that should be saved now.
+    pub(super) fn is_due(history: &History) -> bool {
+        let can_wait =
+            |unsaved: &Vec<_>| unsaved.len() < QUIET_SAMPLES && unsaved.iter().all(is_quiet);
+        !history.unsaved.as_ref().is_some_and(can_wait)
+    }
+
     /// Writes what is unsaved. It blocks, but not while it holds the lock.
     pub(super) fn save(&mut self, history: &Mutex<History>, is_last: bool) {
         let may_replace = is_last || self.replaced.is_none_or(|at| at.elapsed() >= REPLACE_PAUSE);
@@ -63,8 +79,8 @@ impl HistoryFile {
     }
 
     fn append(&mut self, records: &[Record]) -> io::Result<()> {
-        self.appended += records.len();
-        write(OpenOptions::new().append(true).open(&self.path)?, records)
+        self.appended += write(OpenOptions::new().append(true).open(&self.path)?, records)?;
+        Ok(())
     }
 
     fn replace(&mut self, records: &[Record]) -> io::Result<()> {
@@ -86,11 +102,79 @@ impl HistoryFile {
     }
 }
 
-fn write(file: File, records: &[Record]) -> io::Result<()> {
+fn is_quiet(record: &Record) -> bool {
+    let Record::Sample(sample) = record else { return false };
+    sample.reads.count.saturating_add(sample.others) <= QUIET_REQUESTS
+        && [sample.syncs.count, sample.failed, sample.slow, sample.lag] == [0; 4]
+}
+
+/// Returns the number of bytes.
+fn write(file: File, records: &[Record]) -> io::Result<usize> {
     let mut file = BufWriter::new(file);
+    let mut bytes = 0;
+    let defaults = json!(Sample::default());
     for record in records {
-        serde_json::to_writer(&mut file, record)?;
-        writeln!(file)?;
+        let mut record = serde_json::to_value(record)?;
+        // Every release reads a missing field of a sample as its default.
+        if let Some(Value::Object(fields)) = record.get_mut("sample") {
+            fields.retain(|name, value| *value != defaults[name]);
+        }
+        let line = format!("{record}\n");
+        file.write_all(line.as_bytes())?;
+        bytes += line.len();
     }
-    file.flush()
+    file.flush().map(|()| bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use coracle_api::console::Timing;
+
+    use super::super::history::DAY_MS;
+    use super::*;
+
+    /// A sample of an idle member of three.
+    fn idle(at_ms: u64) -> Sample {
+        let trips = ("8e9e05c52164694d".to_owned(), Timing { count: 5, micros: 2_500 });
+        Sample {
+            at_ms: 1_800_000_000_000 + at_ms,
+            millis: 5_000,
+            cpu_us: 15_000,
+            node_cpu_us: 10_000,
+            node_wait_us: 1_000,
+            round_trips: vec![trips; 2],
+            size: 20_000_000,
+            keys: 1_000,
+            memory: Some(40_000_000),
+            connections: Some(10),
+            leases: Some(0),
+            ..Sample::default()
+        }
+    }
+
+    #[test]
+    fn an_idle_member_writes_twice_an_hour_and_a_busy_one_at_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("history");
+        let mut file = HistoryFile::new(path.clone(), 1, 2);
+        let history = Mutex::new(History::default());
+        let mut lengths = Vec::new();
+        for at_ms in (0..DAY_MS).step_by(5_000) {
+            history.lock().measure(&idle(at_ms));
+            if HistoryFile::is_due(&history.lock()) {
+                file.save(&history, true);
+                lengths.push(fs::metadata(&path).unwrap().len());
+            }
+        }
+        assert_eq!(lengths.len(), 48);
+        // A file that has become shorter was replaced.
+        let written = lengths.windows(2).map(|it| it[1].checked_sub(it[0]).unwrap_or(it[1]));
+        let written: u64 = written.sum();
+        assert!(written < 7_000_000, "{written}");
+
+        file.save(&history, true);
+        let busy = Sample { syncs: Timing { count: 1, micros: 300 }, ..idle(DAY_MS) };
+        history.lock().insert(Record::Sample(busy));
+        assert!(HistoryFile::is_due(&history.lock()));
+    }
 }

@@ -22,7 +22,7 @@ const NOTABLE_ELECTIONS: usize = 50;
 const NOTABLE_DELETIONS: usize = 3;
 pub(super) const AFTER_CRASH: &str = "restarted after a crash or a kill";
 /// With more records that wait for the disk, the whole file is written instead.
-const UNSAVED: usize = 200;
+const UNSAVED: usize = 500;
 /// Each half of a shorter period says too little about the database's growth.
 const GROWTH_HALF_MS: u64 = 10_000;
 /// The format of the records. Format 1 names no number, and its samples lack the durations, the

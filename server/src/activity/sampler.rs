@@ -152,8 +152,8 @@ impl Sampler<'_> {
                     trips.push(ask(self.events.member, *peer));
                 }
             }
-            let is_saved = recorder.history.lock().unsaved.as_ref().is_some_and(Vec::is_empty);
-            if !is_saved && saving.as_ref().is_none_or(JoinHandle::is_finished) {
+            let is_due = HistoryFile::is_due(&recorder.history.lock());
+            if is_due && saving.as_ref().is_none_or(JoinHandle::is_finished) {
                 let (recorder, file) = (recorder.clone(), file.clone());
                 saving = Some(spawn_blocking(move || file.lock().save(&recorder.history, false)));
             }
