@@ -1,7 +1,5 @@
 //! CRC-32C of large values and SHA-256 of snapshots, with the fastest code for each target.
 
-#[cfg(not(target_family = "wasm"))]
-pub(crate) use crc_fast::crc32_iscsi as checksum;
 /// `crc-fast` has no vector code for WebAssembly.
 #[cfg(target_family = "wasm")]
 pub(crate) use crc32c::crc32c as checksum;
@@ -10,6 +8,17 @@ pub(crate) use crc32c::crc32c as checksum;
 use aws_lc_rs::digest::{Context, SHA256};
 #[cfg(not(feature = "aws-lc"))]
 use sha2::{Digest, Sha256 as Context};
+
+/// The CRC-32C of `bytes`.
+#[cfg(not(target_family = "wasm"))]
+pub(crate) fn checksum(bytes: &[u8]) -> u32 {
+    // Without these instructions, `crc-fast` takes half as long again for some kilobytes.
+    #[cfg(target_arch = "x86_64")]
+    if !is_x86_feature_detected!("avx512vl") {
+        return crc32c::crc32c(bytes);
+    }
+    crc_fast::crc32_iscsi(bytes)
+}
 
 /// A SHA-256 that is being computed.
 ///

@@ -20,11 +20,13 @@ pub(super) enum Record<'a> {
 impl Record<'_> {
     /// The record in `stored`; `None` if it fails its checksum.
     pub(super) fn verified<'a>(bucket: Bucket, key: &[u8], stored: &'a [u8]) -> Option<Record<'a>> {
-        let (value, sum) = stored.split_last_chunk::<CHECKSUM>()?;
-        if u32::from_le_bytes(*sum) == checksum(bucket as u8, key, value) {
-            return Some(Record::Value(value));
+        // Few values have a locator's length, so this order rarely computes two checksums.
+        if let Some(locator) = stored_locator(bucket, key, stored) {
+            return Some(Record::Locator(locator));
         }
-        stored_locator(bucket, key, stored).map(Record::Locator)
+        let (value, sum) = stored.split_last_chunk::<CHECKSUM>()?;
+        let is_intact = u32::from_le_bytes(*sum) == checksum(bucket as u8, key, value);
+        is_intact.then_some(Record::Value(value))
     }
 }
 
