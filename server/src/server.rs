@@ -53,6 +53,7 @@ use crate::front::body::{Answer, RequestBody};
 use crate::front::call::{Call, Status};
 use crate::front::{Front, Handler, Plain, Settings};
 use crate::http::Pages;
+use crate::platform::memory::release_caches;
 use crate::platform::{Handshakes, Identity, Native, PeerListener, TcpTransport};
 use crate::rpc::{self, Member, Outlook, Router};
 use crate::secrets::Secrets;
@@ -530,6 +531,7 @@ fn run_node(
             tokio::spawn(async move { watched.stop_if_superseded().await }.boxed());
             member.check_before_serving().await?;
             let (seen, outlook) = watch::channel(Outlook::default());
+            tokio::spawn(release_caches(Arc::downgrade(&member)).boxed());
             tokio::spawn(rpc::keep_looking(member.clone(), election_timeout, seen).boxed());
             Ok((member, outlook))
         };

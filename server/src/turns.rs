@@ -30,6 +30,8 @@ use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use tokio::runtime::{Builder, Runtime};
 
+use crate::platform::memory::return_free_pages;
+
 /// A turn announces its wakes after so many, so that the other thread can begin to work.
 const MOST_WAKES: usize = 64;
 /// A thread sleeps at most this long. If a task sets a timer that ends earlier than the thread's
@@ -83,6 +85,7 @@ pub(crate) fn block_on<F: Future>(runtime: &Runtime, future: F) -> F::Output {
             async {
                 loop {
                     tokio::time::sleep(LONGEST_SLEEP).await;
+                    return_free_pages();
                 }
             }
             .boxed(),

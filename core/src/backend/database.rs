@@ -9,6 +9,7 @@ use redb::{ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition};
 
 use super::checked::CheckedFile;
 use super::contents::PAGE_ENTRIES;
+use super::found::{Commit, Found};
 use super::layer::Layer;
 use super::record::{CHECKSUM, LOCATOR_MARK, Record, checksum, stored_locator};
 use super::size::Size;
@@ -44,6 +45,10 @@ const SIZE: &[u8] = b"size";
 /// about so many bytes, had written it.
 const COUNTED_AT_ONCE: usize = 10_000;
 const COUNTED_BYTES: usize = 16 << 20;
+/// redb's cache gets this many bytes, or this part of the file's length at the start if that is
+/// more. That holds the tree's branches and the pages of a commit.
+const PAGE_CACHE_BYTES: usize = 8 << 20;
+const PAGE_CACHE_PART: u64 = 32;
 
 /// A database file at one commit. Reads return the data of that commit.
 pub(super) struct Database {
@@ -55,12 +60,14 @@ pub(super) struct Database {
     /// What both files take on the disk.
     disk_bytes: u64,
     epoch: Epoch,
+    commit: Commit,
 }
 
 struct DatabaseFile {
     redb: redb::Database,
     file: Arc<CheckedFile>,
     values: ValueFile,
+    found: Found,
     large_value_bytes: usize,
     name: String,
     number: u64,
@@ -149,7 +156,8 @@ impl Database {
         };
         let taken = |file: &dyn File| file.allocated().or_else(|| file.len().ok()).unwrap_or(0);
         let disk_bytes = taken(&*file.file) + file.values.file().map_or(0, taken);
-        Ok(Database { tables, file, size, disk_bytes, epoch: Epoch::default() })
+        let commit = Commit::default();
+        Ok(Database { tables, file, size, disk_bytes, epoch: Epoch::default(), commit })
     }
 
     /// Computes the size, as if everything stored had just been written.
@@ -259,6 +267,27 @@ impl Database {
 
     /// As [`Database::get`], without reading a large value.
     pub(super) fn find(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Stored>, Fatal> {
+        let read = || self.find_in_table(bucket, key);
+        match bucket {
+            Bucket::Key => self.file.found.get_or_read(self.commit, key, read),
+            _ => read(),
+        }
+    }
+
+    /// See [`Found::release_unused`].
+    pub(super) fn release_unread(&self) {
+        self.file.found.release_unused();
+    }
+
+    /// Whether `layer` only adds revisions behind those that this commit has.
+    fn is_extended_by(&self, layer: &Layer) -> Result<bool, Fatal> {
+        let Some(first) = layer.entries(Bucket::Key).keys().next() else { return Ok(true) };
+        let last = self.tables[Bucket::Key as usize].last();
+        let last = last.map_err(|error| self.file.failed(error.into()))?;
+        Ok(last.is_none_or(|(last, _)| last.value() < &first[..]))
+    }
+
+    fn find_in_table(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Stored>, Fatal> {
         let stored = self.tables[bucket as usize].get(key);
         match stored.map_err(|error| self.file.failed(error.into()))? {
             Some(stored) => Ok(Some(self.file.verified(bucket, key, stored.value())?.into())),
@@ -377,6 +406,7 @@ impl Database {
         durability: redb::Durability,
     ) -> Result<Database, Fatal> {
         let (file, mut size) = (&self.file, self.size.clone());
+        let commit = self.commit.next(!self.is_extended_by(layer)?);
         let is_first_value = file.values.file().is_none();
         let large = layer.entries(Bucket::Key).values().flatten();
         let large: Vec<_> = large.filter(|value| value.len() >= file.large_value_bytes).collect();
@@ -402,7 +432,7 @@ impl Database {
         });
         committed.map_err(|error| file.failed(error))?;
         file.values.retire(&self.epoch, removed);
-        Database::read(file.clone(), size)
+        Ok(Database { commit, ..Database::read(file.clone(), size)? })
     }
 }
 
@@ -450,7 +480,9 @@ impl DatabaseFile {
         // Checks every page, unless the file is what a clean stop left. Otherwise redb would trust
         // the pages, and could panic later.
         let is_unchanged = !create && closed::is_unchanged(&*disk, number, &file)?;
-        builder.set_cache_size(options.cache_bytes);
+        let page_bytes = usize::try_from(length / PAGE_CACHE_PART).unwrap_or(usize::MAX);
+        let page_bytes = page_bytes.max(PAGE_CACHE_BYTES).min(options.cache_bytes);
+        builder.set_cache_size(page_bytes);
         builder.set_check_integrity_on_open(!is_unchanged && !options.trusts_disk);
         let opened = builder.create_with_backend(storage);
         let redb = opened.map_err(|error| match redb_failed(&name, error.into()) {
@@ -458,7 +490,8 @@ impl DatabaseFile {
             fatal => fatal,
         })?;
         let (values, large_value_bytes) = (ValueFile::new(disk, number), options.large_value_bytes);
-        Ok(DatabaseFile { redb, file, values, large_value_bytes, name, number })
+        let found = Found::new(options.cache_bytes - page_bytes);
+        Ok(DatabaseFile { redb, file, values, found, large_value_bytes, name, number })
     }
 
     /// The number that the file stores about itself under `name`; 0 if there is none.

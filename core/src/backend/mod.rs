@@ -14,7 +14,7 @@
 //!   while it applies a group of entries and stores the applied log ID in [`Bucket::Meta`], so
 //!   every commit contains exactly the state at its log ID.
 //! - Flushed values of keys stay in memory as `recent`, up to a limit, because the latest ones are
-//!   read most often.
+//!   read most often. Older ones that requests read are kept as `found`.
 //! - Every stored value ends with a CRC-32C over bucket, key and value, because redb does not
 //!   promise to notice damaged pages. A damaged value is a `Fatal`, never an answer.
 //! - Large values of keys are in a second file, `values-<16 hex digits>`; redb has their places.
@@ -42,6 +42,7 @@ mod defragment;
 mod fence;
 mod files;
 mod flush;
+mod found;
 mod layer;
 mod open;
 mod options;

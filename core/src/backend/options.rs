@@ -5,7 +5,7 @@ use crate::limits::{LARGE_VALUE_BYTES, MAX_PENDING_BYTES};
 /// The backend's limits.
 #[derive(Clone, Copy, Debug)]
 pub struct BackendOptions {
-    /// redb's page cache, in bytes.
+    /// redb's page cache and the cache of revisions that were read, together, in bytes.
     pub cache_bytes: usize,
     /// Flushed values of keys that stay in memory, in bytes.
     pub recent_bytes: usize,

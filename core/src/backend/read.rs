@@ -145,6 +145,12 @@ impl Backend {
         Ok(page)
     }
 
+    /// Frees the memory of the revisions that were read before the last call, but not since.
+    pub(crate) fn release_unread(&self) {
+        let database = self.state().database.clone();
+        database.release_unread();
+    }
+
     /// Flushes, then returns a consistent view of all durable data.
     pub fn view(&self) -> Result<BackendView, Fatal> {
         self.flush()?;

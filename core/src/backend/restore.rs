@@ -15,8 +15,6 @@ use crate::platform::Disk;
 
 /// How many bytes are collected before they are written to the file.
 const STAGE_BYTES: usize = 8 << 20;
-/// redb's cache while a file is written front to back, in bytes.
-const CACHE_BYTES: usize = 32 << 20;
 
 /// Writes a new database file. If it is dropped before [`Restorer::finish`], the file is removed.
 pub struct Restorer {
@@ -40,8 +38,6 @@ impl Restorer {
     /// [`Backend::restorer`](super::Backend::restorer).
     pub(crate) fn create(disk: Arc<dyn Disk>, options: BackendOptions) -> Result<Restorer, Fatal> {
         let number = files::highest(&*disk)? + 1;
-        let cache_bytes = options.cache_bytes.min(CACHE_BYTES);
-        let options = BackendOptions { cache_bytes, ..options };
         let database = Database::create(disk.clone(), number, options);
         let database = Some(database.inspect_err(|_| discard(&*disk, number))?);
         Ok(Restorer {

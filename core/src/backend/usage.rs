@@ -2,13 +2,28 @@
 
 use std::sync::Arc;
 
-use super::{Backend, files};
+use super::{Backend, Bucket, files};
 use crate::platform::Disk;
+
+/// A commit writes about this many bytes to the disk, however little it contains.
+const COMMIT_BYTES: usize = 48 * 1024;
 
 impl Backend {
     /// Bytes written since the last flush began.
     pub fn pending_bytes(&self) -> usize {
         self.state().pending.bytes()
+    }
+
+    /// Whether a flush would write much more than it stores, and nothing waits for it: neither
+    /// the space of a compaction, nor a change of members, users or alarms.
+    pub(crate) fn can_postpone_flush(&self) -> bool {
+        let pending = &self.state().pending;
+        let can_wait = |bucket| match bucket {
+            Bucket::Key => pending.entries(bucket).values().all(Option::is_some),
+            Bucket::Meta | Bucket::Lease => true,
+            _ => pending.entries(bucket).is_empty(),
+        };
+        pending.bytes() < COMMIT_BYTES && Bucket::ALL.into_iter().all(can_wait)
     }
 
     /// The size that etcd's database file would have after the same writes. It shrinks only through

@@ -74,6 +74,9 @@ pub struct NodeConfig {
     pub compaction_sleep_interval: Duration,
     /// `--backend-batch-interval`: how often applied state is made durable.
     pub backend_batch_interval: Duration,
+    /// While a few small writes keep arriving, their state is made durable only this often, which
+    /// spares the disk. Zero: as often as any other state.
+    pub small_flush_spacing: Duration,
     /// The gate `InitialCorruptCheck`
     pub initial_corrupt_check: bool,
     /// `--corrupt-check-time`; zero: never.
@@ -230,6 +233,7 @@ impl NodeConfig {
             compaction_batch_limit: limits::COMPACTION_BATCH,
             compaction_sleep_interval: Duration::from_millis(10),
             backend_batch_interval: Duration::from_millis(100),
+            small_flush_spacing: Duration::ZERO,
             initial_corrupt_check: false,
             corrupt_check_time: Duration::ZERO,
             compact_hash_check: None,

@@ -27,6 +27,7 @@ const MAX_FRONT_THREADS: usize = 1024;
 
 /// etcd: `defaultBatchInterval`.
 const DEFAULT_BATCH_INTERVAL: Duration = Duration::from_millis(100);
+const SMALL_FLUSH_SPACING: Duration = Duration::from_secs(3);
 /// How long a new member waits for each other member's answer whether it has started before
 /// (minimum of etcd's `bootstrapTimeout`).
 const BOOTSTRAP_PATIENCE: Duration = Duration::from_secs(1);
@@ -198,6 +199,10 @@ fn node_config(values: &Values) -> Result<(NodeConfig, Option<String>), String> 
         backend_batch_interval: match values.duration("backend-batch-interval") {
             Duration::ZERO => DEFAULT_BATCH_INTERVAL,
             interval => interval,
+        },
+        small_flush_spacing: match values.duration("backend-batch-interval") {
+            Duration::ZERO => SMALL_FLUSH_SPACING,
+            _ => Duration::ZERO,
         },
         bootstrap_defrag_threshold: values
             .number("bootstrap-defrag-threshold-megabytes")

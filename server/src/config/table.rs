@@ -49,7 +49,8 @@ pub(super) const FLAGS: &[Flag] = &[
         "Backend size that raises a NOSPACE alarm; 0: 2 GiB, negative: none."),
     flag(Member, "backend-bbolt-freelist-type", Text, "map", Accepted(NO_BBOLT)),
     acts(Member, "backend-batch-interval", Time, "",
-        "Time after which applied state is made durable ('100ms' if empty)."),
+        "Time after which applied state is made durable. If empty: '100ms', and up to '3s' while \
+         only small writes keep arriving."),
     flag(Member, "backend-batch-limit", Signed, "0",
         Accepted("applied state is made durable by time and size, not by number of operations")),
     acts(Member, "max-txn-ops", Number, "128", "Maximum number of operations in a transaction."),

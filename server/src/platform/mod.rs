@@ -1,5 +1,6 @@
 //! The native platform: files, threads, TCP between members, tokio, the system's clocks.
 
+pub(crate) mod memory;
 mod runtime;
 mod transport;
 mod worker;

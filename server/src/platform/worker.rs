@@ -2,8 +2,14 @@
 
 use std::sync::mpsc;
 use std::thread;
+use std::time::Duration;
 
 use coracle_core::platform::Worker;
+
+use super::memory::return_free_pages;
+
+/// After this time without a job, the thread gives its free memory back.
+const IDLE: Duration = Duration::from_secs(2);
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -16,7 +22,15 @@ pub(super) struct ThreadWorker {
 impl ThreadWorker {
     pub(super) fn new(name: &str) -> ThreadWorker {
         let (queue, jobs) = mpsc::channel::<Job>();
-        let run = move || jobs.into_iter().for_each(|job| job());
+        let run = move || {
+            let wait_idle = |_| {
+                return_free_pages();
+                jobs.recv()
+            };
+            while let Ok(job) = jobs.recv_timeout(IDLE).or_else(wait_idle) {
+                job();
+            }
+        };
         let spawned = thread::Builder::new().name(name.to_owned()).spawn(run);
         spawned.expect("a process that has just started may have a few threads");
         ThreadWorker { queue }

@@ -15,12 +15,15 @@ use crate::trace::Event;
 
 /// How often an idle member looks for changes that no entry brings, such as those of a compaction.
 const IDLE_TICK: Duration = Duration::from_secs(1);
+/// How many small flushes may follow each other without their spacing, after a time without any.
+const SMALL_FLUSH_BURST: u32 = 5;
 
 impl<R: AsyncRuntime> Node<R> {
     /// Makes applied state durable in the backend regularly. Replies do not wait for this; they
     /// rest on the WAL.
     pub(super) async fn flush_backend(self: &Arc<Self>) {
         let mut logged_bytes = 0;
+        let mut spaced_until = Duration::ZERO;
         loop {
             self.discard_abandoned_snapshot();
             self.source.discard_abandoned();
@@ -32,6 +35,9 @@ impl<R: AsyncRuntime> Node<R> {
                 continue;
             }
             R::sleep(self.config.backend_batch_interval).await;
+            if self.postpones_flush(&mut spaced_until) {
+                continue;
+            }
             let applied = self.shared.applied.get();
             let (backend, meters) = (self.state.backend.clone(), self.meters.clone());
             let clock = self.clock.clone();
@@ -48,6 +54,37 @@ impl<R: AsyncRuntime> Node<R> {
             self.trace.emit(|| Event::StateFlushed { applied });
             self.consensus.snapshot_if_log_grew(&mut logged_bytes).await;
         }
+    }
+
+    /// Whether the next flush would be a small one, and too many of those have preceded it.
+    /// `spaced_until` is the time at which these would have ended, had each kept its spacing.
+    fn postpones_flush(&self, spaced_until: &mut Duration) -> bool {
+        let spacing = self.config.small_flush_spacing;
+        if spacing.is_zero() || !self.state.backend.can_postpone_flush() {
+            return false;
+        }
+        let now = self.clock.now();
+        let is_early = *spaced_until > now + spacing * SMALL_FLUSH_BURST;
+        if !is_early {
+            *spaced_until = now.max(*spaced_until) + spacing;
+        }
+        is_early
+    }
+
+    /// Frees the memory of the log's entries up to `index`. They can still be read from the disk.
+    pub fn release_entries(&self, index: u64) {
+        self.log.release_cached(index);
+    }
+
+    /// Frees the memory of the revisions that were read before the last call, but not since.
+    pub async fn release_unread(&self) {
+        let backend = self.state.backend.clone();
+        let release = move || {
+            backend.release_unread();
+            Ok(())
+        };
+        // Fails only if the worker has ended.
+        _ = on_worker(&self.shared.worker, release).await;
     }
 
     /// Frees the space of compacted revisions, batch by batch.

@@ -357,3 +357,28 @@ fn goes_on_alone(cluster: &mut Cluster, number: Tag) {
     assert_eq!(members.len(), 2, "{members:?}");
     assert!(members.iter().any(|member| member.id == node.member_id()), "{members:?}");
 }
+
+#[test]
+fn small_writes_share_flushes_and_outlast_a_crash_without_one() {
+    let mut cluster = Cluster::with(1, |it| it.small_flush_spacing = Duration::from_secs(3));
+    let only = cluster.only_leader();
+    let flushes_for = |puts: usize, size: usize| {
+        let flushes = || cluster.nodes[&only].meters.backend_commit.histogram().count;
+        let before = flushes();
+        for _ in 0..puts {
+            cluster.put(only, "a", vec![0; size]);
+            cluster.run(Duration::from_millis(250));
+        }
+        flushes() - before
+    };
+    cluster.run(Duration::from_secs(30));
+    assert_eq!(flushes_for(6, 700), 6, "the first ones after a pause");
+    assert_eq!(flushes_for(120, 700), 10);
+    assert_eq!(flushes_for(2, 100_000), 2);
+    assert_eq!(flushes_for(1, 700), 0);
+    cluster.kill(only);
+    cluster.start(only);
+    cluster.only_leader();
+    let found = cluster.nodes[&only].range(&INTERNAL, get("a")).on(&cluster).expect("a range");
+    assert_eq!(found.kvs[0].version, 129);
+}

@@ -258,6 +258,13 @@ impl<R: AsyncRuntime> LogStore<R> {
         self.shared.state.lock().index.log_id(index).map(|entry| entry.leader_id.term)
     }
 
+    /// Removes the durable entries up to `last` from memory.
+    pub(crate) fn release_cached(&self, last: u64) {
+        let State { index, cache, .. } = &mut *self.shared.state.lock();
+        cache.shrink(0, |at| at <= last && index.get(at).is_some_and(|it| it.position.is_some()));
+        cache.free_room();
+    }
+
     pub(in crate::raft) fn last_log_id(&self) -> Option<LogId> {
         self.shared.state.lock().index.last()
     }

@@ -51,6 +51,11 @@ impl Cache {
         }
     }
 
+    /// Frees most of the room that removed entries have left.
+    pub(super) fn free_room(&mut self) {
+        self.entries.shrink_to(4 * self.entries.len());
+    }
+
     fn pop_front(&mut self) {
         let first = self.entries.pop_front();
         self.bytes -= first.as_ref().map_or(0, entry_bytes);
