@@ -1,6 +1,8 @@
 //! The `coracle` command: `demo`, `serve`, `ctl`, `utl`, `gateway`, `grpc-proxy`, `links`. Called
 //! as `etcd`, `etcdctl` or `etcdutl`, it behaves as that program.
 
+mod allocator;
+
 use std::env;
 use std::ffi::OsString;
 use std::io::Write;
@@ -19,7 +21,7 @@ use {coracle_tools::tcp_gateway, coracle_tools::utl};
 
 /// Threads allocate and free parts of every request; `Cargo.toml` explains the choice.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: allocator::Staggered = allocator::Staggered;
 
 const COMMANDS: &str = "\
 Coracle is a key-value store with etcd's API.
