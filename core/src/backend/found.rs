@@ -136,7 +136,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::backend::{Backend, BackendOptions, Bucket, Contents};
+    use crate::backend::{Backend, BackendOptions, Bucket};
     use crate::mvcc::Revision;
     use crate::platform::MemoryDisk;
 

@@ -7,7 +7,7 @@ use crate::rpc::Member;
 
 /// The log's cache keeps an applied entry for one to two of these intervals.
 const INTERVAL: Duration = Duration::from_secs(2);
-/// After so many intervals, the revisions that nobody has read meanwhile are released.
+/// After so many intervals, the revisions that no request has read meanwhile are released.
 const READ_INTERVALS: usize = 15;
 
 /// Shrinks the caches of `member` regularly, until it is dropped.

@@ -48,8 +48,13 @@ async fn outcome(
     let (head, mut body) = response.await.unwrap().into_parts();
     let (mut trailers, mut messages) = (head.headers, 0);
     if !trailers.contains_key("grpc-status") {
-        // Each of these small messages has its own frame.
-        while let Some(Ok(_)) = body.data().await {
+        let mut data = Vec::new();
+        while let Some(Ok(frame)) = body.data().await {
+            data.extend_from_slice(&frame);
+        }
+        while let Some([_, length @ ..]) = data.first_chunk::<5>() {
+            let end = 5 + u32::from_be_bytes(*length) as usize;
+            data.drain(..end);
             messages += 1;
         }
         trailers = body.trailers().await.unwrap().unwrap();
