@@ -75,7 +75,7 @@ impl Calls {
                 anyhow::Ok(())
             };
             let all = async {
-                try_join_all(clients.iter().map(|client| work(client))).await?;
+                try_join_all(clients.iter().map(&work)).await?;
                 Ok(latency.borrow().clone())
             };
             measured(cluster, self.total, all).await
