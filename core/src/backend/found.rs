@@ -111,7 +111,8 @@ impl Part {
     }
 
     fn insert(&mut self, key: [u8; KEY_BYTES], stored: &Stored, commit: Commit, limit: usize) {
-        if self.bytes + memory(stored) > limit {
+        let replaced = self.entries.get(&key).map_or(0, |old| memory(&old.stored));
+        if self.bytes - replaced + memory(stored) > limit {
             self.refused = self.refused.saturating_add(1);
             return;
         }
