@@ -11,6 +11,7 @@ use coracle_ctl::args::Parsed;
 use coracle_native::disk::NativeDisk;
 use serde::Serialize;
 
+use super::source::Source;
 use super::{Failure, Report, check_format, maintain, only_argument, restore, show, snapshot_file};
 
 /// The result with etcd's names.
@@ -28,7 +29,17 @@ pub(super) fn hashkv(parsed: &Parsed) -> Result<String, Failure> {
     let path = path.map_err(|failure| Failure::error(failure.message))?;
     check_format(parsed)?;
     let hash = if Path::new(&path).is_dir() {
-        of_backend(maintain::open(&path, parsed)?, parsed.int64("rev"))?
+        match Source::open(&path, None, parsed) {
+            Ok(source) => of_store(&source.state.store, parsed.int64("rev"))?,
+            // The log may be in another folder.
+            Err(_) => {
+                let hash = of_backend(maintain::open(&path, parsed)?, parsed.int64("rev"))?;
+                eprintln!(
+                    "The log was not read. After a crash, this hash can lack the last writes."
+                );
+                hash
+            }
+        }
     } else {
         of_file(&path, parsed.int64("rev"))?
     };
@@ -49,6 +60,10 @@ fn of_file(path: &str, revision: i64) -> Result<HashKv, Failure> {
 fn of_backend(disk: Arc<dyn Disk>, revision: i64) -> Result<HashKv, Failure> {
     let backend = Backend::open(disk, BackendOptions::default()).map_err(Failure::error)?;
     let (store, _) = Store::open(Arc::new(backend)).map_err(Failure::error)?;
+    of_store(&store, revision)
+}
+
+fn of_store(store: &Store, revision: i64) -> Result<HashKv, Failure> {
     let hash = store.hash_kv(revision).map_err(Failure::error)?;
     let hash =
         hash.map_err(|error| Failure::error(error.message().trim_start_matches("etcdserver: ")))?;
