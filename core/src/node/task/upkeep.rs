@@ -36,6 +36,8 @@ impl<R: AsyncRuntime> Node<R> {
             }
             R::sleep(self.config.backend_batch_interval).await;
             if self.postpones_flush(&mut spaced_until) {
+                // After a kill, the member can then apply these entries again without a leader.
+                self.log.write_committed();
                 continue;
             }
             let applied = self.shared.applied.get();

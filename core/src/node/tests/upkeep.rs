@@ -382,3 +382,19 @@ fn small_writes_share_flushes_and_outlast_a_crash_without_one() {
     let found = cluster.nodes[&only].range(&INTERNAL, get("a")).on(&cluster).expect("a range");
     assert_eq!(found.kvs[0].version, 129);
 }
+
+#[test]
+fn a_killed_member_shows_unflushed_writes_without_a_leader() {
+    let mut cluster = Cluster::with(3, |it| it.small_flush_spacing = Duration::from_secs(60));
+    let leader = cluster.leader();
+    for _ in 0..20 {
+        cluster.put(leader, "a", vec![0]);
+        cluster.run(Duration::from_millis(250));
+    }
+    for tag in cluster.others(leader).into_iter().chain([leader]) {
+        cluster.kill(tag);
+    }
+    cluster.start(leader);
+    cluster.run(Duration::from_secs(1));
+    assert_eq!(cluster.nodes[&leader].progress().revision, 21);
+}

@@ -361,16 +361,25 @@ impl<R: AsyncRuntime> LogStore<R> {
             _ => 0,
         };
         state.queue.push_back(Queued { request, bytes, done });
-        let idle = !std::mem::replace(&mut state.draining, true);
-        if idle {
-            state.progress_at = self.shared.host.clock.now();
+        self.begin_draining(state);
+        Ok(())
+    }
+
+    /// Records the last committed entry without a sync. Otherwise the next write does that.
+    pub(crate) fn write_committed(&self) {
+        let state = self.shared.state.lock();
+        if state.committed_unwritten {
+            self.begin_draining(state);
         }
-        drop(state);
-        if idle {
+    }
+
+    fn begin_draining(&self, mut state: std::sync::MutexGuard<'_, State<R>>) {
+        if !std::mem::replace(&mut state.draining, true) {
+            state.progress_at = self.shared.host.clock.now();
+            drop(state);
             let shared = self.shared.clone();
             self.shared.host.worker.submit(Box::new(move || shared.drain()));
         }
-        Ok(())
     }
 }
 
