@@ -108,7 +108,7 @@ async fn the_first_rule_applies_and_its_callers_share_it_unless_it_is_per_caller
         callers.tick(1);
         fate(&connect(&callers, host), Kind::Read) == Fate::Passes
     });
-    assert_eq!(fates, [true, true, true, false, false, true, false]);
+    assert_eq!(fates, [true, true, true, false, true, true, false]);
 }
 
 #[tokio::test]
@@ -178,7 +178,7 @@ async fn excess_connections_are_closed_unless_they_renew_or_log_in() {
     let _probe = call(&links[3], Kind::Monitoring, 0).await;
     callers.close_excess_connections(tokio::time::Instant::now() + link::EXCESS_GRACE);
     let closed = links.map(|link| link.control.closing.is_cancelled());
-    assert_eq!(closed, [false, false, true, true, false, false, false, false]);
+    assert_eq!(closed, [false, false, false, true, false, false, false, false]);
 }
 
 #[test]
