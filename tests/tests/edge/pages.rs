@@ -61,7 +61,9 @@ async fn health_checks_and_documents_equal_those_of_the_native_server() -> Resul
 }
 
 /// Metrics that are missing at the edge: the beginnings or ends of their names, and the reasons.
-const NOT_AT_EDGE: [(&str, &str); 11] = [
+const NOT_AT_EDGE: [(&str, &str); 13] = [
+    ("coracle_client_connection", "the platform holds the connections"),
+    ("coracle_limits_", "the edge has no limits file"),
     ("_duration_seconds", "the platform's clock stands still during computations"),
     ("_duration_per_event_seconds", "the same"),
     ("_duration_milliseconds", "the same"),
