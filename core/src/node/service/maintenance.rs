@@ -38,10 +38,19 @@ impl<R: AsyncRuntime> Node<R> {
         by: &Caller,
         request: pb::AlarmRequest,
     ) -> Result<pb::AlarmResponse, Error> {
-        let who = self.identify(by).await?;
-        let alarms = match self.propose(&who, CommandRequest::Alarm(request)).await? {
-            Reply::Alarm(response) => response.alarms,
-            other => return Err(mismatch(other)),
+        // A member that refuses clients cannot use the log, but must still show this alarm.
+        let is_local = request.action() == AlarmAction::Get
+            && self.refusal().is_some()
+            && self.state.alarms.is_raised(AlarmType::Corrupt);
+        let alarms = if is_local {
+            self.require_user_for_status(by).await?;
+            self.state.alarms.list(request.alarm())
+        } else {
+            let who = self.identify(by).await?;
+            match self.propose(&who, CommandRequest::Alarm(request)).await? {
+                Reply::Alarm(response) => response.alarms,
+                other => return Err(mismatch(other)),
+            }
         };
         Ok(pb::AlarmResponse {
             header: Some(self.header(self.state.store.current_revision())),

@@ -174,7 +174,8 @@ impl<R: AsyncRuntime> Node<R> {
             // Meanwhile the peers reach this revision.
             R::sleep(self.config.election_timeout).await;
             let is_complete = is_current && self.check_compact_hash(revision).await == Ok(true);
-            postpones_marks.store(false, Ordering::Relaxed);
+            // The first election may outlast a request.
+            postpones_marks.fetch_and(!is_current && self.refusal().is_none(), Ordering::Relaxed);
             if is_complete {
                 return crate::log!(
                     info,
@@ -184,6 +185,7 @@ impl<R: AsyncRuntime> Node<R> {
             }
             attempts += usize::from(is_current);
         }
+        postpones_marks.store(false, Ordering::Relaxed);
         if attempts == TAKEOVER_ATTEMPTS {
             crate::log!(
                 warn,

@@ -142,9 +142,9 @@ async fn fs_01_a_member_that_lags_keeps_its_own_data_and_differing_data_raises_t
         .args(["-i", "s/right-value/wrong-value/g"])
         .arg(cluster.data_dir(leader).join("member/snap/db")))?;
     start_as(&mut cluster, Kind::Coracle, &[leader, lagging])?;
-    eventually("the alarm", || {
-        Ok(ask(&cluster, lagging, "alarm list").is_ok_and(|list| list.contains("CORRUPT")))
-    })?;
+    wait_for_log(&cluster, lagging, "this member refuses clients")?;
+    let alarms = ask(&cluster, lagging, "alarm list")?;
+    ensure!(alarms.contains("CORRUPT"), "{alarms}");
     let files =
         run(Command::new("grep").args(["-rl", "wrong-value"]).arg(cluster.data_dir(lagging)));
     ensure!(files.is_err(), "{files:?}");
