@@ -40,6 +40,8 @@ fn list(artifact: &Value) -> Result<Vec<Test>> {
     let test = |name: &str| {
         let mut command = Command::new(program);
         command.current_dir(&package).env("CARGO_MANIFEST_DIR", &package);
+        // The backtrace of an error would push its text out of the lines that a failure shows.
+        command.env("RUST_LIB_BACKTRACE", "0");
         command.args([name, "--exact", "--include-ignored", "--nocapture"]);
         let needs_only_rust = !names_in(&ignored).any(|other| other == name);
         let name = format!("{binary}::{name}");
