@@ -102,6 +102,11 @@ impl Backend {
         files::remove_database(disk, 1)
     }
 
+    /// Removes all databases. The caller has found that the only complete one is empty.
+    pub(crate) fn remove_blank(disk: &dyn Disk) -> Result<(), Fatal> {
+        files::remove_above(disk, 0)
+    }
+
     /// Whether `disk` has a complete database from before the current one.
     pub(crate) fn has_older(disk: &dyn Disk) -> Result<bool, Fatal> {
         Ok(files::count_complete(disk)? > 1)

@@ -3,7 +3,7 @@
 use crate::api::etcdserverpb::Member;
 
 /// The initial member called `name`, which must have exactly the advertised URLs.
-pub(crate) fn own_member<'a>(
+pub fn own_member<'a>(
     initial: &'a [Member],
     name: &str,
     advertised: &[String],

@@ -22,7 +22,7 @@ pub use alarms::Alarms;
 pub(crate) use alarms::{alarm_key, alarm_of_key};
 pub(crate) use identity::restored_cluster_id;
 pub use identity::{bootstrap_members, cluster_id, member_id};
-pub(crate) use initial::own_member;
+pub use initial::own_member;
 pub use own::{MemberIdentity, Verdict, judge};
 pub use version::{ClusterVersion, NoVersion, Version};
 

@@ -19,9 +19,9 @@ use crate::platform::{Clock, Platform, parse_peer_url};
 use crate::raft::types::AsyncRuntime;
 
 /// `--name` of a member that is started without the flag.
-const DEFAULT_NAME: &str = "default";
+pub const DEFAULT_NAME: &str = "default";
 /// `--initial-advertise-peer-urls` of a member that is started without the flag.
-const DEFAULT_PEER_URL: &str = "http://localhost:2380";
+pub const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
 /// The result of [`bootstrap`].
 pub(super) struct Bootstrap {
@@ -76,8 +76,9 @@ pub(super) async fn bootstrap<R: AsyncRuntime>(
         return Ok(Bootstrap { identity, form, directory });
     }
     check_initial_cluster(config)?;
-    let (identity, form) = match config.initial_cluster_state {
-        InitialClusterState::New => {
+    let (identity, form) = match (&config.joined_cluster, config.initial_cluster_state) {
+        (Some(table), _) => (adopt(config, table, members)?, BTreeSet::new()),
+        (None, InitialClusterState::New) => {
             let (listed, mut config) = (listed_urls(config), config.clone());
             if platform.transport().are_same_urls(&listed, &config.advertise_peer_urls).await {
                 config.advertise_peer_urls = listed;
@@ -90,7 +91,7 @@ pub(super) async fn bootstrap<R: AsyncRuntime>(
                 None => (own, voters),
             }
         }
-        InitialClusterState::Existing => {
+        (None, InitialClusterState::Existing) => {
             (join::<R>(config, platform, clock, members).await?, BTreeSet::new())
         }
     };

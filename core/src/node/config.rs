@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::AutoCompaction;
+use crate::api::coraclepb::MembersResponse;
 use crate::backend::BackendOptions;
 use crate::limits;
 use crate::protocol;
@@ -27,6 +28,9 @@ pub struct NodeConfig {
     pub initial_cluster_token: String,
     /// `--initial-cluster-state`
     pub initial_cluster_state: InitialClusterState,
+    /// The table in which the host has found this member. Without data, the member takes its
+    /// identity from there, and ignores the flags about the initial cluster.
+    pub joined_cluster: Option<Box<MembersResponse>>,
     /// How long a new member waits for each other member's answer whether it has started before.
     /// Zero: it does not ask, because the host knows.
     pub bootstrap_patience: Duration,
@@ -211,6 +215,7 @@ impl NodeConfig {
             initial_cluster: vec![(name.to_owned(), peer_url.to_owned())],
             initial_cluster_token: "etcd-cluster".to_owned(),
             initial_cluster_state: InitialClusterState::New,
+            joined_cluster: None,
             bootstrap_patience: Duration::ZERO,
             health_interval: Duration::ZERO,
             probe_interval: Duration::ZERO,

@@ -39,6 +39,7 @@ mod tests;
 
 use std::sync::Arc;
 
+pub(crate) use self::segment::PREFIX as SEGMENT_PREFIX;
 use crate::error::Fatal;
 use crate::platform::{Disk, File};
 

@@ -13,7 +13,7 @@ use crate::platform::{Disk, File};
 use crate::set_aside::SetAside;
 use crate::sync::{Mutex, RwLock};
 
-const PREFIX: &str = "wal-";
+pub(crate) const PREFIX: &str = "wal-";
 const DAMAGED: &str = "a record that was written here is damaged";
 
 /// The reader of the log. Clones share the segments, and any thread may read.

@@ -367,7 +367,7 @@ pub struct PeerResponse {
     pub past: ::core::option::Option<::prost::alloc::boxed::Box<Past>>,
     #[prost(
         oneof = "peer_response::Response",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 13, 14, 16, 17, 18, 19, 15"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 12, 13, 14, 16, 17, 18, 19, 20, 15"
     )]
     pub response: ::core::option::Option<peer_response::Response>,
 }
@@ -410,6 +410,8 @@ pub mod peer_response {
         FetchState(super::FetchedState),
         #[prost(message, tag = "19")]
         Space(super::Space),
+        #[prost(message, tag = "20")]
+        Newcomer(super::Newcomer),
         /// An error from the table in `error`, with its gRPC code and text.
         #[prost(message, tag = "15")]
         Error(super::Status),
@@ -772,6 +774,21 @@ pub struct LeaseTimeToLiveReply {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Members {}
+/// The answer to `Members` of a process that has no data, and looks for its cluster (`--join`).
+/// Older releases take it for no answer.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Newcomer {
+    /// Random. The process recognises itself by it.
+    #[prost(fixed64, tag = "1")]
+    pub nonce: u64,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The cluster ID that follows from its `--initial-cluster`; 0 if it only joins.
+    #[prost(fixed64, tag = "3")]
+    pub founders: u64,
+    #[prost(bool, tag = "4")]
+    pub starts_from_backup: bool,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MembersResponse {
     #[prost(uint64, tag = "1")]

@@ -65,6 +65,7 @@ use crate::sync::Mutex;
 use crate::trace::{Event, Trace};
 use crate::wal::{Segments, WalOptions};
 use cache::Cache;
+pub(crate) use check::is_blank_log;
 pub use check::{DurableEnd, check_database};
 pub use end_file::LOG_END_FILE;
 use index::Index;

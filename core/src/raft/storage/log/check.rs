@@ -51,6 +51,14 @@ impl DurableEnd {
     }
 }
 
+/// Whether `disk` has no log, or an intact one that has never had an entry or a vote.
+pub(crate) fn is_blank_log(disk: Arc<dyn Disk>, options: &WalOptions) -> bool {
+    matches!(wal::is_on(&*disk), Ok(false))
+        || replay::open(disk, options.clone(), Default::default()).is_ok_and(|(_, replay)| {
+            replay.base.vote.is_none() && replay.base.last.or(replay.base.purged).is_none()
+        })
+}
+
 /// Refuses a disk without a database whose log no longer has all entries.
 pub fn check_database(disk: Arc<dyn Disk>, options: &WalOptions) -> Result<(), Fatal> {
     if Backend::has_files(&*disk)? || !wal::is_on(&*disk)? {
