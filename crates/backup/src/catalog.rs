@@ -82,16 +82,24 @@ pub(crate) fn histories(destination: &dyn Destination) -> Result<Vec<History>> {
 impl Catalog {
     /// All histories that have files, the one that has changed last at the end.
     pub fn all(destination: &dyn Destination) -> Result<Vec<Catalog>> {
-        let all = histories(destination)?.into_iter().map(|it| Catalog::read(destination, it));
-        let mut all = all.collect::<Result<Vec<_>>>()?;
-        // In format 2, a member stores an empty marker before it knows that its history will count.
-        all.retain(|catalog| catalog.newest().is_some_and(|newest| newest.index > 0));
+        let mut all = Catalog::every(destination)?;
+        all.retain(Catalog::has_data);
         ensure!(
             !all.is_empty(),
             "there is no backup in {destination}; give the value of --backup-to"
         );
         all.sort_by_key(|catalog| catalog.newest().map(|newest| newest.unix_millis));
         Ok(all)
+    }
+
+    /// All histories that have a folder.
+    pub fn every(destination: &dyn Destination) -> Result<Vec<Catalog>> {
+        histories(destination)?.into_iter().map(|it| Catalog::read(destination, it)).collect()
+    }
+
+    /// In format 2, a member stores an empty marker before it knows that its history will count.
+    pub fn has_data(&self) -> bool {
+        self.newest().is_some_and(|newest| newest.index > 0)
     }
 
     pub fn read(destination: &dyn Destination, history: History) -> Result<Catalog> {

@@ -8,6 +8,7 @@ use coracle_core::api::coraclepb;
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::{Encoding, Layers};
+use crate::succession::Earlier;
 use crate::time;
 
 /// The first line of a log's plain content, and of an end marker in format 1.
@@ -127,6 +128,9 @@ pub struct End {
     pub hash: Option<Hash>,
     #[serde(default, skip_serializing_if = "Encoding::is_plain")]
     pub encoding: Encoding,
+    /// 0.3.0 ignores these notes, and drops them when it continues the history.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<Earlier>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

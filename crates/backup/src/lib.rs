@@ -11,5 +11,6 @@ pub mod encoding;
 pub mod format;
 pub mod log_file;
 pub mod problem;
+pub mod succession;
 pub mod time;
 pub mod writer;

@@ -40,7 +40,7 @@ impl RpcError {
     }
 
     /// Whether the store has refused the request, and not gRPC or the network.
-    pub(crate) fn is_from_store(&self) -> bool {
+    pub fn is_from_store(&self) -> bool {
         self.message.starts_with("etcdserver: ")
     }
 

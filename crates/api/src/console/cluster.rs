@@ -147,6 +147,9 @@ pub struct Backup {
     pub is_writer: bool,
     /// Whether this member runs without `--backup-to`.
     pub lacks_flag: bool,
+    /// The histories in the destination whose data this cluster has begun without.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub orphans: Vec<String>,
     /// Why this member's last attempt has failed. Only administrators get the cause.
     pub error: Option<String>,
 }

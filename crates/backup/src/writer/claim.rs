@@ -11,9 +11,11 @@ use super::Writer;
 use super::place::Place;
 use super::schedule::{Accord, accord, layers_of};
 use super::turn::Turn;
-use crate::catalog::{Ends, histories};
+use crate::catalog::{Catalog, Ends, histories};
+use crate::destination::Outage;
 use crate::encoding::Layers;
 use crate::format::{End, FORKED, History, Position};
+use crate::succession::{Earlier, relate};
 
 const OTHER_FLAGS: &str = "give all members the same --backup-encrypt-to and --backup-compress; \
                            to change them, run `coracle ctl backup end` afterwards";
@@ -82,6 +84,24 @@ impl Claimant {
                  {OTHER_FLAGS}"
             ),
         }
+    }
+
+    /// How this cluster relates to the histories in the destination other than its `own`.
+    pub(super) fn earlier_histories(&self, own: History) -> Result<Vec<Earlier>> {
+        let Writer { destination, source, .. } = &*self.writer;
+        let mut others = Vec::new();
+        for history in histories(&**destination)?.into_iter().filter(|it| *it != own) {
+            match Catalog::read(&**destination, history) {
+                Ok(catalog) => others.extend(catalog.has_data().then_some(catalog)),
+                Err(error) if error.is::<Outage>() => return Err(error),
+                // It may be another user's or a newer release's. Without a note, it counts as not
+                // continued.
+                Err(_) => {}
+            }
+        }
+        let mut end = End { position: source.position().unwrap_or_default(), ..End::default() };
+        source.describe(&mut end);
+        Ok(relate(&end, &others, |position| self.is_foreign(position)))
     }
 
     /// A restored cluster has no mark that would tell it of the encryption.

@@ -19,6 +19,7 @@ mod claim;
 mod files;
 mod lag;
 mod onlooker;
+mod orphans;
 mod place;
 mod retention;
 mod schedule;
@@ -124,6 +125,8 @@ struct State {
     meter: Meter,
     counts: Counts,
     errors: Errors,
+    /// See [`Backup::orphans`].
+    orphans: Vec<String>,
     /// When an upload last began or advanced. `None` until then, and while the member gives way.
     progressed: Option<Duration>,
     warned: Option<Duration>,
@@ -218,6 +221,7 @@ impl Writer {
             revision: saved.map_or(0, |saved| saved.revision),
             is_writer,
             lacks_flag: false,
+            orphans: state.orphans.clone(),
             error: [upload, snapshot, audit].into_iter().find_map(Option::clone),
         };
         (backup, state.counts)

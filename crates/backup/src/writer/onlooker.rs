@@ -55,6 +55,7 @@ impl Onlooker {
             revision: mark.saved.map_or(0, |saved| saved.revision),
             is_writer: false,
             lacks_flag: true,
+            orphans: Vec::new(),
             error: None,
         })
     }

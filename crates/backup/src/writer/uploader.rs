@@ -8,6 +8,7 @@ use anyhow::Result;
 use coracle_core::api::coraclepb::BackupMark;
 
 use super::claim::Claimant;
+use super::orphans::Orphans;
 use super::schedule::{self, Accord, Attempts, Role, Step, accord, layers_of};
 use super::turn::Turn;
 use super::upkeep::{Upkeep, backoff};
@@ -21,6 +22,7 @@ pub(super) struct Uploader {
     turn: Option<Turn>,
     pub(super) upkeep: Upkeep,
     attempts: Attempts,
+    orphans: Orphans,
     /// The history of the last mark that had a saved position.
     saved_history: Option<History>,
 }
@@ -33,6 +35,7 @@ impl Uploader {
             writer,
             turn: None,
             attempts: Attempts::default(),
+            orphans: Orphans::default(),
             saved_history: None,
         }
     }
@@ -76,6 +79,7 @@ impl Uploader {
         // Also after a failure, because a full destination needs the deletions.
         if let Some(turn) = self.turn.as_ref().filter(|turn| !turn.end.snapshots.is_empty()) {
             self.upkeep.start(turn);
+            self.orphans.check(&writer, &turn.end);
         }
     }
 
@@ -187,6 +191,7 @@ impl Uploader {
         if turn.end.snapshots.is_empty() {
             self.claimant.look(turn.history)?;
             writer.destination.create(&turn.history.to_string())?;
+            turn.end.earlier = self.claimant.earlier_histories(turn.history)?;
         }
         if turn.needs_snapshot(&writer) {
             let began = writer.source.monotonic();

@@ -106,6 +106,7 @@ pub fn warnings(seen: &Observation) -> Vec<Warning> {
         space::quota(seen),
         reach::silence(seen),
         backup(seen),
+        earlier_backup(seen),
     ]
     .into_iter()
     .flatten()
@@ -247,6 +248,19 @@ fn backup(seen: &Observation) -> Option<Warning> {
         advice += &format!(" The error on {}: {}", name(member), backup.error.as_deref()?);
     }
     Some(warning("backup", title, advice))
+}
+
+fn earlier_backup(seen: &Observation) -> Option<Warning> {
+    let mut all = seen.reports().filter_map(|(_, report)| report.backup.as_ref());
+    let writer = all.find(|backup| backup.is_writer && !backup.orphans.is_empty())?;
+    let title = "This cluster has begun without the data of an earlier backup".to_owned();
+    let advice = format!(
+        "The destination of --backup-to also has the history {}. If the members have lost their \
+         disks, restore it with coracle utl backup restore --history; --start-from-backup does \
+         that by itself. Otherwise move its folder out of the destination.",
+        writer.orphans.join(" and ")
+    );
+    Some(warning("earlier-backup", title, advice))
 }
 
 fn lag(member: &Member, trend: Trend) -> Option<Warning> {

@@ -1,0 +1,150 @@
+//! Which history in a destination continues which.
+//!
+//! The first writer of a history compares its cluster with the histories that are there already,
+//! and notes the result in the end marker. `--start-from-backup` follows these notes.
+
+use serde::{Deserialize, Serialize};
+
+use crate::catalog::Catalog;
+use crate::format::{End, Position};
+
+/// A restore raises the revision by at least this much above all that are backed up, because
+/// clients may have seen later ones. It rounds up to a multiple, so that all members get the same.
+const MARGIN: i64 = 1_000_000_000;
+
+/// The revision after a restore from a destination whose highest revision is `highest`.
+pub fn raised_revision(highest: i64) -> i64 {
+    (highest / MARGIN + 2).saturating_mul(MARGIN)
+}
+
+/// A history that was in the destination when another one began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Earlier {
+    pub history: u64,
+    /// Where it ended then.
+    pub index: u64,
+    pub relation: Relation,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Relation {
+    /// The same cluster has written it, before `backup end` or with other flags.
+    Continued,
+    /// The cluster was restored from this destination afterwards.
+    Restored,
+    /// The cluster does not have its data.
+    Unrelated,
+}
+
+/// The histories that no other one continues.
+pub fn heads(all: &[Catalog]) -> impl Iterator<Item = &Catalog> {
+    all.iter().filter(|catalog| {
+        let notes = all.iter().flat_map(|other| &other.end).flat_map(|end| &end.earlier);
+        !notes.filter(|note| note.history == catalog.history.0).any(|note| match note.relation {
+            Relation::Continued => true,
+            // If it has grown, its cluster has run on beside the restored one.
+            Relation::Restored => end_of(catalog).index <= note.index,
+            Relation::Unrelated => false,
+        })
+    })
+}
+
+/// The notes about the `others` for a new history, whose cluster and position are in `own`.
+/// `is_foreign` tells whether that cluster's log certainly never had a position.
+pub(crate) fn relate(
+    own: &End,
+    others: &[Catalog],
+    is_foreign: impl Fn(Position) -> bool,
+) -> Vec<Earlier> {
+    let note = |catalog: &Catalog, relation| Earlier {
+        history: catalog.history.0,
+        index: end_of(catalog).index,
+        relation,
+    };
+    // The revision shows a restore also if it was made by hand, and by way of a snapshot file.
+    let highest = others.iter().map(|other| end_of(other).revision).max().unwrap_or(0);
+    if own.position.revision / MARGIN == raised_revision(highest) / MARGIN {
+        return others.iter().map(|other| note(other, Relation::Restored)).collect();
+    }
+    let mut notes = Vec::new();
+    for head in heads(others) {
+        // An empty cluster with the same flags has the same ID, but other commands.
+        let is_own = |end: &&End| {
+            end.cluster_id == own.cluster_id
+                && end.position.revision <= own.position.revision
+                && !is_foreign(end.position)
+        };
+        match head.end.as_ref().filter(is_own) {
+            Some(end) => {
+                notes.push(note(head, Relation::Continued));
+                // These must still hold if the operator deletes the history between.
+                notes.extend(end.earlier.iter().filter(|it| it.relation != Relation::Unrelated));
+            }
+            None => notes.push(note(head, Relation::Unrelated)),
+        }
+    }
+    notes
+}
+
+fn end_of(catalog: &Catalog) -> Position {
+    catalog.newest().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::History;
+
+    /// Begins the history with the next number, for a cluster whose log has this `command`.
+    fn begin(all: &mut Vec<Catalog>, cluster_id: u64, command: u64, revision: i64) {
+        let position = Position { index: 10, command, revision, unix_millis: 0 };
+        let mut end = End { cluster_id, position, ..End::default() };
+        end.earlier = relate(&end, all, |other| other.command != command);
+        all.push(Catalog {
+            history: History(all.last().map_or(1, |last| last.history.0 + 1)),
+            end: Some(end),
+            damaged_ends: Vec::new(),
+            is_forked: false,
+            snapshots: Vec::new(),
+            logs: Vec::new(),
+            bytes: 0,
+            layers: Default::default(),
+            strays: Vec::new(),
+        });
+    }
+
+    fn newest(all: &[Catalog]) -> Vec<u64> {
+        heads(all).map(|head| head.history.0).collect()
+    }
+
+    #[test]
+    fn the_chain_leads_through_restores_and_new_flags_also_after_a_deletion() {
+        let mut all = Vec::new();
+        begin(&mut all, 1, 1, 50);
+        begin(&mut all, 2, 2, raised_revision(50) + 3);
+        begin(&mut all, 2, 2, raised_revision(50) + 9);
+        assert_eq!(newest(&all), [3]);
+        all.remove(1);
+        assert_eq!(newest(&all), [3]);
+        begin(&mut all, 3, 3, raised_revision(raised_revision(50)));
+        assert_eq!(newest(&all), [4]);
+    }
+
+    #[test]
+    fn an_empty_cluster_with_the_same_id_continues_nothing() {
+        let mut all = Vec::new();
+        begin(&mut all, 1, 1, 50);
+        begin(&mut all, 1, 2, 70);
+        assert_eq!(newest(&all), [1, 2]);
+    }
+
+    #[test]
+    fn a_cluster_that_runs_on_beside_its_restored_copy_makes_a_fork() {
+        let mut all = Vec::new();
+        begin(&mut all, 1, 1, 50);
+        begin(&mut all, 2, 2, raised_revision(50));
+        all[0].end.as_mut().unwrap().position.index += 1;
+        assert_eq!(newest(&all), [1, 2]);
+    }
+}
