@@ -29,6 +29,7 @@ mod to_etcd;
 use std::io::Write;
 use std::process::ExitCode;
 
+pub use backup::{BackupEnd, StagedRestore, finish_restore};
 use commands::{Command, ROOT};
 pub use commands::{describe_flags, outline};
 use coracle_core::error::Fatal;

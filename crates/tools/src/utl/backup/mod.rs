@@ -1,6 +1,8 @@
 //! `backup list`, `verify` and `restore`: reads the files of a continuous backup.
 
 mod ahead;
+mod at_start;
+mod former_members;
 mod list;
 mod progress;
 mod restoration;
@@ -16,6 +18,7 @@ use coracle_backup::destination::{Address, Patient};
 use coracle_backup::encoding::Identity;
 use coracle_ctl::args::Parsed;
 
+pub use self::at_start::{BackupEnd, StagedRestore, finish_restore};
 pub(super) use self::list::list;
 pub(crate) use self::progress::Progress;
 use self::progress::Terminal;

@@ -12,6 +12,20 @@ use crate::utl::print_error;
 const PAUSE: Duration = Duration::from_secs(2);
 
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
+static IS_MEMBER: AtomicBool = AtomicBool::new(false);
+
+/// Says that this process is a member, which has a log and handles its signals itself.
+pub(super) fn report_to_log() {
+    IS_MEMBER.store(true, Ordering::Relaxed);
+}
+
+fn is_member() -> bool {
+    IS_MEMBER.load(Ordering::Relaxed)
+}
+
+pub(super) fn warn(text: &str) {
+    if is_member() { tracing::warn!("{text}") } else { print_error(&format!("Warning: {text}")) }
+}
 
 /// Makes the first Ctrl-C or SIGTERM fail the next report, so that the temporary files, which are
 /// large and contain secrets, are removed. A second signal ends the process.
@@ -20,6 +34,9 @@ pub(super) fn catch_signals() {
         IS_INTERRUPTED.store(true, Ordering::Relaxed);
         // SAFETY: this call is allowed in a handler, and takes plain numbers.
         unsafe { libc::signal(signal, libc::SIG_DFL) };
+    }
+    if is_member() {
+        return;
     }
     for signal in [libc::SIGINT, libc::SIGTERM] {
         // SAFETY: the handler neither allocates nor takes a lock.
@@ -46,7 +63,7 @@ impl Waiter for Terminal {
     }
 
     fn warn(&self, text: &str) {
-        print_error(&format!("Warning: {text}"));
+        warn(text);
     }
 }
 
@@ -64,7 +81,7 @@ impl Progress {
         ensure!(!is_interrupted(), "interrupted");
         if self.reported.elapsed() >= PAUSE {
             self.reported = Instant::now();
-            print_error(&text());
+            if is_member() { tracing::info!("{}", text()) } else { print_error(&text()) }
         }
         Ok(())
     }

@@ -19,10 +19,11 @@ use coracle_native::disk::NativeDisk;
 use tempfile::TempDir;
 
 use super::ahead::Ahead;
-use super::progress::{Progress, catch_signals, is_interrupted};
+use super::former_members::FormerMembers;
+use super::progress::{Progress, catch_signals, is_interrupted, warn};
 use super::{Backup, Target};
 use crate::utl::data_dir::restore_folder;
-use crate::utl::{print_error, restore, snapshot_file};
+use crate::utl::{restore, snapshot_file};
 
 const HASH_BYTES: usize = 32;
 
@@ -37,6 +38,7 @@ pub(crate) struct Restoration {
     pub(crate) position: Position,
     /// Whether the last command had a time.
     is_timed: bool,
+    pub(super) members: FormerMembers,
     /// A data directory. It is the last field, so that its files are closed before it is removed.
     pub(super) folder: TempDir,
 }
@@ -94,7 +96,7 @@ impl<'a> Restorer<'a> {
         let period = target.period(catalog).context("the backup does not have that moment")?;
         let forked = catalog.is_forked.then(|| super::list::FORKED.to_owned());
         for problem in catalog.problems().iter().map(Problem::to_string).chain(forked) {
-            print_error(&format!("Warning: {problem}"));
+            warn(&problem);
         }
         let mut restoration = self.import_before(period.from, target.resolve(catalog))?;
         self.advance(&mut restoration, target.resolve(catalog), period.to, &mut |_| Ok(()))?;
@@ -112,7 +114,7 @@ impl<'a> Restorer<'a> {
         for &snapshot in snapshots.filter(|it| **it > first && target.follows(**it)) {
             match self.import(snapshot) {
                 Err(error) if error.is::<BadFile>() => {
-                    print_error(&format!("Warning: {error}; trying an older snapshot"))
+                    warn(&format!("{error}; trying an older snapshot"))
                 }
                 imported => return imported,
             }
@@ -125,6 +127,7 @@ impl<'a> Restorer<'a> {
         let folder = restore_folder(self.scratch)?;
         let path = self.fetch(position, folder.path())?;
         let database = snapshot_file::open(&path.to_string_lossy())?;
+        let members = FormerMembers::of(&database)?;
         let (disk, mut progress) =
             (Arc::new(NativeDisk::open(folder.path(), true)?), Progress::new());
         let mut report = |bytes| progress.add("importing the snapshot", bytes, database.size());
@@ -137,7 +140,7 @@ impl<'a> Restorer<'a> {
             let name = self.catalog.snapshot_name(position);
             return Err(self.unreadable(&name, anyhow!("it has another revision than its name")));
         }
-        Ok(Restoration { replay, position, is_timed: position.unix_millis != 0, folder })
+        Ok(Restoration { replay, position, is_timed: position.unix_millis != 0, members, folder })
     }
 
     /// Checks a snapshot, and returns its path. One that is remote or encoded goes to `folder`,
@@ -249,6 +252,7 @@ impl<'a> Restorer<'a> {
             }
             let (id, unix_millis) = (command.id, at.unix_millis.max(command.unix_millis));
             state.is_timed = command.unix_millis != 0;
+            state.members.apply(&command);
             state.replay.apply(index, command)?;
             let revision = state.replay.store().current_revision();
             state.position = Position { index, command: id, revision, unix_millis };

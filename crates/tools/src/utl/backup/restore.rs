@@ -6,6 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{self, Path};
 
 use anyhow::{Context, Result, bail, ensure};
+use coracle_backup::succession::raised_revision;
 use coracle_core::backend::Backend;
 use coracle_core::snapshot::{Export, NewCluster, Piece};
 use coracle_ctl::args::Parsed;
@@ -16,10 +17,6 @@ use super::{Backup, Progress, Target};
 use crate::utl::data_dir::{rename, write_file};
 use crate::utl::restore::{any_cluster, cluster, new_folders};
 use crate::utl::{DataDir, Failure};
-
-/// The revision is raised by at least this much above all that are backed up, because clients may
-/// have seen later ones. It is rounded up to a multiple, so that all members get the same.
-const MARGIN: i64 = 1_000_000_000;
 
 pub(in crate::utl) fn restore(parsed: &Parsed) -> Result<String, Failure> {
     let target = Target::of(parsed).map_err(Failure::arguments)?;
@@ -109,7 +106,7 @@ fn restore_in(
         Restorer::new(backup, catalog, cluster, scratch).restore(target)?;
     let revision = match parsed.int64("new-revision") {
         _ if parsed.is_on("keep-revisions") => None,
-        0 => Some((backup.highest_revision / MARGIN + 2).saturating_mul(MARGIN)),
+        0 => Some(raised_revision(backup.highest_revision)),
         given if (position.revision + 1..i64::MAX / 2).contains(&given) => Some(given),
         _ => bail!("--new-revision must be above {} and below 2^62", position.revision),
     };

@@ -36,7 +36,7 @@ struct Record {
 }
 
 /// The member in `json`, and whether the record promotes it.
-pub(super) fn parse(json: &[u8]) -> Option<(Member, bool)> {
+pub(in crate::utl) fn parse(json: &[u8]) -> Option<(Member, bool)> {
     let Record { id, peer_urls, name, client_urls, is_learner, is_promote } =
         serde_json::from_slice(json).ok()?;
     let (peer_ur_ls, client_ur_ls) =

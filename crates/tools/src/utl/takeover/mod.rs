@@ -13,7 +13,7 @@
 mod database;
 mod leftovers;
 mod log;
-mod members;
+pub(super) mod members;
 mod requests;
 mod state;
 mod trial;

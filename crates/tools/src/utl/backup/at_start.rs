@@ -1,0 +1,170 @@
+//! Restores the end of a backup for a member with `--start-from-backup`.
+//!
+//! The state is prepared in the folder [`STAGING`] beside the member's database. One rename to
+//! [`READY`] commits it. After a kill, [`finish_restore`] removes the first folder, and moves the
+//! files of the second into place.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, bail, ensure};
+use coracle_backup::catalog::Catalog;
+use coracle_backup::destination::{Address, Patient};
+use coracle_backup::encoding::Identity;
+use coracle_backup::format::{History, Position};
+use coracle_backup::succession::{heads, raised_revision};
+use coracle_core::api::etcdserverpb::Member;
+use coracle_core::snapshot::NewCluster;
+use tempfile::TempDir;
+
+use super::progress::{Terminal, report_to_log};
+use super::restoration::{Restoration, Restorer};
+use super::{Backup, Target, list};
+use crate::utl::data_dir::{DataDir, rename};
+
+const STAGING: &str = "from-backup.tmp";
+const READY: &str = "from-backup.ready";
+/// A file by which the operator says that a folder without a backup is the right one.
+const MOUNTED: &str = "mounted";
+
+/// A backup, reduced to the one history that no other continues.
+pub struct BackupEnd(Backup);
+
+impl BackupEnd {
+    /// `None` only if the destination certainly has no backup.
+    pub fn find(address: &Address) -> Result<Option<BackupEnd>> {
+        report_to_log();
+        let destination = Patient::new(address.open(&[])?, Arc::new(Terminal));
+        // This comes before the listing, because a mount may arrive in between.
+        let mounted = match address {
+            Address::Folder(folder) => check_mounted(folder),
+            Address::S3 { .. } => Ok(()),
+        };
+        let mut all = Catalog::every(&destination)?;
+        all.retain(|catalog| catalog.has_data() || !catalog.damaged_ends.is_empty());
+        if all.is_empty() {
+            return mounted.map(|()| None);
+        }
+        let revisions = all.iter().filter_map(Catalog::newest).map(|newest| newest.revision);
+        let highest_revision = revisions.max().unwrap_or(0);
+        let newest = Vec::from_iter(heads(&all).map(|catalog| catalog.history));
+        all.retain(|catalog| newest.contains(&catalog.history));
+        match &all[..] {
+            [only] => ensure!(!only.is_forked, "{}; restore it by hand", list::FORKED),
+            _ => bail!(
+                "{destination} has several histories, and none continues the others; move the \
+                 folders of the wrong ones away:\n{}",
+                list::describe_all(&all)
+            ),
+        }
+        Ok(Some(BackupEnd(Backup { destination, identity: None, catalogs: all, highest_revision })))
+    }
+
+    fn catalog(&self) -> &Catalog {
+        &self.0.catalogs[0]
+    }
+
+    /// The cluster that has written the history; 0 if its end marker is lost.
+    pub fn cluster_id(&self) -> u64 {
+        self.catalog().end.as_ref().map_or(0, |end| end.cluster_id)
+    }
+
+    /// Restores into a temporary folder of `dir`. `identity` is the file with the private key.
+    /// `token` must be random: it gives each restore another cluster ID.
+    pub fn stage(
+        mut self,
+        identity: &str,
+        cluster: &NewCluster,
+        dir: &DataDir,
+        token: u64,
+    ) -> Result<StagedRestore> {
+        if self.catalog().layers.is_encrypted {
+            let keys = list::public_keys(self.catalog()).join(", ");
+            let advice = format!("it is encrypted to {keys}; give that key with --backup-identity");
+            ensure!(!identity.is_empty(), advice);
+            self.0.identity = Some(Identity::read(identity).context(advice.clone())?);
+            ensure!(self.0.check_key(self.catalog()).is_ok(), advice);
+        }
+        let catalog = self.0.choose(Target::End)?;
+        let history = catalog.history;
+        tracing::info!(%history, "all members are empty; reading the backup");
+        let scratch = dir.snap.join(STAGING);
+        fs::create_dir_all(&scratch)?;
+        let Restoration { replay, position, members, folder, .. } =
+            Restorer::new(&self.0, catalog, cluster, &scratch).restore(Target::End)?;
+        let revision = raised_revision(self.0.highest_revision);
+        let term = catalog.end.as_ref().map_or(0, |end| end.term);
+        replay.finish(token, Some(revision), term)?.close()?;
+        let members = members.started();
+        Ok(StagedRestore { dir: dir.clone(), folder, history, position, revision, members })
+    }
+}
+
+/// A restored state that is removed unless it is committed.
+pub struct StagedRestore {
+    dir: DataDir,
+    folder: TempDir,
+    history: History,
+    position: Position,
+    revision: i64,
+    members: Vec<Member>,
+}
+
+impl StagedRestore {
+    /// The members of the backed-up cluster that may have data.
+    pub fn former_members(&self) -> Vec<Member> {
+        self.members.clone()
+    }
+
+    /// Whether the backup still ends with this state.
+    pub fn is_of(&self, end: &BackupEnd) -> bool {
+        end.catalog().history == self.history
+            && end.catalog().newest().is_some_and(|newest| newest.index == self.position.index)
+    }
+
+    pub fn commit(self) -> io::Result<()> {
+        rename(self.folder.path(), &self.dir.snap.join(READY))?;
+        tracing::warn!(history = %self.history, end = %self.position, new_revision = self.revision,
+            "restored the end of the backup; writes after it are lost");
+        finish_restore(&self.dir)
+    }
+}
+
+/// Completes a committed restore, and removes what any other one has left.
+pub fn finish_restore(dir: &DataDir) -> io::Result<()> {
+    // By their names, the mark of a complete database would come before its large values.
+    let mut paths = DataDir::new(&dir.snap.join(READY), None).own_files()?;
+    paths.sort_by_key(|path| path.extension().is_some());
+    for path in paths {
+        rename(&path, &dir.snap.join(path.file_name().unwrap_or_default()))?;
+    }
+    [READY, STAGING].iter().try_for_each(|name| match fs::remove_dir_all(dir.snap.join(name)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    })
+}
+
+/// While a disk is not mounted, its path is missing or leads to an empty folder on another disk.
+fn check_mounted(folder: &Path) -> Result<()> {
+    ensure!(
+        folder.join(MOUNTED).exists() || is_mount_point(folder),
+        "{0} has no backup, but may not be mounted. If this is the cluster's first start, create \
+         the folder and the empty file {0}/{MOUNTED}",
+        folder.display()
+    );
+    Ok(())
+}
+
+#[cfg(target_os = "linux")]
+fn is_mount_point(folder: &Path) -> bool {
+    use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+    let status = statx(CWD, folder, AtFlags::empty(), StatxFlags::empty());
+    status.is_ok_and(|status| status.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn is_mount_point(_: &Path) -> bool {
+    false
+}
