@@ -13,9 +13,13 @@
 //! while clients are still served.
 
 mod former_peers;
+mod join;
 mod peer_ports;
 mod repair;
+mod root_user;
+mod standby;
 mod takeover;
+mod waiting;
 
 use std::convert::Infallible;
 use std::future::{pending, ready};
@@ -82,6 +86,8 @@ pub enum ServeError {
     /// etcd's text.
     #[error("error setting up initial cluster: {0}")]
     InitialCluster(String),
+    #[error("cannot join the cluster: {0}")]
+    Join(String),
     #[error(transparent)]
     Discovery(#[from] DiscoveryError),
     #[error("{0}")]
@@ -154,7 +160,10 @@ impl Server {
         let limits = limits.map_err(ServeError::Limits)?.map(Arc::new);
         let disk = open_disk(&config)?;
         let was_etcd = takeover::run(&config, &disk).await?;
-        let is_new = find_cluster_if_new(&mut config, &disk).await?;
+        let is_new = match config.join.clone() {
+            Some(join) => Box::pin(join::find_place(&mut config, &join, &disk)).await?,
+            None => find_cluster_if_new(&mut config, &disk).await?,
+        };
         let server = Server::start_or_repair(
             Restart { config, disk, journal: Arc::default(), limits },
             is_new,
@@ -172,6 +181,7 @@ impl Server {
         let mut restart = self.restart.clone();
         // The cluster may have new members by now.
         restart.config.node.force_new_cluster = false;
+        restart.config.node.joined_cluster = None;
         if !self.stop_in_time().await {
             return Err(ServeError::StillWriting);
         }
@@ -179,12 +189,19 @@ impl Server {
     }
 
     async fn start_or_repair(restart: Restart, is_new: bool) -> Result<Server, ServeError> {
-        loop {
+        let server = loop {
             match Server::start_once(restart.clone(), is_new).await {
                 Err(ServeError::Node(error)) if repair::run(&error, &restart).await? => {}
-                started => return started,
+                started => break started?,
+            }
+        };
+        if let Some(join) = &restart.config.join {
+            tokio::select! {
+                () = Box::pin(join::promote(&server, join)) => {}
+                _ = server.stopped() => {}
             }
         }
+        Ok(server)
     }
 
     async fn start_once(restart: Restart, is_new: bool) -> Result<Server, ServeError> {
@@ -195,7 +212,7 @@ impl Server {
         let destination = backup::destination(&config).map_err(ServeError::Backup)?;
         let max_message_bytes = config.node.max_request_bytes + GRPC_OVERHEAD_BYTES;
         let max_concurrent_streams = config.max_concurrent_streams;
-        let (clients, monitoring) = listen_for_clients(&config, &security, max_message_bytes)?;
+        let (clients, monitoring) = listen_for_clients(&config, &security)?;
         let listeners = listen_for_peers(&config, &security)?;
         let reporter = Arc::new(Reporter::new(
             &config,
@@ -207,7 +224,6 @@ impl Server {
         let peers = Peers { listeners, dial, turn_away: is_new, reporter: reporter.clone() };
 
         let threads = config.front_threads;
-        let wait_cluster_ready = config.wait_cluster_ready;
         let served = Served::of(&config);
         let reflection = config.grpc_reflection;
         let (http, gates) = (config.http.clone(), config.gates.clone());
@@ -243,16 +259,7 @@ impl Server {
             console.map(|settings| Console::new(settings, member.clone(), reporter.clone()));
         let services = Arc::new(Services { router, pages, member: member.clone(), reporter });
         let monitoring = Front::start(monitoring, 1, &services)?;
-        let ready = async {
-            tokio::select! {
-                () = member.published() => {}
-                _ = member.stopped() => {}
-            }
-        };
-        if timeout(wait_cluster_ready, ready).await.is_err() {
-            // etcd's text, which process supervisors wait for.
-            tracing::warn!("startEtcd: timed out waiting for the ready notification");
-        }
+        wait_until_ready(&config, &member, &node.handle).await?;
         let checked = services.clone();
         node.handle.spawn(async move { checked.pages.check_health().await }.boxed());
         let clients = Front::start(clients, threads, &services)?;
@@ -302,6 +309,24 @@ impl Server {
     }
 }
 
+/// Returns when the member may serve clients, or has stopped.
+async fn wait_until_ready(config: &Config, member: &Arc<Member>, node: &Handle) -> io::Result<()> {
+    let ready = async {
+        if timeout(config.wait_cluster_ready, member.published()).await.is_err() {
+            // etcd's text, which process supervisors wait for.
+            tracing::warn!("startEtcd: timed out waiting for the ready notification");
+        }
+        if let Some(password) = config.root_password.clone() {
+            node.spawn(root_user::ensure(member.clone(), password).boxed()).await?;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        ready = ready => ready,
+        _ = member.stopped() => Ok(()),
+    }
+}
+
 fn listen_for_peers(config: &Config, security: &Security) -> Result<Vec<PeerSocket>, ServeError> {
     let options = SocketOptions { reuse_port: config.socket_reuse_port };
     let bind = |url| Ok((listen(url, options)?, acceptor(url, security.peers.as_ref())?));
@@ -312,23 +337,8 @@ fn listen_for_peers(config: &Config, security: &Security) -> Result<Vec<PeerSock
 fn listen_for_clients(
     config: &Config,
     security: &Security,
-    max_message_bytes: usize,
 ) -> Result<(Vec<Bound>, Vec<Bound>), ServeError> {
-    let options = SocketOptions { reuse_port: config.socket_reuse_port };
-    let listen = |urls: &[Url], grpc, http| {
-        let Config { max_concurrent_streams, keepalive, .. } = *config;
-        let (tls, plain) = (security.clients.clone(), false);
-        let settings = Settings {
-            tls,
-            plain,
-            grpc,
-            http,
-            max_message_bytes,
-            max_concurrent_streams,
-            keepalive,
-        };
-        listen_all(urls, &settings, options)
-    };
+    let listen = |urls: &[Url], grpc, http| listen_as(config, security, urls, grpc, http);
     let http =
         if config.listen_client_http_urls.is_empty() { Plain::Client } else { Plain::Nothing };
     let mut clients = listen(&config.listen_client_urls, true, http)?;
@@ -336,6 +346,30 @@ fn listen_for_clients(
     let mut monitoring = listen(&config.listen_metrics_urls, false, Plain::Metrics)?;
     monitoring.extend(listen(&config.listen_console_urls, false, Plain::Console)?);
     Ok((clients, monitoring))
+}
+
+/// Fails if the member could not listen for clients.
+fn check_client_ports(config: &Config) -> Result<(), ServeError> {
+    listen_for_clients(config, &Security::new(config).map_err(ServeError::Tls)?).map(drop)
+}
+
+fn listen_as(
+    config: &Config,
+    security: &Security,
+    urls: &[Url],
+    grpc: bool,
+    http: Plain,
+) -> Result<Vec<Bound>, ServeError> {
+    let settings = Settings {
+        tls: security.clients.clone(),
+        plain: false,
+        grpc,
+        http,
+        max_message_bytes: config.node.max_request_bytes + GRPC_OVERHEAD_BYTES,
+        max_concurrent_streams: config.max_concurrent_streams,
+        keepalive: config.keepalive,
+    };
+    listen_all(urls, &settings, SocketOptions { reuse_port: config.socket_reuse_port })
 }
 
 /// `0.0.0.0` comes last, because it takes its port on all IPv6 addresses if it can.
@@ -626,6 +660,7 @@ fn serve_peers(
             handshakes,
             traffic,
             reverse: reverse.clone(),
+            last_caller: Default::default(),
             stopping,
         };
         tokio::spawn(peers.serve(listener).boxed());

@@ -16,7 +16,7 @@ use super::cluster::{
 use super::log::log_config;
 use super::settings::{Config, HttpConfig, KeepaliveConfig, TlsConfig, TracingConfig, Warning};
 use super::sources::Values;
-use super::{auth, memory};
+use super::{auth, join, memory};
 
 /// Longest election timeout, in milliseconds (etcd: `maxElectionMs`).
 const MAX_ELECTION_MS: u64 = 50_000;
@@ -80,6 +80,8 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
         backup_encoding: super::backup::encoding(&values)?,
         activity_history: values.boolean("activity-history"),
         initial_cluster_fault,
+        join: join::read(&values, &node)?,
+        root_password: join::root_password(&values)?,
         former_peers_wait: values.duration("former-peers-wait"),
         data_dir: data_dir.into(),
         limits_file: Some(values.text("limits-file"))
@@ -94,15 +96,7 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
         keepalive: keepalive_config(&values),
         socket_reuse_port: values.boolean("socket-reuse-port"),
         tls: tls_config(&values)?,
-        http: HttpConfig {
-            cors: values.list("cors"),
-            host_whitelist: values.list("host-whitelist"),
-            enable_grpc_gateway: values.boolean("enable-grpc-gateway"),
-            gateway_error_key: values.boolean("gateway-error-key"),
-            extensive_metrics: values.get("metrics") == "extensive",
-            // As in etcd, debug logs also enable these pages.
-            pprof: values.boolean("enable-pprof") || log.level == tracing::Level::DEBUG,
-        },
+        http: http_config(&values, log.level),
         grpc_reflection: values.boolean("enable-grpc-reflection"),
         auth: auth::read(&mut values)?,
         discovery: discovery_config(&values)?,
@@ -117,6 +111,18 @@ pub(super) fn build(mut values: Values) -> Result<Config, String> {
         warnings: std::mem::take(&mut values.warnings),
         node,
     })
+}
+
+fn http_config(values: &Values, log_level: tracing::Level) -> HttpConfig {
+    HttpConfig {
+        cors: values.list("cors"),
+        host_whitelist: values.list("host-whitelist"),
+        enable_grpc_gateway: values.boolean("enable-grpc-gateway"),
+        gateway_error_key: values.boolean("gateway-error-key"),
+        extensive_metrics: values.get("metrics") == "extensive",
+        // As in etcd, debug logs also enable these pages.
+        pprof: values.boolean("enable-pprof") || log_level == tracing::Level::DEBUG,
+    }
 }
 
 fn keepalive_config(values: &Values) -> KeepaliveConfig {

@@ -13,6 +13,7 @@ mod flags;
 mod gate_table;
 pub mod gates;
 mod getters;
+mod join;
 mod log;
 mod memory;
 mod outline;
@@ -25,6 +26,7 @@ mod tests;
 mod yaml;
 
 pub use self::auth::{AuthConfig, JwtConfig, TokenConfig};
+pub use self::join::JoinConfig;
 pub use self::outline::outline;
 pub(crate) use self::settings::HttpConfig;
 pub use self::settings::{Config, TracingConfig, Warning};

@@ -11,6 +11,7 @@ use coracle_net::urls::Url;
 
 use super::auth::AuthConfig;
 use super::gates::FeatureGates;
+use super::join::JoinConfig;
 
 /// The configuration of a server.
 #[derive(Clone, Debug)]
@@ -20,6 +21,9 @@ pub struct Config {
     pub initial_cluster_fault: Option<String>,
     /// `--former-peers-wait`
     pub former_peers_wait: Duration,
+    pub join: Option<JoinConfig>,
+    /// The content of `--root-password-file`.
+    pub root_password: Option<String>,
     pub data_dir: PathBuf,
     /// The folder for the log, if `--wal-dir` sets one.
     pub wal_dir: Option<PathBuf>,

@@ -43,7 +43,8 @@ pub(super) fn vars(info: &NodeInfo) -> Response<Bytes> {
 fn without_passwords(arguments: impl Iterator<Item = String>) -> Vec<String> {
     const HIDDEN: &str = "***";
     let is_flag = |text: &str| {
-        matches!(text.trim_start_matches('-'), "discovery-password" | "discovery-user")
+        ["discovery-password", "discovery-user", "join-password", "join-user"]
+            .contains(&text.trim_start_matches('-'))
     };
     let mut follows_flag = false;
     let hide = |argument: String| {

@@ -11,9 +11,10 @@ use futures_util::future::join_all;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
+use super::standby::Standby;
 use super::{PeerSocket, ServeError, listen_for_peers};
 use crate::config::Config;
-use crate::platform::{Handshakes, Identity, PeerListener, TcpTransport};
+use crate::platform::{Handshakes, Identity, LastCaller, PeerListener, TcpTransport};
 use crate::security::Security;
 
 /// Answers peers in place of the node.
@@ -26,12 +27,15 @@ pub(super) struct PeerPorts {
     listeners: Vec<PeerSocket>,
     handshakes: Handshakes,
     pub(super) transport: Arc<TcpTransport>,
+    pub(super) last_caller: LastCaller,
+    _probes: Standby,
 }
 
 impl PeerPorts {
     pub(super) fn bind(config: &Config) -> Result<PeerPorts, ServeError> {
         let security = Security::new(config).map_err(ServeError::Tls)?;
         let (listeners, handshakes) = (listen_for_peers(config, &security)?, Handshakes::start()?);
+        let _probes = Standby::start(config, &security)?;
         let transport = TcpTransport::new(
             Handle::current(),
             handshakes.clone(),
@@ -39,12 +43,18 @@ impl PeerPorts {
             config.local_address(),
             config.node.election_timeout,
         );
-        Ok(PeerPorts { listeners, handshakes, transport: Arc::new(transport) })
+        Ok(PeerPorts {
+            listeners,
+            handshakes,
+            transport: Arc::new(transport),
+            last_caller: LastCaller::default(),
+            _probes,
+        })
     }
 
     /// Serves peers until `work` ends, and then closes the ports.
     pub(super) async fn serve_during<T>(
-        self,
+        mut self,
         MemberIdentity { cluster_id, member_id }: MemberIdentity,
         protocol: u32,
         responder: Arc<dyn Responder>,
@@ -59,14 +69,14 @@ impl PeerPorts {
     }
 
     fn serve(
-        self,
+        &mut self,
         identity: Identity,
         protocol: u32,
         responder: &Arc<dyn Responder>,
         stopping: &CancellationToken,
-    ) -> Result<impl Future<Output = Vec<()>>, ServeError> {
+    ) -> Result<impl Future<Output = Vec<()>> + use<>, ServeError> {
         let mut serving = Vec::new();
-        for (listener, tls) in self.listeners {
+        for (listener, tls) in self.listeners.drain(..) {
             let (asked, known) = (responder.clone(), responder.clone());
             let peers = PeerListener {
                 identity,
@@ -78,6 +88,7 @@ impl PeerPorts {
                 handshakes: self.handshakes.clone(),
                 traffic: self.transport.traffic().clone(),
                 reverse: self.transport.reverse().clone(),
+                last_caller: self.last_caller.clone(),
                 stopping: stopping.clone(),
             };
             serving.push(peers.serve(listener.into_async()?).boxed());

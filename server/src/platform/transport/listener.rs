@@ -24,8 +24,8 @@ use super::page;
 use super::status::Ends;
 use super::traffic::{PeerTraffic, Traffic};
 use super::{
-    HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, Handshakes, Identity, MAX_IN_FLIGHT, Reverse, STRANGER_IDLE,
-    check_hello, hello, is_foreign, prepare, release_of,
+    HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, Handshakes, Identity, LastCaller, MAX_IN_FLIGHT, Reverse,
+    STRANGER_IDLE, check_hello, hello, is_foreign, prepare, release_of,
 };
 use crate::front::io::{Socket, flushing};
 use crate::front::report_rejected;
@@ -49,6 +49,8 @@ pub(crate) struct PeerListener<H, K, V, P> {
     pub(crate) handshakes: Handshakes,
     pub(crate) traffic: Traffic,
     pub(crate) reverse: Reverse,
+    /// Used only while `identity` is zero.
+    pub(crate) last_caller: LastCaller,
     pub(crate) stopping: CancellationToken,
 }
 
@@ -239,6 +241,11 @@ where
             return Err(frame::invalid("no Hello".to_owned()));
         }
         let theirs = frame::decode::<Hello>(frame.payload)?;
+        if self.identity.cluster_id == 0 && theirs.cluster_id != 0 {
+            // Without a greeting, the caller takes its former peer for ended, which is true.
+            self.last_caller.note(theirs);
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
         let ours = hello(Some(self.identity), theirs.from, (self.protocol)());
         // Sent even if the peer is refused, because it tells the peer why.
         socket.push(&frame::encode(0, Kind::Hello, &ours).unwrap_or_default());

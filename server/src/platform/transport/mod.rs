@@ -25,6 +25,7 @@
 mod calls;
 mod frame;
 mod handshakes;
+mod last_caller;
 mod listener;
 mod nameless;
 mod page;
@@ -62,6 +63,7 @@ use tokio_util::io::InspectReader;
 
 use self::frame::FrameReader;
 pub(crate) use self::handshakes::Handshakes;
+pub(crate) use self::last_caller::LastCaller;
 pub(crate) use self::listener::PeerListener;
 use self::peer::{Dialler, Peer};
 use self::presence::OnEnded;

@@ -68,6 +68,7 @@ fn serve_reversed(
     stopping: CancellationToken,
 ) {
     let peers = PeerListener {
+        last_caller: Default::default(),
         identity: Identity { cluster_id: CLUSTER, member_id: 2 },
         handle: answer,
         knows: |id| id == 1,

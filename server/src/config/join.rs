@@ -1,0 +1,114 @@
+//! Reads `--join`, `--start-from-backup`, and the flags that belong to them.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use coracle_core::limits::MAX_PASSWORD_BYTES;
+use coracle_core::node::NodeConfig;
+use coracle_ctl::environment::{Connection, Credentials, Tls};
+
+use super::sources::Values;
+
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How a member without data finds its cluster.
+#[derive(Clone, Debug)]
+pub struct JoinConfig {
+    /// The endpoints are those of `--join`. A single member that starts from a backup needs none.
+    pub connection: Connection,
+    /// Whether this member is one of those that may begin the cluster.
+    pub is_founder: bool,
+    pub starts_from_backup: bool,
+    /// The file with the backup's private key, or empty.
+    pub backup_identity: String,
+}
+
+/// `None` without `--join` and `--start-from-backup`.
+pub(super) fn read(values: &Values, node: &NodeConfig) -> Result<Option<JoinConfig>, String> {
+    let endpoints = values.advertisable("join").map_err(|(_, error)| {
+        format!("--join takes client URLs, such as https://10.0.0.1:2379 ({error})")
+    })?;
+    // A script whose variable is unset must not begin a cluster of its own.
+    if endpoints.is_empty() && values.is_given("join") {
+        return Err("--join is empty; give a client URL, or leave the flag out".to_owned());
+    }
+    let starts_from_backup = values.boolean("start-from-backup");
+    if endpoints.is_empty() && !starts_from_backup {
+        return Ok(None);
+    }
+    if starts_from_backup && values.get("backup-to").is_empty() {
+        return Err("--start-from-backup needs --backup-to".to_owned());
+    }
+    if !values.is_default("discovery-srv") || !values.is_default("discovery-endpoints") {
+        return Err("--join and --start-from-backup do not work with discovery; name the first \
+                    members in --initial-cluster"
+            .to_owned());
+    }
+    let names = BTreeSet::from_iter(node.initial_cluster.iter().map(|(name, _)| name));
+    let is_listed = names.contains(&node.name);
+    if endpoints.is_empty() && (names.len() > 1 || !is_listed) {
+        return Err(
+            "with several members, --start-from-backup needs --join and their client URLs, \
+                    so that a member which alone has lost its disk returns to the others"
+                .to_owned(),
+        );
+    }
+    Ok(Some(JoinConfig {
+        is_founder: is_listed && (endpoints.is_empty() || !values.is_default("initial-cluster")),
+        starts_from_backup,
+        backup_identity: values.text("backup-identity"),
+        connection: Connection {
+            endpoints,
+            dial_timeout: DIAL_TIMEOUT,
+            keepalive_time: DIAL_TIMEOUT,
+            keepalive_timeout: DIAL_TIMEOUT,
+            max_request_bytes: 0,
+            max_receive_bytes: 0,
+            tls: tls(values)?,
+            credentials: credentials(values)?,
+        },
+    }))
+}
+
+fn tls(values: &Values) -> Result<Tls, String> {
+    if values.is_default("join-cert") != values.is_default("join-key") {
+        return Err("give both --join-cert and --join-key".to_owned());
+    }
+    let first = |names: &[&str]| names.iter().map(|it| values.text(it)).find(|it| !it.is_empty());
+    Ok(Tls {
+        certificate: first(&["join-cert", "client-cert-file", "cert-file"]),
+        key: first(&["join-key", "client-key-file", "key-file"]),
+        trusted_ca: first(&["join-cacert", "trusted-ca-file"]),
+        ..Tls::default()
+    })
+}
+
+fn credentials(values: &Values) -> Result<Option<Credentials>, String> {
+    let user = |name: &str, password: &str| Credentials::User(name.into(), password.into());
+    match (values.get("join-user"), values.get("join-password")) {
+        ("", "") => Ok(root_password(values)?.map(|password| user("root", &password))),
+        ("", _) => Err("--join-password needs --join-user".to_owned()),
+        (both, "") => match both.split_once(':') {
+            Some((name, password)) => Ok(Some(user(name, password))),
+            None => Err("--join-user needs --join-password, or the form NAME:PASSWORD".to_owned()),
+        },
+        (name, password) => Ok(Some(user(name, password))),
+    }
+}
+
+/// The content of `--root-password-file`, without the marks that editors add around a line.
+pub(super) fn root_password(values: &Values) -> Result<Option<String>, String> {
+    let path = values.get("root-password-file");
+    if path.is_empty() {
+        return Ok(None);
+    }
+    let text = std::fs::read_to_string(path)
+        .map_err(|error| format!("cannot read --root-password-file={path}: {error}"))?;
+    let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+    if password.is_empty() || password.contains('\n') || password.len() > MAX_PASSWORD_BYTES {
+        return Err(format!(
+            "--root-password-file={path} must have one line of 1 to {MAX_PASSWORD_BYTES} bytes"
+        ));
+    }
+    Ok(Some(password.to_owned()))
+}
