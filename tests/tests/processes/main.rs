@@ -25,6 +25,7 @@ mod gateway;
 mod healing;
 mod http2;
 mod inspect;
+mod joining;
 mod large_data;
 mod limits;
 mod lock_and_election;

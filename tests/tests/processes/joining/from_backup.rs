@@ -1,0 +1,140 @@
+//! All disks are lost, and the members start with their usual command lines.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use coracle_tests::cluster::http_get;
+use coracle_tests::wait::eventually;
+use serde_json::Value;
+
+use super::machines::Machines;
+
+pub(super) const BACKUP: &str = "--backup-to=$D/backup --backup-max-lag=1s --start-from-backup";
+const PUBLIC_KEY: &str = "age1yudcqka49klralwygfhl93glsktzwtm57u4hzt5l79am0mjked5q4d7p87";
+
+pub(super) fn mount(machines: &Machines) -> Result<()> {
+    fs::create_dir(machines.path("backup"))?;
+    Ok(fs::write(machines.path("backup/mounted"), "")?)
+}
+
+/// Puts `key`, and waits until the backup has it. Returns its revision.
+pub(super) fn put_and_back_up(machines: &Machines, key: &str) -> Result<f64> {
+    let put: Value = serde_json::from_str(&machines.ctl(&format!("put {key} 1 -w=json"))?)?;
+    let revision = put["header"]["revision"].as_f64().context("a revision")?;
+    eventually("the backup", || {
+        let page = http_get(&machines.members[0].health_address, "/metrics")?;
+        let saved = page.lines().find_map(|line| line.strip_prefix("coracle_backup_revision "));
+        Ok(saved.context("the metric")?.parse::<f64>()? >= revision)
+    })?;
+    Ok(revision)
+}
+
+/// One member that has backed up the key `a`, and has then lost its disk.
+fn after_a_loss(flags: &str) -> Result<Machines> {
+    let mut machines = Machines::new(1, 1, &format!("{BACKUP} {flags}"))?;
+    machines.members[0].flags.retain(|flag| !flag.starts_with("--join"));
+    mount(&machines)?;
+    machines.start(&[0])?;
+    machines.expect_voters(&[0])?;
+    put_and_back_up(&machines, "first")?;
+    put_and_back_up(&machines, "a")?;
+    machines.destroy(&[0])?;
+    Ok(machines)
+}
+
+fn expect_restored(machines: &mut Machines) -> Result<()> {
+    machines.expect_voters(&[0])?;
+    ensure!(machines.ctl("get a")? == "a\n1\n");
+    Ok(())
+}
+
+fn histories(backup: &Path) -> Result<Vec<std::path::PathBuf>> {
+    Ok(fs::read_dir(backup)?.flatten().map(|it| it.path()).filter(|it| it.is_dir()).collect())
+}
+
+#[test]
+fn a_grown_cluster_comes_back_twice_once_all_its_members_are_empty() -> Result<()> {
+    let all = [0, 1, 2, 3];
+    let mut machines = Machines::new(4, 3, &format!("{BACKUP} --former-peers-wait=0s"))?;
+    mount(&machines)?;
+    machines.start(&all)?;
+    machines.expect_voters(&all)?;
+    let mut former_revision = -1e9;
+    for key in ["a", "b"] {
+        let revision = put_and_back_up(&machines, key)?;
+        ensure!(revision > former_revision + 1e9);
+        former_revision = revision;
+        machines.destroy(&all)?;
+        machines.start(&all[..3])?;
+        machines.expect_waiting(0, "may have newer data: n3")?;
+        machines.members[0].kill();
+        machines.start(&[0, 3])?;
+        machines.expect_voters(&all)?;
+    }
+    ensure!(machines.ctl("get a c")? == "a\n1\nb\n1\n");
+    ensure!(machines.members.iter().all(|member| !member.log().contains("an earlier backup")));
+    Ok(())
+}
+
+#[test]
+fn a_member_waits_for_its_mount_for_an_intact_log_and_for_the_key() -> Result<()> {
+    let flags = format!("--backup-encrypt-to={PUBLIC_KEY} --backup-identity=$D/age.key");
+    let mut machines = after_a_loss(&flags)?;
+    let backup = machines.path("backup");
+    let logs = histories(&backup)?[0].join("log");
+    fs::rename(&logs, machines.path("logs"))?;
+    fs::rename(&backup, machines.path("unmounted"))?;
+    fs::create_dir(&backup)?;
+    machines.start(&[0])?;
+    machines.expect_waiting(0, "may not be mounted")?;
+    fs::rename(machines.path("unmounted"), &backup)?;
+    machines.expect_waiting(0, "give that key with --backup-identity")?;
+    fs::copy("data/backups/format-2.key", machines.path("age.key"))?;
+    machines.expect_waiting(0, "cannot restore the end")?;
+    fs::rename(machines.path("logs"), &logs)?;
+    expect_restored(&mut machines)
+}
+
+#[test]
+fn without_the_flag_a_cluster_warns_and_its_backup_does_not_replace_the_earlier_one() -> Result<()>
+{
+    let mut machines = after_a_loss("")?;
+    let earlier = histories(&machines.path("backup"))?;
+    machines.members[0].flags.push("--start-from-backup=false".to_owned());
+    machines.start(&[0])?;
+    machines.expect_voters(&[0])?;
+    ensure!(machines.ctl("get a")?.is_empty());
+    put_and_back_up(&machines, "b")?;
+    machines.members[0].stop()?;
+    machines.start(&[0])?;
+    machines.wait_for_any(0, &["the destination has an earlier backup"])?;
+    let report = String::from_utf8(machines.admin().command("diagnose")?.output()?.stdout)?;
+    ensure!(report.contains("without the data of an earlier backup"), "{report}");
+
+    machines.destroy(&[0])?;
+    machines.members[0].flags.pop();
+    machines.start(&[0])?;
+    machines.expect_waiting(0, "none continues the others")?;
+    for history in histories(&machines.path("backup"))?.iter().filter(|it| !earlier.contains(it)) {
+        fs::rename(history, machines.path("wrong"))?;
+    }
+    expect_restored(&mut machines)
+}
+
+#[test]
+fn the_history_after_a_change_of_flags_is_the_one_that_is_restored() -> Result<()> {
+    let mut machines = after_a_loss("")?;
+    machines.start(&[0])?;
+    expect_restored(&mut machines)?;
+    put_and_back_up(&machines, "b")?;
+    machines.members[0].stop()?;
+    machines.members[0].flags.push("--backup-compress".to_owned());
+    machines.start(&[0])?;
+    put_and_back_up(&machines, "c")?;
+    ensure!(histories(&machines.path("backup"))?.len() == 3);
+    machines.destroy(&[0])?;
+    machines.start(&[0])?;
+    ensure!(machines.ctl("get a d")? == "a\n1\nb\n1\nc\n1\n");
+    Ok(())
+}

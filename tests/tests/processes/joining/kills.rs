@@ -1,0 +1,120 @@
+//! Members lose their disks under load, and are killed at random steps of their return.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use coracle_tests::extent;
+use coracle_tests::wait::DEADLINE;
+use rand::prelude::*;
+
+use super::from_backup::{BACKUP, mount, put_and_back_up};
+use super::machines::{Admin, IS_VOTER, Machines, SERVES};
+
+const ALL: [usize; 3] = [0, 1, 2];
+/// A member is killed shortly after one of these lines, or once it is a voter.
+const JOIN_STEPS: [&str; 4] = [LOOKS, "has added this member", "found this member", SERVES];
+const REPAIR_STEPS: [&str; 4] = [LOOKS, "found this member", "for a copy", "replaced its log"];
+const RESTORE_STEPS: [&str; 2] = ["reading the backup", "restored the end"];
+const LOOKS: &str = "looking for the cluster";
+
+#[test]
+fn members_return_after_kills_and_lost_disks_with_every_write() -> Result<()> {
+    let rounds = if extent::is_long() { 100 } else { 4 };
+    let mut random = StdRng::seed_from_u64(extent::seed()?);
+    let mut machines = Machines::new(3, 3, BACKUP)?;
+    mount(&machines)?;
+    machines.start(&ALL)?;
+    machines.expect_voters(&ALL)?;
+    let admin = machines.admin();
+    let is_over = AtomicBool::new(false);
+    let acknowledged = thread::scope(|scope| {
+        let writer = scope.spawn(|| write(&admin, &is_over));
+        let played = (0..rounds).try_for_each(|round| {
+            lose_a_disk(&mut machines, round % 2 == 1, &mut random).context(round)
+        });
+        is_over.store(true, Ordering::Relaxed);
+        played.and(writer.join().expect("the writer does not panic"))
+    })?;
+    println!("{rounds} lost disks, {} acknowledged writes", acknowledged.len());
+    ensure!(acknowledged.len() >= rounds);
+    expect_keys(&machines, &acknowledged)?;
+
+    put_and_back_up(&machines, "last")?;
+    machines.destroy(&ALL)?;
+    machines.start(&ALL)?;
+    for step in RESTORE_STEPS {
+        kill_after(&mut machines, 0, step, &mut random)?;
+    }
+    kill_after(&mut machines, 1, "following the member", &mut random)?;
+    machines.expect_voters(&ALL)?;
+    expect_keys(&machines, &acknowledged)
+}
+
+/// A member that is also removed must join as a new one.
+fn lose_a_disk(machines: &mut Machines, is_removed: bool, random: &mut StdRng) -> Result<()> {
+    let index = random.random_range(0..ALL.len());
+    let before = machines.ctl("member list")?;
+    machines.destroy(&[index])?;
+    if is_removed {
+        machines.remove(index)?;
+    }
+    machines.start(&[index])?;
+    for step in if is_removed { JOIN_STEPS } else { REPAIR_STEPS } {
+        if random.random_bool(0.6) {
+            kill_after(machines, index, step, random)?;
+        }
+        if random.random_bool(0.1) {
+            machines.destroy(&[index])?;
+            machines.start(&[index])?;
+        }
+    }
+    let after = machines.expect_voters(&ALL)?;
+    ensure!((after != before) == is_removed, "{before}became\n{after}");
+    Ok(())
+}
+
+/// Starts the member again at once.
+fn kill_after(
+    machines: &mut Machines,
+    index: usize,
+    step: &str,
+    random: &mut StdRng,
+) -> Result<()> {
+    // The pauses of `eventually` grow, and would miss the short steps.
+    let began = Instant::now();
+    while !machines.has_logged(index, step) && !machines.has_logged(index, IS_VOTER) {
+        let member = &mut machines.members[index];
+        ensure!(began.elapsed() < DEADLINE && !member.has_exited()?, member.log_tail());
+        thread::sleep(Duration::from_millis(10));
+    }
+    thread::sleep(Duration::from_millis(random.random_range(0..60)));
+    machines.members[index].kill();
+    machines.start(&[index])
+}
+
+/// Returns the keys whose puts were acknowledged.
+fn write(admin: &Admin, is_over: &AtomicBool) -> Result<Vec<String>> {
+    let mut acknowledged = Vec::new();
+    for number in (0..u64::MAX).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+        let key = format!("key-{number}");
+        if admin.command(&format!("put {key} 1"))?.output()?.status.success() {
+            acknowledged.push(key);
+        }
+    }
+    Ok(acknowledged)
+}
+
+fn expect_keys(machines: &Machines, keys: &[String]) -> Result<()> {
+    for member in &machines.members {
+        let mut admin = machines.admin();
+        admin.endpoints.clone_from(&member.client_url);
+        let stored = admin.run("get key- --prefix --keys-only")?;
+        let stored = BTreeSet::from_iter(stored.lines());
+        let lost = Vec::from_iter(keys.iter().filter(|key| !stored.contains(key.as_str())));
+        ensure!(lost.is_empty(), "{} lacks {lost:?}", member.name);
+    }
+    Ok(())
+}

@@ -1,0 +1,167 @@
+//! Members with `--join`, TLS and a root password. Each keeps its command line through a test.
+
+use std::fs;
+use std::path::PathBuf;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use coracle_tests::cluster::{Kind, http_get, initial_cluster};
+use coracle_tests::commands;
+use coracle_tests::member::{DEFAULT_ELECTIONS, Member};
+use coracle_tests::running::free_address;
+use coracle_tests::tls::pki::Pki;
+use coracle_tests::wait::eventually;
+
+use crate::snapshots::run;
+
+const SECURITY: &str = "--cert-file=$D/peer.pem --key-file=$D/peer.key --trusted-ca-file=$D/ca.pem \
+    --peer-cert-file=$D/peer.pem --peer-key-file=$D/peer.key --peer-trusted-ca-file=$D/ca.pem \
+    --client-cert-auth --peer-client-cert-auth --root-password-file=$D/password";
+const ADMIN: &str =
+    "--cacert=$D/ca.pem --cert=$D/client.pem --key=$D/client.key --user=root:secret";
+
+pub(super) struct Machines {
+    pub(super) members: Vec<Member>,
+    /// The length of each member's log before its last start.
+    log_offsets: Vec<usize>,
+    /// Its folder also has the members' data, so it is the last field.
+    pki: Pki,
+}
+
+impl Machines {
+    /// The first `founders` have `--initial-cluster`. In `flags`, `$D` is the test's folder.
+    pub(super) fn new(count: usize, founders: usize, flags: &str) -> Result<Machines> {
+        let pki = Pki::new()?;
+        fs::write(pki.folder().join("password"), "secret\r\n")?;
+        let flags = pki.fill(&format!("{SECURITY} {DEFAULT_ELECTIONS} {flags}"));
+        let flags = Vec::from_iter(flags.split_whitespace());
+        let mut members = Vec::new();
+        for index in 0..count {
+            let mut member =
+                Member::new(Kind::Coracle, pki.folder(), &format!("n{index}"), &flags)?;
+            member.client_url = member.client_url.replace("http", "https");
+            member.peer_url = member.peer_url.replace("http", "https");
+            member.health_address = free_address()?.to_string();
+            member.flags.push(format!("--listen-metrics-urls=http://{}", member.health_address));
+            members.push(member);
+        }
+        let list = format!("--initial-cluster={}", initial_cluster(&members[..founders]));
+        let join = format!("--join={}", endpoints(&members[..count.min(3)]));
+        members[..founders].iter_mut().for_each(|member| member.flags.push(list.clone()));
+        members.iter_mut().for_each(|member| member.flags.push(join.clone()));
+        Ok(Machines { members, log_offsets: vec![0; count], pki })
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.pki.folder().join(name)
+    }
+
+    pub(super) fn start(&mut self, indexes: &[usize]) -> Result<()> {
+        indexes.iter().try_for_each(|&index| {
+            self.log_offsets[index] = self.members[index].log().len();
+            self.members[index].start()
+        })
+    }
+
+    /// Kills the members, and deletes their data.
+    pub(super) fn destroy(&mut self, indexes: &[usize]) -> Result<()> {
+        indexes.iter().for_each(|&index| self.members[index].kill());
+        let folders = indexes.iter().map(|&index| &self.members[index].data_dir);
+        Ok(folders.filter(|folder| folder.exists()).try_for_each(fs::remove_dir_all)?)
+    }
+
+    /// Whether the member has logged `text` since its last start.
+    pub(super) fn has_logged(&self, index: usize, text: &str) -> bool {
+        self.members[index].log()[self.log_offsets[index]..].contains(text)
+    }
+
+    pub(super) fn wait_for_any(&mut self, index: usize, texts: &[&str]) -> Result<()> {
+        eventually(texts[0], || {
+            self.members[index].ensure_running()?;
+            Ok(texts.iter().any(|text| self.has_logged(index, text)))
+        })
+        .with_context(|| self.members[index].log_tail())
+    }
+
+    /// Waits until the member gives `reason`. It must be alive for probes, and serve no clients.
+    pub(super) fn expect_waiting(&mut self, index: usize, reason: &str) -> Result<()> {
+        self.wait_for_any(index, &[reason, SERVES])?;
+        let member = &self.members[index];
+        ensure!(!self.has_logged(index, SERVES), "{}", member.log_tail());
+        ensure!(http_get(&member.health_address, "/livez")? == "ok\n");
+        ensure!(http_get(&member.health_address, "/readyz")?.contains("the member waits"));
+        Ok(())
+    }
+
+    /// Starts the member, which must stop and give `reason`.
+    pub(super) fn expect_refusal(&mut self, index: usize, reason: &str) -> Result<()> {
+        self.start(&[index])?;
+        let has_failed = !self.members[index].wait_for_exit()?.success();
+        ensure!(has_failed && self.has_logged(index, reason), self.members[index].log_tail());
+        Ok(())
+    }
+
+    /// Waits until these members work. They must be the cluster's only members, and voters. Returns
+    /// the output of `member list`.
+    pub(super) fn expect_voters(&mut self, indexes: &[usize]) -> Result<String> {
+        for &index in indexes {
+            self.wait_for_any(index, &[IS_VOTER])?;
+            self.members[index].wait_healthy()?;
+        }
+        let list = self.ctl("member list")?;
+        let is_voter = |index| {
+            list.lines().any(|it| it.contains(&format!(", n{index}, ")) && it.ends_with("false"))
+        };
+        ensure!(list.lines().count() == indexes.len() && indexes.iter().all(is_voter), "{list}");
+        Ok(list)
+    }
+
+    pub(super) fn admin(&self) -> Admin {
+        Admin { flags: self.pki.fill(ADMIN), endpoints: endpoints(&self.members) }
+    }
+
+    /// Runs a command that can be repeated, as soon as the cluster has a leader.
+    pub(super) fn ctl(&self, line: &str) -> Result<String> {
+        self.admin().run(line)
+    }
+
+    /// Removes the member with the peer URL of `index`, if there is one.
+    pub(super) fn remove(&self, index: usize) -> Result<()> {
+        let url = format!("{},", self.members[index].peer_url);
+        eventually("the removal", || {
+            let list = self.ctl("member list")?;
+            let id = list.lines().find(|it| it.contains(&url)).and_then(|it| it.split(',').next());
+            if let Some(id) = id {
+                self.admin().command(&format!("member remove {id}"))?.output()?;
+            }
+            Ok(id.is_none())
+        })
+    }
+}
+
+pub(super) const SERVES: &str = "ready to serve client requests";
+/// A member tells systemd that it is ready only after its promotion.
+pub(super) const IS_VOTER: &str = "notified init daemon";
+
+/// `coracle ctl` as the user root.
+pub(super) struct Admin {
+    flags: String,
+    pub(super) endpoints: String,
+}
+
+impl Admin {
+    pub(super) fn command(&self, line: &str) -> Result<Command> {
+        let mut command = commands::coracle_ctl()?;
+        command.args(["--endpoints", &self.endpoints]).args(self.flags.split(' '));
+        command.args(line.split(' '));
+        Ok(command)
+    }
+
+    pub(super) fn run(&self, line: &str) -> Result<String> {
+        eventually(line, || Ok(run(&mut self.command(line)?)))
+    }
+}
+
+fn endpoints(members: &[Member]) -> String {
+    Vec::from_iter(members.iter().map(|member| member.client_url.as_str())).join(",")
+}

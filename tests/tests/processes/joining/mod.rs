@@ -1,0 +1,133 @@
+//! `--join` and `--start-from-backup`, with real members.
+
+mod from_backup;
+mod kills;
+mod machines;
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::member::Member;
+use coracle_tests::running::free_address;
+use coracle_tests::wait::eventually;
+
+use self::machines::Machines;
+
+#[test]
+fn a_cluster_grows_from_one_member_and_that_one_returns_under_its_id() -> Result<()> {
+    let mut machines = Machines::new(3, 1, "")?;
+    machines.start(&[1, 2])?;
+    machines.expect_waiting(1, "no member with a majority answers")?;
+    machines.start(&[0])?;
+    let list = machines.expect_voters(&[0, 1, 2])?;
+    ensure!(machines.ctl("auth status")?.contains("true"));
+    machines.ctl("put a 1")?;
+    machines.destroy(&[0])?;
+    machines.start(&[0])?;
+    ensure!(machines.expect_voters(&[0, 1, 2])? == list);
+    ensure!(machines.has_logged(0, "replaced its log and database"));
+    ensure!(machines.ctl("get a")? == "a\n1\n");
+
+    // With data, a member needs nobody for its start.
+    machines.members[2].stop()?;
+    machines.members[..2].iter_mut().for_each(Member::kill);
+    machines.start(&[2])?;
+    machines.wait_for_any(2, &[machines::IS_VOTER])
+}
+
+#[test]
+fn two_empty_members_begin_no_cluster_beside_the_third() -> Result<()> {
+    let mut machines = Machines::new(3, 3, "")?;
+    machines.start(&[0, 1, 2])?;
+    machines.expect_voters(&[0, 1, 2])?;
+    machines.ctl("put a 1")?;
+    machines.members[2].wait_healthy()?;
+    machines.members[2].stop()?;
+    machines.destroy(&[0, 1])?;
+    machines.start(&[0, 1])?;
+    machines.expect_waiting(0, "has not answered that it is empty")?;
+    machines.start(&[2])?;
+    machines.expect_waiting(0, "--force-new-cluster")?;
+    machines.expect_waiting(1, "--force-new-cluster")?;
+
+    machines.members[2].kill();
+    machines.members[2].flags.push("--force-new-cluster".to_owned());
+    machines.start(&[2])?;
+    machines.expect_voters(&[0, 1, 2])?;
+    ensure!(machines.ctl("get a")? == "a\n1\n");
+    Ok(())
+}
+
+#[test]
+fn wrong_flags_leave_the_cluster_unchanged() -> Result<()> {
+    let mut machines = Machines::new(2, 1, "--former-peers-wait=0s")?;
+    machines.start(&[0])?;
+    let list = machines.expect_voters(&[0])?;
+    machines.ctl("user add alice:secret")?;
+    let Member { peer_url, client_url, .. } = &machines.members[0];
+    for (flag, reason) in [
+        (format!("--initial-advertise-peer-urls={peer_url}"), "another process is the member"),
+        (format!("--listen-client-urls={client_url}"), "address already in use"),
+        ("--join-user=root:wrong".to_owned(), "authentication failed"),
+        ("--join-user=alice:secret".to_owned(), "needs a user with the role root"),
+        ("--force-new-cluster".to_owned(), "needs data"),
+        ("--join=".to_owned(), "--join is empty"),
+    ] {
+        machines.members[1].flags.push(flag);
+        machines.expect_refusal(1, reason)?;
+        machines.members[1].flags.pop();
+    }
+    for (flag, reason) in [
+        (format!("--listen-peer-urls=https://{}", free_address()?), "cannot reach itself"),
+        ("--name=n0".to_owned(), "the cluster already has n0"),
+    ] {
+        machines.members[1].flags.push(flag);
+        machines.start(&[1])?;
+        machines.expect_waiting(1, reason)?;
+        machines.members[1].stop()?;
+        machines.members[1].flags.pop();
+    }
+    ensure!(machines.ctl("member list")? == list);
+    Ok(())
+}
+
+/// The record is what a joiner leaves if it is killed before it gets the answer to `member add`.
+#[test]
+fn a_dead_learner_is_named_and_later_adopts_its_record() -> Result<()> {
+    let mut machines = Machines::new(3, 1, "--former-peers-wait=0s")?;
+    machines.start(&[0])?;
+    machines.expect_voters(&[0])?;
+    let url = &machines.members[1].peer_url;
+    let added = machines.ctl(&format!("member add n1 --learner --peer-urls={url}"))?;
+    let id = added.split_whitespace().nth(1).unwrap_or_default();
+    machines.start(&[2])?;
+    machines.expect_waiting(2, &format!("member remove {id}"))?;
+    machines.start(&[1])?;
+    ensure!(machines.expect_voters(&[0, 1, 2])?.contains(&format!("{id}, started, n1")));
+    Ok(())
+}
+
+#[test]
+fn probes_are_answered_during_a_repair() -> Result<()> {
+    let mut machines = Machines::new(3, 3, "--former-peers-wait=0s")?;
+    machines.start(&[0, 1, 2])?;
+    machines.expect_voters(&[0, 1, 2])?;
+    machines.members[0].stop()?;
+    machines.members[1].kill();
+    fs::write(machines.members[0].data_dir.join("member/snap/replace-data"), "")?;
+    machines.start(&[0])?;
+    machines.expect_waiting(0, "asks the other members for a copy")
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn no_learner_is_added_to_a_cluster_of_etcd() -> Result<()> {
+    let etcd = Cluster::start(Kind::Etcd, 1)?;
+    let join = format!("--join={}", etcd.endpoint(0));
+    let mut member = Member::new(Kind::Coracle, etcd.folder(), "joiner", &[&join])?;
+    member.start()?;
+    eventually("the reason", || Ok(member.log().contains("cannot join a cluster of etcd")))?;
+    ensure!(!etcd.log(0).contains(&member.peer_url));
+    Ok(())
+}
