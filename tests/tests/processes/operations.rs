@@ -25,16 +25,18 @@ const NO_SPACE: &str = "Make room when there is no space";
 
 const SETUP: &str = "Start a cluster with TLS";
 
-/// Ends the members with the script.
+/// Ends the members with the script. Their election timeout is the long one of all tests, because
+/// an election on a busy machine would fail the command that is under way.
 const BEFORE: &str = "\
 trap 'jobs -p | xargs --no-run-if-empty kill -9 || true' EXIT
-export ETCD_QUOTA_BACKEND_BYTES=16000000
+export ETCD_QUOTA_BACKEND_BYTES=16000000 ETCD_ELECTION_TIMEOUT=5000
 ";
 /// Overwrites a key until the quota is reached.
 const FILL: &str = "\
 head --bytes=1000000 /dev/zero | tr '\\0' x > filler
-while coracle ctl put filler < filler; do :; done
-coracle ctl alarm list | grep NOSPACE || exit
+until coracle ctl alarm list | grep NOSPACE; do
+  while coracle ctl put filler < filler; do :; done
+done
 ";
 
 /// The title and the commands of each section that has any. A block that fails ends the script.
