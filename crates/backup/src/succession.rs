@@ -39,19 +39,31 @@ pub enum Relation {
 
 /// The histories that no other one continues.
 pub fn heads(all: &[Catalog]) -> impl Iterator<Item = &Catalog> {
-    all.iter().filter(|catalog| {
-        let notes = all.iter().flat_map(|other| &other.end).flat_map(|end| &end.earlier);
-        !notes.filter(|note| note.history == catalog.history.0).any(|note| match note.relation {
-            Relation::Continued => true,
-            // If it has grown, its cluster has run on beside the restored one.
-            Relation::Restored => end_of(catalog).index <= note.index,
-            Relation::Unrelated => false,
-        })
+    all.iter().filter(|earlier| !all.iter().any(|later| continues(later, earlier)))
+}
+
+/// False also if `earlier` has grown since, because two clusters have then run side by side.
+fn continues(later: &Catalog, earlier: &Catalog) -> bool {
+    let end = end_of(earlier);
+    let later_end = end_of(later);
+    notes_about(earlier, later).any(|note| match note.relation {
+        // The former writer may have finished an upload after the note was made.
+        Relation::Continued => {
+            end.index <= later_end.index
+                && end.revision <= later_end.revision
+                && end.unix_millis <= later_end.unix_millis
+        }
+        Relation::Restored => end.index <= note.index,
+        Relation::Unrelated => false,
     })
 }
 
+fn notes_about<'a>(earlier: &'a Catalog, later: &'a Catalog) -> impl Iterator<Item = &'a Earlier> {
+    later.end.iter().flat_map(|end| &end.earlier).filter(|it| it.history == earlier.history.0)
+}
+
 /// The notes about the `others` for a new history, whose cluster and position are in `own`.
-/// `is_foreign` tells whether that cluster's log certainly never had a position.
+/// `is_foreign` tells whether a position is not from that cluster's log.
 pub(crate) fn relate(
     own: &End,
     others: &[Catalog],
@@ -69,9 +81,12 @@ pub(crate) fn relate(
     }
     let mut notes = Vec::new();
     for head in heads(others) {
+        let mut known = others.iter().flat_map(|other| notes_about(head, other));
+        let was_unrelated = known.any(|note| note.relation == Relation::Unrelated);
         // An empty cluster with the same flags has the same ID, but other commands.
         let is_own = |end: &&End| {
-            end.cluster_id == own.cluster_id
+            !was_unrelated
+                && end.cluster_id == own.cluster_id
                 && end.position.revision <= own.position.revision
                 && !is_foreign(end.position)
         };
@@ -136,6 +151,19 @@ mod tests {
         let mut all = Vec::new();
         begin(&mut all, 1, 1, 50);
         begin(&mut all, 1, 2, 70);
+        assert_eq!(newest(&all), [1, 2]);
+        // Later its log no longer shows that the first history is foreign.
+        let notes = relate(all[1].end.as_ref().unwrap(), &all, |_| false);
+        let relations = Vec::from_iter(notes.iter().map(|note| note.relation));
+        assert_eq!(relations, [Relation::Unrelated, Relation::Continued]);
+    }
+
+    #[test]
+    fn a_member_that_is_rolled_back_into_its_earlier_history_makes_a_fork() {
+        let mut all = Vec::new();
+        begin(&mut all, 1, 1, 50);
+        begin(&mut all, 1, 1, 70);
+        all[0].end.as_mut().unwrap().position.unix_millis += 1;
         assert_eq!(newest(&all), [1, 2]);
     }
 

@@ -27,6 +27,8 @@ pub(super) struct Claimant {
     /// The ID of the next history that this member begins. Failed attempts use the same one.
     next_history: History,
     place: Place,
+    /// Whether the cluster had a backup before the history that this member has begun.
+    has_replaced: bool,
 }
 
 impl Claimant {
@@ -34,6 +36,7 @@ impl Claimant {
         Claimant {
             place: Place::load(writer.folder.clone()),
             writer,
+            has_replaced: false,
             name: format!("{:016x}", rand::random::<u64>()),
             next_history: History(rand::random()),
         }
@@ -101,7 +104,12 @@ impl Claimant {
         }
         let mut end = End { position: source.position().unwrap_or_default(), ..End::default() };
         source.describe(&mut end);
-        Ok(relate(&end, &others, |position| self.is_foreign(position)))
+        // If the log no longer tells, only a cluster that had a backup can have written a history.
+        let is_foreign = |position: Position| {
+            let is_purged = source.commands(position.index..position.index + 1).is_empty();
+            self.is_foreign(position) || (is_purged && !self.has_replaced)
+        };
+        Ok(relate(&end, &others, is_foreign))
     }
 
     /// A restored cluster has no mark that would tell it of the encryption.
@@ -153,6 +161,7 @@ impl Claimant {
             return Ok(None);
         }
         self.next_history = History(rand::random());
+        self.has_replaced = former.sequence > 0;
         Ok(Some(Turn::new(history, &self.name, end, markers)))
     }
 
