@@ -47,7 +47,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-pub use blank::clear_if_blank;
+pub use blank::Stored;
 pub use bootstrap::{DEFAULT_NAME, DEFAULT_PEER_URL};
 pub use comparison::{DIFFERENCES_FILES, Difference, Ledger, REPLACE_FILE, Standing};
 pub use config::{InitialClusterState, Limits, NodeConfig};

@@ -91,7 +91,7 @@ fn take(values: &mut Values, mut entries: Vec<Entry>, group: &str) -> Result<(),
                 flag.name
             )
         })?;
-        if value.is_empty() {
+        if value.is_empty() && !super::join::keeps_empty(flag.name) {
             if !is_null && !flag.today().default.is_empty() {
                 values.warnings.push(Warning::Text(format!(
                     "{dotted} is empty in the configuration file, so its default applies"

@@ -23,6 +23,11 @@ pub struct JoinConfig {
     pub backup_identity: String,
 }
 
+/// Whether an empty variable or setting for `flag` counts as given, so that it is refused.
+pub(super) fn keeps_empty(flag: &str) -> bool {
+    flag == "join"
+}
+
 /// `None` without `--join` and `--start-from-backup`.
 pub(super) fn read(values: &Values, node: &NodeConfig) -> Result<Option<JoinConfig>, String> {
     let endpoints = values.advertisable("join").map_err(|(_, error)| {
@@ -42,6 +47,12 @@ pub(super) fn read(values: &Values, node: &NodeConfig) -> Result<Option<JoinConf
     if !values.is_default("discovery-srv") || !values.is_default("discovery-endpoints") {
         return Err("--join and --start-from-backup do not work with discovery; name the first \
                     members in --initial-cluster"
+            .to_owned());
+    }
+    let is_secure = endpoints.iter().any(|url| url.starts_with("https:"));
+    if is_secure && values.boolean("auto-tls") && tls(values)?.trusted_ca.is_none() {
+        return Err("--join cannot verify the certificates of --auto-tls; use certificates of an \
+                    authority, and name it in --trusted-ca-file or --join-cacert"
             .to_owned());
     }
     let names = BTreeSet::from_iter(node.initial_cluster.iter().map(|(name, _)| name));
@@ -79,6 +90,8 @@ fn tls(values: &Values) -> Result<Tls, String> {
         certificate: first(&["join-cert", "client-cert-file", "cert-file"]),
         key: first(&["join-key", "client-key-file", "key-file"]),
         trusted_ca: first(&["join-cacert", "trusted-ca-file"]),
+        // The scheme of each URL decides.
+        insecure_transport: true,
         ..Tls::default()
     })
 }

@@ -239,7 +239,7 @@ fn from_flags_and_environment(
             return Err(ConfigError::shadowed(variable));
         }
         let value = flag.meant(value);
-        if value.is_empty() {
+        if value.is_empty() && !super::join::keeps_empty(flag.name) {
             continue;
         }
         flag.check(value).map_err(|error| {

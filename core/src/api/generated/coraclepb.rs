@@ -788,6 +788,9 @@ pub struct Newcomer {
     pub founders: u64,
     #[prost(bool, tag = "4")]
     pub starts_from_backup: bool,
+    /// It has lost only its database, and so does not count as empty.
+    #[prost(bool, tag = "5")]
+    pub has_log: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MembersResponse {

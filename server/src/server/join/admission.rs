@@ -11,7 +11,7 @@ use futures_util::stream::FuturesUnordered;
 
 use super::cluster_client::{ClusterClient, Reached, Unreached, in_time, obstacle};
 use super::neighbours::{Answer, describe, twin};
-use super::{Obstacle, Place, Search};
+use super::{LOST_MAJORITY, Obstacle, Place, Search};
 use crate::server::waiting::Waiting;
 
 pub(super) async fn run(search: &Search<'_>) -> Result<Place, String> {
@@ -26,6 +26,9 @@ pub(super) async fn run(search: &Search<'_>) -> Result<Place, String> {
             Ok(reached) => attempt(search, &reached).await,
             Err(_) if is_silent && search.join.is_founder && learned.is_empty() => {
                 Err(Obstacle::Usual)
+            }
+            Err(Unreached { obstacle: Obstacle::Passing(reason), is_silent: false }) => {
+                Err(Obstacle::Passing(format!("{reason}. {LOST_MAJORITY}")))
             }
             Err(unreached) => Err(unreached.obstacle),
         };
@@ -73,7 +76,11 @@ async fn attempt(search: &Search<'_>, reached: &Reached) -> Result<Place, Obstac
         )));
     }
     let local_member_id = format!("{:x}", own.id);
-    tracing::info!(local_member_id, own.is_learner, "found this member in the cluster's list");
+    tracing::info!(
+        local_member_id,
+        is_learner = own.is_learner,
+        "found this member in the cluster's list"
+    );
     let table = MembersResponse { members: members.clone(), ..table };
     Ok(Place::Listed { table, peer_urls: own.peer_ur_ls.clone() })
 }
@@ -138,23 +145,26 @@ async fn add_learner(search: &Search<'_>, reached: &Reached) -> Result<(), Obsta
             other.id
         )));
     }
+    let mut learners = members.iter().filter(|member| member.is_learner);
+    if let Some(learner) = learners.nth(node.max_learners.saturating_sub(1)) {
+        return Err(Obstacle::Passing(format!(
+            "the learner {} must be promoted first (--max-learners); only if it is gone for good, \
+             run `coracle ctl member remove {:x}`",
+            describe(learner),
+            learner.id
+        )));
+    }
     let request =
         MemberAddRequest { peer_ur_ls: node.advertise_peer_urls.clone(), is_learner: true };
     let Err(error) = in_time(reached.client.member_add(request)).await else {
         tracing::info!("the cluster has added this member as a learner");
         return Ok(());
     };
-    Err(match members.iter().find(|member| member.is_learner) {
-        Some(learner) if error.is(Error::TooManyLearners) => Obstacle::Passing(format!(
-            "the learner {} must be promoted first (--max-learners); if it is gone for good, run \
-             `coracle ctl member remove {:x}`",
-            describe(learner),
-            learner.id
-        )),
-        _ if error.is(Error::Unhealthy) => Obstacle::Passing(format!(
+    Err(match error.is(Error::Unhealthy) {
+        true => Obstacle::Passing(format!(
             "{error}: too few voters have been up for five seconds; if one is gone for good, \
              remove it with `coracle ctl member remove`"
         )),
-        _ => obstacle("member add", &error),
+        false => obstacle("member add", &error),
     })
 }

@@ -1,20 +1,27 @@
 //! Calls the cluster through its client API, with the rights of the flags `--join-…`.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 
-use coracle_core::api::etcdserverpb::{MemberListRequest, MemberListResponse, StatusRequest};
+use coracle_core::api::etcdserverpb::{MemberListRequest, MemberListResponse};
 use coracle_core::error::{Code, Error};
 use coracle_ctl::client::{Client, RpcError};
 use coracle_ctl::environment::Connection;
+use coracle_net::dial::Resolved;
+use coracle_net::socket::Stream;
+use coracle_net::urls::Url;
 use coracle_tools::client::{GrpcClient, rpc_error};
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
 use super::Obstacle;
 
 const CALL_LIMIT: Duration = Duration::from_secs(10);
+/// Shorter than the time after which a member closes a connection that has sent nothing.
+const PROBE: Duration = Duration::from_secs(5);
 
 pub(super) struct ClusterClient<'a> {
     connection: &'a Connection,
@@ -30,7 +37,7 @@ pub(super) struct Reached {
 
 pub(super) struct Unreached {
     pub(super) obstacle: Obstacle,
-    /// Whether no member has answered at all.
+    /// Whether no process listens at the URLs.
     pub(super) is_silent: bool,
 }
 
@@ -78,19 +85,33 @@ impl ClusterClient<'_> {
 }
 
 async fn reach(connection: &Connection, url: &str) -> Result<Reached, Unreached> {
+    let mut probe = connect(url, connection.dial_timeout).await.map_err(|cause| Unreached {
+        obstacle: Obstacle::Passing(format!("{url}: {cause}")),
+        is_silent: true,
+    })?;
     let connection = Connection { endpoints: vec![url.to_owned()], ..connection.clone() };
-    let failed = |error, is_silent| Unreached { obstacle: obstacle(url, &error), is_silent };
-    // A member answers this also without a majority, which a login needs.
-    let status = async {
-        let anonymous = Connection { credentials: None, ..connection.clone() };
-        GrpcClient::connect(anonymous).await?.status(StatusRequest {}).await
-    };
-    match in_time(status).await {
-        Err(error) if !error.is_from_store() => return Err(failed(error, true)),
-        _ => {}
-    }
     let listed = async { list_through(in_time(GrpcClient::connect(connection)).await?).await };
-    listed.await.map_err(|error| failed(error, false))
+    // A member keeps an idle connection, also if it hangs or has another certificate. A balancer
+    // or a container's port without a member behind it closes the connection.
+    let closed = async { matches!(timeout(PROBE, probe.read(&mut [0])).await, Ok(Ok(0) | Err(_))) };
+    let closed = closed.shared();
+    let mut listed = pin!(listed);
+    let listed = tokio::select! {
+        listed = &mut listed => listed,
+        _ = closed.clone() => listed.await,
+    };
+    match listed {
+        Ok(reached) => Ok(reached),
+        Err(error) => {
+            let is_silent = !error.is_from_store() && closed.await;
+            Err(Unreached { obstacle: obstacle(url, &error), is_silent })
+        }
+    }
+}
+
+async fn connect(url: &str, limit: Duration) -> anyhow::Result<Stream> {
+    let resolved = Resolved::of(&Url::parse(url)?.address).await?;
+    Ok(Stream::Plain(timeout(limit, resolved.connect(None)).await??))
 }
 
 async fn list_through(client: GrpcClient) -> Result<Reached, RpcError> {

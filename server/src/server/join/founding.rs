@@ -14,11 +14,8 @@ use coracle_net::dial::are_same_urls;
 
 use super::from_backup::{FromBackup, Progress};
 use super::neighbours::{Answer, describe};
-use super::{Obstacle, Place, Search};
+use super::{LOST_MAJORITY, Obstacle, Place, Search};
 use crate::server::waiting::Waiting;
-
-const LOST_MAJORITY: &str = "If the majority is lost, start the member with the newest data once \
-                             with --force-new-cluster; the empty ones then join it";
 
 struct Founding<'a> {
     search: &'a Search<'a>,
@@ -181,8 +178,7 @@ fn judge<'a>(
                     continue;
                 }
                 return Err(Obstacle::Passing(format!(
-                    "{} has data, so this member joins when that cluster has a majority. \
-                     {LOST_MAJORITY}",
+                    "{} has data, so this member joins when that cluster has a majority",
                     describe(member)
                 )));
             }

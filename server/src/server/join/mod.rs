@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use coracle_core::api::coraclepb::MembersResponse;
 use coracle_core::cluster::MemberIdentity;
-use coracle_core::node::{InitialClusterState, StartError, clear_if_blank};
+use coracle_core::node::{InitialClusterState, StartError, Stored};
 use coracle_core::platform::Disk;
 use coracle_core::protocol;
 use coracle_native::disk::NativeDisk;
@@ -33,6 +33,9 @@ pub(super) use self::promotion::promote;
 use super::ServeError;
 use super::peer_ports::PeerPorts;
 use crate::config::{Config, JoinConfig};
+
+const LOST_MAJORITY: &str = "If the majority is lost for good, start the member with the newest \
+                             data once with --force-new-cluster; the empty ones then join it";
 
 /// How the node gets its identity.
 enum Place {
@@ -76,9 +79,26 @@ pub(super) async fn find_place(
     let unusable = |cause| ServeError::DataDir { path: config.data_dir.clone(), cause };
     finish_restore(&data_dir(config)).map_err(unusable)?;
     let disk: Arc<dyn Disk> = disk.clone();
-    let place = match clear_if_blank(&config.node, &disk).map_err(StartError::from)? {
-        true => Some(search(config, join).await?),
-        false => None,
+    let stored = Stored::on(&disk, &config.node);
+    let place = match stored {
+        Stored::Member => None,
+        Stored::Nothing => {
+            stored.clear(&*disk).map_err(StartError::from)?;
+            Some(search(config, join, stored).await?)
+        }
+        // A single member applies its log again, or refuses to start.
+        Stored::OnlyLog if join.connection.endpoints.is_empty() => return Ok(false),
+        Stored::OnlyLog => {
+            tracing::warn!(
+                remedy = "if the majority is lost, start without --join to apply the log again, or \
+                          move the folder of the log away",
+                "this member has a log but no database, and waits for a majority of its cluster"
+            );
+            let joining = JoinConfig { is_founder: false, ..join.clone() };
+            let place = search(config, &joining, stored).await?;
+            stored.clear(&*disk).map_err(StartError::from)?;
+            Some(place)
+        }
     };
     if let Some(Place::Founder) = place {
         return Ok(true);
@@ -91,7 +111,7 @@ pub(super) async fn find_place(
     Ok(true)
 }
 
-async fn search(config: &Config, join: &JoinConfig) -> Result<Place, ServeError> {
+async fn search(config: &Config, join: &JoinConfig, stored: Stored) -> Result<Place, ServeError> {
     if let Some(fault) = &config.initial_cluster_fault {
         return Err(ServeError::InitialCluster(fault.clone()));
     }
@@ -106,7 +126,7 @@ async fn search(config: &Config, join: &JoinConfig) -> Result<Place, ServeError>
     let search = Search {
         config,
         join,
-        neighbours: Neighbours::new(config, join, &ports),
+        neighbours: Neighbours::new(config, join, stored, &ports),
         is_cluster_silent: Cell::new(join.connection.endpoints.is_empty()),
         learned_urls: RefCell::default(),
     };

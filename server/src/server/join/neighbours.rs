@@ -8,6 +8,7 @@ use coracle_core::api::coraclepb::peer_response::Response;
 use coracle_core::api::coraclepb::{Members, MembersResponse, Newcomer, PeerRequest, PeerResponse};
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::cluster::{bootstrap_members, cluster_id};
+use coracle_core::node::Stored;
 use coracle_core::platform::{PeerTarget, Transport};
 use coracle_core::protocol;
 use futures_util::future::join_all;
@@ -34,7 +35,12 @@ pub(super) struct Neighbours {
 }
 
 impl Neighbours {
-    pub(super) fn new(config: &Config, join: &JoinConfig, ports: &PeerPorts) -> Neighbours {
+    pub(super) fn new(
+        config: &Config,
+        join: &JoinConfig,
+        stored: Stored,
+        ports: &PeerPorts,
+    ) -> Neighbours {
         let node = &config.node;
         let founders = bootstrap_members(&node.initial_cluster, &node.initial_cluster_token);
         Neighbours {
@@ -43,6 +49,7 @@ impl Neighbours {
                 name: node.name.clone(),
                 founders: if join.is_founder { cluster_id(&founders) } else { 0 },
                 starts_from_backup: join.starts_from_backup,
+                has_log: stored == Stored::OnlyLog,
             },
             last_caller: ports.last_caller.clone(),
             transport: ports.transport.clone(),
@@ -54,6 +61,9 @@ impl Neighbours {
         let target = PeerTarget { id: 0, urls: urls.to_vec(), protocol: protocol::OLDEST };
         let request = PeerRequest::of(Request::Members(Members {}));
         match self.transport.call(target, request, self.patience).await.map(|it| it.response) {
+            Ok(Some(Response::Newcomer(other))) if other.has_log && other != self.own => {
+                Answer::Silent("it has no database, but still has its log".to_owned())
+            }
             Ok(Some(Response::Newcomer(newcomer))) => Answer::Empty(newcomer),
             Ok(Some(Response::Members(table))) => Answer::Running(table),
             Ok(Some(Response::Error(status))) => Answer::Silent(status.message),

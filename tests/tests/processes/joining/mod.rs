@@ -11,6 +11,7 @@ use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::member::Member;
 use coracle_tests::running::free_address;
 use coracle_tests::wait::eventually;
+use rustix::process::Signal;
 
 use self::machines::Machines;
 
@@ -23,8 +24,12 @@ fn a_cluster_grows_from_one_member_and_that_one_returns_under_its_id() -> Result
     let list = machines.expect_voters(&[0, 1, 2])?;
     ensure!(machines.ctl("auth status")?.contains("true"));
     machines.ctl("put a 1")?;
+    // Members that hang do not call, but their client ports still accept connections.
+    machines.members[1..].iter().try_for_each(|member| member.signal(Signal::STOP))?;
     machines.destroy(&[0])?;
     machines.start(&[0])?;
+    machines.expect_waiting(0, "no member with a majority answers")?;
+    machines.members[1..].iter().try_for_each(|member| member.signal(Signal::CONT))?;
     ensure!(machines.expect_voters(&[0, 1, 2])? == list);
     ensure!(machines.has_logged(0, "replaced its log and database"));
     ensure!(machines.ctl("get a")? == "a\n1\n");
@@ -88,6 +93,9 @@ fn wrong_flags_leave_the_cluster_unchanged() -> Result<()> {
         machines.members[1].stop()?;
         machines.members[1].flags.pop();
     }
+    machines.members[1].flags.retain(|flag| !flag.starts_with("--join"));
+    machines.members[1].wrapper = vec!["env".to_owned(), "ETCD_JOIN=".to_owned()];
+    machines.expect_refusal(1, "--join is empty")?;
     ensure!(machines.ctl("member list")? == list);
     Ok(())
 }
@@ -105,6 +113,23 @@ fn a_dead_learner_is_named_and_later_adopts_its_record() -> Result<()> {
     machines.expect_waiting(2, &format!("member remove {id}"))?;
     machines.start(&[1])?;
     ensure!(machines.expect_voters(&[0, 1, 2])?.contains(&format!("{id}, started, n1")));
+    Ok(())
+}
+
+#[test]
+fn a_member_returns_that_has_only_its_log_and_an_unfinished_file() -> Result<()> {
+    let mut machines = Machines::new(3, 3, "--former-peers-wait=0s")?;
+    let log = machines.path("log");
+    machines.members[2].flags.push(format!("--wal-dir={}", log.display()));
+    machines.start(&[0, 1, 2])?;
+    let list = machines.expect_voters(&[0, 1, 2])?;
+    machines.destroy(&[2])?;
+    let snap = machines.members[2].data_dir.join("member/snap");
+    fs::create_dir_all(&snap)?;
+    fs::write(snap.join("members"), "")?;
+    machines.start(&[2])?;
+    ensure!(machines.expect_voters(&[0, 1, 2])? == list);
+    ensure!(log.join("damaged-wal-0000000000000001").exists());
     Ok(())
 }
 
