@@ -177,8 +177,28 @@ impl Connection {
     pub fn send_bytes(&mut self, key: StreamKey, data: Bytes) {
         let Some(stream) = self.streams.get(key) else { return };
         self.backlog.update(stream.queue.len(), stream.queue.len() + data.len());
+        stream.message_left = stream.message_left.saturating_sub(data.len());
         stream.queue.push(data);
         self.schedule(key);
+    }
+
+    /// Sends the `header` of a message whose `length` further bytes follow in calls of
+    /// [`Connection::send_bytes`].
+    pub fn begin_message(&mut self, key: StreamKey, header: &[u8], length: usize) {
+        self.send_data(key, header, false);
+        if let Some(stream) = self.streams.get(key) {
+            stream.message_left = length;
+        }
+    }
+
+    /// Whether the host has begun a message and not queued all of it.
+    pub fn is_inside_message(&mut self, key: StreamKey) -> bool {
+        self.streams.get(key).is_some_and(|stream| stream.message_left > 0)
+    }
+
+    /// Whether data waits for the client, or a message is incomplete.
+    pub fn has_unsent_data(&mut self, key: StreamKey) -> bool {
+        self.waiting(key) > 0 || self.is_inside_message(key)
     }
 
     /// Adds a small message of `length` bytes, which `write` appends, to the stream's queue. See
@@ -204,12 +224,11 @@ impl Connection {
     }
 
     /// Ends the stream at once: with `head` if the response has not begun, and otherwise with
-    /// `trailers`. If data still waits for the client, the stream is reset instead.
+    /// `trailers`. A stream that [has unsent data](Connection::has_unsent_data) is reset instead.
     pub fn abort(&mut self, key: StreamKey, head: &Block, trailers: &Block) {
-        let Some(stream) = self.streams.get(key) else { return };
-        if !stream.queue.is_empty() {
+        if self.has_unsent_data(key) {
             self.reset(key, Reason::Cancel);
-        } else if stream.has_response_begun {
+        } else if self.streams.get(key).is_some_and(|stream| stream.has_response_begun) {
             self.send_trailers(key, trailers);
         } else {
             self.send_head(key, head, true);

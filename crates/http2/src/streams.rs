@@ -47,6 +47,8 @@ pub(crate) struct Stream {
     /// How much the client still accepts. Negative after it has reduced the initial window.
     pub(crate) send_window: i64,
     pub(crate) queue: Queue,
+    /// The bytes of the current message that the host has not queued yet.
+    pub(crate) message_left: usize,
     pub(crate) end: End,
     /// Whether the stream is in the scheduler.
     pub(crate) is_scheduled: bool,

@@ -5,16 +5,20 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use coracle_core::error::Code;
 use coracle_http2::{Block, StreamKey};
 use futures_util::future::BoxFuture;
-use tokio::time::sleep_until;
+use tokio::time::{sleep_until, timeout};
 
 use super::call::Status;
 use super::stream::Shared;
 use super::wire::{HEAD, with_status};
+
+/// How long a client that has a part of a message gets to end the call itself. grpc-go reports
+/// "unexpected EOF" for any end inside a message, also a reset, unless its own timer fires first.
+const CLIENT_TIMER_GRACE: Duration = Duration::from_millis(200);
 
 /// The status of a call whose deadline has passed.
 pub(crate) fn exceeded() -> Status {
@@ -42,6 +46,11 @@ pub(super) async fn enforce(
         }
     });
     if is_late.await {
+        if connection.lock().has_unsent_data(stream) {
+            let gone = poll_fn(|cx| connection.lock().poll_gone(stream, cx));
+            // Boxed, so that the future of a call that ends in time stays small.
+            _ = Box::pin(timeout(CLIENT_TIMER_GRACE, gone)).await;
+        }
         let head = with_status(HEAD.clone(), &exceeded());
         connection.lock().abort(stream, &head, &with_status(Block::new(), &exceeded()));
         work.await;

@@ -105,8 +105,17 @@ impl ResponseStream {
         self.connection.lock().send_head(self.key, head, true);
     }
 
-    pub(super) fn send_data(&self, data: &[u8]) {
-        self.connection.lock().send_data(self.key, data, false);
+    /// See [`Connection::begin_message`].
+    pub(super) fn begin_message(&self, header: &[u8], length: usize) {
+        self.connection.lock().begin_message(self.key, header, length);
+    }
+
+    pub(super) fn is_inside_message(&self) -> bool {
+        self.connection.lock().is_inside_message(self.key)
+    }
+
+    pub(super) fn reset(self, reason: Reason) {
+        self.connection.lock().reset(self.key, reason);
     }
 
     /// Queues the `length` bytes that `write` appends.

@@ -1,6 +1,7 @@
 //! The front with real clients on the loopback interface: a tonic client and plain sockets.
 
 mod client;
+mod endings;
 mod protocol;
 mod sizes;
 

@@ -5,7 +5,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use coracle_core::error::Code;
-use coracle_http2::Block;
+use coracle_http2::{Block, Reason};
 use futures_util::StreamExt;
 use prost::Message;
 
@@ -146,7 +146,7 @@ impl Outbound {
             Outbound::Http2(stream) => {
                 let mut header = Vec::with_capacity(FRAME_HEADER);
                 put_header(&mut header, size);
-                stream.send_data(&header);
+                stream.begin_message(&header, size);
             }
             Outbound::Local(mailbox) => mailbox.begin_message(size),
         }
@@ -160,14 +160,30 @@ impl Outbound {
         }
     }
 
+    /// Ends the response. Trailers may only follow a whole message, so a stream is reset if its
+    /// last message is incomplete.
     pub(super) fn finish(self, result: Result<(), Status>) {
         match (self, result) {
+            (Outbound::Http2(stream), result) if stream.is_inside_message() => {
+                stream.reset(reset_reason(result.err().map_or(Code::Internal, |it| it.code)));
+            }
             (Outbound::Http2(stream), Ok(())) => stream.end(Some(&OK)),
             (Outbound::Http2(stream), Err(status)) => {
                 stream.end(Some(&with_status(Block::new(), &status)));
             }
             (Outbound::Local(mailbox), result) => mailbox.end(result),
         }
+    }
+}
+
+/// The reset that clients map to the status nearest to `code`.
+fn reset_reason(code: Code) -> Reason {
+    match code {
+        Code::Canceled | Code::DeadlineExceeded => Reason::Cancel,
+        Code::ResourceExhausted => Reason::EnhanceYourCalm,
+        // Only `RefusedStream` maps to `Unavailable`, but it promises that the call had no effect.
+        // etcd's Go client resumes a watch after `Internal` too.
+        _ => Reason::InternalError,
     }
 }
 

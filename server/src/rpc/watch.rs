@@ -14,6 +14,7 @@ use coracle_core::api::etcdserverpb::{WatchRequest, WatchResponse};
 use coracle_core::auth::Caller;
 use coracle_core::meters::Distribution;
 use coracle_core::node::NodeWatch;
+use coracle_core::platform::yield_now;
 use prost::Message;
 
 use super::Context;
@@ -41,18 +42,23 @@ pub(super) async fn watch(
     let mut stream = Stream {
         requests,
         half_closed: false,
+        has_lost_piece: false,
         watch,
         sends: context.watch_sends.clone(),
         holder,
         watchers,
     };
-    context.unless_leader_lost(poll_fn(|cx| stream.poll(responses, cx).map(Err))).await
+    let ended = context.unless_leader_lost(poll_fn(|cx| stream.poll(responses, cx).map(Err))).await;
+    stream.complete_response(responses).await?;
+    ended
 }
 
 struct Stream {
     requests: Requests<WatchRequest>,
     /// The client sends no more requests, but still wants events (WATCH-19).
     half_closed: bool,
+    /// A piece of the current response could not be read, so it cannot be completed.
+    has_lost_piece: bool,
     watch: NodeWatch<TurnRuntime>,
     sends: Arc<WatchSends>,
     holder: Option<WatchHolder>,
@@ -85,7 +91,10 @@ impl Stream {
             if self.watch.unsent_bytes() > 0 {
                 match self.watch.next_piece() {
                     Ok(piece) => responses.send_piece(piece.into()),
-                    Err(error) => return Poll::Ready(error.into()),
+                    Err(error) => {
+                        self.has_lost_piece = true;
+                        return Poll::Ready(error.into());
+                    }
                 }
                 break;
             }
@@ -102,6 +111,18 @@ impl Stream {
         }
         cx.waker().wake_by_ref();
         Poll::Pending
+    }
+
+    /// Sends the rest of a long response, because the stream's status can only follow a whole one.
+    async fn complete_response(&mut self, responses: &mut Responses) -> Result<(), Abort> {
+        while !self.has_lost_piece
+            && self.watch.unsent_bytes() > 0
+            && poll_fn(|cx| responses.poll_ready(cx)).await
+        {
+            responses.send_piece(self.watch.next_piece()?.into());
+            yield_now().await;
+        }
+        Ok(())
     }
 
     /// A watcher beyond the caller's limit is cancelled alone, because an error of the stream would

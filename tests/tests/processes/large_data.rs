@@ -9,11 +9,13 @@ use coracle_core::api::mvccpb::Event;
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::grpc::WatchClient;
 use coracle_tests::http::HttpClient;
+use coracle_tests::member::DEFAULT_ELECTIONS;
 use coracle_tests::raw::RawClient;
 use coracle_tests::side_by_side::{comparable, start_both};
 use futures_util::{StreamExt, stream};
 use prost::Message;
 use serde_json::Value;
+use tonic::transport::Channel;
 
 const KEYS: usize = 600;
 
@@ -140,5 +142,38 @@ async fn a_request_above_64_mib_reaches_all_members() -> Result<()> {
     cluster.kill(2)?;
     let (_, text) = client.refusal("/etcdserverpb.KV/Put", &put).await;
     ensure!(text.contains("needs all members"), "{text}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_watch_completes_its_long_response_before_it_reports_a_lost_leader() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Coracle, 2, &[DEFAULT_ELECTIONS])?;
+    let client = RawClient::connect(cluster.endpoint(0)).await?;
+    fill(&client, 1).await?;
+    let watch = async |key: &'static str| {
+        let endpoint =
+            Channel::from_shared(cluster.endpoint(0))?.initial_stream_window_size(65_535);
+        let create = WatchCreateRequest {
+            key: key.into(),
+            range_end: "z".into(),
+            prev_kv: true,
+            ..<_>::default()
+        };
+        let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let mut request = tonic::Request::new(stream::iter([create]));
+        request.metadata_mut().insert("hasleader", "true".parse()?);
+        let mut responses =
+            WatchClient::new(endpoint.connect().await?).watch(request).await?.into_inner();
+        responses.message().await?;
+        anyhow::Ok(responses)
+    };
+    let mut unread = watch("k").await?;
+    let mut idle = watch("x").await?;
+    let all = DeleteRangeRequest { key: "k".into(), range_end: "l".into(), prev_kv: false };
+    call::<DeleteRangeResponse>(&client, "KV/DeleteRange", all).await?;
+    cluster.kill(1)?;
+    assert_eq!(idle.message().await.unwrap_err().message(), "etcdserver: no leader");
+    assert_eq!(unread.message().await?.context("the deletions")?.events.len(), KEYS);
+    assert_eq!(unread.message().await.unwrap_err().message(), "etcdserver: no leader");
     Ok(())
 }

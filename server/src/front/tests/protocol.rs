@@ -14,14 +14,14 @@ use super::*;
 const PUT: &str = "http://member/etcdserverpb.KV/Put";
 const WATCH: &str = "http://member/etcdserverpb.Watch/Watch";
 
-async fn connect(address: SocketAddr) -> SendRequest<Bytes> {
+pub(super) async fn connect(address: SocketAddr) -> SendRequest<Bytes> {
     let stream = tokio::net::TcpStream::connect(address).await.unwrap();
     let (client, connection) = h2::client::handshake(stream).await.unwrap();
     tokio::spawn(connection);
     client
 }
 
-fn grpc(url: &str) -> Builder {
+pub(super) fn grpc(url: &str) -> Builder {
     http::Request::post(url).header("content-type", "application/grpc")
 }
 
