@@ -198,7 +198,10 @@ pub(super) fn configured(endpoint: Endpoint, connection: &Connection) -> Endpoin
 /// The code of a failed call. As in etcd's client, every broken connection counts as `Unavailable`;
 /// tonic reports some as `Canceled` or `Unknown`.
 pub(super) fn code_of(status: &Status) -> tonic::Code {
-    let is_broken = |cause: Cause<'_>| cause.downcast_ref().is_some_and(h2::Error::is_io);
+    // A member that becomes unavailable inside a message resets the stream with this reason.
+    let is_lost =
+        |error: &h2::Error| error.is_io() || error.reason() == Some(h2::Reason::INTERNAL_ERROR);
+    let is_broken = |cause: Cause<'_>| cause.downcast_ref().is_some_and(is_lost);
     // An etcd with TLS that stops ends its streams without a status.
     let is_cut_off = status.message().starts_with("protocol error: missing grpc-status trailer");
     match is_cut_off || causes(status).any(|cause| is_unsent(cause) || is_broken(cause)) {
