@@ -88,20 +88,26 @@ impl Proxy {
         Err(Error::LeaseNotFound.into())
     }
 
-    pub(super) async fn follow_members(&self) {
+    /// Replaces the `endpoints` of the flags or of SRV records by those in the member list.
+    pub(super) async fn follow_members(&self, mut endpoints: Vec<String>) {
+        tracing::info!(endpoints = endpoints.join(","), "the proxy starts with these endpoints");
         let interval = self.flags.duration("endpoints-auto-sync-interval");
         while !interval.is_zero() {
             sleep(interval).await;
-            if let Err(status) = self.take_endpoints().await {
-                tracing::warn!(
+            match self.take_endpoints().await {
+                Ok(listed) => {
+                    log_changes(&endpoints, &listed);
+                    endpoints = listed;
+                }
+                Err(status) => tracing::warn!(
                     error = status.message,
                     "failed to take the endpoints from the member list"
-                );
+                ),
             }
         }
     }
 
-    async fn take_endpoints(&self) -> Result<(), Status> {
+    async fn take_endpoints(&self) -> Result<Vec<String>, Status> {
         let list: MemberListResponse = self
             .ask(
                 "/etcdserverpb.Cluster/MemberList",
@@ -110,8 +116,23 @@ impl Proxy {
             )
             .await?;
         let voters = list.members.into_iter().filter(|member| !member.is_learner);
-        Ok(self
-            .upstream
-            .set_endpoints(&Vec::from_iter(voters.flat_map(|member| member.client_ur_ls)))?)
+        let endpoints = Vec::from_iter(voters.flat_map(|member| member.client_ur_ls));
+        self.upstream.set_endpoints(&endpoints)?;
+        Ok(endpoints)
     }
+}
+
+fn log_changes(before: &[String], after: &[String]) {
+    for endpoint in after.iter().filter(|it| !is_among(it, before)) {
+        tracing::info!(endpoint, "learned an endpoint from the member list");
+    }
+    for endpoint in before.iter().filter(|it| !is_among(it, after)) {
+        tracing::info!(endpoint, "dropped an endpoint that no voter advertises");
+    }
+}
+
+/// `--endpoints` may leave out the scheme, which the member list always has.
+fn is_among(endpoint: &str, others: &[String]) -> bool {
+    let has_address = |url: &str, address: &str| url.split("://").nth(1) == Some(address);
+    others.iter().any(|it| it == endpoint || has_address(it, endpoint) || has_address(endpoint, it))
 }

@@ -80,7 +80,9 @@ pub fn run(flags: Parsed) -> Result<()> {
 }
 
 async fn serve(flags: Parsed) -> Result<()> {
-    let upstream = Upstream::new(flags::connection(&flags).await?)?;
+    let connection = flags::connection(&flags).await?;
+    let endpoints = connection.endpoints.clone();
+    let upstream = Upstream::new(connection)?;
     let listeners = flags::listen(&flags)?;
     let proxy = Arc::new(Proxy {
         upstream,
@@ -109,7 +111,7 @@ async fn serve(flags: Parsed) -> Result<()> {
         tokio::join!(
             proxy.upstream.keep_choosing(),
             proxy.keep_registered(),
-            proxy.follow_members()
+            proxy.follow_members(endpoints)
         )
     };
     tokio::select! {

@@ -260,3 +260,24 @@ async fn a_watch_continues_after_an_etcd_with_tls_has_stopped() -> Result<()> {
     );
     Ok(())
 }
+
+#[test]
+fn the_log_names_learned_and_dropped_endpoints() -> Result<()> {
+    let cluster = Cluster::start(Kind::Coracle, 2)?;
+    let absent = format!("127.0.0.1:{}", free_port()?);
+    let path = cluster.folder().join("proxy.log");
+    let mut command = isolated(programs::coracle()?);
+    command.args(["grpc-proxy", "start", "--endpoints-auto-sync-interval=50ms"]);
+    command.arg(format!("--listen-addr=127.0.0.1:{}", free_port()?));
+    command.arg(format!("--endpoints={},{absent}", cluster.client_address(0)));
+    let _proxy = Running(command.stderr(File::create(&path)?).spawn()?);
+    let log = eventually("the dropped endpoint", || {
+        let log = std::fs::read_to_string(&path)?;
+        Ok(Some(log).filter(|log| log.contains("dropped an endpoint") && log.ends_with('\n')))
+    })?;
+    for (text, endpoint) in [("learned an", cluster.endpoint(1)), ("dropped an", absent)] {
+        let lines: Vec<_> = log.lines().filter(|line| line.contains(text)).collect();
+        ensure!(lines.len() == 1 && lines[0].contains(&endpoint), "{log}");
+    }
+    Ok(())
+}
