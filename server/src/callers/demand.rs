@@ -13,6 +13,10 @@ use crate::rpc::is_health_check;
 const REQUEST_COST: u64 = 2_048;
 /// A larger deletion or transaction is not taken for an unlock, in bytes.
 const LARGEST_UNLOCK: usize = 4_096;
+/// A read with a larger request or answer is not taken for a health check, in bytes.
+pub(super) const LARGEST_HEALTH_CHECK: usize = 1_024;
+/// `etcdctl endpoint health` reads this key.
+pub(super) const HEALTH_KEY: &[u8] = b"health";
 
 #[derive(Debug, Default)]
 pub(crate) struct Demand {
@@ -25,6 +29,11 @@ pub(super) enum Kind {
     /// A health check, or a question of the console.
     #[default]
     Monitoring,
+    /// A read of [`HEALTH_KEY`]. The size of its answer makes it `Monitoring` or a `Read`.
+    HealthKey {
+        revision: i64,
+        has_value: bool,
+    },
     Login,
     Read,
     /// A read of a range of keys.
@@ -56,6 +65,7 @@ impl Demand {
         }
         let kind = match kind_of(request) {
             Kind::Deletion { .. } if bytes > LARGEST_UNLOCK => Kind::Write,
+            Kind::HealthKey { .. } if bytes > LARGEST_HEALTH_CHECK => Kind::Read,
             kind => kind,
         };
         Demand { kind, bytes: bytes as u64 }
@@ -72,8 +82,10 @@ fn kind_of(request: &dyn Any) -> Kind {
         Kind::Write
     } else if let Some(range) = request.downcast_ref::<pb::RangeRequest>() {
         match (&range.key[..], &range.range_end[..]) {
-            // `etcdctl endpoint health` reads this key.
-            (b"health", []) => Kind::Monitoring,
+            (HEALTH_KEY, []) => Kind::HealthKey {
+                revision: range.revision,
+                has_value: !range.keys_only && !range.count_only,
+            },
             (_, []) => Kind::Read,
             _ => Kind::List,
         }

@@ -13,11 +13,12 @@ use coracle_core::api::etcdserverpb::RangeRequest;
 use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
 use futures_util::FutureExt;
+use prost::Message;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::account::{Counted, Effect};
 use super::budget::{Budget, Limit, Resource};
-use super::demand::Kind;
+use super::demand::{HEALTH_KEY, Kind, LARGEST_HEALTH_CHECK};
 use super::lane::{Ticket, Work};
 use super::link::EXCESS_GRACE;
 use super::{Demand, Session};
@@ -40,6 +41,8 @@ pub(crate) struct Pass {
     lease: Option<i64>,
     /// Whether it keeps a connection open that is beyond the limit.
     is_vital: bool,
+    /// Whether it has passed all limits because the value of [`HEALTH_KEY`] was small.
+    expects_small_answer: bool,
     /// The node's own timeout would begin only after the wait for a turn.
     deadline: Option<Instant>,
     /// When it began to wait for a rate, and when it stopped.
@@ -58,10 +61,14 @@ impl Pass {
     pub(crate) async fn enter(
         &mut self,
         session: Option<Arc<Session>>,
-        demand: Demand,
+        mut demand: Demand,
     ) -> Result<(), Error> {
         let Some(session) = session else { return Ok(()) };
         self.session = Some(session.clone());
+        if let Kind::HealthKey { revision, has_value } = demand.kind {
+            self.expects_small_answer = !has_value || !session.is_health_key_large(revision);
+            demand.kind = if self.expects_small_answer { Kind::Monitoring } else { Kind::Read };
+        }
         if demand.kind != Kind::Monitoring {
             session.count_call(demand.cost());
         }
@@ -228,6 +235,11 @@ impl Pass {
     /// `size` returns that of the encoded answer.
     pub(crate) fn answered(mut self, size: &dyn Fn() -> usize) {
         self.ticket.take().iter_mut().for_each(|ticket| ticket.was_applied = true);
+        // The value may have grown while the read waited for earlier writes.
+        if self.expects_small_answer && size() > LARGEST_HEALTH_CHECK {
+            let budget = self.session.as_ref().and_then(|session| session.account.budget());
+            self.prepaid = budget.map(|budget| Prepaid { budget, bytes: 0 });
+        }
         self.settle(size);
         let Some(session) = &self.session else { return };
         if let Kind::Revoke { lease } = self.demand.kind {
@@ -304,12 +316,19 @@ impl Session {
             Kind::Monitoring | Kind::Login | Kind::Revoke { .. } | Kind::Unlock => true,
             Kind::Deletion { key } => self.lease_of(key).is_some_and(|lease| lease != 0),
             Kind::Read
+            | Kind::HealthKey { .. }
             | Kind::List
             | Kind::Write
             | Kind::Grant { .. }
             | Kind::Lock
             | Kind::Other => false,
         }
+    }
+
+    fn is_health_key_large(&self, revision: i64) -> bool {
+        let request = RangeRequest { key: HEALTH_KEY.into(), revision, ..Default::default() };
+        let found = self.callers.member().and_then(|member| member.look_at_keys(&request).ok());
+        found.is_some_and(|(answer, _)| answer.encoded_len() > LARGEST_HEALTH_CHECK)
     }
 
     fn lease_of(&self, key: &Bytes) -> Option<i64> {

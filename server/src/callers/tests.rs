@@ -266,3 +266,12 @@ fn the_window_fills_a_long_link_and_stays_small_on_a_short_one() {
     assert!(settled(Duration::from_millis(1)) < 1_500_000);
     assert!((15_000_000..60_000_000).contains(&settled(Duration::from_millis(150))));
 }
+
+#[tokio::test]
+async fn a_health_check_is_charged_if_its_answer_turns_out_large() {
+    let callers = with_rules("{address: '*', bytes-per-second: 1}");
+    let link = connect(&callers, 1);
+    let check = call(&link, Kind::HealthKey { revision: 0, has_value: true }, 8);
+    check.await.unwrap().answered(&|| 1_000_000);
+    assert_eq!(fate(&link, Kind::Read), Fate::Waits);
+}

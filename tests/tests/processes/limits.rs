@@ -85,6 +85,27 @@ async fn a_limit_refuses_before_the_write_and_lets_a_holder_keep_and_free_its_lo
 }
 
 #[tokio::test]
+async fn only_small_reads_of_the_key_health_pass_a_limit() -> Result<()> {
+    let file = tempfile::NamedTempFile::new()?;
+    fs::write(&file, "limits: []")?;
+    let flag = format!("--limits-file={}", file.path().display());
+    let (_cluster, console, channel) = start(&[&flag]).await?;
+    let mut kv = KvClient::new(channel);
+    kv.put(PutRequest { value: vec![0; 1_000_000].into(), ..put("health") }).await?;
+    kv.put(put("health")).await?;
+    fs::write(&file, "limits: [{address: 127.0.0.0/8, bytes-per-second: 1000}]")?;
+    callers_when(&console, |it| it.callers.iter().any(|it| !it.rule.is_empty())).await?;
+
+    let small = RangeRequest { key: "health".into(), ..Default::default() };
+    let large = RangeRequest { revision: 2, ..small.clone() };
+    kv.range(large.clone()).await?;
+    assert_eq!(kv.range(large.clone()).await.map(drop).unwrap_err().message(), TOO_MANY);
+    kv.range(RangeRequest { keys_only: true, ..large }).await?;
+    kv.range(small).await?;
+    Ok(())
+}
+
+#[tokio::test]
 async fn root_ends_a_deleted_users_watches_at_another_member() -> Result<()> {
     let mut cluster = Cluster::start_with(Kind::Coracle, 3, &["--bcrypt-cost=4"])?;
     let console = Console::add_to(&mut cluster, 0, &["--console-write"])?;
