@@ -21,6 +21,7 @@ mod discovery;
 mod durability;
 mod errors;
 mod findings;
+mod from_etcd;
 mod gateway;
 mod healing;
 mod http2;

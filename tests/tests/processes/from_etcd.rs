@@ -1,0 +1,17 @@
+//! Runs the cases of `from_etcd.sh` for the Debian package's `coracle-from-etcd`.
+
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+
+#[test]
+#[ignore = "needs unshare"]
+fn the_package_takes_the_directory_that_etcd_used_or_changes_nothing() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut cases = Command::new("unshare");
+    cases.args(["-rm", "bash", "tests/processes/from_etcd.sh"]);
+    let output =
+        cases.arg("../xtask/packaging/debian/coracle-from-etcd").arg(folder.path()).output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(())
+}
