@@ -24,6 +24,7 @@ mod discovery;
 mod fair_queue;
 mod front;
 mod http;
+mod own_peer_urls;
 mod ports;
 mod rpc;
 mod secrets;

@@ -260,6 +260,7 @@ impl Server {
         let services = Arc::new(Services { router, pages, member: member.clone(), reporter });
         let monitoring = Front::start(monitoring, 1, &services)?;
         wait_until_ready(&config, &member, &node.handle).await?;
+        node.handle.spawn(crate::own_peer_urls::keep_checking(&config, member.clone()));
         let checked = services.clone();
         node.handle.spawn(async move { checked.pages.check_health().await }.boxed());
         let clients = Front::start(clients, threads, &services)?;

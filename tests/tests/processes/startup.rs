@@ -6,9 +6,12 @@ use std::thread;
 use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::MemberListRequest;
 use coracle_tests::cluster::{Cluster, Kind};
+use coracle_tests::commands::isolated;
 use coracle_tests::grpc::ClusterClient;
 use coracle_tests::http::HttpClient;
 use coracle_tests::member::Member;
+use coracle_tests::programs;
+use coracle_tests::running::free_port;
 use coracle_tests::wait::eventually;
 
 /// Each start is a new chance for the race that the test looks for.
@@ -152,5 +155,30 @@ fn fs_01_the_error_of_a_failed_start_names_the_folder_and_a_remedy() -> Result<(
         }
         ensure!(last.matches(wrong).count() == 1 && !last.contains("discovery"), "{last}");
     }
+    Ok(())
+}
+
+#[test]
+fn a_member_at_another_peer_url_names_the_command_that_corrects_the_list() -> Result<()> {
+    const WARNING: &str = "peer URLs differ from the member list";
+    let folder = tempfile::tempdir()?;
+    let mut member = Member::new(Kind::Coracle, folder.path(), "n1", &[])?;
+    member.start()?;
+    member.wait_healthy()?;
+    member.stop()?;
+    let former = member.peer_url.clone();
+    member.peer_url = format!("http://127.0.0.1:{}", free_port()?);
+    member.start()?;
+    member.wait_healthy()?;
+    let line = eventually("the warning", || {
+        Ok(member.log().lines().find(|line| line.contains(WARNING)).map(str::to_owned))
+    })?;
+    ensure!(line.contains(&former), "{line}");
+    let advice = line.split('`').nth(1).context("a command")?;
+    let mut update = isolated(programs::coracle()?);
+    update.args(advice.split(' ').skip(1)).args(["--endpoints", &member.client_url]);
+    ensure!(update.status()?.success(), "{advice}");
+    eventually("agreement", || Ok(member.log().contains("agree with the member list again")))?;
+    assert_eq!(member.log().matches(WARNING).count(), 1);
     Ok(())
 }
