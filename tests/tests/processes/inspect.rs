@@ -255,6 +255,7 @@ fn the_directories_of_released_versions_are_described_and_not_changed() -> Resul
     let releases = [
         ("data/released/format-1", &[ALONE, CLUSTER][..]),
         ("data/released/0387762", &[ALONE, CLUSTER, STOPPED, KILLED][..]),
+        ("data/released/3637d15", &[ALONE, CLUSTER, STOPPED, KILLED][..]),
     ];
     for (release, clusters) in releases {
         let release = Path::new(release);
