@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use coracle_core::api::etcdserverpb::MemberListRequest;
 use coracle_core::auth::Caller;
+use coracle_core::node::DEFAULT_PEER_URL;
 use coracle_net::dns::lookup_host;
 use coracle_net::urls::{Address, Url};
 use futures_util::FutureExt;
@@ -18,8 +19,6 @@ use tokio::time::{sleep, timeout};
 use crate::config::Config;
 use crate::rpc::Member;
 
-/// The default of both flags.
-const DEFAULT_URL: &str = "http://localhost:2380";
 /// How often the member list is read, which `member update` may change at any time.
 const INTERVAL: Duration = Duration::from_secs(3);
 /// The time limit for resolving a name, and for opening a connection.
@@ -193,7 +192,7 @@ fn are_among(these: &[Place], those: &[Place]) -> bool {
 }
 
 fn is_default(urls: &[Url]) -> bool {
-    joined(urls) == DEFAULT_URL
+    joined(urls) == DEFAULT_PEER_URL
 }
 
 fn parsed(urls: &[String]) -> Vec<Url> {
@@ -226,19 +225,19 @@ mod tests {
         for (advertised, listened, expected) in [
             (same, same, None),
             ("http://localhost:PORT/", "http://localhost:PORT", None),
-            (DEFAULT_URL, "http://0.0.0.0:PORT", None),
+            (DEFAULT_PEER_URL, "http://0.0.0.0:PORT", None),
             (other, other, Some(Mismatch::Advertised)),
             ("https://127.0.0.1:PORT", same, Some(Mismatch::Advertised)),
             ("http://127.0.0.1:PORT,http://127.0.0.2:PORT", same, Some(Mismatch::Advertised)),
             (same, other, Some(Mismatch::Listened)),
             (same, "https://127.0.0.1:PORT", Some(Mismatch::Listened)),
-            (DEFAULT_URL, "http://127.0.0.2:PORT", Some(Mismatch::Listened)),
-            (DEFAULT_URL, DEFAULT_URL, Some(Mismatch::Listened)),
+            (DEFAULT_PEER_URL, "http://127.0.0.2:PORT", Some(Mismatch::Listened)),
+            (DEFAULT_PEER_URL, DEFAULT_PEER_URL, Some(Mismatch::Listened)),
         ] {
             let found = compare(advertised, listened, false).await;
             assert_eq!(found, expected, "{advertised} and {listened}");
         }
-        assert_eq!(compare(DEFAULT_URL, DEFAULT_URL, true).await, None);
+        assert_eq!(compare(DEFAULT_PEER_URL, DEFAULT_PEER_URL, true).await, None);
         let _forwarder = socket.listen(1).unwrap();
         assert_eq!(compare(same, other, false).await, None);
     }

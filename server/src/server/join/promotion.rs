@@ -14,7 +14,7 @@ use crate::config::JoinConfig;
 use crate::server::Server;
 use crate::server::waiting::Waiting;
 
-/// Returns when the member is a voter. One that is a voter already calls nobody.
+/// Returns when the member is a voter. One that is a voter already makes no call.
 pub(in crate::server) async fn promote(server: &Server, join: &JoinConfig) {
     let id = server.member.member_id();
     let mut cluster = ClusterClient::new(&join.connection);

@@ -34,7 +34,7 @@ fn a_cluster_grows_from_one_member_and_that_one_returns_under_its_id() -> Result
     ensure!(machines.has_logged(0, "replaced its log and database"));
     ensure!(machines.ctl("get a")? == "a\n1\n");
 
-    // With data, a member needs nobody for its start.
+    // With data, a member needs no other one for its start.
     machines.members[2].stop()?;
     machines.members[..2].iter_mut().for_each(Member::kill);
     machines.start(&[2])?;
