@@ -1,5 +1,7 @@
 # Three members for applications in a Kubernetes cluster. Each has a volume and a stable name, there
-# is a service for clients, and maintenance stops only one member at a time.
+# is a service for clients, and maintenance stops only one member at a time. A member that loses
+# its volume fetches the data from the others. Do not lower `replicas`: stopped pods remain voters.
+# The Helm chart adds TLS, a password and backups, and can take these members over.
 #
 #     kubectl apply -f stateful-set.yaml
 #     kubectl exec coracle-0 -- etcdctl endpoint status --cluster -w table
@@ -40,7 +42,7 @@ metadata:
 spec:
   serviceName: coracle-peers
   replicas: 3
-  # For the first start, a majority must run at the same time.
+  # For the first start, all members must run at the same time.
   podManagementPolicy: Parallel
   selector: { matchLabels: { app: coracle } }
   template:
@@ -82,11 +84,14 @@ spec:
             - --initial-advertise-peer-urls=http://$(POD).coracle-peers:2380
             - --initial-cluster=coracle-0=http://coracle-0.coracle-peers:2380,coracle-1=http://coracle-1.coracle-peers:2380,coracle-2=http://coracle-2.coracle-peers:2380
             - --initial-cluster-token=coracle
+            - --join=http://coracle-0.coracle-peers:2379,http://coracle-1.coracle-peers:2379,http://coracle-2.coracle-peers:2379
+            - --listen-metrics-urls=http://0.0.0.0:2381
             - --auto-compaction-mode=space
             - --auto-compaction-retention=5m
           ports:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }
+            - { name: metrics, containerPort: 2381 }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -95,12 +100,13 @@ spec:
           # that the store may reach.
           resources:
             requests: { cpu: 100m, memory: 256Mi }
+          # While a member joins or repairs itself, only this port answers /livez.
           livenessProbe:
-            httpGet: { path: /livez, port: client }
+            httpGet: { path: /livez, port: metrics }
             periodSeconds: 10
             failureThreshold: 8
           readinessProbe:
-            httpGet: { path: /readyz, port: client }
+            httpGet: { path: /readyz, port: metrics }
             periodSeconds: 2
           volumeMounts:
             - { name: data, mountPath: /var/lib/coracle }

@@ -1,0 +1,93 @@
+{{/*
+The members' command line, which is the same for every pod and every start.
+
+--initial-cluster lists at most three pods, and further ones only join. So growth from three to five
+keeps the list, and the chart needs no record of its first size, which `helm template` could not read.
+
+Growth from one does lengthen the list. The cluster keeps its ID, because members with --join compute
+one only if all listed members are empty. If the first pod went on listing only itself, it would
+begin an empty cluster when it loses its volume while the others are unreachable.
+*/}}
+
+{{- define "coracle.command" -}}
+{{- $name := include "coracle.name" . -}}
+{{- $scheme := include "coracle.scheme" . -}}
+{{- $firstMembers := list -}}
+{{- $clientUrls := list -}}
+{{- range $number := until (int .Values.replicas) -}}
+  {{- $url := printf "%s://%s-%d.%s-peers" $scheme $name $number $name -}}
+  {{- $clientUrls = append $clientUrls (print $url ":2379") -}}
+  {{- if lt $number 3 -}}
+    {{- $firstMembers = append $firstMembers (printf "%s-%d=%s:2380" $name $number $url) -}}
+  {{- end -}}
+{{- end -}}
+- etcd
+- --name=$(POD)
+- --data-dir=/var/lib/coracle
+- --listen-client-urls={{ $scheme }}://0.0.0.0:2379
+- --advertise-client-urls={{ $scheme }}://$(POD).{{ $name }}-peers.{{ .Release.Namespace }}.svc:2379
+- --listen-peer-urls={{ $scheme }}://0.0.0.0:2380
+- --initial-advertise-peer-urls={{ $scheme }}://$(POD).{{ $name }}-peers:2380
+- --listen-metrics-urls=http://0.0.0.0:2381
+- --initial-cluster={{ join "," $firstMembers }}
+- --initial-cluster-token={{ $name }}
+- --join={{ join "," $clientUrls }}
+- --quota-backend-bytes={{ int64 .Values.quotaBytes }}
+- --auto-compaction-mode={{ .Values.compaction.mode }}
+- --auto-compaction-retention={{ .Values.compaction.retention }}
+- --limits-file=/etc/coracle/limits/limits.yaml
+
+{{- if .Values.tls.secret }}
+- --cert-file=/etc/coracle/tls/tls.crt
+- --key-file=/etc/coracle/tls/tls.key
+{{- if .Values.tls.clientCertAuth }}
+- --trusted-ca-file=/etc/coracle/tls/ca.crt
+- --client-cert-auth
+{{- end }}
+- --join-cacert=/etc/coracle/tls/ca.crt
+- --peer-cert-file=/etc/coracle/tls/tls.crt
+- --peer-key-file=/etc/coracle/tls/tls.key
+- --peer-trusted-ca-file=/etc/coracle/tls/ca.crt
+- --peer-client-cert-auth
+{{- /*
+Clients have certificates from the same authority, so a peer's must be valid for a member's name.
+Its address is not checked, because the name server learns a new pod's address late.
+*/}}
+- --peer-cert-allowed-hostname={{ $name }}-0.{{ $name }}-peers
+- --peer-skip-client-san-verification
+{{- end }}
+
+{{- if .Values.rootPassword.secret }}
+- --root-password-file=/etc/coracle/root/password
+{{- end }}
+
+{{- with .Values.backup }}
+{{- if or .s3 .claim }}
+- {{ print "--backup-to=" (.s3 | default "/var/backups/coracle") | quote }}
+- --backup-retention={{ .retention }}
+{{- if .compress }}
+- --backup-compress
+{{- end }}
+{{- if .encryptTo }}
+- --backup-encrypt-to={{ join "," .encryptTo }}
+{{- end }}
+{{- if .startFromBackup }}
+- --start-from-backup
+{{- if .identitySecret }}
+- --backup-identity=/etc/coracle/backup/identity
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- if .Values.console.enabled }}
+- --listen-console-urls={{ $scheme }}://0.0.0.0:2390
+{{- if .Values.console.write }}
+- --console-write
+{{- end }}
+{{- end }}
+
+{{- range .Values.extraArgs }}
+- {{ quote . }}
+{{- end }}
+{{- end -}}

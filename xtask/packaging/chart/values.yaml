@@ -1,0 +1,111 @@
+# The chart's settings. docs/chart.md in Coracle's manual has examples, and says which can change.
+
+# The number of members: 1, 3 or 5. You can raise it later.
+replicas: 3
+
+# The name of the StatefulSet and of the clients' Service. The default is the release's name, with
+# "-coracle" appended unless it contains "coracle". It cannot change later.
+fullnameOverride: ""
+
+image:
+  repository: coracle
+  # The default is the chart's version. The chart needs 0.4.0 or later.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+# Each member's volume. It stays after `helm uninstall`.
+storage:
+  size: 8Gi
+  # Empty for the default class.
+  className: ""
+
+# The size of the database at which members refuse writes. Give the volume four times as much.
+quotaBytes: 2147483648
+
+# "space" discards the oldest history when the quota needs the room, but keeps the retention.
+compaction:
+  mode: space
+  retention: 5m
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt, for clients and between members. The certificate must
+  # be valid for servers and clients, and for *.NAME-peers, *.NAME-peers.NAMESPACE.svc and the names
+  # that clients use. TLS cannot be turned on or off later.
+  secret: ""
+  # Whether clients need a certificate from the authority in ca.crt.
+  clientCertAuth: true
+
+rootPassword:
+  # A Secret with the password. The members create the user root, and turn authentication on.
+  secret: ""
+  key: password
+
+backup:
+  # The destination: either s3://BUCKET/PREFIX, or a PersistentVolumeClaim that all members can
+  # mount at once (ReadWriteMany).
+  s3: ""
+  claim: ""
+  # A Secret whose keys become variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  credentialsSecret: ""
+  retention: 168h
+  compress: false
+  # Public keys of age.
+  encryptTo: []
+  # Whether the members restore the backup when all their volumes are empty.
+  startFromBackup: true
+  # A Secret with age's private key under "identity". Starting from an encrypted backup needs it.
+  identitySecret: ""
+
+# Limits for callers, as in --limits-file. A change needs no restart.
+limits:
+  mode: enforce
+  # For example: [{ user: batch, requests-per-second: 200 }]
+  rules: []
+
+# A member that exceeds a memory limit is killed, so there is none by default.
+resources:
+  requests: { cpu: 100m, memory: 256Mi }
+
+# The web page on port 2390 of each pod. It uses the clients' TLS and users.
+console:
+  enabled: false
+  write: false
+
+# Objects for the Prometheus Operator, which must be installed.
+prometheus:
+  podMonitor: false
+  # The alerts cover all members that Prometheus scrapes, so one release with them is enough.
+  rules: false
+  # The labels by which your Prometheus selects these objects.
+  labels: {}
+
+# Makes the API server refuse fewer replicas, also from `helm rollback`, `kubectl scale` and Argo CD.
+# It needs Kubernetes 1.30, and the right to create a ValidatingAdmissionPolicy.
+admissionPolicy: false
+
+# Further flags, such as --log-level=debug, and further entries for the pod.
+extraArgs: []
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+podAnnotations: {}
+podLabels: {}
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  # Otherwise each start of a pod visits every file of a backup's claim.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+# An existing account, for example one with a role for S3.
+serviceAccountName: ""
+priorityClassName: ""
+nodeSelector: {}
+tolerations: []
+topologySpreadConstraints: []
+# By default, members run on different nodes if possible.
+affinity: {}
