@@ -1,0 +1,22 @@
+# Sets what the manual's example leaves out, so that the API server sees every line of the templates.
+replicas: 5
+image: { tag: "1", pullSecrets: [registry] }
+storage: { size: 20Gi, className: fast }
+tls: { secret: tls, clientCertAuth: false }
+rootPassword: { secret: root, key: other }
+backup: { retention: 0, compress: true, encryptTo: [age1a, age1b], identitySecret: age }
+console: { write: true }
+prometheus: { labels: { release: monitoring } }
+admissionPolicy: true
+extraArgs: [--log-level=debug]
+extraEnv: [{ name: TZ, value: Europe/Berlin }]
+extraVolumes: [{ name: extra, emptyDir: {} }]
+extraVolumeMounts: [{ name: extra, mountPath: /extra }]
+podAnnotations: { note: "a: b" }
+podLabels: { team: storage, app: must-not-replace-the-selector }
+serviceAccountName: backups
+priorityClassName: system-cluster-critical
+nodeSelector: { disk: ssd }
+tolerations: [{ operator: Exists }]
+topologySpreadConstraints: [{ maxSkew: 1, topologyKey: zone, whenUnsatisfiable: ScheduleAnyway }]
+affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: [{ topologyKey: zone }] } }

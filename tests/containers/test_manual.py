@@ -1,0 +1,76 @@
+"""The manual's recipes for Compose and Kubernetes start working clusters."""
+
+import functools
+import json
+import shlex
+import unittest
+
+from engine import Container, Mount, load_image, network
+from release import MembersTest
+from support import ARCHIVE, VERSION, Failed, blocks, eventually, new_folder, shell
+
+
+class KubernetesTest(MembersTest):
+    def test_the_shortest_installation(self):
+        (self.folder / f"coracle-{VERSION}-linux-amd64.oci.tar").symlink_to(ARCHIVE)
+        (recipe,) = blocks("deploy.md", "Kubernetes")
+        self.shell(recipe.replace("docker://${REGISTRY:?}/", "--insecure-policy oci:"))
+        self.acknowledged.add("greeting")
+        self.settled(3)
+
+    def test_the_installation_with_tls_and_a_password(self):
+        self.create_secrets()
+        self.shell(blocks("chart.md", "Install with TLS and a password")[1])
+        self.acknowledged.add("greeting")
+        self.settled(3)
+        self.lose_volumes(2)
+        self.settled(3)
+        self.ctl("endpoint health --cluster")
+        member = self.pod(0).container
+        with self.assertRaisesRegex(Failed, "permission denied"):
+            member.run("etcdctl get greeting")
+
+        self.shell("""openssl req -new -newkey rsa:2048 -nodes -keyout app.key -subj /CN=app |
+            openssl x509 -req -out app.crt -CA ca.crt -CAkey ca.key""")
+
+        def version(name: str, port: int) -> str:
+            return self.shell(f"""curl -sSf --cacert ca.crt --cert {name}.crt --key {name}.key \
+                --resolve coracle:{port}:{member.address} https://coracle:{port}/version""")
+
+        # A client's certificate opens only the clients' port.
+        self.assertIn("etcdserver", version("app", 2379))
+        self.assertIn("etcdserver", version("tls", 2380))
+        with self.assertRaises(Failed):
+            version("app", 2380)
+
+
+class ComposeTest(unittest.TestCase):
+    def up(self, services: dict):
+        """Starts the services with empty volumes, and waits until they are healthy."""
+        for name, service in services.items():
+            self.assertEqual(service["image"], f"coracle:{VERSION}")
+            volumes = [Mount(new_folder(), volume["target"]) for volume in service["volumes"]]
+            container = Container(load_image(), service["command"], service["environment"], volumes)
+            self.addCleanup(container.remove)
+            self.containers[name] = container
+            network().publish([f"{it.address} {host}" for host, it in self.containers.items()])
+            container.start()
+        for name, service in services.items():
+            eventually(name, functools.partial(self.is_healthy, name, service["healthcheck"]))
+
+    def is_healthy(self, name: str, check: dict) -> bool:
+        container = self.containers[name]
+        self.assertTrue(container.is_running(), container.log.read_text())
+        container.run(shlex.join(check["test"][1:]))
+        return True
+
+    def test_three_members_start_and_one_returns_without_its_volume(self):
+        (recipe,) = blocks("deploy.md", "Compose")
+        script = recipe.split("docker load")[0] + "docker-compose config --format json"
+        services = json.loads(shell(script, cwd=new_folder()))["services"]
+        self.containers = {}
+        self.up(services)
+        self.containers["n1"].run(recipe.split("docker compose exec n1")[1])
+        self.containers["n1"].remove()
+        self.up({"n1": services["n1"]})
+        self.assertEqual(self.containers["n1"].run("etcdctl get greeting"), "greeting\nhello")
