@@ -1,12 +1,13 @@
-# An image that contains only the program, its licences and a folder for temporary files. `cargo xtask dist` builds
-# the static binary and copies this file to `target/dist`, so that
+# The image that `cargo xtask dist` also packs as an archive, for those who want to add to it. That
+# command builds the static binary and copies this file to `target/dist`, so that
 #
 #     docker build -t coracle:RELEASE target/dist
 #
 # needs no network. The image contains links with the names of etcd's programs, so manifests with
 # `command: ["etcd", …]` and calls such as `docker exec … etcdctl …` work unchanged.
 FROM scratch
-# /usr/local/bin/coracle with the links etcd, etcdctl and etcdutl, and an empty /tmp.
+# /usr/local/bin/coracle with the links etcd, etcdctl and etcdutl, the licences, root certificates,
+# time zones, and an empty /tmp.
 COPY root/ /
 ENV PATH=/usr/local/bin
 # The ports for clients and for other members.

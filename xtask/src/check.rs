@@ -24,6 +24,7 @@
 //! | `CORACLE_RELEASED_COMMIT` | a released version whose tests of the npm package run |
 
 use std::ffi::OsString;
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -33,7 +34,7 @@ use clap::builder::PossibleValue;
 
 use crate::browser::Visit;
 use crate::run::{Steps, cargo, run};
-use crate::runner::{Load, Runner, Test};
+use crate::runner::{Format, Load, Runner, Test};
 use crate::share::{HOSTS, Share};
 use crate::wasm::Build;
 use crate::{browser, build, dist, edge, fuzz, libtest, paths, released, scripts, setup, sim, www};
@@ -100,6 +101,8 @@ enum Part {
     Limits,
     /// Patroni and Kubernetes through a move from etcd and back
     Applications,
+    /// The image, the Helm chart and Compose's file, with real members; needs root
+    Containers,
     /// The packages, installed and used
     Dist,
     /// The parts unit and processes
@@ -301,6 +304,10 @@ impl Plan<'_> {
                 let variables = [("CORACLE_APPLICATIONS", setup::applications()?.into())];
                 self.queue(self.process_tests("processes")?, &variables);
             }
+            Part::Containers => {
+                let folder = dist::containers_with(&build::tested("coracle")?)?;
+                self.containers(&folder, &["image", "changes", "members", "takeover", "manual"])?;
+            }
             Part::Dist => {
                 // This part replaces the binary and the page that queued tests use.
                 self.runner.run()?;
@@ -313,6 +320,8 @@ impl Plan<'_> {
                 });
                 self.check("install", install);
                 self.with_packaged_binary()?;
+                // The packaged binary looks names up with another C library.
+                self.containers(&paths::target().join("dist"), &["image", "manual"])?;
             }
             Part::Native => unreachable!("it only selects other parts"),
         }
@@ -354,6 +363,32 @@ impl Plan<'_> {
             ("CORACLE_DECODERS", setup::decoders()?.into()),
         ];
         self.queue(self.with_programs(self.selected(tests))?, &variables);
+        Ok(())
+    }
+
+    /// Queues these files of `tests/containers` for the image and the chart in `folder`.
+    fn containers(&mut self, folder: &Path, files: &[&str]) -> Result<()> {
+        let mut tests = Vec::new();
+        for file in files {
+            let mut command = Command::new(paths::root().join("tests/containers/run"));
+            command.arg(folder).arg(format!("test_{file}"));
+            let name = format!("{}::{file}", self.part.value().get_name());
+            tests.push(Test {
+                name,
+                command,
+                load: Load::Alone,
+                format: Format::Plain,
+                needs_only_rust: false,
+            });
+        }
+        for test in self.selected(tests) {
+            let mut variables = vec![("PATH", setup::container_tools()?)];
+            if test.name.ends_with("takeover") {
+                let binary = released::binary(released::BEFORE_THE_CHART)?;
+                variables.push(("CORACLE_RELEASED_BIN", binary.into()));
+            }
+            self.queue(vec![test], &variables);
+        }
         Ok(())
     }
 

@@ -4,7 +4,9 @@
 //! |---|---|
 //! | `coracle-….tar.gz`, `coracle_….deb` | packages for any Linux system and for Debian |
 //! | `coracle-….tgz` | the npm package: the edge, the client, and a store for tests |
+//! | `coracle-….oci.tar`, `coracle-chart-….tgz` | the container image and the Helm chart |
 //! | `root/usr/local/bin/coracle` | the static binary with the page, and links by etcd's names |
+//! | `root/etc/ssl`, `root/usr/share/zoneinfo` | root certificates and time zones |
 //! | `root/tmp` | an empty folder that every user can write to |
 //! | `Dockerfile` | for an image with the content of `root/` |
 //! | `coracle.service`, `kubernetes/` | a systemd unit and example manifests |
@@ -27,7 +29,7 @@ use anyhow::{Context, Result, ensure};
 use crate::package::{package, try_out};
 use crate::run::{Steps, capture, cargo, run, run_within};
 use crate::wasm::Build;
-use crate::{edge, paths, setup, texts, www};
+use crate::{containers, edge, paths, setup, texts, www};
 
 /// Rust's targets, without the architecture.
 const MUSL: &str = "unknown-linux-musl";
@@ -46,10 +48,17 @@ pub(crate) struct Options {
     /// Build only the binary, without the page, as `cargo xtask bench` does.
     #[arg(long, conflicts_with = "try_out")]
     pub(crate) binary: bool,
+    /// Build nothing: pack an image with this binary, and the chart, into target/containers.
+    #[arg(long, value_name = "BINARY", exclusive = true)]
+    pub(crate) containers_with: Option<PathBuf>,
 }
 
 /// Builds everything into `target/dist`.
 pub(crate) fn dist(options: &Options) -> Result<()> {
+    if let Some(binary) = &options.containers_with {
+        println!("\n    {}", paths::shown(&containers_with(binary)?));
+        return Ok(());
+    }
     println!("Builds the packages for operators.");
     let mut steps = Steps::default();
     let target = steps.step("target", "a C library for static linking", || {
@@ -73,6 +82,8 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
     steps.step("manual", "manual pages and completions", || manual(&dist))?;
     steps.step("notices", "the licences of the dependencies", || notices(target, &dist))?;
     let packages = steps.step("package", "an archive and a Debian package", || package(&dist))?;
+    let containers =
+        steps.step("containers", "the image and the Helm chart", || containers::pack(&dist))?;
     if options.try_out {
         steps.step("try out", "the package in a bare Debian", || try_out(&packages[1]))?;
     }
@@ -89,15 +100,19 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
     })?;
     steps.print();
     println!();
-    for package in packages.into_iter().chain([npm]) {
+    for package in packages.into_iter().chain(containers).chain([npm]) {
         println!("    {}", paths::shown(&package));
     }
-    println!(
-        "    {}: docker build -t coracle:{1} {0}",
-        paths::shown(&dist),
-        env!("CARGO_PKG_VERSION")
-    );
     Ok(())
+}
+
+/// Packs an image for tests, with `binary` and without licences. Returns a folder that has it, the
+/// chart and the manifests under the names that they have in `target/dist`.
+pub(crate) fn containers_with(binary: &Path) -> Result<PathBuf> {
+    let folder = paths::target().join("containers");
+    lay_out(binary, &folder)?;
+    containers::pack(&folder)?;
+    Ok(folder)
 }
 
 /// Builds the binary of the packages without the page, which changes none of its code.

@@ -22,6 +22,7 @@ mod bench;
 mod browser;
 mod build;
 mod check;
+mod containers;
 mod demo;
 mod dist;
 mod edge;

@@ -14,8 +14,8 @@ use crate::run::{capture, run};
 use crate::{paths, setup, texts};
 
 const NAME: &str = "coracle";
-/// Debian's name of the only supported architecture.
-const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
+/// The name of this machine's architecture in Debian and in container images.
+pub(crate) const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
 
 /// For each shell: the name of the file with the completions, the shell's name for it, and the
 /// folder in which the shell searches.

@@ -14,6 +14,9 @@ use crate::{build, paths};
 /// The commits of the released versions, the newest first.
 pub(crate) const COMMITS: [&str; 4] = ["4d8cd792", "3637d15", "0387762", "0040950"];
 
+/// The release whose StatefulSet `tests/containers/test_takeover.py` starts.
+pub(crate) const BEFORE_THE_CHART: &str = "4d8cd792";
+
 /// Those with an npm package, which the two oldest lack.
 pub(crate) fn with_package() -> &'static [&'static str] {
     &COMMITS[..COMMITS.len() - 2]

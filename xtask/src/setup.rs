@@ -8,9 +8,10 @@
 //!
 //! The versions are fixed, because the tests compare outputs, which differ between versions.
 
-use std::fs;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, fs};
 
 use anyhow::{Context, Result, bail};
 
@@ -81,6 +82,8 @@ const PATRONI: &str = "patroni[etcd3,psycopg2-binary]==4.1.5";
 const SEAWEEDFS: &str = "seaweedfs=4.18";
 /// The common tools for the formats of encrypted and compressed backups, from conda-forge.
 const DECODERS: [&str; 2] = ["age=1.3", "zstd=1.5"];
+/// Programs that read the chart, the image and Compose's files, from conda-forge.
+const CONTAINER_TOOLS: [&str; 3] = ["kubernetes-helm=4.2", "skopeo=1.22", "docker-compose=5.5"];
 
 /// Programs of the distribution and their Debian packages.
 const TEST_PROGRAMS: [(&str, &str); 4] =
@@ -166,6 +169,20 @@ pub(crate) fn decoders() -> Result<PathBuf> {
 /// Installs Kubernetes' programs and PostgreSQL; returns their folder.
 pub(crate) fn kubernetes() -> Result<PathBuf> {
     conda("conda", &CONDA_APPLICATIONS, &["kube-apiserver", "kubectl", "postgres"])
+}
+
+/// Installs what `tests/containers` needs; returns a `PATH` with these programs.
+pub(crate) fn container_tools() -> Result<OsString> {
+    programs(&[
+        ("curl", "curl"),
+        ("ip", "iproute2"),
+        ("dnsmasq", "dnsmasq-base"),
+        ("python3", "python3"),
+    ])?;
+    let tools = conda("containers", &CONTAINER_TOOLS, &["helm", "skopeo", "docker-compose"])?;
+    let mut folders = vec![tools, kubernetes()?, decoders()?];
+    folders.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
+    Ok(env::join_paths(folders)?)
 }
 
 /// Installs `packages` into `.cache/NAME`, unless their `programs` are there; returns their folder.
