@@ -35,7 +35,7 @@ class ImageTest(unittest.TestCase):
         member = self.serve({"TZ": "Own"}, zone)
         member.run("etcdctl put greeting hello")
         with self.assertRaisesRegex(Failed, r"JST \(\+09:00\)"):
-            member.run("etcdctl revision --time=2020-07-01T12:00")
+            member.run("etcdctl revision --time=2999-07-01T12:00")
 
     def test_the_program_reads_the_root_certificates(self):
         bundle = load_image().root / AUTHORITIES
