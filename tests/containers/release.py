@@ -72,7 +72,8 @@ class MembersTest(ApiTest):
         return eventually(f"pod {number}", started)
 
     def ctl(self, line: str, number: int = 0) -> str:
-        return self.pod(number).container.run(f"etcdctl --command-timeout=60s {self.login} {line}")
+        flags = f"--dial-timeout=60s --command-timeout=60s {self.login}"
+        return self.pod(number).container.run(f"etcdctl {flags} {line}")
 
     def put(self, key: str):
         self.ctl(f"put {key} value")
@@ -115,10 +116,10 @@ class MembersTest(ApiTest):
         objects = [f"pvc/data-coracle-{number} pod/coracle-{number}" for number in numbers]
         self.shell(f"kubectl delete {' '.join(objects)}")
 
-    def expect_waiting(self, number: int):
-        """Expects that this member waits for others, and that no probe would end it."""
+    def expect_waiting(self, number: int, reason: str):
+        """Expects that this member logs `reason` to wait, and that no probe would end it."""
         pod = self.pod(number)
-        eventually("the member to wait", lambda: "waiting" in pod.container.log.read_text())
+        eventually(reason, lambda: re.search(reason, pod.container.log.read_text()))
         self.assertTrue(pod.passes("startupProbe") and pod.passes("livenessProbe"))
         self.assertFalse(pod.passes("readinessProbe"))
 
@@ -127,7 +128,7 @@ class MembersTest(ApiTest):
         """Meanwhile, a client writes through the Service. `settled` checks what was acknowledged."""
         files = Mount(self.folder, "/files")
         client = Container(load_image(), [], {}, [files], resolver_settings=RESOLVER)
-        flags = f"--endpoints={scheme}://coracle:2379 {self.login}"
+        flags = f"--endpoints={scheme}://coracle:2379 --dial-timeout=10s {self.login}"
         if scheme == "https":
             flags += " --cacert=/files/ca.crt --cert=/files/tls.crt --key=/files/tls.key"
         earlier = len(self.acknowledged)

@@ -13,6 +13,7 @@ kind: PersistentVolumeClaim
 metadata: { name: backups }
 spec: { accessModes: [ReadWriteMany], resources: { requests: { storage: 1Gi } } }
 """
+IS_SILENT = "[^;]* has not answered that it is empty"
 
 
 class ChartTest(MembersTest):
@@ -45,7 +46,7 @@ class ChartTest(MembersTest):
         self.wait_for_backup()
         self.node.held.add("coracle-4")
         self.lose_volumes(0, 1, 2, 3, 4)
-        self.expect_waiting(0)
+        self.expect_waiting(0, f"coracle-4{IS_SILENT}")
         self.node.held.clear()
         restored = self.settled(5)
         self.assertNotEqual(restored["cluster"], five["cluster"])
@@ -65,7 +66,7 @@ class ChartTest(MembersTest):
         self.node.held.update(["coracle-1", "coracle-2"])
         self.shell("kubectl delete pod coracle-1 coracle-2")
         self.lose_volumes(0)
-        self.expect_waiting(0)
+        self.expect_waiting(0, f"coracle-2{IS_SILENT}")
         self.node.held.clear()
         self.assertEqual(self.settled(3), three)
 
@@ -95,9 +96,13 @@ class ChartTest(MembersTest):
         self.settled(5)
         self.put("before-the-loss")
         self.settled(5)
+        self.node.held.update(["coracle-3", "coracle-4"])
+        self.shell("kubectl delete pod coracle-3 coracle-4")
         self.lose_volumes(0, 1, 2)
+        self.expect_waiting(0, f"coracle-4{IS_SILENT}")
+        self.node.held.clear()
         for number in range(3):
-            self.expect_waiting(number)
+            self.expect_waiting(number, "has data")
         self.lose_volumes(3)
         (recover,) = blocks("chart.md", "Recover from a lost majority")
         self.shell(recover.replace("coracle-1", "coracle-4"))

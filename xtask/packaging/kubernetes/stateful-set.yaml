@@ -1,7 +1,7 @@
 # Three members for applications in a Kubernetes cluster. Each has a volume and a stable name, there
 # is a service for clients, and maintenance stops only one member at a time. A member that loses
-# its volume fetches the data from the others. Do not lower `replicas`: stopped pods remain voters.
-# The Helm chart adds TLS, a password and backups, and can take these members over.
+# its volume fetches the data from the others. Do not change `replicas` here.
+# The Helm chart adds growth, TLS, a password and backups, and can take these members over.
 #
 #     kubectl apply -f stateful-set.yaml
 #     kubectl exec coracle-0 -- etcdctl endpoint status --cluster -w table

@@ -1,25 +1,23 @@
 {{/*
 The members' command line, which is the same for every pod and every start.
 
---initial-cluster lists at most three pods, and further ones only join. So growth from three to five
-keeps the list, and the chart needs no record of its first size, which `helm template` could not read.
+--initial-cluster lists all pods, so it grows with `replicas`. The cluster keeps its ID: members with
+--join begin a cluster from the list only if all listed members are empty and have the same list.
 
-Growth from one does lengthen the list. The cluster keeps its ID, because members with --join compute
-one only if all listed members are empty. If the first pod went on listing only itself, it would
-begin an empty cluster when it loses its volume while the others are unreachable.
+Keeping the first list would be less safe. Its members would begin an empty cluster if they lost
+their volumes while the later ones were down. It would also need a record of the first size, which
+`helm template` could not read.
 */}}
 
 {{- define "coracle.command" -}}
 {{- $name := include "coracle.name" . -}}
 {{- $scheme := include "coracle.scheme" . -}}
-{{- $firstMembers := list -}}
+{{- $members := list -}}
 {{- $clientUrls := list -}}
 {{- range $number := until (int .Values.replicas) -}}
   {{- $url := printf "%s://%s-%d.%s-peers" $scheme $name $number $name -}}
   {{- $clientUrls = append $clientUrls (print $url ":2379") -}}
-  {{- if lt $number 3 -}}
-    {{- $firstMembers = append $firstMembers (printf "%s-%d=%s:2380" $name $number $url) -}}
-  {{- end -}}
+  {{- $members = append $members (printf "%s-%d=%s:2380" $name $number $url) -}}
 {{- end -}}
 - etcd
 - --name=$(POD)
@@ -29,7 +27,7 @@ begin an empty cluster when it loses its volume while the others are unreachable
 - --listen-peer-urls={{ $scheme }}://0.0.0.0:2380
 - --initial-advertise-peer-urls={{ $scheme }}://$(POD).{{ $name }}-peers:2380
 - --listen-metrics-urls=http://0.0.0.0:2381
-- --initial-cluster={{ join "," $firstMembers }}
+- --initial-cluster={{ join "," $members }}
 - --initial-cluster-token={{ $name }}
 - --join={{ join "," $clientUrls }}
 - --quota-backend-bytes={{ int64 .Values.quotaBytes }}
