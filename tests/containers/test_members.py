@@ -1,8 +1,6 @@
 """The chart's members keep their data through lost volumes, upgrades and changes of their number."""
 
 import json
-import ssl
-from urllib.request import urlopen
 
 from release import SECURE, MembersTest
 from support import Failed, blocks, eventually
@@ -121,11 +119,10 @@ class ChartTest(MembersTest):
         self.lose_volumes(1)
         self.assertEqual(self.settled(3), three)
 
-        tls = ssl.create_default_context(cafile=self.folder / "ca.crt")
-        tls.check_hostname = False
-        tls.verify_flags = ssl.VERIFY_DEFAULT
-        with urlopen(f"https://{self.pod(0).container.address}:2390", context=tls) as console:
-            self.assertEqual(console.status, 200)
+        # The binary of the tests has no page, but leads to its address.
+        answer = self.shell(f"""curl -sSfi --cacert ca.crt https://localhost:2390 \
+            --connect-to ::{self.pod(0).container.address}:""")
+        self.assertRegex(answer, "(?i)location: .*console")
 
         started = len(self.node.pods)
         rules = [{"user": "root", "leases": 1, "bytes-per-second": 20_000_000}]
