@@ -34,7 +34,14 @@ impl<R: AsyncRuntime> Node<R> {
             },
             None => error(Code::InvalidArgument, "an empty request"),
         };
-        let past = past.filter(|_| from != 0).map(|_| self.comparison.past_for(from));
+        let mut past = past.filter(|_| from != 0).map(|_| self.comparison.past_for(from));
+        // The log of a damaged member may record an earlier commit than the past that it has told.
+        if let (Some(past), Response::FetchState(_)) = (&mut past, &response) {
+            let whole = self.state.lineage.state().past_for(0);
+            past.applied = whole.applied;
+            past.terms = whole.terms;
+            past.omits_earlier_terms = whole.omits_earlier_terms;
+        }
         pb::PeerResponse { response: Some(response), past }
     }
 

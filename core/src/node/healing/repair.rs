@@ -332,6 +332,16 @@ impl Repair {
         // If the only other member has committed the barrier alone, this member is its learner.
         let is_learner = self.peers.targets.len() == 1 && !offer.keeps_log;
         let own_id = self.member.owner.member_id;
+        if continuity == Continuity::Unknown && matches!(self.cause, Cause::Damage(_)) {
+            crate::log!(
+                warn,
+                applied = own.applied.as_ref().map_or(0, |own| own.applied),
+                committed = own.committed.map_or(0, |own| own.index),
+                offered = offer.applied.index,
+                "cannot tell whether the offered state has all of this member's writes; no later \
+                 repair deletes the files that it replaces"
+            );
+        }
         if continuity == Continuity::Continues
             || is_learner
             || is_confirmed::<R>(&self.peers, own_id, source, offer).await

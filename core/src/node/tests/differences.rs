@@ -5,6 +5,8 @@ use std::time::Duration;
 use super::cluster::{Cluster, HEALTH_INTERVAL, On};
 use super::lost_logs::{Files, files, put_back};
 use crate::api::coraclepb::finding::Kind;
+use crate::api::coraclepb::peer_request::Request;
+use crate::api::coraclepb::{FetchState, PeerRequest};
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
 use crate::auth::Caller;
@@ -328,6 +330,17 @@ fn a_member_that_differs_is_not_repaired_when_its_files_are_damaged_too() {
     destroy(&cluster, c, "wal-");
     destroy(&cluster, c, "db-");
     assert!(cluster.begin_repair(c).is_none());
+}
+
+#[test]
+fn a_fetched_state_comes_with_all_terms_whatever_the_asker_has_told() {
+    let (cluster, [leader, asker, _]) = three(healing);
+    let (leader, asker) = (cluster.node(leader), cluster.node(asker));
+    let past = Some(asker.comparison.past_for(leader.member_id()));
+    let fetch = Request::FetchState(FetchState { transfer: 1, chunk: 0, oldest: Some(0) });
+    let request = PeerRequest { past, ..PeerRequest::of(fetch) };
+    let past = leader.handle_peer(asker.member_id(), request).on(&cluster).past.unwrap();
+    assert!(past.terms.len() > 1 && !past.omits_earlier_terms, "{past:?}");
 }
 
 #[test]
