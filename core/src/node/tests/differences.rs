@@ -335,7 +335,8 @@ fn a_member_that_differs_is_not_repaired_when_its_files_are_damaged_too() {
 #[test]
 fn a_fetched_state_comes_with_all_terms_whatever_the_asker_has_told() {
     let (cluster, [leader, asker, _]) = three(healing);
-    let (leader, asker) = (cluster.node(leader), cluster.node(asker));
+    let leader = &cluster.nodes[&leader];
+    let asker = &cluster.nodes[&asker];
     let past = Some(asker.comparison.past_for(leader.member_id()));
     let fetch = Request::FetchState(FetchState { transfer: 1, chunk: 0, oldest: Some(0) });
     let request = PeerRequest { past, ..PeerRequest::of(fetch) };
