@@ -24,6 +24,7 @@ WRONG_VALUES = {
     "replicas=2": "replicas",
     "replicaCount=3": "replicaCount",
     "storage.size=8": "size",
+    "compaction.mode=revision": "number of revisions",
     "limits.rules[0].watchers=1": "rules",
     "limits.rules[0].user=a,limits.rules[0].watches=1": "watches",
     "backup.s3=/folder": "s3",

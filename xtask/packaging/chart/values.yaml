@@ -25,6 +25,7 @@ storage:
 quotaBytes: 2147483648
 
 # "space" discards the oldest history when the quota needs the room, but keeps the retention.
+# "periodic" keeps only the retention. With "revision", the retention is a number of revisions.
 compaction:
   mode: space
   retention: 5m

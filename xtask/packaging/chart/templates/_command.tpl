@@ -32,7 +32,7 @@ their volumes while the later ones were down. It would also need a record of the
 - --join={{ join "," $clientUrls }}
 - --quota-backend-bytes={{ int64 .Values.quotaBytes }}
 - --auto-compaction-mode={{ .Values.compaction.mode }}
-- --auto-compaction-retention={{ .Values.compaction.retention }}
+- --auto-compaction-retention={{ include "coracle.retention" . }}
 - --limits-file=/etc/coracle/limits/limits.yaml
 
 {{- if .Values.tls.secret }}
@@ -88,4 +88,10 @@ Its address is not checked, because the name server learns a new pod's address l
 {{- range .Values.extraArgs }}
 - {{ quote . }}
 {{- end }}
+{{- end -}}
+
+{{/* A number from a file of values is a float, which would be printed as 1e+06. */}}
+{{- define "coracle.retention" -}}
+{{- $value := .Values.compaction.retention -}}
+{{- if kindIs "string" $value }}{{ $value }}{{ else }}{{ int64 $value }}{{ end -}}
 {{- end -}}

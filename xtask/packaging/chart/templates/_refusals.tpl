@@ -8,6 +8,10 @@ release has left. `lookup` finds nothing under `helm template`.
 {{- if not (regexMatch "^[a-z]([-a-z0-9]{0,50}[a-z0-9])?$" (include "coracle.name" .)) -}}
   {{- fail "Set fullnameOverride to at most 52 letters, digits and hyphens that begin with a letter." -}}
 {{- end -}}
+{{- /* As in etcd, the member would read 5m as 300 billion revisions, and never compact. */ -}}
+{{- if and (eq .Values.compaction.mode "revision") (regexMatch "[hms]" (include "coracle.retention" .)) -}}
+  {{- fail "With compaction.mode=revision, set compaction.retention to a number of revisions." -}}
+{{- end -}}
 {{- with .Values.backup -}}
   {{- if and .s3 .claim -}}
     {{- fail "Set only one of backup.s3 and backup.claim." -}}
