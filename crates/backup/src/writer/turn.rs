@@ -65,8 +65,12 @@ impl Turn {
     pub(super) fn put_snapshot(&mut self, writer: &Writer) -> Result<()> {
         let gap_from = self.end.snapshots.first().map(|_| self.end.position);
         let (position, export) = writer.source.snapshot()?;
-        // Without this mark the upload still succeeds, but may be followed by another gap.
-        writer.renew(|mark| BackupMark { keep_from: position.index, ..mark });
+        // A server that is stopping may list no files. If they return, they need the kept log.
+        let kept = writer.source.mark().map_or(0, |mark| mark.keep_from);
+        if gap_from.is_some() || kept == 0 || writer.lacks_log_after(kept) {
+            // Without this mark the upload still succeeds, but may be followed by another gap.
+            writer.renew(|mark| BackupMark { keep_from: position.index, ..mark });
+        }
         let snapshot = writer.put_snapshot(self.history, position, export)?;
         if let Some(from) = gap_from {
             writer.state().counts.gaps += 1;

@@ -208,6 +208,20 @@ fn a_destination_that_was_emptied_or_set_back_gets_the_writes_again() {
 }
 
 #[test]
+fn a_failing_server_that_lists_no_files_for_a_while_leaves_no_gap() {
+    let (mut cluster, links) = start(1, OPTIONS);
+    cluster.write_for(20);
+    let files = std::mem::take(&mut *links[0].files.lock());
+    links[0].set_fault(Some(Fault::Full));
+    cluster.write_for(30);
+    let released = cluster.mark().keep_from;
+    cluster.shared().machines[0].purged = released;
+    *links[0].files.lock() = files;
+    links[0].set_fault(None);
+    assert_eq!(complete(&mut cluster, &links[0]), 0);
+}
+
+#[test]
 fn a_lost_snapshot_counts_as_lag_until_it_is_replaced() {
     let (mut cluster, links) = start(1, OPTIONS);
     cluster.idle_for(10);
