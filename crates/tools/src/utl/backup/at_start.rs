@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, bail, ensure};
 use coracle_backup::catalog::Catalog;
-use coracle_backup::destination::{Address, Patient};
+use coracle_backup::destination::{Address, Destination, Patient};
 use coracle_backup::encoding::Identity;
 use coracle_backup::format::{History, Position};
 use coracle_backup::succession::{heads, raised_revision};
@@ -26,7 +26,7 @@ use crate::utl::data_dir::{DataDir, rename};
 
 const STAGING: &str = "from-backup.tmp";
 const READY: &str = "from-backup.ready";
-/// A file by which the operator says that a folder without a backup is the right one.
+/// Shows that a destination without a backup is there. In a folder, the operator makes it.
 const MOUNTED: &str = "mounted";
 
 /// A backup, reduced to the one history that no other continues.
@@ -36,16 +36,24 @@ impl BackupEnd {
     /// `None` only if the destination certainly has no backup.
     pub fn find(address: &Address) -> Result<Option<BackupEnd>> {
         report_to_log();
-        let destination = Patient::new(address.open(&[])?, Arc::new(Terminal));
-        // This comes before the listing, because a mount may arrive in between.
-        let mounted = match address {
-            Address::Folder(folder) => check_mounted(folder),
-            Address::S3 { .. } => Ok(()),
+        let direct = address.open(&[])?;
+        let destination = Patient::new(direct.clone(), Arc::new(Terminal));
+        let read = || -> Result<Vec<Catalog>> {
+            let mut all = Catalog::every(&destination)?;
+            all.retain(|catalog| catalog.has_data() || !catalog.damaged_ends.is_empty());
+            Ok(all)
         };
-        let mut all = Catalog::every(&destination)?;
-        all.retain(|catalog| catalog.has_data() || !catalog.damaged_ends.is_empty());
+        let check = || match address {
+            Address::Folder(folder) => check_mounted(folder),
+            Address::S3 { .. } => check_listing(&*direct),
+        };
+        let mut all = read()?;
         if all.is_empty() {
-            return mounted.map(|()| None);
+            // The destination may come or go at any moment, so it is checked before and after.
+            all = check().and_then(|()| read())?;
+        }
+        if all.is_empty() {
+            return check().map(|()| None);
         }
         let revisions = all.iter().filter_map(Catalog::newest).map(|newest| newest.revision);
         let highest_revision = revisions.max().unwrap_or(0);
@@ -144,6 +152,18 @@ pub fn finish_restore(dir: &DataDir) -> io::Result<()> {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed,
     })
+}
+
+/// A server that is starting or stopping may list no files, without an error.
+fn check_listing(bucket: &dyn Destination) -> Result<()> {
+    let is_listed = || anyhow::Ok(bucket.list("")?.iter().any(|(name, _)| name == MOUNTED));
+    if !is_listed()? {
+        let text = "Coracle has written this to check that the server lists its files.\n";
+        // The top of a bucket lists only folders.
+        bucket.put(&format!("{MOUNTED}/check"), &mut std::iter::once(Ok(text.into())))?;
+        ensure!(is_listed()?, "{bucket} does not list a file that was just written to it");
+    }
+    Ok(())
 }
 
 /// While a disk is not mounted, its path is missing or leads to an empty folder on another disk.

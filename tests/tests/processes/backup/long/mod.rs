@@ -159,3 +159,23 @@ fn a_folder_survives_faults() -> Result<()> {
 fn a_bucket_survives_faults() -> Result<()> {
     in_namespace(|| survives_faults(true))
 }
+
+#[test]
+#[ignore = "needs SeaweedFS"]
+fn a_member_starts_from_its_bucket_once_that_answers() -> Result<()> {
+    in_namespace(|| {
+        let mut destination = Destination::new(true)?;
+        let mut cluster = destination.backup.start(1, &["--start-from-backup"])?;
+        ctl(&cluster, "put a 1")?;
+        backed_up(&cluster, 0)?;
+        cluster.kill(0)?;
+        fs::remove_dir_all(cluster.data_dir(0))?;
+        destination.with(Fault::Stopped, || {
+            cluster.restart(0)?;
+            eventually("the reason", || Ok(cluster.log(0).contains("cannot start from the backup")))
+        })?;
+        cluster.wait_healthy()?;
+        ensure!(ctl(&cluster, "get a")?.lines().eq(["a", "1"]));
+        Ok(())
+    })
+}
