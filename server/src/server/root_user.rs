@@ -1,6 +1,7 @@
 //! `--root-password-file`: turns authentication on before the member serves clients.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use coracle_core::api::etcdserverpb as pb;
 use coracle_core::auth::Caller::Internal;
@@ -10,13 +11,18 @@ use super::waiting::Waiting;
 use crate::rpc::Member;
 
 const ROOT: &str = "root";
+/// How long a follower leaves the work to the leader, which may lack the flag.
+const LEADERS_TURN: Duration = Duration::from_secs(2);
 
 /// Returns when authentication is on. Several members may do this at once, and any may be killed
 /// between two steps.
 pub(super) async fn ensure(member: Arc<Member>, password: String) {
     let mut waiting = Waiting::new("waiting to turn authentication on before serving clients");
+    let began = Instant::now();
     while !member.auth_enabled() {
-        if let Err(error) = enable(&member, &password).await {
+        if !member.info().is_leader && began.elapsed() < LEADERS_TURN {
+            waiting.pause_quietly().await;
+        } else if let Err(error) = enable(&member, &password).await {
             waiting.pause(error.to_string()).await;
         }
     }
@@ -29,21 +35,18 @@ async fn enable(member: &Member, password: &str) -> Result<(), Error> {
     }
     let user =
         pb::AuthUserAddRequest { name: ROOT.into(), password: password.into(), ..<_>::default() };
-    match member.user_add(&Internal, user).await {
-        Err(Error::UserAlreadyExist) if member.auth_enabled() => return Ok(()),
-        Err(Error::UserAlreadyExist) => {
-            let change = pb::AuthUserChangePasswordRequest {
-                name: ROOT.into(),
-                password: password.into(),
-                ..<_>::default()
-            };
-            member.user_change_password(&Internal, change).await?;
-        }
-        added => _ = added?,
+    // Each member would log a request that fails, so the steps that are done are left out.
+    let users = member.user_list(&Internal, pb::AuthUserListRequest {}).await?.users;
+    if !users.contains(&user.name) {
+        member.user_add(&Internal, user).await?;
+    } else if !member.auth_enabled() {
+        let pb::AuthUserAddRequest { name, password, .. } = user;
+        let change = pb::AuthUserChangePasswordRequest { name, password, ..<_>::default() };
+        member.user_change_password(&Internal, change).await?;
     }
-    match member.role_add(&Internal, pb::AuthRoleAddRequest { name: ROOT.into() }).await {
-        Ok(_) | Err(Error::RoleAlreadyExist) => {}
-        Err(error) => return Err(error),
+    let roles = member.role_list(&Internal, pb::AuthRoleListRequest {}).await?.roles;
+    if !roles.iter().any(|role| role == ROOT) {
+        member.role_add(&Internal, pb::AuthRoleAddRequest { name: ROOT.into() }).await?;
     }
     let grant = pb::AuthUserGrantRoleRequest { user: ROOT.into(), role: ROOT.into() };
     member.user_grant_role(&Internal, grant).await?;
