@@ -1,7 +1,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "coracle.name" . }}
+  name: {{ include "coracle.name" . | quote }}
   {{- include "coracle.metadata" . | nindent 2 }}
 spec:
   maxUnavailable: 1

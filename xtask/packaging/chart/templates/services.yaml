@@ -15,7 +15,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ include "coracle.name" . }}
+  name: {{ include "coracle.name" . | quote }}
   {{- include "coracle.metadata" . | nindent 2 }}
 spec:
   selector: { {{ include "coracle.selector" . }} }

@@ -4,7 +4,7 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
+  name: {{ $name | quote }}
   {{- include "coracle.metadata" . | nindent 2 }}
   annotations:
     # Tells the clusters of a parent chart apart, which can include this one under several aliases.
