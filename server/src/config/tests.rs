@@ -576,6 +576,8 @@ fn another_value(flag: &row::Flag) -> &'static str {
             "age1lcrlzujha7nylrzegsyhm7vxh7u4u5gvvypqszagwav7ftjukunq3dt2h2"
         }
         ("discovery-token", _) => "token",
+        ("join", _) => "http://127.0.0.1:7",
+        ("root-password-file", _) => "../tests/data/root-password.txt",
         ("initial-cluster", _) => "default=http://127.0.0.1:7",
         (_, Kind::Text | Kind::Ignored) => "7",
         (_, Kind::List) => "a,b",
@@ -598,9 +600,15 @@ fn another_value(flag: &row::Flag) -> &'static str {
 
 /// Other flags that a flag needs to be valid.
 fn companions(name: &str) -> &'static [&'static str] {
+    const JOIN: &str = "--join=http://127.0.0.1:7";
     match name {
+        "join-cacert" | "backup-identity" => &[JOIN],
+        "join-cert" => &[JOIN, "--join-key=key"],
+        "join-key" => &[JOIN, "--join-cert=cert"],
+        "join-user" => &[JOIN, "--join-password=secret"],
+        "join-password" => &[JOIN, "--join-user=root:other"],
         "auto-compaction-mode" => &["--auto-compaction-retention=9"],
-        "backup-log-bytes" => &["--backup-to=backups"],
+        "backup-log-bytes" | "start-from-backup" => &["--backup-to=backups"],
         "compact-hash-check-time" => &["--feature-gates=CompactHashCheck=true"],
         "listen-client-urls" => &["--advertise-client-urls=http://127.0.0.1:7"],
         "heartbeat-interval" => &["--election-timeout=1000"],
