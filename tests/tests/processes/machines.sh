@@ -92,8 +92,9 @@ before() {
     'Undo a mistake') coracle ctl put app/colour blue && moment=$(date -Ins) && coracle ctl del app/colour ;;
     'Make room when there is no space')
       head --bytes=1000000 /dev/zero | tr '\0' x > filler
-      while coracle ctl put filler < filler; do :; done
-      coracle ctl alarm list | grep NOSPACE
+      until coracle ctl alarm list | grep NOSPACE; do
+        while coracle ctl put filler < filler; do :; done
+      done
       ;;
   esac
 }

@@ -106,6 +106,7 @@ impl Machines {
     pub(super) fn expect_voters(&mut self, indexes: &[usize]) -> Result<String> {
         for &index in indexes {
             self.wait_for_any(index, &[IS_VOTER])?;
+            self.wait_for_any(index, &["published local member"])?;
             self.members[index].wait_healthy()?;
         }
         let list = self.ctl("member list")?;
