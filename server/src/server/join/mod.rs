@@ -137,9 +137,9 @@ async fn search(config: &Config, join: &JoinConfig, stored: Stored) -> Result<Pl
             found = admission::run(&search), if !join.connection.endpoints.is_empty() => found,
         }
     };
-    let nobody = MemberIdentity { cluster_id: 0, member_id: 0 };
+    let no_ids = MemberIdentity { cluster_id: 0, member_id: 0 };
     let responder = Arc::new(search.neighbours.own.clone());
-    ports.serve_during(nobody, protocol::OLDEST, responder, found).await?.map_err(ServeError::Join)
+    ports.serve_during(no_ids, protocol::OLDEST, responder, found).await?.map_err(ServeError::Join)
 }
 
 fn data_dir(config: &Config) -> DataDir {
