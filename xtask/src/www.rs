@@ -253,7 +253,7 @@ fn static_files() -> Result<Vec<(PathBuf, PathBuf)>> {
     Ok(places.into_iter().map(|place| (www.join(&place), place)).collect())
 }
 
-/// The paths of all files below `root`, except those in its folder `except`.
+/// The paths of all files below `root`, except those in its folder `except`. It follows links.
 pub(crate) fn files_below(root: &Path, except: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut folders = vec![PathBuf::new()];
@@ -261,7 +261,7 @@ pub(crate) fn files_below(root: &Path, except: &Path) -> Result<Vec<PathBuf>> {
         for entry in fs::read_dir(root.join(&folder))? {
             let entry = entry?;
             let place = folder.join(entry.file_name());
-            if entry.file_type()?.is_file() {
+            if !entry.path().is_dir() {
                 files.push(place);
             } else if place != except {
                 folders.push(place);
