@@ -53,7 +53,7 @@ fn of_file(path: &str, revision: i64) -> Result<HashKv, Failure> {
     let folder = tempfile::tempdir().map_err(Failure::error)?;
     let disk = NativeDisk::open(folder.path(), false).map_err(Failure::error)?;
     let disk: Arc<dyn Disk> = Arc::new(disk);
-    restore::import(&database, disk.clone(), &restore::any_cluster()?, &mut |_| Ok(()))?;
+    restore::import(&database, disk.clone(), &restore::any_cluster()?, &mut |_, _| Ok(()))?;
     of_backend(disk, revision)
 }
 

@@ -32,7 +32,7 @@ pub(super) fn restore(parsed: &Parsed) -> Result<String, Failure> {
         Box::new(|disk| salvage::import(&path, disk, new_cluster))
     } else {
         let database = snapshot_file::open(&path)?;
-        Box::new(move |disk| import(&database, disk, new_cluster, &mut |_| Ok(())))
+        Box::new(move |disk| import(&database, disk, new_cluster, &mut |_, _| Ok(())))
     };
     tracing::info!(path, data_dir, "restoring snapshot");
 
@@ -74,20 +74,21 @@ fn restore_into(data_dir: &str, wal_dir: &Path, fill: Fill<'_>) -> Result<(), Fa
     imported
 }
 
-/// Imports `database` as the state of a new member on the empty `disk`. `progress` gets the bytes
-/// of each entry.
+/// Imports `database` as the state of a new member on the empty `disk`. `visit` gets each entry,
+/// with the name of its bucket.
 pub(super) fn import(
     database: &coracle_bolt::Database<Positioned>,
     disk: Arc<dyn Disk>,
     cluster: &NewCluster,
-    progress: &mut dyn FnMut(usize) -> anyhow::Result<()>,
+    visit: &mut dyn FnMut(&str, &coracle_bolt::Entry) -> anyhow::Result<()>,
 ) -> Result<(), Failure> {
     let mut import = Import::create(disk, LARGE_VALUE_BYTES).map_err(Failure::error)?;
     snapshot_file::for_each(database, |bucket, entry| match entry {
         None => Ok(()),
         Some((key, value)) => {
-            progress(key.len() + value.len())?;
-            import.entry(bucket, key, value).map_err(Failure::error)
+            let entry = coracle_bolt::Entry { key, value };
+            visit(bucket, &entry)?;
+            import.entry(bucket, entry.key, entry.value).map_err(Failure::error)
         }
     })?;
     for (bucket, entries) in import.unknown() {
@@ -183,7 +184,7 @@ mod tests {
             if exists {
                 std::fs::create_dir(&data_dir).unwrap();
             }
-            let fill = Box::new(|disk| import(&database, disk, &cluster, &mut |_| Ok(())));
+            let fill = Box::new(|disk| import(&database, disk, &cluster, &mut |_, _| Ok(())));
             assert!(restore_into(text, &wal_dir, fill).is_err());
             assert_eq!(data_dir.exists(), exists);
             let wal_dir = wal_dir.to_str().unwrap();

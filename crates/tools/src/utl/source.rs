@@ -211,7 +211,7 @@ fn import_snapshot(path: &str) -> Result<Source, Failure> {
     let database = snapshot_file::open(path)?;
     let folder = tempfile::tempdir()?;
     let disk: Arc<dyn Disk> = Arc::new(NativeDisk::open(folder.path(), false)?);
-    restore::import(&database, disk.clone(), &restore::any_cluster()?, &mut |_| Ok(()))?;
+    restore::import(&database, disk.clone(), &restore::any_cluster()?, &mut |_, _| Ok(()))?;
     Ok(Source { kind: Kind::Snapshot, state: open_state(disk)?, _folder: Some(folder) })
 }
 

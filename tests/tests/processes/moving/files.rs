@@ -4,13 +4,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use coracle_core::api::etcdserverpb::{HashRequest, StatusRequest};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::extent::{is_long, seed};
+use coracle_tests::http::HttpClient;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use serde_json::{Value, json};
 
 use super::{UNFLUSHED, fingerprint, wait_for_log};
-use crate::snapshots::{etcdctl, member};
+use crate::snapshots::{check, etcdctl, member};
 use crate::takeover::{copy, refusal};
 
 const KEYS: usize = 45;
@@ -34,6 +37,14 @@ fn has_all_keys(cluster: &Cluster) -> Result<bool> {
     Ok(etcdctl(cluster, "get key --prefix --print-value-only")? == "value\n".repeat(KEYS))
 }
 
+fn save(data: &Path, to: &Path) -> Result<()> {
+    // Copying 64 MB of zeros would take most of the time.
+    for entry in fs::read_dir(data.join("member/wal"))? {
+        fs::File::options().write(true).open(entry?.path())?.set_len(32 << 10)?;
+    }
+    copy(data, to)
+}
+
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn fs_01_no_damage_that_etcd_notices_loses_a_write() -> Result<()> {
@@ -45,11 +56,7 @@ async fn fs_01_no_damage_that_etcd_notices_loses_a_write() -> Result<()> {
     cluster.kill(0)?;
     let (data, saved) = (cluster.data_dir(0), cluster.folder().join("saved"));
     let files = [data.join(LOG), data.join("member/snap/db"), newest_snapshot(&data)?];
-    // Copying 64 MB of zeros would take most of the time.
-    for entry in fs::read_dir(data.join("member/wal"))? {
-        fs::File::options().write(true).open(entry?.path())?.set_len(32 << 10)?;
-    }
-    copy(&data, &saved)?;
+    save(&data, &saved)?;
     let (mut refused, mut unnoticed) = (0, 0);
     for path in files.iter().cycle().take(if is_long() { 600 } else { 24 }) {
         let mut bytes = fs::read(saved.join(path.strip_prefix(&data)?))?;
@@ -121,4 +128,80 @@ async fn fs_01_entries_that_were_applied_but_not_logged_yet_are_kept() -> Result
     cluster.move_to(Kind::Coracle)?;
     ensure!(has_all_keys(&cluster)?);
     Ok(())
+}
+
+/// Requests with their paths below `/v3/`. Several resemble the one before them.
+fn similar_requests() -> Vec<(&'static str, Value)> {
+    let a = json!({ "key": "YQ==", "value": "MQ==" });
+    let put_a = json!({ "requestPut": a });
+    let put_b = json!({ "requestPut": { "key": "Yg==" } });
+    let delete_b = json!({ "requestDeleteRange": { "key": "Yg==" } });
+    let b_is_missing = json!([{ "key": "Yg==", "target": "VERSION", "version": 0 }]);
+    let toggle_b = json!({ "compare": b_is_missing, "success": [put_b], "failure": [delete_b] });
+    vec![
+        ("lease/grant", json!({ "ID": 7, "TTL": 5000 })),
+        ("kv/put", json!({ "key": "QQ==", "lease": 7 })),
+        ("lease/revoke", json!({ "ID": 7 })),
+        ("kv/put", a),
+        ("kv/txn", json!({ "success": [put_b, put_a] })),
+        ("kv/txn", json!({ "compare": b_is_missing, "success": [put_b] })),
+        ("kv/txn", json!({ "success": [{ "requestTxn": toggle_b }] })),
+        ("kv/deleterange", json!({ "key": "YQ==", "range_end": "AA==" })),
+        ("kv/compaction", json!({ "revision": 3, "physical": true })),
+        ("auth/role/add", json!({ "name": "reader" })),
+    ]
+}
+
+/// The same database, with `index` recorded as its last entry.
+fn with_applied_index(mut database: Vec<u8>, index: u64) -> Vec<u8> {
+    const KEY: &[u8] = b"consistent_index";
+    for at in 0..database.len() {
+        if database[at..].starts_with(KEY) {
+            database[at + KEY.len()..][..8].copy_from_slice(&index.to_be_bytes());
+        }
+    }
+    database
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn fs_01_the_last_entry_of_the_database_counts_once_also_if_etcd_has_skipped_it() -> Result<()>
+{
+    let mut cluster = Cluster::start_with(Kind::Etcd, 1, &UNFLUSHED)?;
+    let data = cluster.data_dir(0);
+    let path = data.join("member/snap/db");
+    let mut client = member(&cluster, 0).await?;
+    let mut gateway = HttpClient::new(&cluster.client_address(0));
+    let mut databases = Vec::new();
+    // A hash makes etcd write its database.
+    client.maintenance.hash(HashRequest {}).await?;
+    for (route, body) in similar_requests() {
+        let before = fs::read(&path)?;
+        let answer = gateway.post(&format!("/v3/{route}"), &body.to_string()).await?.json();
+        ensure!(answer["header"].is_object(), "{body}: {answer}");
+        client.maintenance.hash(HashRequest {}).await?;
+        let index = client.maintenance.status(StatusRequest {}).await?.into_inner().raft_index;
+        databases.push((format!("skipped {route} {body}"), with_applied_index(before, index)));
+        databases.push((format!("applied {route} {body}"), fs::read(&path)?));
+        if route == "kv/deleterange" {
+            // A defragmentation stores changes without their index.
+            databases.push(("ahead".to_owned(), with_applied_index(fs::read(&path)?, index - 1)));
+        }
+    }
+    let newest = client.put("last", b"", 0).await?;
+    let expected = client.picture(&[newest]).await?;
+    let authentication = etcdctl(&cluster, "auth status")?;
+    cluster.stop(0)?;
+    let saved = cluster.folder().join("saved");
+    save(&data, &saved)?;
+    for (case, database) in databases {
+        cluster.kill(0)?;
+        fs::remove_dir_all(&data)?;
+        copy(&saved, &data)?;
+        fs::write(&path, database)?;
+        cluster.move_to(Kind::Coracle)?;
+        assert_eq!(etcdctl(&cluster, "auth status")?, authentication, "{case}");
+        check(&cluster, &expected).await.context(case)?;
+    }
+    wait_for_log(&cluster, 0, "recovered a write that etcd had only in its log")
 }

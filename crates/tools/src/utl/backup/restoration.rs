@@ -130,8 +130,10 @@ impl<'a> Restorer<'a> {
         let members = FormerMembers::of(&database)?;
         let (disk, mut progress) =
             (Arc::new(NativeDisk::open(folder.path(), true)?), Progress::new());
-        let mut report = |bytes| progress.add("importing the snapshot", bytes, database.size());
-        restore::import(&database, disk.clone(), self.cluster, &mut report)?;
+        restore::import(&database, disk.clone(), self.cluster, &mut |_, entry| {
+            let bytes = entry.key.len() + entry.value.len();
+            progress.add("importing the snapshot", bytes, database.size())
+        })?;
         if path.starts_with(folder.path()) {
             std::fs::remove_file(path)?;
         }

@@ -90,6 +90,12 @@ impl Facts {
         })
     }
 
+    /// Whether etcd 3.5 has applied the entry `applied` with this term. A cluster that has just
+    /// started reports the version 3.0.
+    pub(super) fn is_last_applied_by_3_5(&self, term: u64) -> bool {
+        self.term == Some(term) && !self.is_since_3_6 && !self.is_of_3_4()
+    }
+
     pub(super) fn is_of_3_4(&self) -> bool {
         self.cluster_version == Some(Version { major: 3, minor: 4 })
     }

@@ -11,6 +11,7 @@
 //!    placeholder. A start before that begins again at 1, because etcd may have run meanwhile.
 
 mod database;
+mod last_applied;
 mod leftovers;
 mod log;
 pub(super) mod members;
@@ -26,6 +27,7 @@ use std::sync::Arc;
 use coracle_core::api::coraclepb::Command;
 use coracle_core::api::coraclepb::command::Request;
 use coracle_core::api::etcdserverpb::Member;
+use coracle_core::backend::Bucket;
 use coracle_core::cluster::MemberIdentity;
 use coracle_core::error::Fatal;
 use coracle_core::node::NodeConfig;
@@ -35,6 +37,7 @@ use coracle_core::snapshot::{NewCluster, Predecessor};
 use coracle_native::disk::NativeDisk;
 
 use self::database::Facts;
+use self::last_applied::NewestRevision;
 pub(super) use self::leftovers::keep_own_data;
 use self::log::{CHANGE, Log};
 use self::state::EtcdData;
@@ -157,14 +160,21 @@ impl Takeover {
             log,
         };
         let staged = Arc::new(NativeDisk::open(&dir.staging(), true)?);
-        restore::import(&etcd.database.file, staged.clone(), &cluster, &mut |_| Ok(())).map_err(
-            |failure| {
-                Refusal::Damaged(format!("its database cannot be copied ({})", failure.message))
-            },
-        )?;
+        let mut newest = NewestRevision::default();
+        let imported =
+            restore::import(&etcd.database.file, staged.clone(), &cluster, &mut |bucket, entry| {
+                if bucket == Bucket::Key.name() {
+                    newest.take(&entry.key, &entry.value);
+                }
+                Ok(())
+            });
+        imported.map_err(|failure| {
+            Refusal::Damaged(format!("its database cannot be copied ({})", failure.message))
+        })?;
         if let Some(log) = &mut takeover.log {
             let kept = (log.base.index - etcd.database.facts.applied) as usize;
-            trial::run(staged, &etcd.database.facts, &mut log.entries, kept)?;
+            let repeated = last_applied::to_repeat(&etcd.log, &etcd.database.facts, &newest, node);
+            trial::run(staged, &etcd.database.facts, repeated, &mut log.entries, kept)?;
             log.entries.drain(..kept);
             prepend_applied(log, &etcd.log, &etcd.database.facts, node);
         }

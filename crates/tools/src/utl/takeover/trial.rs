@@ -23,16 +23,18 @@ use coracle_core::watch::WatchOptions;
 use super::Refusal;
 use super::database::Facts;
 
-/// Stores the effects of the first `kept` of `entries` in the imported database on `disk`, and
-/// removes the commands that fail.
+/// Stores the effects of `repeated`, the database's last entry, and of the first `kept` of `entries`
+/// in the imported database on `disk`. Removes the commands that fail from `entries`.
 pub(super) fn run(
     disk: Arc<dyn Disk>,
     facts: &Facts,
+    mut repeated: Option<Command>,
     entries: &mut [(u64, Option<Command>)],
     kept: usize,
 ) -> Result<(), Refusal> {
     // Loading all keys prolongs the time without writes.
-    if kept == 0 && !entries.iter().any(|(_, command)| is_needed(command, facts)) {
+    let stores = repeated.is_some() || kept > 0;
+    if !stores && !entries.iter().any(|(_, command)| is_needed(command, facts)) {
         return Ok(());
     }
     let backend = Arc::new(Backend::open(
@@ -43,6 +45,15 @@ pub(super) fn run(
     let applier = Applier::open(backend.clone(), members, Quota::new(-1), WatchOptions::default())?;
     let mut commands = (facts.applied + 1..).zip(entries.iter_mut().map(|(_, command)| command));
     let batch = backend.batch();
+    let revision = applier.store.current_revision();
+    match settle(&applier, facts.applied, &mut repeated) {
+        // A disputed request has changed nothing here, and etcd would not apply it again either.
+        Ok(()) | Err(Refusal::Unsettled(_)) => {}
+        Err(refusal) => return Err(refusal),
+    }
+    if applier.store.current_revision() > revision {
+        tracing::warn!(index = facts.applied, "recovered a write that etcd had only in its log");
+    }
     commands
         .by_ref()
         .take(kept)
