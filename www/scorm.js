@@ -17,8 +17,8 @@ const { title, steps } = await (await fetch(`lessons/en/${lesson}.json`)).json()
 platform?.LMSInitialize("");
 // What was done in earlier visits.
 const done = new Set(platform?.LMSGetValue("cmi.suspend_data").split(" ").filter(Boolean));
-// Steps without a goal are only read, and do not count.
-const tasks = steps.filter(({ task }) => task.goals.length > 0);
+// Steps without a goal or an exercise are only read, and do not count.
+const tasks = steps.filter(({ task }) => task.goals.length > 0 || task.exercise);
 const next = (done.size > 0 && tasks.find(({ id }) => !done.has(id))) || steps[0];
 
 const frame = document.createElement("iframe");

@@ -2,6 +2,7 @@
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { assert, browser, newTab, ready } from "./harness.mjs";
+import { solutions } from "./search.mjs";
 import { passUntil, tick } from "./time.mjs";
 import { id } from "./visitor.mjs";
 
@@ -145,6 +146,26 @@ test("a learning platform hears how much of a lesson is done", async (t) => {
   assert.deepEqual(await page.evaluate(() => window.values), {
     "cmi.suspend_data": "first-key",
     "cmi.core.score.raw": "25",
+    "cmi.core.lesson_status": "incomplete",
+  });
+});
+
+test("a learning platform gets a score only for exercises that have passed", async (t) => {
+  const context = await browser(t);
+  const body = platform.replace("lesson=keys", "lesson=exercises");
+  await context.route("**/platform", (route) => route.fulfill({ contentType: "text/html", body }));
+  const page = await newTab(context);
+  await page.goto(`${CORACLE_URL}platform`);
+  const lesson = page.frameLocator("iframe").frameLocator("iframe");
+  await lesson.getByRole("textbox", { name: "Your code" }).press("Control+a");
+  assert.deepEqual(await page.evaluate(() => window.values), { "cmi.suspend_data": "" });
+  const [{ code }] = await solutions("counter", "right");
+  await page.keyboard.insertText(code);
+  await page.keyboard.press("Control+Enter");
+  await page.waitForFunction(() => window.values["cmi.core.lesson_status"]);
+  assert.deepEqual(await page.evaluate(() => window.values), {
+    "cmi.suspend_data": "counter",
+    "cmi.core.score.raw": "13",
     "cmi.core.lesson_status": "incomplete",
   });
 });
