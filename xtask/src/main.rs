@@ -3,7 +3,7 @@
 //! | command | does |
 //! |---|---|
 //! | `cargo xtask demo` | serves the laboratory and runs three members, until Ctrl-C |
-//! | `cargo xtask test` | runs all checks and tests, and installs what they need |
+//! | `cargo xtask test` | runs the tests, and installs what they need |
 //! | `cargo xtask sim` | tests whole clusters with faults from a seed, in virtual time |
 //! | `cargo xtask fuzz` | searches for input that breaks the HTTP/2 server |
 //! | `cargo xtask bench` | compares the speed of Coracle and etcd |

@@ -64,7 +64,7 @@ pub(super) const FLAGS: &[Flag] = &[
         "Path to a YAML file with limits for users, certificates and addresses. Changes apply \
          without a restart (not in etcd)."),
     acts(Member, "max-concurrent-streams", Unsigned32, "4294967295",
-        "Maximum number of open streams of one connection."),
+        "Maximum number of open streams of one connection, and of JSON calls of one address."),
     flag(Member, "grpc-keepalive-min-time", Time, "5s", Acts)
         .help("Minimum interval between two pings of a client; 0: 5m."),
     flag(Member, "grpc-keepalive-interval", Time, "2h", Acts)
