@@ -791,6 +791,17 @@ pub struct Newcomer {
     /// It has lost only its database, and so does not count as empty.
     #[prost(bool, tag = "5")]
     pub has_log: bool,
+    /// With `starts_from_backup`: what it has found in its destination. Absent until it can read that.
+    #[prost(message, optional, tag = "6")]
+    pub backup: ::core::option::Option<FoundBackup>,
+}
+/// The newest history in a destination and its last entry. Both are 0 if there is no backup.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FoundBackup {
+    #[prost(fixed64, tag = "1")]
+    pub history: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MembersResponse {

@@ -53,13 +53,13 @@ impl Founding<'_> {
         let answers = neighbours.ask_all(&others).await;
         let named = tables(&answers).flat_map(|table| &table.members);
         self.search.learned_urls.replace(named.flat_map(|it| it.client_ur_ls.clone()).collect());
-        let running = judge(&neighbours.own, &self.own, &others, &answers)?;
+        let running = judge(&neighbours.own.lock(), &self.own, &others, &answers)?;
         if !others.is_empty() {
             neighbours.check_own(&self.own.peer_ur_ls).await?;
         }
         match running {
             Some(table) => self.follow(table).await,
-            None if self.decides() => self.begin().await,
+            None if self.decides() => self.begin(answers).await,
             None if self.began.elapsed() < 2 * self.listening_time() => Err(Obstacle::Usual),
             None => Err(Obstacle::Passing(format!(
                 "all members are empty, and {} begins the cluster; see its log",
@@ -88,7 +88,7 @@ impl Founding<'_> {
 
     /// Takes this member's place in a cluster that has just begun.
     async fn follow(&mut self, table: &MembersResponse) -> Result<Place, Obstacle> {
-        let is_empty_cluster = table.cluster_id == self.search.neighbours.own.founders;
+        let is_empty_cluster = table.cluster_id == self.search.neighbours.own.lock().founders;
         if self.decides() && !is_empty_cluster {
             return Err(Obstacle::Passing(
                 "other members belong to a restored cluster that has no leader yet. If this member \
@@ -110,7 +110,7 @@ impl Founding<'_> {
         })
     }
 
-    async fn begin(&mut self) -> Result<Place, Obstacle> {
+    async fn begin(&mut self, answers: Vec<Answer>) -> Result<Place, Obstacle> {
         if let Some(hello) = self.search.neighbours.last_caller.recent() {
             return Err(Obstacle::Passing(format!(
                 "member {:x} of cluster {:x} has data and calls this member, which joins if --join \
@@ -122,7 +122,7 @@ impl Founding<'_> {
             return Err(Obstacle::Usual);
         }
         if let Some(backup) = &mut self.backup {
-            match backup.advance(&self.founders, &self.own).await? {
+            match backup.advance(&self.founders, &self.own, answers).await? {
                 Progress::NoBackup => {}
                 // That may have taken long, so the next attempt asks all members again.
                 Progress::Staged => return Err(Obstacle::Usual),

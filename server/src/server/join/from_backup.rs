@@ -1,9 +1,11 @@
 //! `--start-from-backup`: restores the end of the backup, unless a member may have newer data.
 
+use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use coracle_backup::encoding::Identity;
+use coracle_core::api::coraclepb::FoundBackup;
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::snapshot::NewCluster;
 use coracle_tools::utl::{BackupEnd, StagedRestore};
@@ -12,6 +14,7 @@ use tokio::sync::oneshot;
 use super::neighbours::{Answer, describe};
 use super::{Obstacle, Search, data_dir};
 use crate::config::{Config, JoinConfig};
+use crate::server::waiting::Waiting;
 
 /// The least pause after a failure. After a long attempt, the pause is as long as that was.
 const PAUSE: Duration = Duration::from_secs(3);
@@ -49,18 +52,21 @@ impl<'a> FromBackup<'a> {
         Ok(self.writer == Some(cluster_id))
     }
 
-    /// Takes the next step. The caller has just found all `founders` empty.
+    /// Takes the next step. The caller has just got the `answers` that all `founders` are empty.
     pub(super) async fn advance(
         &mut self,
         founders: &[Member],
         own: &Member,
+        mut answers: Vec<Answer>,
     ) -> Result<Progress, Obstacle> {
         if let Some(staged) = &self.staged {
             let mut former = staged.former_members();
             former.retain(|member| founders.iter().all(|it| it.peer_ur_ls != member.peer_ur_ls));
-            self.expect_empty(&former).await?;
+            answers.extend(self.expect_empty(&former).await?);
         }
-        let Some(end) = self.find_end().await? else {
+        let end = self.find_end().await?;
+        expect_newest(end.as_ref().map(BackupEnd::found).unwrap_or_default(), &answers)?;
+        let Some(end) = end else {
             return match self.staged {
                 None => Ok(Progress::NoBackup),
                 Some(_) => Err(Obstacle::Passing("the backup has disappeared".to_owned())),
@@ -78,15 +84,15 @@ impl<'a> FromBackup<'a> {
         Ok(Progress::Staged)
     }
 
-    async fn expect_empty(&self, members: &[Member]) -> Result<(), Obstacle> {
+    async fn expect_empty(&self, members: &[Member]) -> Result<Vec<Answer>, Obstacle> {
         let answers = self.search.neighbours.ask_all(members).await;
-        let doubts = members.iter().zip(answers).filter_map(|(member, answer)| match answer {
+        let doubts = members.iter().zip(&answers).filter_map(|(member, answer)| match answer {
             Answer::Empty(_) => None,
             Answer::Running(_) => Some(format!("{} has data", describe(member))),
             Answer::Silent(cause) => Some(format!("{} is silent: {cause}", describe(member))),
         });
         match Vec::from_iter(doubts).join("; ").as_str() {
-            "" => Ok(()),
+            "" => Ok(answers),
             doubts => Err(Obstacle::Passing(format!(
                 "the backup lists other members, which may have newer data: {doubts}. Start them \
                  with --join; if they are gone for good, use `coracle utl backup restore`"
@@ -121,6 +127,41 @@ impl<'a> FromBackup<'a> {
             Obstacle::Passing(text)
         })
     }
+}
+
+/// Keeps the end of this member's backup in its answers, for [`expect_newest`].
+pub(super) async fn report(search: &Search<'_>) -> Infallible {
+    let mut backup = FromBackup::new(search);
+    let mut waiting = Waiting::new("waiting for the backup's destination");
+    loop {
+        let began = Instant::now();
+        let found = backup.find_end().await.map(|end| end.map(|it| it.found()).unwrap_or_default());
+        search.neighbours.own.lock().backup = found.as_ref().ok().copied();
+        match found {
+            Err(Obstacle::Passing(reason)) => waiting.pause(reason).await,
+            _ => tokio::time::sleep(began.elapsed().max(PAUSE)).await,
+        }
+    }
+}
+
+/// Fails if another member may see more of the backup than this one, which has found `own`. If each
+/// machine has its own folder, only that of the last writer is complete.
+fn expect_newest(own: FoundBackup, answers: &[Answer]) -> Result<(), Obstacle> {
+    for answer in answers {
+        let Answer::Empty(other) = answer else { continue };
+        let reason = match other.backup {
+            None if !other.starts_from_backup => continue,
+            None => "has not read its backup destination yet; see its log",
+            Some(found) if found == FoundBackup::default() => continue,
+            Some(found) if found.history == own.history && found.index <= own.index => continue,
+            Some(_) => {
+                "sees backup files that this member lacks. Compare them with `coracle utl backup \
+                 list`, and give all members the destination with the newest data, or a copy of it"
+            }
+        };
+        return Err(Obstacle::Passing(format!("{} {reason}", other.name)));
+    }
+    Ok(())
 }
 
 /// Warns at every start, so that a wrong key is not found only after a disaster.

@@ -86,8 +86,13 @@ pub(super) async fn find_place(
             stored.clear(&*disk).map_err(StartError::from)?;
             Some(search(config, join, stored).await?)
         }
-        // A single member applies its log again, or refuses to start.
-        Stored::OnlyLog if join.connection.endpoints.is_empty() => return Ok(false),
+        Stored::OnlyLog if join.connection.endpoints.is_empty() => {
+            tracing::warn!(
+                remedy = "if that fails, move the folder of the log away to restore the backup",
+                "this member has a log but no database, and tries to apply the log again"
+            );
+            return Ok(false);
+        }
         Stored::OnlyLog => {
             tracing::warn!(
                 remedy = "if the majority is lost, start without --join to apply the log again, or \
@@ -131,14 +136,18 @@ async fn search(config: &Config, join: &JoinConfig, stored: Stored) -> Result<Pl
         learned_urls: RefCell::default(),
     };
     tracing::info!("the data directory is empty; looking for the cluster");
+    let has_peers = !join.connection.endpoints.is_empty();
     let found = async {
         tokio::select! {
             found = founding::run(&search), if join.is_founder => found,
-            found = admission::run(&search), if !join.connection.endpoints.is_empty() => found,
+            found = admission::run(&search), if has_peers => found,
+            never = from_backup::report(&search), if has_peers && join.starts_from_backup => {
+                match never {}
+            }
         }
     };
     let no_ids = MemberIdentity { cluster_id: 0, member_id: 0 };
-    let responder = Arc::new(search.neighbours.own.clone());
+    let responder = search.neighbours.own.clone();
     ports.serve_during(no_ids, protocol::OLDEST, responder, found).await?.map_err(ServeError::Join)
 }
 

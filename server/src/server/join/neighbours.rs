@@ -11,6 +11,7 @@ use coracle_core::cluster::{bootstrap_members, cluster_id};
 use coracle_core::node::Stored;
 use coracle_core::platform::{PeerTarget, Transport};
 use coracle_core::protocol;
+use coracle_core::sync::Mutex;
 use futures_util::future::join_all;
 
 use super::Obstacle;
@@ -28,7 +29,7 @@ pub(super) enum Answer {
 
 pub(super) struct Neighbours {
     /// What this process answers.
-    pub(super) own: Newcomer,
+    pub(super) own: Arc<Mutex<Newcomer>>,
     pub(super) last_caller: LastCaller,
     transport: Arc<TcpTransport>,
     patience: Duration,
@@ -44,13 +45,14 @@ impl Neighbours {
         let node = &config.node;
         let founders = bootstrap_members(&node.initial_cluster, &node.initial_cluster_token);
         Neighbours {
-            own: Newcomer {
+            own: Arc::new(Mutex::new(Newcomer {
                 nonce: rand::random(),
                 name: node.name.clone(),
                 founders: if join.is_founder { cluster_id(&founders) } else { 0 },
                 starts_from_backup: join.starts_from_backup,
                 has_log: stored == Stored::OnlyLog,
-            },
+                backup: None,
+            })),
             last_caller: ports.last_caller.clone(),
             transport: ports.transport.clone(),
             patience: node.bootstrap_patience + 2 * node.election_timeout,
@@ -61,7 +63,7 @@ impl Neighbours {
         let target = PeerTarget { id: 0, urls: urls.to_vec(), protocol: protocol::OLDEST };
         let request = PeerRequest::of(Request::Members(Members {}));
         match self.transport.call(target, request, self.patience).await.map(|it| it.response) {
-            Ok(Some(Response::Newcomer(other))) if other.has_log && other != self.own => {
+            Ok(Some(Response::Newcomer(other))) if other.has_log && !self.is_own(&other) => {
                 Answer::Silent("it has no database, but still has its log".to_owned())
             }
             Ok(Some(Response::Newcomer(newcomer))) => Answer::Empty(newcomer),
@@ -72,6 +74,10 @@ impl Neighbours {
         }
     }
 
+    pub(super) fn is_own(&self, answer: &Newcomer) -> bool {
+        answer.nonce == self.own.lock().nonce
+    }
+
     /// The answers, in the order of `members`.
     pub(super) async fn ask_all(&self, members: &[Member]) -> Vec<Answer> {
         join_all(members.iter().map(|member| self.ask(&member.peer_ur_ls))).await
@@ -80,7 +86,7 @@ impl Neighbours {
     /// Fails unless `urls` lead to this very process.
     pub(super) async fn check_own(&self, urls: &[String]) -> Result<(), Obstacle> {
         match self.ask(urls).await {
-            Answer::Empty(newcomer) if newcomer.nonce == self.own.nonce => Ok(()),
+            Answer::Empty(newcomer) if self.is_own(&newcomer) => Ok(()),
             Answer::Empty(_) | Answer::Running(_) => Err(twin(urls)),
             Answer::Silent(cause) => Err(Obstacle::Passing(format!(
                 "this member cannot reach itself at {} ({cause}); check \
@@ -108,12 +114,12 @@ pub(super) fn describe(member: &Member) -> String {
     }
 }
 
-impl Responder for Newcomer {
+impl Responder for Mutex<Newcomer> {
     fn knows(&self, _: u64) -> bool {
         false
     }
 
     fn answer(&self, _: u64, _: PeerRequest) -> PeerResponse {
-        PeerResponse::of(Response::Newcomer(self.clone()))
+        PeerResponse::of(Response::Newcomer(self.lock().clone()))
     }
 }

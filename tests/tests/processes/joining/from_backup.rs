@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use coracle_tests::cluster::http_get;
+use coracle_tests::cluster::{copy_folder, http_get};
 use coracle_tests::wait::eventually;
 use serde_json::Value;
 
@@ -74,6 +74,38 @@ fn a_grown_cluster_comes_back_twice_once_all_its_members_are_empty() -> Result<(
     }
     ensure!(machines.ctl("get a c")? == "a\n1\nb\n1\n");
     ensure!(machines.members.iter().all(|member| !member.log().contains("an earlier backup")));
+    Ok(())
+}
+
+#[test]
+fn the_first_member_waits_while_another_one_sees_more_of_the_backup() -> Result<()> {
+    let all = [0, 1, 2];
+    let mut machines = Machines::new(3, 3, &format!("{BACKUP} --former-peers-wait=0s"))?;
+    let [backup, empty, older] = ["backup", "empty", "older"].map(|name| machines.path(name));
+    mount(&machines)?;
+    copy_folder(&backup, &empty)?;
+    machines.start(&all)?;
+    machines.expect_voters(&all)?;
+    put_and_back_up(&machines, "a")?;
+    machines.members.iter_mut().for_each(|member| member.kill());
+    copy_folder(&backup, &older)?;
+    machines.start(&all)?;
+    machines.expect_voters(&all)?;
+    put_and_back_up(&machines, "b")?;
+    machines.destroy(&all)?;
+    machines.start(&[1, 2])?;
+    for folder in [&empty, &older] {
+        machines.members[0].flags.push(format!("--backup-to={}", folder.display()));
+        machines.start(&[0])?;
+        machines.expect_waiting(0, "n1 sees backup files that this member lacks")?;
+        machines.members[0].kill();
+        machines.members[0].flags.pop();
+    }
+    machines.members[1].kill();
+    machines.members[1].flags.push(format!("--backup-to={}", older.display()));
+    machines.start(&[0, 1])?;
+    machines.expect_voters(&all)?;
+    ensure!(machines.ctl("get a c")? == "a\n1\nb\n1\n");
     Ok(())
 }
 

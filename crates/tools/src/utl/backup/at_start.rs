@@ -15,6 +15,7 @@ use coracle_backup::destination::{Address, Destination, Patient};
 use coracle_backup::encoding::Identity;
 use coracle_backup::format::{History, Position};
 use coracle_backup::succession::{heads, raised_revision};
+use coracle_core::api::coraclepb::FoundBackup;
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::snapshot::NewCluster;
 use tempfile::TempDir;
@@ -74,6 +75,11 @@ impl BackupEnd {
         &self.0.catalogs[0]
     }
 
+    pub fn found(&self) -> FoundBackup {
+        let index = self.catalog().newest().map_or(0, |newest| newest.index);
+        FoundBackup { history: self.catalog().history.0, index }
+    }
+
     /// The cluster that has written the history; 0 if its end marker is lost.
     pub fn cluster_id(&self) -> u64 {
         self.catalog().end.as_ref().map_or(0, |end| end.cluster_id)
@@ -128,8 +134,7 @@ impl StagedRestore {
 
     /// Whether the backup still ends with this state.
     pub fn is_of(&self, end: &BackupEnd) -> bool {
-        end.catalog().history == self.history
-            && end.catalog().newest().is_some_and(|newest| newest.index == self.position.index)
+        end.found() == FoundBackup { history: self.history.0, index: self.position.index }
     }
 
     pub fn commit(self) -> io::Result<()> {
