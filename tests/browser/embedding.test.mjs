@@ -157,6 +157,7 @@ test("a learning platform gets a score only for exercises that have passed", asy
   const page = await newTab(context);
   await page.goto(`${CORACLE_URL}platform`);
   const lesson = page.frameLocator("iframe").frameLocator("iframe");
+  await lesson.locator("#begin").click();
   await lesson.getByRole("textbox", { name: "Your code" }).press("Control+a");
   assert.deepEqual(await page.evaluate(() => window.values), { "cmi.suspend_data": "" });
   const [{ code }] = await solutions("counter", "right");
