@@ -164,7 +164,7 @@ impl Body {
             Some(self.flow.announced.load(Ordering::Relaxed)).filter(|it| *it >= length);
         let bytes = COPIES * announced.unwrap_or(MESSAGE_MAX).min(JSON_MAX);
         let hold = memory.requests.acquire(bytes).await?;
-        memory.check_isolate(0)?;
+        memory.check_requests()?;
         self.hold = Some(hold);
         self.covered = announced.unwrap_or(JSON_MAX);
         Ok(())

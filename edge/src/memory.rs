@@ -55,6 +55,8 @@ const LEASE_BYTES: usize = 384;
 pub(crate) const COPIES: usize = 3;
 /// A deletion that takes no more than this need not be split, so that a full store can be emptied.
 const SMALL_DELETION_BYTES: usize = 2 * MIB;
+/// Requests may take this much together in a crowded isolate, so that long keys can be deleted.
+const CROWDED_REQUESTS_BYTES: usize = 256 * KIB;
 /// Values of a read are measured up to this size. A larger read is sent in pieces.
 const MEASURED_BYTES: usize = 64 * KIB;
 
@@ -183,6 +185,11 @@ impl Memory {
             true => Ok(()),
             false => Err(crowded()),
         }
+    }
+
+    /// Refuses a request that has got its part of the budget, if other stores leave too little.
+    pub(crate) fn check_requests(&self) -> Result<(), Error> {
+        if self.requests.used() <= CROWDED_REQUESTS_BYTES { Ok(()) } else { self.check_isolate(0) }
     }
 
     /// Whether the store takes no further keys.
