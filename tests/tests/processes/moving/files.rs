@@ -165,8 +165,7 @@ fn with_applied_index(mut database: Vec<u8>, index: u64) -> Vec<u8> {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_the_last_entry_of_the_database_counts_once_also_if_etcd_has_skipped_it() -> Result<()>
-{
+async fn fs_01_the_last_applied_entry_counts_once_also_if_etcd_has_skipped_it() -> Result<()> {
     let mut cluster = Cluster::start_with(Kind::Etcd, 1, &UNFLUSHED)?;
     let data = cluster.data_dir(0);
     let path = data.join("member/snap/db");

@@ -23,8 +23,8 @@ use coracle_core::watch::WatchOptions;
 use super::Refusal;
 use super::database::Facts;
 
-/// Stores the effects of `repeated`, the database's last entry, and of the first `kept` of `entries`
-/// in the imported database on `disk`. Removes the commands that fail from `entries`.
+/// Stores the effects of `repeated`, the database's last entry, and of the first `kept` of
+/// `entries` in the imported database on `disk`. Removes the commands that fail from `entries`.
 pub(super) fn run(
     disk: Arc<dyn Disk>,
     facts: &Facts,
