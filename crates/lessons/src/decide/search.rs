@@ -21,6 +21,9 @@ use crate::play::local::Local;
 /// No message is faster than the delay, so a stride of that length misses no arrival.
 const NETWORK: Network =
     Network { delay_us: 20_000, jitter_us: 40_000, loss_ppm: 0, duplicate_ppm: 0 };
+/// Every round trip is shorter than a heartbeat interval. After that time, a leader may send its
+/// entries again and ignore the first answer, which the paper's leader would count.
+const NETWORK_FOR_COMMITS: Network = Network { jitter_us: 20_000, ..NETWORK };
 const STRIDE: Nanos = NETWORK.delay_us as Nanos * 1_000 - 1;
 /// The time in which a node answers. No other message may arrive this long before or after.
 const QUIET: Nanos = 3 * MILLISECOND;
@@ -74,7 +77,7 @@ impl Search {
         let local = Local::new(Settings {
             seed,
             nodes: NODES,
-            network: NETWORK,
+            network: if question == Question::Commit { NETWORK_FOR_COMMITS } else { NETWORK },
             storage: StorageKind::Memory,
             tuning: Tuning { pre_vote: false, ..Tuning::default() },
             ..Settings::default()
