@@ -123,21 +123,8 @@ class Node:
             self._report(path, manifest, pod)
         elif "nodeName" in manifest["spec"]:
             self._start(manifest)
-        elif metadata["name"] not in self.held:
-            self._schedule(path, manifest)
-
-    def _schedule(self, path: str, manifest: dict):
-        try:
-            has_claims = self._has_claims(manifest)
-        except HTTPError:
-            # The StatefulSet's controller replaces a deleted claim only after a pod has changed.
-            # In a real cluster, the scheduler makes this change.
-            manifest["status"]["conditions"] = [{"type": "PodScheduled", "status": "False"}]
-            self.api.call("PUT", f"{path}/status", manifest)
-            raise
-        if has_claims:
-            name = manifest["metadata"]["name"]
-            binding = {"metadata": {"name": name}, "target": {"name": "node"}}
+        elif metadata["name"] not in self.held and self._has_claims(manifest):
+            binding = {"metadata": {"name": metadata["name"]}, "target": {"name": "node"}}
             self.api.call("POST", f"{path}/binding", binding)
 
     def _report(self, path: str, manifest: dict, pod: Pod):

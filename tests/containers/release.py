@@ -114,7 +114,16 @@ class MembersTest(ApiTest):
             pod.deleted.set()
             pod.container.process.kill()
         objects = [f"pvc/data-coracle-{number} pod/coracle-{number}" for number in numbers]
-        self.shell(f"kubectl delete {' '.join(objects)}")
+        names = " ".join(objects)
+
+        def uids() -> set[str]:
+            columns = "--no-headers -o custom-columns=:metadata.uid"
+            return set(self.shell(f"kubectl get --ignore-not-found {columns} {names}").split())
+
+        deleted = uids()
+        # kubectl's own wait can hang when the controller creates objects with the same names.
+        self.shell(f"kubectl delete --wait=false {names}")
+        eventually("the deletion", lambda: deleted.isdisjoint(uids()))
 
     def expect_waiting(self, number: int, reason: str):
         """Expects that this member logs `reason` to wait, and that no probe would end it."""
