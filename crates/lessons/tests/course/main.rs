@@ -9,6 +9,7 @@ mod decide;
 mod homework;
 mod incidents;
 mod recordings;
+mod released;
 mod texts;
 
 use std::path::PathBuf;

@@ -38,6 +38,12 @@ fn coracle_and_etcd_serve_a_backup_of_4d8cd792() -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd"]
+fn coracle_and_etcd_serve_a_backup_of_57013dc0() -> Result<()> {
+    expect_stored_content(&stored("57013dc0")?, "")
+}
+
+#[test]
+#[ignore = "needs etcd"]
 fn coracle_and_etcd_serve_a_backup_of_format_2() -> Result<()> {
     expect_stored_content(&stored("format-2")?, &encrypted::identity()?)
 }
