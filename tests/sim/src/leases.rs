@@ -47,6 +47,9 @@ pub struct Conditions<'a> {
     pub fastest: f64,
     /// Since when the cluster has been healthy, with one leader and correct clocks.
     pub calm: Nanos,
+    /// When the leader of that time handed over, if it did. It may just then have noticed a fault
+    /// that has ended, such as a write that has hung for two election timeouts.
+    pub hand_over: Option<Nanos>,
     /// By how much a new leader extends each lease: an election timeout.
     pub extension: Nanos,
     /// The duration of a round trip between members with a sync, in a healthy cluster.
@@ -82,7 +85,11 @@ fn check_one(lease: &Lease, conditions: &Conditions<'_>) -> Option<Violation> {
         true => lease.touched,
         false => lease.touched.max(conditions.calm) + conditions.extension,
     };
-    let last = since + ttl + EXPIRY_SLACK + EXPIRY_ROUND_TRIPS * conditions.round_trip;
+    let lifetime = ttl + EXPIRY_SLACK + EXPIRY_ROUND_TRIPS * conditions.round_trip;
+    // The successor extends a lease that it has not renewed itself, unless that was overdue already.
+    let extended =
+        conditions.hand_over.filter(|at| (lease.renewed..=since + lifetime).contains(at));
+    let last = extended.map_or(since, |at| since.max(at + conditions.extension)) + lifetime;
     let is_endless = lease.renewals == 0 && last < ended.unwrap_or(conditions.now);
     let detail = || {
         format!(
@@ -101,6 +108,11 @@ mod tests {
     use super::*;
 
     fn judge(ended: Option<u64>, now: u64) -> Option<Property> {
+        judge_with_hand_over(None, ended, now)
+    }
+
+    /// Judges a lease of 5 s whose last renewal lasted from 12 s to 13 s. Times are in seconds.
+    fn judge_with_hand_over(at: Option<u64>, ended: Option<u64>, now: u64) -> Option<Property> {
         let mut lease = Lease::granted(7, 5, 10 * SECOND, 11 * SECOND);
         lease.renewed = 12 * SECOND;
         lease.touched = 13 * SECOND;
@@ -109,11 +121,25 @@ mod tests {
             ended: &ended,
             fastest: 1.0,
             calm: 0,
-            extension: 0,
+            hand_over: at.map(|at| at * SECOND),
+            extension: 3 * SECOND,
             round_trip: 20 * MILLISECOND,
             now: now * SECOND,
         };
         check(&[lease], &conditions).first().map(|violation| violation.property)
+    }
+
+    #[test]
+    fn a_hand_over_after_the_faults_extends_a_lease_by_one_election_timeout() {
+        let endless = Some(Property::LeasesNotEndless);
+        for (case, hand_over, ended, expected) in [
+            ("it ends after its TTL and the extension", 15, 24, None),
+            ("it ends later", 15, 25, endless),
+            ("the successor has renewed it", 11, 20, endless),
+            ("it was overdue before", 20, 21, endless),
+        ] {
+            assert_eq!(judge_with_hand_over(Some(hand_over), Some(ended), 30), expected, "{case}");
+        }
     }
 
     #[test]

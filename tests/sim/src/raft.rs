@@ -36,6 +36,8 @@ pub struct RaftChecks {
     pub revoked: BTreeMap<i64, Nanos>,
     /// The lease whose revocation a follower has last appended, and that follower.
     pub replicated_revocation: Option<(i64, NodeNumber)>,
+    /// When each leader was elected that its predecessor had asked to take over.
+    pub hand_overs: Vec<Nanos>,
     revocations: Revocations,
     unsynced_votes: UnsyncedVotes,
     pub renewals: Renewals,
@@ -65,6 +67,8 @@ struct Node {
     log: BTreeMap<u64, u64>,
     /// The newest term that its process knows.
     term: u64,
+    /// The last term whose leader has asked it to take over.
+    asked_to_lead: Option<u64>,
     /// The candidate that it voted for in each term.
     votes: BTreeMap<u64, u64>,
     /// The last entry that its process has applied.
@@ -118,6 +122,7 @@ impl RaftChecks {
         if let Some(lease) = lease.filter(|lease| !self.revoked.contains_key(lease)) {
             self.replicated_revocation = Some((lease, node));
         }
+        self.note_hand_over(node, at, event);
         let broken = match event {
             Event::Role { role: Role::Leader, term, .. } => self.led(node, *term),
             Event::Appended { last, term, .. } => self.appended(node, *last, *term),
@@ -139,6 +144,18 @@ impl RaftChecks {
             _ => None,
         };
         self.note(at, broken);
+    }
+
+    fn note_hand_over(&mut self, node: NodeNumber, at: Nanos, event: &Event) {
+        let Some(node) = self.nodes.get_mut(&node) else { return };
+        match event {
+            Event::Note(Note::AskedToLead) => node.asked_to_lead = Some(node.term),
+            Event::Role { role: Role::Leader, term, .. } => {
+                let is_asked = node.asked_to_lead.take().is_some_and(|asked| asked + 1 == *term);
+                self.hand_overs.extend(is_asked.then_some(at));
+            }
+            _ => {}
+        }
     }
 
     /// Checks a message that `node` sends: it must not vote twice in one term, nor refuse entries

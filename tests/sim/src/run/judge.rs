@@ -98,6 +98,7 @@ impl<'a> Run<'a> {
             ended: &checks.revoked,
             fastest: rates.fold(1.0, f64::max),
             calm,
+            hand_over: checks.hand_overs.iter().copied().find(|at| *at > calm),
             extension: u64::from(self.plan.settings.election_ms) * MILLISECOND,
             round_trip: self.plan.round_trip_us() * 1_000,
             now: self.cluster.lab.conductor.now(),
