@@ -62,7 +62,7 @@ pub(super) struct Rule {
 /// The rules of a file, or what is wrong with it and where.
 pub(super) fn parse(text: &str) -> Result<Vec<Arc<Rule>>, String> {
     let text = text.trim_start_matches('\u{feff}');
-    let file: File = serde_yaml_ng::from_str(text).map_err(|error| match error.to_string() {
+    let file: File = yaml_serde::from_str(text).map_err(|error| match error.to_string() {
         cause if cause.contains(" at line ") => cause,
         // The parser omits the first position of the text.
         cause => format!("{cause} at line {}", error.location().map_or(1, |it| it.line())),

@@ -6,7 +6,7 @@ use std::fs;
 
 use coracle_api::{go, text};
 use serde::Deserialize;
-use serde_yaml_ng::{Deserializer, Number};
+use yaml_serde::{Deserializer, Number};
 
 use super::flags;
 use super::row::{Flag, Kind};

@@ -9,7 +9,7 @@ use serde::de::{
     Deserialize, Deserializer, EnumAccess, Error, IgnoredAny, MapAccess, SeqAccess, VariantAccess,
     Visitor,
 };
-use serde_yaml_ng::Number;
+use yaml_serde::Number;
 
 #[derive(Debug, PartialEq)]
 pub(super) enum Yaml {

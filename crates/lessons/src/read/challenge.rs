@@ -1,6 +1,6 @@
 //! Parses the option `challenge`.
 
-use serde_yaml_ng::Value;
+use yaml_serde::Value;
 
 use super::options::{list, text};
 use super::task::{formatted, step_name};
@@ -51,7 +51,7 @@ fn expand(name: &str, group: Value) -> Result<Vec<Move>, String> {
             filled = filled.replace(&json(&mark), &json(&value)).replace(&mark, &word);
             words.push(word);
         }
-        let script = script(serde_yaml_ng::from_str(&filled).map_err(|it| it.to_string())?)?;
+        let script = script(yaml_serde::from_str(&filled).map_err(|it| it.to_string())?)?;
         Ok(Move { name: words.join("-"), say: say.clone(), choice: words[1..].join("–"), script })
     };
     choices.into_iter().map(one).collect()

@@ -1,7 +1,7 @@
 //! Parses conditions. It first expands their short forms, such as one key in place of a list.
 
-use serde_yaml_ng::value::{Tag, TaggedValue};
-use serde_yaml_ng::{Mapping, Value};
+use yaml_serde::value::{Tag, TaggedValue};
+use yaml_serde::{Mapping, Value};
 
 use super::json;
 use super::options::{list, text, typed};

@@ -1,7 +1,7 @@
 //! Parses the option `exercise`, and adds the starting code to it.
 
 use serde::Deserialize;
-use serde_yaml_ng::Value;
+use yaml_serde::Value;
 
 use super::options::typed;
 use crate::exercise::{CODE_BYTES_MAX, Checker, Exercise, Fault};

@@ -21,7 +21,7 @@ mod text;
 
 use std::fmt;
 
-use serde_yaml_ng::Value;
+use yaml_serde::Value;
 
 use self::options::Options;
 pub use self::script::script;

@@ -1,7 +1,7 @@
 //! The YAML of front matter and blocks: names and values, with their lines.
 
 use serde::de::DeserializeOwned;
-use serde_yaml_ng::{Mapping, Value};
+use yaml_serde::{Mapping, Value};
 
 use super::Problem;
 
@@ -20,7 +20,7 @@ pub(super) struct Options {
 impl Options {
     /// Reads YAML that begins at the line `first_line` of the lesson.
     pub(super) fn read(first_line: usize, yaml: &str) -> Result<Options, Problem> {
-        let parsed: Result<Option<Mapping>, _> = serde_yaml_ng::from_str(yaml);
+        let parsed: Result<Option<Mapping>, _> = yaml_serde::from_str(yaml);
         let values = parsed.map_err(|error| {
             let line = error.location().map_or(first_line, |it| first_line + it.line() - 1);
             Problem::new(line, format!("this is no YAML: {error}; {QUOTES}"))
@@ -99,5 +99,5 @@ pub(super) fn list(value: Value) -> Vec<Value> {
 
 /// Parses a value of our own types. The error describes the mistake.
 pub(super) fn typed<T: DeserializeOwned>(value: Value) -> Result<T, String> {
-    serde_yaml_ng::from_value(value).map_err(|error| error.to_string())
+    yaml_serde::from_value(value).map_err(|error| error.to_string())
 }

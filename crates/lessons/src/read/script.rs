@@ -1,6 +1,6 @@
 //! Parses scripts.
 
-use serde_yaml_ng::{Mapping, Value};
+use yaml_serde::{Mapping, Value};
 
 use super::condition::condition;
 use super::json;
@@ -204,7 +204,7 @@ mod tests {
     #[test]
     fn every_example_is_an_action_of_the_laboratory() {
         for (name, _, example) in ACTIONS {
-            let value: Value = serde_yaml_ng::from_str(example).unwrap();
+            let value: Value = yaml_serde::from_str(example).unwrap();
             let text = action(name, value).unwrap();
             let text = ["leader", "old-leader", "follower", "other-follower", "4", "11"]
                 .iter()

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use serde_yaml_ng::Value;
+use yaml_serde::Value;
 
 use super::condition::condition;
 use super::options::{Options, list, text, typed};

@@ -234,7 +234,7 @@ impl Builder<'_> {
         for (number, text) in code.lines().enumerate() {
             let read = || {
                 let (label, action) = text.split_once(": ").ok_or_else(|| ACTION.to_owned())?;
-                let action = serde_yaml_ng::from_str(action).map_err(|error| error.to_string())?;
+                let action = yaml_serde::from_str(action).map_err(|error| error.to_string())?;
                 Ok::<_, String>((label.to_owned(), script(action)?))
             };
             match read() {

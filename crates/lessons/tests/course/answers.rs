@@ -20,7 +20,7 @@ use coracle_lessons::read::script;
 use coracle_lessons::script::{Command, Instruction};
 use futures_util::FutureExt;
 use serde::Deserialize;
-use serde_yaml_ng::Value;
+use yaml_serde::Value;
 
 use crate::bench::Bench;
 use crate::{MINUTE_MS, for_each_step, is_verbose};
@@ -47,7 +47,7 @@ fn answers(folders: &[PathBuf], file: &str, step: &str) -> Answers {
     let mut all = Answers::default();
     for path in folders.iter().map(|folder| folder.join(format!("{file}.yaml"))) {
         let Ok(text) = fs::read_to_string(&path) else { continue };
-        let mut steps: BTreeMap<String, Answers> = serde_yaml_ng::from_str(&text)
+        let mut steps: BTreeMap<String, Answers> = yaml_serde::from_str(&text)
             .unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let Answers { right, wrong } = steps.remove(step).unwrap_or_default();
         all.right.extend(right);
