@@ -79,6 +79,11 @@ pub(crate) fn compare(own: &LineageState, theirs: &Past) -> Result<Agreement, Fi
         }
         agreement.stored = are_keys_comparable.then_some(ours.index);
     }
+    // These hold whatever the other member has sent.
+    let both_applied = Some(own.applied.min(theirs.applied));
+    assert!(agreement.entries <= both_applied, "only what both have applied is compared");
+    let changed_upto = agreement.changes.as_ref().map(|entries| *entries.end());
+    assert!(changed_upto <= Some(own.applied), "only applied entries have a digest");
     Ok(agreement)
 }
 

@@ -175,6 +175,8 @@ impl LineageState {
 
     /// Adds the entry after `applied`. `changes` is a checksum of what it has changed.
     fn advance(&mut self, entry: pb::LogId, command: Option<AppliedCommand>, changes: u64) {
+        assert!(self.applied == 0 || entry.index == self.applied + 1, "entries have no gaps");
+        let origin = self.record.origin;
         self.applied = entry.index;
         self.note_term(entry, command);
         if let Some(AppliedCommand { mark: Some(mark), .. }) = command {
@@ -194,6 +196,10 @@ impl LineageState {
             }
             self.digests.push_back(words.into_iter().fold(former, mix));
         }
+        assert!(origin == 0 || self.record.origin == origin, "a known origin stays");
+        assert_eq!(self.last().term, entry.term);
+        assert_eq!(self.digest_at(entry.index).is_some(), self.digest_start.is_some());
+        assert!(self.digests.len() <= LINEAGE_DIGESTS);
     }
 
     fn note_term(&mut self, entry: pb::LogId, command: Option<AppliedCommand>) {
@@ -240,6 +246,8 @@ impl Lineage {
             loaded.record.origin = state.record.origin;
             loaded.is_record_unwritten = true;
         }
+        assert!(loaded.unhashed.is_none(), "a mark belongs to the state that was replaced");
+        assert!(loaded.stored.is_none(), "a hash belongs to the state that was replaced");
         *state = loaded;
         Ok(())
     }
@@ -260,6 +268,7 @@ impl Lineage {
         }
         state.advance(entry, command, changes);
         if let Some(others) = others {
+            assert_eq!(state.digest_start, Some(entry.index), "the digest begins at each mark");
             let revision = self.store.current_revision();
             let others = mix(others, revision.cast_unsigned());
             state.unhashed = Some(Mark { index: entry.index, revision, others });

@@ -4,6 +4,7 @@ use super::compare::{Agreement, compare};
 use super::*;
 use crate::api::coraclepb::Finding;
 use crate::api::coraclepb::finding::Kind;
+use crate::platform::SplitMix64;
 
 /// Applies entries such as `2` (Raft's own entry in term 2), `2a` (the command with the ID `a`),
 /// `2a!` (the same with another effect) and `2m` (a mark with the origin 7). An older release has
@@ -105,6 +106,37 @@ fn keys_are_compared_only_at_equal_compact_revisions() {
     assert_eq!(stored(hashed(6, 2, 1)), Ok(None));
     assert_eq!(stored(hashed(5, 2, 1)), Err(Finding::new(Kind::Stored, 3)));
     assert_eq!(stored(hashed(6, 1, 2)), Err(Finding::new(Kind::Stored, 3)));
+}
+
+/// A peer can send any numbers, which must not reach an assertion.
+#[test]
+fn a_past_that_no_member_can_have_is_compared_without_a_panic() {
+    let own = of("0 1 1a 1b 2 2m 2d");
+    let random = &mut SplitMix64(1);
+    let mut number = || [0, 1, 2, 3, 5, 6, 7, u64::MAX][random.below(8) as usize];
+    let mut agreements = 0;
+    for _ in 0..20_000 {
+        let mut past = own.past_for(number());
+        past.applied = number();
+        for start in &mut past.terms {
+            match number() {
+                0 => start.term = number(),
+                1 => start.index = number(),
+                2 => start.command_index = number(),
+                _ => {}
+            }
+        }
+        past.earlier_digest = Some(Digest { start: number(), index: number(), value: number() });
+        agreements += usize::from(compare(&own, &past).is_ok());
+        drop(compare(&LineageState::of_past(&past), &own.past_for(number())));
+    }
+    assert!((1_000..19_000).contains(&agreements), "{agreements} of these agree");
+}
+
+#[test]
+#[should_panic = "entries have no gaps"]
+fn an_entry_that_is_left_out_stops_the_member() {
+    of("0 1 1a").advance(pb::LogId { term: 1, index: 4, node_id: 0 }, None, 0);
 }
 
 #[test]

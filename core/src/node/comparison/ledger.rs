@@ -111,6 +111,9 @@ impl Ledger {
             Some(finding) => self.add(member, past, finding, unix_millis),
             None => compared.iter().for_each(|agreement| self.note_agreement(member, agreement)),
         }
+        assert!(compared.is_ok() || self.of(member).is_some(), "each difference is recorded");
+        let is_witness = self.differences.iter().any(|it| it.agreeing.contains(&member));
+        assert!(compared.is_ok() || !is_witness, "a member that differs counts for no majority");
     }
 
     /// Records that `member` differs, unless that is known.

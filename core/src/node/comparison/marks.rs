@@ -58,6 +58,7 @@ impl Marks {
                 && !is_postponed
                 && let Some(mark) = self.due(own, since)
             {
+                assert!(own.origin == 0 || mark.origin == own.origin, "a known origin stays");
                 // After a failure, a later round proposes it again.
                 let _ = proposer.propose_mark(role.term, mark).await;
                 R::sleep(self.election_timeout * PAUSE_TIMEOUTS).await;

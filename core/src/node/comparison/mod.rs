@@ -245,7 +245,11 @@ impl Comparison {
             self.change(&mut state, |ledger| ledger.hear(member, past, &compared, now));
         }
         let begins_later = past.terms.first().is_some_and(|first| first.index > applied);
-        match state.verdict_about(member) {
+        let verdict = state.verdict_about(member);
+        if verdict == Verdict::Accept && compared.is_err() {
+            assert!(self.members.is_removed(member), "nothing passes between differing members");
+        }
+        match verdict {
             Verdict::Accept if applied > 0 && begins_later && past.omits_earlier_terms => {
                 Verdict::Incomplete
             }
@@ -310,6 +314,8 @@ impl Comparison {
             state.ledger.note_agreement(*member, &peer.agreement);
         }
         let must_refuse = state.ledger.judge(&self.members.list(), &self.lost);
+        assert!(!must_refuse || !state.ledger.differences.is_empty(), "a refusal has evidence");
+        assert_eq!(state.ledger.copy, before.copy, "only a repair gives a member other data");
         if must_refuse && !self.is_refusing() {
             state.waits_until = self.clock.now() + self.patience;
         }

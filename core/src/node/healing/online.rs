@@ -38,6 +38,8 @@ impl<R: AsyncRuntime> Healer<R> {
         loop {
             self.healing.wake.notified().await;
             let Some(fatal) = self.healing.found.lock().take() else { continue };
+            assert!(self.healing.is_on, "without --self-healing, damage stops the member");
+            assert!(fatal.damage().is_some(), "any other failure stops the member");
             let repaired = match fatal.damage() {
                 Some(Damage::Values) => self.fetch_values(fatal).await,
                 _ => self.rewrite(fatal).await,

@@ -352,6 +352,8 @@ impl Repair {
     }
 
     fn begin_database(&self, applied: LogId, continuity: Continuity) -> Result<Fetched, Fatal> {
+        let is_allowed = self.config.self_healing || self.cause == Cause::Requested;
+        assert!(is_allowed, "files are replaced only with the operator's consent");
         Backend::remove_unfinished(&*self.disk)?;
         let set = SetAside::prepare(&*self.disk, Backend::bytes_on(&*self.disk)?)?;
         // After a crash, these make the next start repeat the repair.
@@ -367,8 +369,18 @@ impl Repair {
 
     fn install(&self, fetched: Fetched, keeps_log: bool, peer: u64) -> Result<(), Fatal> {
         let Fetched { state, applied, continuity, set } = fetched;
+        let gives_up = !matches!(self.cause, Cause::Damage(_));
+        assert_eq!(gives_up, self.new_ledger.is_some(), "other data ends the old differences");
+        if keeps_log {
+            assert!(!gives_up, "a log is kept only with the data that it belongs to");
+            assert_ne!(self.cause, Cause::Damage(Damage::Log), "a damaged log is not kept");
+        } else {
+            let own = self.applied.as_ref().map_or(0, |own| own.applied);
+            assert!(own <= applied.index, "the state has all that this member has applied");
+        }
         self.close();
         if continuity == Continuity::Continues {
+            assert!(!gives_up, "data that is given up may be the only copy, and is not deleted");
             set.mark_continued(&*self.disk)?;
         }
         let install = || state.finish().and_then(|()| Backend::set_older_aside(&*self.disk, set));

@@ -103,11 +103,12 @@ impl Source {
         if self.alarms.is_raised(AlarmType::Corrupt) {
             return Err(Error::Corrupt);
         }
-        match request.oldest {
-            Some(oldest) if self.shared.applied.get() >= oldest => {}
+        let before = self.shared.applied.get();
+        let least_applied = match request.oldest {
+            Some(oldest) if before >= oldest => oldest,
             Some(_) => return Err(unavailable("its state is too old")),
-            None => commit_barrier(proposer).await?,
-        }
+            None => commit_barrier(proposer).await.map(|()| before + 1)?,
+        };
         let backend = self.backend.clone();
         let transfers = self.transfers.clone();
         let chunk_bytes = self.chunk_bytes;
@@ -119,6 +120,8 @@ impl Source {
                 applied: view_applied(&view)?.0.map(Into::into),
                 ..Default::default()
             };
+            let applied = last.applied.map_or(0, |entry| entry.index);
+            assert!(applied >= least_applied, "the state has the barrier, or joins the kept log");
             let state = Some((view.clone(), view.chunks_for(Vec::new(), chunk_bytes)));
             let mut transfers = transfers.0.lock();
             if transfers.get(&from).is_none_or(|transfer| transfer.id != id) {
