@@ -84,8 +84,9 @@ impl<R: AsyncRuntime> Node<R> {
             trace: platform.trace(),
         };
         let long_keys = config.limits.long_apply_keys;
+        let (log_end, entries) = (log.durable_end(), log.entry_reader());
         let machine =
-            StateMachine::open(state.clone(), shared.clone(), log.durable_end(), long_keys)?;
+            StateMachine::open(state.clone(), shared.clone(), log_end, entries, long_keys)?;
         let options = consensus_options(&config, *former_promise);
         let consensus = Consensus::start(host, options, log.clone(), machine).await?;
         if !start.form.is_empty() {

@@ -22,6 +22,7 @@ use super::options::{ConsensusOptions, config};
 use super::storage::log::LogStore;
 use super::storage::state_machine::StateMachine;
 use super::types::{Membership, Metrics, NO_MEMBER, Payload, ProposedCommand, TypeConfig};
+use super::workarounds::keep_elections_of_seeds;
 use crate::apply::Outcome;
 use crate::sync::Mutex;
 
@@ -51,8 +52,10 @@ impl<R: AsyncRuntime> Consensus<R> {
         let context = Arc::new(Context::new(host, options, log.clone())?);
         let config = Arc::new(config(&options, &context.timeouts));
         let apply_progress = Box::new(state_machine.progress());
+        let heartbeat_millis = config.heartbeat_interval;
         let raft = Raft::new(own_id, config, NetworkFactory(context.clone()), log, state_machine);
         let raft = raft.await.map_err(ConsensusError::openraft)?;
+        keep_elections_of_seeds::<R>(heartbeat_millis);
         let metrics = context.metrics.get_or_init(|| raft.metrics()).clone();
         context.state().recovery.start(context.now());
         let writes = WriteGate::default();
@@ -62,7 +65,7 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Forms a new cluster of `voters`. Every voter may call this, with the same set.
     pub async fn initialize(&self, voters: BTreeSet<u64>) -> Result<(), ConsensusError> {
-        match self.raft.initialize(voters).await {
+        match self.raft.initialize(Membership::new_with_defaults(vec![voters], [])).await {
             Ok(()) => Ok(()),
             // The log already has its first entry, from another member or from before a restart.
             Err(RaftError::APIError(openraft::errors::InitializeError::NotAllowed(_))) => Ok(()),

@@ -74,8 +74,11 @@ impl TryFrom<pb::Membership> for Membership {
             message.configs.into_iter().map(|set| set.voters.into_iter().collect()).collect();
         let nodes: BTreeMap<u64, EmptyNode> =
             message.nodes.into_iter().map(|id| (id, EmptyNode {})).collect();
-        Membership::new(configs, nodes)
-            .map_err(|_| Malformed("a voter set is empty, or names an unknown node"))
+        // openraft accepts a voter set without voters here, although it can have no majority.
+        if configs.iter().any(BTreeSet::is_empty) {
+            return Err(Malformed("a voter set is empty"));
+        }
+        Membership::new(configs, nodes).map_err(|_| Malformed("a voter set names an unknown node"))
     }
 }
 

@@ -10,9 +10,7 @@ use openraft::errors::{
 };
 use openraft::impls::EmptyNode;
 use openraft::network::{Backoff, RPCOption, RPCTypes};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::{AsyncRuntime, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 
 use super::context::Context;
@@ -179,7 +177,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network<R> {
         &mut self,
         _rpc: AppendEntriesRequest<TypeConfig<R>>,
         _option: RPCOption,
-    ) -> RpcResult<R, AppendEntriesResponse<TypeConfig<R>>> {
+    ) -> Report<R> {
         unreachable!("only openraft's default `stream_append` calls this")
     }
 

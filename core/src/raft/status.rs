@@ -51,16 +51,19 @@ pub struct Progress {
     pub committed: u64,
 }
 
-/// Waits for changes of role or membership. Entries and commits do not wake it.
+/// Waits for changes of role or membership, and not for entries, commits or heartbeats.
 pub struct RoleWatch<R: AsyncRuntime> {
-    metrics: WatchReceiverOf<TypeConfig<R>, RaftServerMetrics<TypeConfig<R>>>,
+    receiver: WatchReceiverOf<TypeConfig<R>, RaftServerMetrics<TypeConfig<R>>>,
+    /// The metrics that [`RoleWatch::changed`] compares with.
+    seen: RaftServerMetrics<TypeConfig<R>>,
     context: Arc<Context<R>>,
 }
 
 impl<R: AsyncRuntime> RoleWatch<R> {
     /// The current role. A later [`RoleWatch::changed`] waits for a newer one.
     pub fn role(&mut self) -> Role {
-        let metrics = self.metrics.borrow_and_update();
+        self.metrics();
+        let metrics = &self.seen;
         let term = metrics.vote.leader_id.term;
         if self.context.state().followers.has_resigned(term) {
             return Role { term, leader: None, is_leader: false, state: trace::Role::Follower };
@@ -78,9 +81,24 @@ impl<R: AsyncRuntime> RoleWatch<R> {
         }
     }
 
+    /// The current role and memberships. A later [`RoleWatch::changed`] waits for newer ones.
+    pub(super) fn metrics(&mut self) -> &RaftServerMetrics<TypeConfig<R>> {
+        self.seen = self.receiver.borrow_and_update().clone();
+        &self.seen
+    }
+
     /// Waits for a change; returns false if Raft has stopped.
     pub async fn changed(&mut self) -> bool {
-        self.metrics.changed().await.is_ok()
+        while self.receiver.changed().await.is_ok() {
+            let current = self.receiver.borrow_and_update();
+            // On a follower, this time changes with each message of the leader.
+            self.seen.last_leader_contact = current.last_leader_contact;
+            if self.seen != *current {
+                self.seen = current.clone();
+                return true;
+            }
+        }
+        false
     }
 }
 
@@ -159,7 +177,9 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Watches role and membership.
     pub fn watch_role(&self) -> RoleWatch<R> {
-        RoleWatch { metrics: self.raft.server_metrics(), context: self.context.clone() }
+        let mut receiver = self.raft.server_metrics();
+        let seen = receiver.borrow_and_update().clone();
+        RoleWatch { receiver, seen, context: self.context.clone() }
     }
 }
 

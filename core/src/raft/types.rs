@@ -25,10 +25,10 @@ pub type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
 pub type CommittedLeaderId = <LeaderId as openraft::vote::RaftLeaderId>::Committed;
 pub type LogId = openraft::LogId<CommittedLeaderId>;
 pub type Vote = openraft::impls::Vote<LeaderId>;
-pub type Payload = EntryPayload<ProposedCommand, u64, EmptyNode>;
+pub type Payload = EntryPayload<ProposedCommand, Membership>;
 pub type Entry = openraft::Entry<CommittedLeaderId, Payload>;
 pub type Membership = openraft::Membership<u64, EmptyNode>;
-pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, u64, EmptyNode>;
+pub type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
 /// openraft's view of its state, which lags slightly behind the state itself.
 pub(super) type Metrics<R> = WatchReceiverOf<TypeConfig<R>, RaftMetrics<TypeConfig<R>>>;
 
@@ -57,6 +57,8 @@ impl<R: AsyncRuntime> RaftTypeConfig for TypeConfig<R> {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<u64, EmptyNode>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = R;

@@ -6,14 +6,28 @@
 #[cfg(test)]
 mod tests;
 
+use std::time::Duration;
+
 use openraft::errors::RaftError;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::{AsyncRuntime, LinearizerOption};
+use rand::RngExt;
 
 use super::network::Peer;
 use super::replication::append::Append;
 use super::types::{CommittedLeaderId, LogId, NO_MEMBER, TypeConfig, Vote};
 use super::{Consensus, PeerError, ProposeError};
+
+/// Draws the random duration that the openraft of earlier releases drew at each start, for a timer
+/// that it no longer has.
+///
+/// openraft and the election timer take their numbers from one sequence. Without this draw, each
+/// seed of the laboratory would elect other leaders, but links, lessons and homework name nodes by
+/// their numbers. The range determines how many numbers the draw takes.
+pub(super) fn keep_elections_of_seeds<R: AsyncRuntime>(openraft_heartbeat_millis: u64) {
+    let period = Duration::from_millis((openraft_heartbeat_millis.saturating_mul(13) / 64).max(1));
+    R::thread_rng().random_range(period..period * 2);
+}
 
 impl<R: AsyncRuntime> Consensus<R> {
     /// Votes by Raft's rules alone.
@@ -21,13 +35,17 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// openraft has one lease for two purposes: its followers grant no vote during it, and its
     /// leader accepts no write after it. Slow links need a long one, and elections a short one. So
     /// the lease is long, rule 4 replaces it for votes, and each request is marked as a leadership
-    /// transfer, for which openraft ignores the lease.
+    /// transfer by the leader that this member follows, for which openraft ignores the lease.
+    ///
+    /// If this member begins to follow another leader at this moment, openraft refuses the vote.
     pub(super) async fn vote_ignoring_lease(
         &self,
         vote: Vote,
         last_log_id: Option<LogId>,
     ) -> Result<VoteResponse<TypeConfig<R>>, PeerError> {
-        let request = VoteRequest { vote, last_log_id, leadership_transfer: true };
+        // Asking openraft for its vote would put an `await` between rule 4's check and this vote.
+        let leadership_transfer_from = self.context.log.hard_state().0;
+        let request = VoteRequest { vote, last_log_id, leadership_transfer_from };
         self.raft.vote(request).await.map_err(PeerError::failed)
     }
 
@@ -54,19 +72,31 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Becomes a follower in `term`, and withholds the vote in it, which Raft allows.
     ///
     /// openraft enters a term only by voting in it. So this votes for a member that does not exist,
-    /// and claims the longest possible log for it.
+    /// and claims the longest possible log for it. Returns in `term` or a later one, unless Raft
+    /// has stopped, which is reported elsewhere.
     pub(super) async fn enter_term_without_voting(&self, term: u64) {
         let longest = LogId { leader_id: CommittedLeaderId::new(term), index: u64::MAX };
-        // Fails only if Raft has stopped, which is reported elsewhere.
-        let _ = self.vote_ignoring_lease(Vote::new(term, NO_MEMBER), Some(longest)).await;
+        let mut leadership_transfer_from = self.context.log.hard_state().0;
+        loop {
+            let (vote, last_log_id) = (Vote::new(term, NO_MEMBER), Some(longest));
+            let request = VoteRequest { vote, last_log_id, leadership_transfer_from };
+            match self.raft.vote(request).await {
+                // A leader's message was ahead in openraft's queue, and has begun another lease.
+                Ok(answer) if answer.vote.leader_id.term < term => {
+                    let previous = leadership_transfer_from.replace(answer.vote);
+                    assert_ne!(previous, Some(answer.vote), "only a lease refuses a higher term");
+                }
+                Ok(_) | Err(_) => return,
+            }
+        }
     }
 
     /// If openraft takes this member for the leader: its term and commit index, or the first entry
     /// of its term if that is later. Another leader may exist.
     ///
-    /// openraft's own confirmation of reads is unsafe with a pipeline, because it credits the
-    /// answer to entries to a later message that ends at the same entry. So this call accepts
-    /// answers of any age within openraft's lease, and rule 15 confirms the leader.
+    /// openraft's own confirmation of reads always takes a round of its heartbeats, of which each
+    /// member has one at a time, and knows neither a follower's request nor promises. So this call
+    /// accepts answers of any age within openraft's lease, and rules 15 to 17 confirm the leader.
     pub(super) async fn unconfirmed_read_index(&self) -> Result<LogId, ProposeError> {
         let any_answers = LinearizerOption::new(Some(self.context.timeouts.openraft_lease), true);
         match self.raft.get_read_log_id(any_answers).await {

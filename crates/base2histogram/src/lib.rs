@@ -1,9 +1,9 @@
-//! A histogram that replaces the crate of this name, with which openraft counts its batches.
+//! A replacement for the crate of this name, for projects that embed a member and patch it in.
 //!
-//! The original crate creates tables for sixteen resolutions at its first use. They take 26 MB of
-//! memory in each process, and for each node in a page, although Coracle does not read the
-//! histograms. This crate has the functions that openraft uses, with one bucket per power of two
-//! and without tables. `[patch.crates-io]` in the workspace's `Cargo.toml` replaces the original.
+//! With the openraft of Coracle 0.4.0 and earlier, the original crate allocated 26 MB, and the
+//! manual advised that patch. openraft no longer creates these histograms, so Coracle does not use
+//! this crate. It has the functions that openraft names, and `cargo xtask test library` checks that
+//! openraft compiles with it.
 
 #![no_std]
 

@@ -256,8 +256,13 @@ fn core_does_not_depend_on_a_platform() {
     ];
     // The step executor implements openraft's trait for random numbers; the numbers come from the
     // host's seed.
+    // A workaround draws from that trait.
     // The checksum has the same result on every target, but different code.
-    let exceptions = ["core/src/platform/step/runtime.rs", "core/src/checksum.rs"];
+    let exceptions = [
+        "core/src/platform/step/runtime.rs",
+        "core/src/raft/workarounds.rs",
+        "core/src/checksum.rs",
+    ];
     let core = |source: &Source| {
         (source.is_in("core/src") || source.is_in("crates/api/src"))
             && !source.is_test()

@@ -31,7 +31,7 @@ fn w_06_no_member_reports_a_leader_without_a_quorum() {
 /// A node's random numbers decide when it stands for election, and openraft draws from the same
 /// sequence. If an update of openraft draws more or fewer numbers, every seed has other elections:
 /// runs that the laboratory saved with the former release take another course, and lessons must be
-/// played again.
+/// played again. `keep_elections_of_seeds` repeats a draw that openraft no longer makes.
 #[test]
 fn openraft_draws_as_many_random_numbers_as_before() {
     let mut cluster = Cluster::seeded(1, 3, |_| ());

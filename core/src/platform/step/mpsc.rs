@@ -1,5 +1,8 @@
 //! Bounded queues between tasks. They use the crate `async-channel`, which serves waiters in order.
 
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Weak};
+
 use openraft_rt::{
     Mpsc, MpscReceiver, MpscSender, MpscWeakSender, OptionalSend, SendError, TryRecvError,
 };
@@ -11,8 +14,10 @@ const MOST_MESSAGES: usize = 4096;
 /// openraft's multi-producer channel.
 pub struct StepMpsc;
 
-pub struct Sender<T>(async_channel::Sender<T>);
-pub struct WeakSender<T>(async_channel::WeakSender<T>);
+pub struct Sender<T>(Arc<async_channel::Sender<T>>);
+/// Unlike that of async-channel, it can still be upgraded when the receiver is gone, as openraft
+/// requires.
+pub struct WeakSender<T>(Weak<async_channel::Sender<T>>);
 pub struct Receiver<T>(async_channel::Receiver<T>);
 
 impl<T> Clone for Sender<T> {
@@ -34,7 +39,11 @@ impl Mpsc for StepMpsc {
 
     fn channel<T: OptionalSend>(buffer: usize) -> (Sender<T>, Receiver<T>) {
         let (sender, receiver) = async_channel::bounded(buffer.min(MOST_MESSAGES));
-        (Sender(sender), Receiver(receiver))
+        (Sender(Arc::new(sender)), Receiver(receiver))
+    }
+
+    fn buffer_size_range() -> RangeInclusive<usize> {
+        1..=usize::MAX
     }
 }
 
@@ -44,7 +53,7 @@ impl<T: OptionalSend> MpscSender<StepMpsc, T> for Sender<T> {
     }
 
     fn downgrade(&self) -> WeakSender<T> {
-        WeakSender(self.0.downgrade())
+        WeakSender(Arc::downgrade(&self.0))
     }
 }
 

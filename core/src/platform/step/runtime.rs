@@ -42,6 +42,14 @@ impl Instant for StepInstant {
     fn now() -> Self {
         StepInstant(Executor::current().now())
     }
+
+    fn checked_add(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_add(duration).map(StepInstant)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<Self> {
+        self.0.checked_sub(duration).map(StepInstant)
+    }
 }
 
 impl Add<Duration> for StepInstant {

@@ -77,16 +77,16 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Waits until no leader was heard for `wait`.
     async fn wait_for_silence(&self, wait: Duration, next: Next) -> Silence {
-        let (context, mut metrics) = (&self.context, self.raft.server_metrics());
+        let (context, mut roles) = (&self.context, self.watch_role());
         let mut leader_ended = self.leader_ended.lock().subscribe();
         let begun = context.state().timer.reset_at;
         loop {
             let (stands, leads) = {
-                let metrics = metrics.borrow_and_update();
-                (self.may_stand(&metrics), metrics.state == ServerState::Leader)
+                let metrics = roles.metrics();
+                (self.may_stand(metrics), metrics.state == ServerState::Leader)
             };
             if !stands {
-                if metrics.changed().await.is_err() {
+                if !roles.changed().await {
                     return Silence::RaftStopped;
                 }
                 if leads {
@@ -196,7 +196,7 @@ impl<R: AsyncRuntime> Peer<R> {
         let message = pb::VoteRequest {
             vote: Some(rpc.vote.into()),
             last_log_id: rpc.last_log_id.map(Into::into),
-            leadership_transfer: rpc.leadership_transfer,
+            leadership_transfer: rpc.leadership_transfer_from.is_some(),
             leader_ended: context.state().timer.is_failing_over(),
         };
         let request = if pre_vote { Request::PreVote(message) } else { Request::Vote(message) };

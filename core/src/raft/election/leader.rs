@@ -22,7 +22,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Does a leader's regular work whenever this member leads, until Raft stops. Calls
     /// `on_resigned` when it resigns, which wakes no [`RoleWatch`](crate::raft::RoleWatch).
     pub async fn lead(&self, on_resigned: &(dyn Fn() + Sync)) {
-        let mut metrics = self.raft.server_metrics();
+        let mut roles = self.watch_role();
         loop {
             while let Some(term) = self.elected_term() {
                 self.context.state().followers.contacts.clear();
@@ -39,7 +39,7 @@ impl<R: AsyncRuntime> Consensus<R> {
                 state.followers.note_quorum(Duration::ZERO, false);
                 state.confirmations.end_term(term);
             }
-            if metrics.changed().await.is_err() {
+            if !roles.changed().await {
                 return;
             }
         }
@@ -47,10 +47,10 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Runs `work` until it ends, or until this member is no longer openraft's leader in `term`.
     pub(super) async fn during_term(&self, term: u64, work: impl Future<Output = ()>) {
-        let mut metrics = self.raft.server_metrics();
+        let mut roles = self.watch_role();
         let ended = async {
             while self.elected_term() == Some(term) {
-                if metrics.changed().await.is_err() {
+                if !roles.changed().await {
                     // Raft has stopped, and the node ends its tasks.
                     std::future::pending::<()>().await;
                 }

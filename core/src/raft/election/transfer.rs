@@ -1,7 +1,7 @@
 //! Hands the leadership to another voter (rule 19; Raft dissertation, section 3.10).
 //!
-//! openraft cannot give a transfer up: its leader stops heartbeats, reads and writes for the rest
-//! of the term. So only the successor's side is openraft's.
+//! openraft's leader cannot continue after a failed transfer: it stops heartbeats, reads and writes
+//! for the rest of the term. So only the successor's side is openraft's.
 
 use std::time::Duration;
 

@@ -26,12 +26,14 @@ struct Known {
 }
 
 impl Acknowledged {
-    /// Records that `member` has everything up to `entry`.
+    /// Records that `member` has everything up to `entry`. An answer can arrive after this member
+    /// has been elected again; it then says nothing about the new term, and is ignored.
     pub(super) fn note(&mut self, member: u64, vote: Vote, entry: Option<LogId>) {
         let Some(entry) = entry else { return };
-        match self.0.get_mut(&member).filter(|known| known.vote == vote) {
-            Some(known) => known.entry = entry.max(known.entry),
-            None => drop(self.0.insert(member, Known { vote, entry, lost: false })),
+        match self.0.get_mut(&member) {
+            Some(known) if known.vote == vote => known.entry = entry.max(known.entry),
+            Some(known) if known.vote > vote => {}
+            _ => drop(self.0.insert(member, Known { vote, entry, lost: false })),
         }
     }
 
@@ -112,6 +114,16 @@ mod tests {
         acknowledged.note(3, later, entry(2));
         assert!(acknowledged.was_lost(3, later, entry(2)));
         assert!(!acknowledged.was_lost(3, later, entry(5)));
+    }
+
+    #[test]
+    fn a_late_answer_from_an_earlier_term_keeps_the_newer_record() {
+        let (earlier, vote) = (Vote::new_committed(1, 7), Vote::new_committed(2, 7));
+        let mut acknowledged = Acknowledged::default();
+        acknowledged.note(3, vote, entry(5));
+        acknowledged.note(3, earlier, entry(4));
+        assert_eq!(acknowledged.last(3, vote), entry(5));
+        assert!(acknowledged.was_lost(3, vote, entry(5)));
     }
 
     #[test]

@@ -24,7 +24,7 @@ use futures_util::stream::{BoxStream, unfold};
 use futures_util::{FutureExt, StreamExt};
 use openraft::AsyncRuntime;
 use openraft::network::RPCTypes;
-use openraft::raft::{StreamAppendError, StreamAppendResult};
+use openraft::raft::{AppendError, AppendResult};
 
 use super::append::{Answer, Answered, Append};
 use super::window::{Fate, spacing};
@@ -39,7 +39,7 @@ use crate::raft::types::{LogId, TypeConfig, Vote};
 const TRANSPORT_LIMIT: Duration = Duration::from_secs(3_600);
 
 /// What openraft learns from an answer.
-pub(in crate::raft) type Report<R> = RpcResult<R, StreamAppendResult<TypeConfig<R>>>;
+pub(in crate::raft) type Report<R> = RpcResult<R, AppendResult<TypeConfig<R>>>;
 type Call = BoxFuture<'static, Answered>;
 
 /// A message whose answer openraft needs.
@@ -132,7 +132,7 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
                     return Some(self.conflict(sent).await);
                 }
                 Event::Answer(_, Ok(Answer::HigherVote(vote))) => {
-                    return Some(Ok(Err(StreamAppendError::HigherVote(vote))));
+                    return Some(Ok(Err(AppendError::HigherVote(vote))));
                 }
                 Event::Answer(sent, Err(error)) => return Some(self.fail(sent, error).await),
                 Event::MaySend => {}
@@ -252,7 +252,8 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
         }
         let lacked =
             sent.previous.ok_or_else(|| unexpected("a conflict before the first entry"))?;
-        Ok(Err(StreamAppendError::Conflict(lacked)))
+        // The protocol between members has no field for a hint.
+        Ok(Err(AppendError::Conflict { log_id: lacked, hint: None }))
     }
 
     async fn fail(&mut self, sent: Sent, error: TransportError) -> Report<R> {

@@ -2,7 +2,7 @@
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use openraft::storage::{Snapshot, SnapshotMeta};
 
 use crate::api::coraclepb as pb;
@@ -54,7 +54,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             context.state().received = Some(last.log_id);
         }
         let answer = self.raft.append_entries(request).await.map_err(PeerError::failed)?;
-        if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(answer, Err(AppendError::HigherVote(_))) {
             // The leader may have waited for this answer before it sends its next message.
             context.state().timer.reset(context.now());
         }
@@ -62,18 +62,14 @@ impl<R: AsyncRuntime> Consensus<R> {
         let lease_millis = promise.unwrap_or_default().as_millis() as u64;
         let mut response = pb::AppendEntriesResponse { lease_millis, ..Default::default() };
         match answer {
-            AppendEntriesResponse::Success => {
+            Ok(_) => {
                 response.set_kind(Kind::Success);
                 if is_complete {
                     context.state().recovery.finish();
                 }
             }
-            AppendEntriesResponse::PartialSuccess(matching) => {
-                response.set_kind(Kind::PartialSuccess);
-                response.matching = matching.map(Into::into);
-            }
-            AppendEntriesResponse::Conflict => response.set_kind(Kind::Conflict),
-            AppendEntriesResponse::HigherVote(vote) => {
+            Err(AppendError::Conflict { .. }) => response.set_kind(Kind::Conflict),
+            Err(AppendError::HigherVote(vote)) => {
                 response.set_kind(Kind::HigherVote);
                 response.vote = Some(vote.into());
             }

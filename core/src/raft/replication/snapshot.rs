@@ -10,7 +10,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 use openraft::errors::{NetworkError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::impls::EmptyNode;
 use openraft::raft::SnapshotResponse;
 use openraft::storage::Snapshot;
 use openraft::{AsyncRuntime, OptionalSend};
@@ -24,7 +23,7 @@ use crate::platform::TransportError;
 use crate::raft::PeerError;
 use crate::raft::network::{Network, Peer};
 use crate::raft::storage::snapshot::RaftSnapshot;
-use crate::raft::types::{CommittedLeaderId, TypeConfig, Vote};
+use crate::raft::types::{CommittedLeaderId, Membership, TypeConfig, Vote};
 
 /// The time limit for the answer to a chunk.
 const ANSWER_TIME: Duration = Duration::from_secs(30);
@@ -38,8 +37,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 const FIRST_RETRY: Duration = Duration::from_millis(500);
 const LAST_RETRY: Duration = Duration::from_secs(30);
 
-pub(in crate::raft) type OutgoingSnapshot =
-    Snapshot<CommittedLeaderId, u64, EmptyNode, RaftSnapshot>;
+pub(in crate::raft) type OutgoingSnapshot = Snapshot<CommittedLeaderId, Membership, RaftSnapshot>;
 
 impl<R: AsyncRuntime> Network<R> {
     /// Sends the snapshot until `cancel` ends, and pauses after a failure.

@@ -71,6 +71,7 @@ pub use end_file::LOG_END_FILE;
 use index::Index;
 use metrics::Counters;
 pub use metrics::LogMetrics;
+pub use read::EntryReader;
 pub use record::LogOwner;
 pub(in crate::raft) use record::entry_bytes;
 pub(crate) use repair::{IntactLog, StoppedLog};
@@ -435,7 +436,7 @@ impl<R: AsyncRuntime> RaftLogReader<TypeConfig<R>> for LogStore<R> {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        read::entries_stream(self.clone(), range)
+        read::entries_stream(self, read::bounds(&range))
     }
 
     async fn try_get_log_entries<RB>(&mut self, range: RB) -> io::Result<Vec<Entry>>

@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_channel::oneshot;
-use futures_util::{Stream, TryStreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use openraft::entry::RaftEntry;
 use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot, SnapshotMeta};
 use openraft::{AsyncRuntime, EntryPayload, OptionalSend, RaftSnapshotBuilder};
 
 use super::applied::AppliedIndex;
-use super::log::{DurableEnd, entry_bytes};
+use super::log::{DurableEnd, EntryReader};
 use super::slow::{SlowApplies, succeeded};
 use super::snapshot::{self, RaftSnapshot};
 use crate::api::coraclepb::Command;
@@ -23,7 +23,9 @@ use crate::error::Fatal;
 use crate::lineage::AppliedCommand;
 use crate::meters::Meters;
 use crate::platform::{Clock, Worker};
-use crate::raft::types::{LogId, Payload, StoredMembership, TypeConfig};
+use crate::raft::types::{
+    CommittedLeaderId, LogId, Membership, Payload, StoredMembership, TypeConfig,
+};
 use crate::sync::Mutex;
 use crate::trace::{Change, Event, Trace, change_of_command};
 
@@ -33,9 +35,8 @@ const APPLY_GROUP: usize = 256;
 const APPLY_GROUP_BYTES: usize = 8 << 20;
 
 type Group<R> = VecDeque<EntryResponder<TypeConfig<R>>>;
-type Meta = SnapshotMeta<crate::raft::types::CommittedLeaderId, u64, openraft::impls::EmptyNode>;
-type OutgoingSnapshot =
-    Snapshot<crate::raft::types::CommittedLeaderId, u64, openraft::impls::EmptyNode, RaftSnapshot>;
+type Meta = SnapshotMeta<CommittedLeaderId, Membership>;
+type OutgoingSnapshot = Snapshot<CommittedLeaderId, Membership, RaftSnapshot>;
 
 /// openraft's state machine on top of [`Applier`].
 #[derive(Clone)]
@@ -44,6 +45,7 @@ pub struct StateMachine {
     applied: Option<LogId>,
     membership: StoredMembership,
     log: DurableEnd,
+    read_entries: EntryReader,
     /// If more applied bytes than this are only in memory, applying waits for a flush.
     max_pending_bytes: usize,
     /// An entry that takes as long as deleting this many keys is applied on the backend's worker.
@@ -134,6 +136,7 @@ impl StateMachine {
         applier: Arc<Applier>,
         shared: Arc<StateMachineShared>,
         log: DurableEnd,
+        read_entries: EntryReader,
         long_apply_keys: usize,
     ) -> Result<StateMachine, Fatal> {
         let (applied, membership) = snapshot::load_applied(&applier.backend)?;
@@ -144,6 +147,7 @@ impl StateMachine {
             applied,
             membership,
             log,
+            read_entries,
             max_pending_bytes,
             long_apply_keys,
             shared,
@@ -158,6 +162,21 @@ impl StateMachine {
         }
         let backend = self.applier.backend.clone();
         crate::platform::on_worker(&self.shared.worker, move || backend.flush()).await
+    }
+
+    /// Takes the first entries out of `committed`, which is not empty, and reads their payloads
+    /// from the log: openraft passes only their log IDs (`log/read.rs`).
+    fn read_group<R: AsyncRuntime>(&self, committed: &mut Group<R>) -> io::Result<Group<R>> {
+        let first = committed[0].0.log_id;
+        let range = first.index..first.index + committed.len() as u64;
+        let entries = (self.read_entries)(range, APPLY_GROUP_BYTES)?;
+        let mut pairs = entries.iter().zip(&*committed);
+        if entries.is_empty() || pairs.any(|(read, (named, _))| read.log_id != named.log_id) {
+            let text = format!("the log lacks the committed entries from {first} on");
+            return Err(self.stop(Fatal::Invariant(text)));
+        }
+        let responders = committed.drain(..entries.len()).map(|(_, responder)| responder);
+        Ok(entries.into_iter().zip(responders).collect())
     }
 
     /// Applies all of `group`. A long entry is applied on the backend's worker, so that this thread
@@ -324,27 +343,24 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
         Ok((self.applied, self.membership.clone()))
     }
 
-    async fn apply<Strm>(&mut self, mut entries: Strm) -> Result<(), io::Error>
+    async fn apply<Strm>(&mut self, entries: Strm) -> Result<(), io::Error>
     where
         Strm:
             Stream<Item = Result<EntryResponder<TypeConfig<R>>, io::Error>> + Unpin + OptionalSend,
     {
-        let (mut group, mut bytes) = (Group::new(), 0);
+        let mut entries = entries.fuse();
+        let mut committed = Group::new();
         loop {
-            let next = entries.try_next().await?;
-            let done = next.is_none();
-            bytes += next.as_ref().map_or(0, |(entry, _)| entry_bytes(entry));
-            group.extend(next);
-            if group.len() >= APPLY_GROUP
-                || bytes >= APPLY_GROUP_BYTES
-                || (done && !group.is_empty())
+            while committed.len() < APPLY_GROUP
+                && let Some(next) = entries.try_next().await?
             {
-                bytes = 0;
-                self.apply_all(&mut group).await.map_err(|fatal| self.stop(fatal))?;
+                committed.push_back(next);
             }
-            if done {
+            if committed.is_empty() {
                 return Ok(());
             }
+            let mut group = self.read_group(&mut committed)?;
+            self.apply_all(&mut group).await.map_err(|fatal| self.stop(fatal))?;
         }
     }
 
@@ -470,6 +486,8 @@ async fn build(
 
 #[cfg(test)]
 mod tests {
+    use std::ops::Range;
+
     use bytes::Bytes;
     use futures_util::FutureExt;
     use prost::Message;
@@ -482,7 +500,7 @@ mod tests {
     use crate::platform::MemoryDisk;
     use crate::platform::step::StepRuntime;
     use crate::quota::Quota;
-    use crate::raft::types::{CommittedLeaderId, Entry, ProposedCommand};
+    use crate::raft::types::{Entry, ProposedCommand};
     use crate::watch::WatchOptions;
 
     /// A worker that runs its jobs at once.
@@ -511,7 +529,22 @@ mod tests {
         };
         let applier =
             Applier::open(backend, members, Quota::new(0), WatchOptions::default()).unwrap();
-        StateMachine::open(Arc::new(applier), Arc::new(shared), DurableEnd::default(), 3).unwrap()
+        // Each entry of this log puts the key `a`, and a read ends after 7 entries.
+        let read_entries: EntryReader =
+            Arc::new(|range, _| Ok(range.take(7).map(|index| entry(index, put("a")).0).collect()));
+        let (applier, shared) = (Arc::new(applier), Arc::new(shared));
+        StateMachine::open(applier, shared, DurableEnd::default(), read_entries, 3).unwrap()
+    }
+
+    /// Applies entries as openraft passes them, without their payloads.
+    fn apply(machine: &mut StateMachine, term: u64, indexes: Range<u64>) -> io::Result<()> {
+        let named = |index| {
+            let log_id = LogId { leader_id: CommittedLeaderId::new(term), index };
+            Ok((Entry { log_id, payload: EntryPayload::Blank }, None))
+        };
+        let entries = futures_util::stream::iter(indexes.map(named));
+        let applied = RaftStateMachine::<TypeConfig<StepRuntime>>::apply(machine, entries);
+        applied.now_or_never().expect("the worker works at once")
     }
 
     fn entry(index: u64, request: Option<Request>) -> EntryResponder<TypeConfig<StepRuntime>> {
@@ -527,16 +560,23 @@ mod tests {
     }
 
     #[test]
+    fn commands_are_read_from_the_log_in_pieces_and_must_have_the_committed_ids() {
+        let mut machine = open(&MemoryDisk::default());
+        apply(&mut machine, 1, 1..601).unwrap();
+        assert_eq!(machine.applier.store.current_revision(), 601);
+        let error = apply(&mut machine, 2, 601..602).unwrap_err().to_string();
+        assert!(error.contains("the log lacks the committed entries"), "{error}");
+        assert_eq!(machine.applier.store.current_revision(), 601);
+    }
+
+    #[test]
     fn applying_pauses_while_too_much_is_only_in_memory() {
         let mut machine = open(&MemoryDisk::default());
         let mut highest = [0, 0];
         for (round, highest) in highest.iter_mut().enumerate() {
             for index in 1..=100 {
-                let one = entry(100 * round as u64 + index, put("a"));
-                let entries = futures_util::stream::iter([Ok(one)]);
-                let applied =
-                    RaftStateMachine::<TypeConfig<StepRuntime>>::apply(&mut machine, entries);
-                applied.now_or_never().expect("the worker works at once").unwrap();
+                let index = 100 * round as u64 + index;
+                apply(&mut machine, 1, index..index + 1).unwrap();
                 *highest = machine.applier.backend.pending_bytes().max(*highest);
             }
             machine.max_pending_bytes = 1_000;

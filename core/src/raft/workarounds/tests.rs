@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
+use openraft::raft::AppendEntriesRequest;
+
 use super::*;
 use crate::api::coraclepb::peer_request::Request;
 use crate::node::tests::cluster::{Cluster, On};
@@ -31,7 +34,8 @@ fn only_a_transfer_gets_a_vote_during_the_lease() {
 fn no_request_gets_a_pre_vote_during_the_lease() {
     let (cluster, follower, vote, last) = follower_and_candidate();
     let voter = cluster.raft(follower);
-    let transfer = VoteRequest { vote, last_log_id: last, leadership_transfer: true };
+    let leadership_transfer_from = voter.context.log.hard_state().0;
+    let transfer = VoteRequest { vote, last_log_id: last, leadership_transfer_from };
     assert!(!voter.raft.pre_vote(transfer).on(&cluster).unwrap().vote_granted);
     assert!(!voter.pre_vote_ignoring_lease(vote, None).on(&cluster).unwrap().vote_granted);
     assert!(voter.pre_vote_ignoring_lease(vote, last).on(&cluster).unwrap().vote_granted);
@@ -61,6 +65,27 @@ fn a_member_enters_a_term_only_by_a_vote() {
     leader.enter_term_without_voting(term).on(&cluster);
     assert_eq!((leader.term(), leader.leads()), (term, false));
     assert_eq!(leader.current_vote().node_id, NO_MEMBER);
+}
+
+#[test]
+fn a_member_enters_a_term_although_a_new_leader_is_ahead_in_the_queue() {
+    let (cluster, follower, vote, last) = follower_and_candidate();
+    let (member, term) = (cluster.raft(follower), vote.leader_id.term);
+    cluster.lose(|_| true);
+    let heartbeat_of = |term| {
+        let vote = Vote::new_committed(term, 7);
+        let entries = Vec::new();
+        let request =
+            AppendEntriesRequest { vote, prev_log_id: last, entries, leader_commit: None };
+        member.raft.append_entries(request)
+    };
+    let once = member.vote_ignoring_lease(Vote::new(term + 1, 8), last);
+    let (_, answer) = join(heartbeat_of(term), once).on(&cluster);
+    assert!(!answer.unwrap().vote_granted);
+    let entered = member.enter_term_without_voting(term + 2);
+    let (heartbeat, ()) = join(heartbeat_of(term + 1), entered).on(&cluster);
+    assert_eq!(heartbeat.unwrap(), Ok(last));
+    assert_eq!(member.context.log.term(), term + 2);
 }
 
 #[test]

@@ -5,10 +5,11 @@
 
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
+use std::sync::Arc;
 use std::vec;
 
 use bytes::Bytes;
-use futures_util::stream::{self, Stream};
+use futures_util::stream::{self, Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::errors::LeaderChanged;
 use openraft::storage::{LeaderBoundedStreamError, LeaderBoundedStreamResult};
@@ -18,6 +19,9 @@ use super::{LogStore, State};
 use crate::error::Fatal;
 use crate::raft::types::{AsyncRuntime, Entry, LeaderId, LogId, TypeConfig, Vote};
 use crate::wal::{Located, Segments};
+
+/// [`LogStore::read`], for the state machine, which does not know the log's runtime.
+pub type EntryReader = Arc<dyn Fn(Range<u64>, usize) -> io::Result<Vec<Entry>> + Send + Sync>;
 
 /// Where an entry is read from.
 enum Source {
@@ -83,6 +87,12 @@ impl<R: AsyncRuntime> LogStore<R> {
         self.read_with_vote(bounds(&range), limit).map(|(_, entries)| entries)
     }
 
+    /// The function with which the state machine reads the entries that it applies.
+    pub fn entry_reader(&self) -> EntryReader {
+        let log = self.clone();
+        Arc::new(move |range, limit| log.read(range, limit))
+    }
+
     /// The command of each of the first entries in `range`, or no bytes for another entry. Empty if
     /// the log lacks the first entry.
     pub(crate) fn commands(&self, range: Range<u64>, limit: usize) -> Vec<Bytes> {
@@ -132,13 +142,20 @@ impl<R: AsyncRuntime> LogStore<R> {
     }
 }
 
-/// The entries in `range`, read in pieces.
+/// The log IDs in `range`, each as an entry without a payload.
+///
+/// openraft calls this only for committed entries. It collects the whole range, and up to 1,024
+/// further entries, before the state machine applies them, and it counts no bytes. With their
+/// commands, the entries of a member whose state lags could take gigabytes. So the state machine
+/// reads the payloads itself, with [`LogStore::entry_reader`].
 pub(super) fn entries_stream<R: AsyncRuntime>(
-    log: LogStore<R>,
-    range: impl RangeBounds<u64>,
-) -> impl Stream<Item = io::Result<Entry>> + Send {
-    let limit = log.shared.options.read_bytes;
-    stream::iter(Pieces::new(&range, move |range| log.read(range, limit)))
+    log: &LogStore<R>,
+    range: Range<u64>,
+) -> impl Stream<Item = io::Result<Entry>> + Send + use<R> {
+    let index = &log.shared.state.lock().index;
+    let stored = range.start.max(index.first())..range.end.min(index.next());
+    let log_ids: Vec<LogId> = stored.map_while(|at| index.log_id(at)).collect();
+    stream::iter(log_ids).map(|log_id| Ok(Entry { log_id, payload: EntryPayload::Blank }))
 }
 
 /// The entries in `range`, as long as the vote is for the established `leader`.
@@ -199,7 +216,7 @@ impl<E, F: FnMut(Range<u64>) -> Result<Vec<Entry>, E>> Iterator for Pieces<F> {
     }
 }
 
-fn bounds(range: &impl RangeBounds<u64>) -> Range<u64> {
+pub(super) fn bounds(range: &impl RangeBounds<u64>) -> Range<u64> {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,
         Bound::Excluded(before) => before.saturating_add(1),

@@ -154,6 +154,19 @@ fn entries_beyond_the_cache_are_read_from_their_segments() {
 }
 
 #[test]
+fn the_entries_that_openraft_reads_ahead_have_no_commands() {
+    use futures_util::StreamExt;
+    let bench = Bench::new(FaultyDisk::default());
+    let mut log = bench.open(small()).unwrap();
+    bench.wait(append(&mut log, row(1, 0..100))).unwrap();
+    let read = log.entries_stream(3..900).now_or_never().unwrap();
+    let read: Vec<_> = read.map(Result::unwrap).collect().now_or_never().unwrap();
+    let without_payload = |entry| Entry { payload: EntryPayload::Blank, ..entry };
+    assert_eq!(read, Vec::from_iter(row(1, 3..100).into_iter().map(without_payload)));
+    assert_eq!(log.entry_reader()(3..90, usize::MAX).unwrap(), row(1, 3..90));
+}
+
+#[test]
 fn streams_read_in_pieces_and_stop_when_the_leader_changes() {
     use futures_util::StreamExt;
     let bench = Bench::new(FaultyDisk::default());
@@ -161,9 +174,6 @@ fn streams_read_in_pieces_and_stop_when_the_leader_changes() {
     bench.wait(append(&mut log, row(1, 0..100))).unwrap();
     bench.wait(log.save_vote(&Vote::new_committed(1, 7))).unwrap();
     let leader = Vote::new_committed(1, 7).leader_id;
-    let read = log.entries_stream(3..90).now_or_never().unwrap();
-    let read: Vec<_> = read.map(Result::unwrap).collect().now_or_never().unwrap();
-    assert_eq!(read, row(1, 3..90));
     let mut reader = log.clone();
     let stream = reader.leader_bounded_stream(leader, 0..100).now_or_never().unwrap();
     let mut stream = Box::pin(stream);
