@@ -12,14 +12,15 @@ use crate::run::{capture, cargo, run};
 use crate::{build, paths};
 
 /// The commits of the released versions, the newest first.
-pub(crate) const COMMITS: [&str; 4] = ["4d8cd792", "3637d15", "0387762", "0040950"];
+pub(crate) const COMMITS: [&str; 5] = ["57013dc0", "4d8cd792", "3637d15", "0387762", "0040950"];
 
 /// The release whose StatefulSet `tests/containers/test_takeover.py` starts.
 pub(crate) const BEFORE_THE_CHART: &str = "4d8cd792";
 
-/// Those with an npm package, which the two oldest lack.
-pub(crate) fn with_package() -> &'static [&'static str] {
-    &COMMITS[..COMMITS.len() - 2]
+/// Those whose tests of the npm package run: the two newest, or in a long run all but the two
+/// oldest, which have no package.
+pub(crate) fn with_package(is_long: bool) -> &'static [&'static str] {
+    &COMMITS[..if is_long { COMMITS.len() - 2 } else { 2 }]
 }
 
 /// The path of the commit's binary, which is built if it does not exist. The build uses the

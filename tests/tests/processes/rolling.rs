@@ -132,6 +132,30 @@ fn both_releases_read_the_same_from_log_and_snapshots() -> Result<()> {
     mixed.expect_snapshot_and_agreement(joined)
 }
 
+/// A leader that stops hands over, so the requests for that pass between the releases too.
+#[test]
+#[ignore = "needs a released binary: cargo xtask test upgrade"]
+fn a_cluster_upgrades_and_goes_back_with_the_leader_first_or_last() -> Result<()> {
+    const LEADER_FIRST: [usize; 3] = [0, 1, 2];
+    const LEADER_LAST: [usize; 3] = [1, 2, 0];
+    let mut mixed = Mixed::start()?;
+    for order in [LEADER_FIRST, LEADER_LAST] {
+        for kind in [Kind::Coracle, Kind::Released] {
+            mixed.make_leader(0)?;
+            for index in order {
+                println!("member {index} becomes {kind:?}");
+                mixed.cluster.stop(index)?;
+                mixed.write(index, 40)?;
+                mixed.cluster.replace_program(index, kind);
+                mixed.cluster.restart(index)?;
+                mixed.cluster.wait_healthy().with_context(|| mixed.cluster.log_tails())?;
+            }
+            mixed.expect_agreement()?;
+        }
+    }
+    Ok(())
+}
+
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn upgraded_members_compare_the_data_that_the_released_version_has_stored() -> Result<()> {
