@@ -54,6 +54,8 @@ pub struct Load {
     round_trip_us: u64,
     /// Whether the load exhausts the quota: with long values and without compactions.
     fills_quota: bool,
+    /// See [`Plan::compacts_deletions`].
+    compacts_deletions: bool,
     values: u64,
     /// The last revision of each key that a client received, for guards.
     seen: BTreeMap<Bytes, i64>,
@@ -115,6 +117,7 @@ impl Load {
             least_pause: 0,
             round_trip_us: plan.round_trip_us(),
             fills_quota: plan.settings.tuning.quota_bytes > 0,
+            compacts_deletions: plan.compacts_deletions,
             values: 0,
             seen: BTreeMap::new(),
         }
@@ -173,6 +176,11 @@ impl Load {
 
     fn draw_command(&mut self, now: Nanos, told: i64) -> (Line, Purpose) {
         match self.random.below(100) {
+            48..68 if self.compacts_deletions => {
+                let write = self.delete();
+                self.write(None, vec![write])
+            }
+            74..84 if self.compacts_deletions && told > 1 => (self.compact(told), Purpose::Upkeep),
             0..30 => {
                 let write = self.put();
                 self.write(None, vec![write])
@@ -313,14 +321,17 @@ impl Load {
         let line = match self.random.below(10) {
             0..6 if told > 1 && !self.fills_quota => {
                 let behind = logarithmic(&mut self.random, 1, 50) as i64 - 1;
-                let revision = (told - behind).max(1);
-                self.compacted = self.compacted.max(revision);
-                format!("compaction {revision}")
+                return (self.compact((told - behind).max(1)), Purpose::Upkeep);
             }
             0..8 => "defrag".to_owned(),
             _ => QUERIES[self.random.below(QUERIES.len() as u64) as usize].to_owned(),
         };
         (Line::new(line), Purpose::Upkeep)
+    }
+
+    fn compact(&mut self, revision: i64) -> Line {
+        self.compacted = self.compacted.max(revision);
+        Line::new(format!("compaction {revision}"))
     }
 
     /// Records that the command was started with this number.

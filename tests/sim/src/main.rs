@@ -1,15 +1,16 @@
 //! The program behind `cargo xtask sim`: runs seeds, and prints how to reproduce a failure.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Instant, SystemTime};
 
 use alloc_metrics::MetricAlloc;
 use clap::Parser;
 use coracle_core::sync::Mutex;
 use coracle_lab::protocol::NodeNumber;
 use coracle_sim::panics::catch;
+use coracle_sim::plan::Selection;
 use coracle_sim::shrink::shrink;
 use coracle_sim::{Outcome, Plan, carry_out, report};
 use mimalloc::MiMalloc;
@@ -30,7 +31,7 @@ struct Options {
     /// The first seed; derived from the current time by default.
     #[arg(long)]
     seed: Option<u64>,
-    /// How many seeds to run; each is one higher than the last.
+    /// How many seeds to run; those that `--with` skips do not count.
     #[arg(long)]
     seeds: Option<u64>,
     /// Virtual minutes of each run, before all faults end.
@@ -57,9 +58,9 @@ struct Options {
     /// Starts no seed after a failure, and neither shrinks nor writes it.
     #[arg(long)]
     until_failure: bool,
-    /// Skips the seeds in which no member is wiped or rolled back beside other faults.
-    #[arg(long)]
-    only_losses: bool,
+    /// Skips the seeds whose plans lack one of these kinds of faults or situations.
+    #[arg(long, value_delimiter = ',')]
+    with: Vec<String>,
 }
 
 impl Options {
@@ -75,32 +76,67 @@ impl Options {
 
 /// Shared by all threads.
 struct Progress {
-    next: AtomicU64,
-    failed: AtomicU64,
-    /// Held while a failure is printed, so that the texts of two failures do not mix.
-    printing: Mutex<()>,
+    selection: Selection,
+    begun: u64,
+    failed: u64,
+    /// Why no further plan could be selected.
+    refusal: Option<String>,
+    /// The number of runs whose plans have each kind of fault, and each situation.
+    faults: BTreeMap<String, u64>,
+    situations: BTreeMap<String, u64>,
+}
+
+impl Progress {
+    /// The plan to run next, which is counted; `None` if no further run is to begin.
+    fn begin(&mut self, options: &Options) -> Option<Plan> {
+        let has_ended = self.refusal.is_some() || (options.until_failure && self.failed > 0);
+        if has_ended || self.begun == options.seeds() {
+            return None;
+        }
+        let plan = self.selection.next_plan().map_err(|why| self.refusal = Some(why)).ok()?;
+        self.begun += 1;
+        for name in plan.fault_names() {
+            *self.faults.entry(name).or_default() += 1;
+        }
+        let situation = plan.situation.clone().unwrap_or_else(|| "none".to_owned());
+        *self.situations.entry(situation).or_default() += 1;
+        Some(plan)
+    }
 }
 
 fn main() -> ExitCode {
     let options = Options::parse();
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     let first = options.seed.unwrap_or_else(|| now.unwrap_or_default().as_secs() * 1_000);
-    let seeds = options.seeds();
-    let jobs = options.jobs().min(seeds.max(1) as usize);
-    let progress =
-        Progress { next: AtomicU64::new(0), failed: AtomicU64::new(0), printing: Mutex::new(()) };
+    let Options { minutes, nodes, .. } = options;
+    let progress = Mutex::new(Progress {
+        selection: Selection { next_seed: first, minutes, nodes, required: options.with.clone() },
+        begun: 0,
+        failed: 0,
+        refusal: None,
+        faults: BTreeMap::new(),
+        situations: BTreeMap::new(),
+    });
+    // Held while a failure is printed, so that the texts of two failures do not mix.
+    let printing = Mutex::new(());
     let start = Instant::now();
     std::thread::scope(|scope| {
-        for _ in 0..jobs {
-            scope.spawn(|| work(&options, first, &progress));
+        for _ in 0..options.jobs().min(options.seeds().max(1) as usize) {
+            scope.spawn(|| work(&options, &progress, &printing));
         }
     });
-    let (failed, took) = (progress.failed.load(Ordering::Relaxed), start.elapsed());
-    let seeds = seeds.min(progress.next.load(Ordering::Relaxed));
-    let rate = seeds as f64 / took.max(Duration::from_millis(1)).as_secs_f64();
+    let Progress { selection, begun, failed, refusal, faults, situations } = progress.into_inner();
+    if let Some(refusal) = refusal {
+        eprintln!("{refusal}");
+        return ExitCode::FAILURE;
+    }
+    print_counts("Runs by the kinds of faults in their plans", &faults);
+    print_counts("Runs by situation", &situations);
+    // `cargo xtask sim --bugs` reads this line.
     println!(
-        "{seeds} seeds ran, from {first} on, in {:.0} s, {rate:.1} a second: {failed} violations.",
-        took.as_secs_f64()
+        "\n{begun} seeds ran, of those from {first} to {}, in {:.0} s: {failed} violations.",
+        selection.next_seed.wrapping_sub(1),
+        start.elapsed().as_secs_f64()
     );
     match failed {
         0 => ExitCode::SUCCESS,
@@ -108,26 +144,32 @@ fn main() -> ExitCode {
     }
 }
 
-fn work(options: &Options, first: u64, progress: &Progress) {
-    while !options.until_failure || progress.failed.load(Ordering::Relaxed) == 0 {
-        let place = progress.next.fetch_add(1, Ordering::Relaxed);
-        if place >= options.seeds() {
-            return;
-        }
-        let plan = Plan::draw(first + place, options.minutes, options.nodes);
-        if options.only_losses && !plan.has_losses() {
-            continue;
-        }
+fn print_counts(title: &str, counts: &BTreeMap<String, u64>) {
+    const COLUMNS: usize = 3;
+    let cells: Vec<_> = counts.iter().map(|(name, runs)| format!("{runs:6} {name:24}")).collect();
+    println!("\n{title}:");
+    for row in cells.chunks(COLUMNS) {
+        println!("{}", row.concat().trim_end());
+    }
+}
+
+fn work(options: &Options, progress: &Mutex<Progress>, printing: &Mutex<()>) {
+    loop {
+        let Some(plan) = progress.lock().begin(options) else { return };
         let outcome = carry_out(&plan);
         if options.traces {
             println!("seed {}: {}", plan.seed, outcome.trace);
         }
         if !outcome.violations.is_empty() {
-            let number = progress.failed.fetch_add(1, Ordering::Relaxed);
-            let _one = progress.printing.lock();
-            tell(options, &plan, &outcome, number < TOLD && !options.until_failure);
+            let failed = {
+                let mut progress = progress.lock();
+                progress.failed += 1;
+                progress.failed
+            };
+            let _one = printing.lock();
+            tell(options, &plan, &outcome, failed <= TOLD && !options.until_failure);
         } else if options.write {
-            let _one = progress.printing.lock();
+            let _one = printing.lock();
             write(options, &plan);
         }
     }

@@ -2,6 +2,7 @@
 
 mod connections;
 mod directed;
+mod features;
 mod healing;
 mod leaders;
 mod losses;
@@ -12,6 +13,7 @@ use coracle_core::platform::SplitMix64;
 use coracle_lab::protocol::{Network, NodeNumber, Settings, StorageKind, Tuning};
 
 use self::directed::Directed;
+pub use self::features::Selection;
 use crate::fault::{Fault, Kind, LASTING, Victim, logarithmic, mostly_large};
 
 /// There are no faults before this time (virtual milliseconds), so that a first leader is elected.
@@ -38,6 +40,10 @@ pub struct Plan {
     pub expects: Option<Expected>,
     /// Whether members must repair their files without the operator.
     pub self_healing: bool,
+    /// Whether clients mostly delete and compact, and watchers often begin at a compacted revision.
+    pub compacts_deletions: bool,
+    /// The name of the situation at which the run is directed, such as `torn-logs`.
+    pub situation: Option<String>,
 }
 
 /// Which member must lead, compared with the beginning of a fault.
@@ -87,6 +93,8 @@ impl Plan {
             has_users,
             expects: None,
             self_healing: false,
+            compacts_deletions: false,
+            situation: None,
         };
         scenario::add(&mut plan, &mut random);
         if let Some(situation) = narrow {

@@ -84,13 +84,17 @@ impl<'a> Run<'a> {
         if plan.self_healing {
             cluster.enable_self_healing();
         }
+        let mut watchers = Watchers::new(plan.seed, plan.settings.nodes);
+        if plan.compacts_deletions {
+            watchers.restart_often();
+        }
         Run {
             first_memory,
             plan,
             cluster,
             commands: Commands { user: plan.has_users.then_some(ROOT), ..Commands::default() },
             load: Load::new(plan),
-            watchers: Watchers::new(plan.seed, plan.settings.nodes),
+            watchers,
             space: Space::default(),
             users: plan.has_users.then(|| Users::new(plan.seed)),
             answers: BTreeMap::new(),

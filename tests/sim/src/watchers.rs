@@ -32,6 +32,8 @@ pub struct Watchers {
     history: BTreeMap<i64, Vec<Event>>,
     /// The history has no gap up to this revision.
     complete: i64,
+    /// How often a watcher of a part of the keys restarts, in percent of the operator's rounds.
+    restart_percent: u64,
     pub violations: Vec<Violation>,
 }
 
@@ -107,7 +109,13 @@ impl Watchers {
             let name = format!("of a part {number}");
             watchers.push(Watcher::new(name, key, end, random.chance(50)));
         }
-        Watchers { random, watchers, history: BTreeMap::new(), complete: 1, violations: Vec::new() }
+        let (history, violations) = (BTreeMap::new(), Vec::new());
+        Watchers { random, watchers, history, complete: 1, restart_percent: 1, violations }
+    }
+
+    /// Lets the watchers of a part of the keys restart about three times a second.
+    pub fn restart_often(&mut self) {
+        self.restart_percent = 30;
     }
 
     /// The revision up to which all changes are known.
@@ -140,7 +148,9 @@ impl Watchers {
                 Some((id, node)) if watcher.next <= now => {
                     // Some clients restart although their member runs.
                     let may_restart = restarts_at.is_some() && !watcher.watches_all();
-                    if may_restart && self.random.chance(1) || !there.contains(&node) {
+                    if may_restart && self.random.chance(self.restart_percent)
+                        || !there.contains(&node)
+                    {
                         lab.interrupt(id);
                         watcher.next = Nanos::MAX;
                     }

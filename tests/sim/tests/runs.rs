@@ -5,7 +5,7 @@ mod model;
 use std::env;
 use std::process::Command;
 
-use coracle_lab::protocol::{Action, Answer, NetworkChange, Request};
+use coracle_lab::protocol::{Action, Answer, MILLISECOND, NetworkChange, Request};
 use coracle_sim::fault::{Fault, Kind, LASTING, Victim};
 use coracle_sim::laboratory::{Laboratory, settings};
 use coracle_sim::{Plan, Run};
@@ -56,6 +56,8 @@ fn a_majority_serves_while_a_fault_of_its_leader_lasts() {
         let plan = Plan {
             expects: None,
             self_healing: false,
+            compacts_deletions: false,
+            situation: None,
             seed: 1,
             settings: settings(3, 1),
             millis: 3_000,
@@ -96,4 +98,32 @@ fn a_voter_stays_if_it_starts_before_its_addition_is_confirmed() {
     let mut run = Run::new(&plan);
     assert_eq!(run.complete().violations, []);
     assert_eq!(run.cluster.state().nodes.len(), 2);
+}
+
+/// The leader's log has hung for two election timeouts when the fault ends, and its write is still
+/// under way. So it hands over in a healthy cluster (rule 10), and its successor extends all leases.
+#[test]
+fn a_hand_over_just_after_the_faults_may_extend_leases() {
+    let mut settings = settings(3, 1);
+    settings.election_ms = 3_000;
+    let fault =
+        |kind, amount| Fault { kind, begin: 8_000, end: 14_000, victim: Victim::Leader, amount };
+    let plan = Plan {
+        expects: None,
+        self_healing: false,
+        compacts_deletions: false,
+        situation: None,
+        seed: 1,
+        settings,
+        millis: 14_000,
+        checks_liveness: false,
+        faults: vec![fault(Kind::HungDisk, 2), fault(Kind::SlowDisk, 2_000)],
+        clients: 2,
+        pause: 100,
+        has_users: false,
+    };
+    let mut run = Run::new(&plan);
+    assert_eq!(run.complete().violations, []);
+    let hand_overs = &run.cluster.checks.borrow().hand_overs;
+    assert!(matches!(hand_overs[..], [at] if at > 14_000 * MILLISECOND), "{hand_overs:?}");
 }

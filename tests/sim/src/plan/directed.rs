@@ -19,7 +19,7 @@ enum Situation {
     UselessLeader,
     /// Without pre-votes, all links fail until the members' terms and logs differ. Only the
     /// links of a majority are mended.
-    Split,
+    DivergedTerms,
     /// The leader is killed between the two entries of a removal.
     HalfRemoval,
     /// Members are removed while all disks are slow, so leases expire between the two entries.
@@ -41,8 +41,14 @@ impl Directed {
     /// `None` if the run of `seed` is not directed.
     pub(super) fn draw(seed: u64) -> Option<Directed> {
         use Situation::*;
-        let all =
-            [UselessLeader, Split, HalfRemoval, SlowRemovals, OlderCopy, InterruptedSnapshots];
+        let all = [
+            UselessLeader,
+            DivergedTerms,
+            HalfRemoval,
+            SlowRemovals,
+            OlderCopy,
+            InterruptedSnapshots,
+        ];
         let mut random = SplitMix64(seed ^ 0xddf8);
         let situation = all[random.below(all.len() as u64) as usize];
         random.chance(SHARE).then_some(Directed { situation, random })
@@ -54,7 +60,7 @@ impl Directed {
             // A majority of the three that remain is not a majority of the four.
             Situation::HalfRemoval | Situation::SlowRemovals => 4,
             // Two members of the healed majority can lack entries, and raise each other's terms.
-            Situation::Split => 5,
+            Situation::DivergedTerms => 5,
             _ if self.random.chance(20) => 5,
             _ => 3,
         }
@@ -79,7 +85,7 @@ impl Directed {
                     add(plan, random, Kind::HalfIsolate, Victim::Leader, begin, LASTING);
                 }
             }
-            Situation::Split => {
+            Situation::DivergedTerms => {
                 let begin = clear_end(plan, (2 + random.below(4)) * election)?;
                 plan.settings.tuning.pre_vote = false;
                 // Slow messages and syncs make elections overlap.
@@ -103,6 +109,7 @@ impl Directed {
             }
             Situation::InterruptedSnapshots => interrupt_snapshots(plan, random, follower),
         }
+        plan.name_situation(self.situation);
         Some(())
     }
 }

@@ -7,6 +7,11 @@ use coracle_core::platform::SplitMix64;
 use super::{CALM_START, Plan, draw_victim};
 use crate::fault::{Fault, Kind, Victim, logarithmic};
 
+#[derive(Debug)]
+enum Situation {
+    OneOfTwoCopies,
+}
+
 pub(super) fn add(plan: &mut Plan) {
     let random = &mut SplitMix64(plan.seed ^ 0x4ea1);
     plan.self_healing = random.chance(50) && plan.settings.nodes >= 3;
@@ -38,6 +43,7 @@ fn lose_one_of_two_copies(plan: &mut Plan) {
     let pause = 3_000 + 6 * u64::from(plan.settings.election_ms);
     let fault = |kind, victim, begin, end| Fault { kind, victim, begin, end, amount: 0 };
     plan.faults.clear();
+    plan.name_situation(Situation::OneOfTwoCopies);
     for at in (pause..plan.millis.saturating_sub(pause)).step_by(2 * pause as usize) {
         plan.faults.extend([
             fault(Kind::Isolate, Victim::Follower(0), at - 1_000, at + 500),

@@ -11,6 +11,31 @@ const SHARE: u64 = 20;
 /// When the first fault begins.
 const FIRST: u64 = 8_000;
 
+/// Faults that must change the leader, or must not.
+#[derive(Clone, Copy, Debug)]
+enum KnownLeader {
+    EndedLeader,
+    OneClosedLink,
+    UnreachableSuccessor,
+    SlowLeader,
+    EquallyBadLinks,
+}
+
+/// Faults after which a leader does not know yet that it has been replaced. In all but the first,
+/// it reads by its lease.
+#[derive(Clone, Copy, Debug)]
+enum StaleLeader {
+    /// One follower often stays with the leader.
+    LeaderInMinority,
+    /// The voters have shorter election timeouts than the leader.
+    ShorterPromises,
+    /// The leader is cut off, and the voters restart at once with shorter election timeouts.
+    RestartedVoters,
+    ClosedLeaderLinks,
+    /// The leader is cut off at about the time at which it asks a follower to take over.
+    InterruptedTransfer,
+}
+
 /// A fault, its victim and its amount, and when it begins and ends within each period.
 type Step = (Kind, Victim, u32, u64, u64);
 
@@ -47,23 +72,25 @@ pub(super) fn direct(plan: &mut Plan, may_resize: bool) -> bool {
     true
 }
 
-/// Faults that must change the leader, or must not. Returns their period in milliseconds.
+/// Returns the period of the faults in milliseconds.
 fn known_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<Step>) {
-    use {Expected::*, Kind::*, Victim::*};
+    use {Expected::*, Kind::*, KnownLeader::*, Victim::*};
     let any = random.below(100) as u32;
-    let (expected, period, steps) = match random.below(5) {
+    let all = [EndedLeader, OneClosedLink, UnreachableSuccessor, SlowLeader, EquallyBadLinks];
+    let situation = all[random.below(all.len() as u64) as usize];
+    plan.name_situation(situation);
+    let (expected, period, steps) = match situation {
         // 100 ms and six round trips.
-        0 => {
+        EndedLeader => {
             (OtherLeader, 4_000, vec![(Exit, Leader, 0, 0, 100 + plan.round_trip_us() * 6 / 1_000)])
         }
-        1 => (SameLeader, 4_000, vec![(ClosedLink, Leader, any, 0, 3_000)]),
-        2 => {
+        OneClosedLink => (SameLeader, 4_000, vec![(ClosedLink, Leader, any, 0, 3_000)]),
+        UnreachableSuccessor => {
             let transfer = (Transfer, Follower(0), 0, 100, 9_000);
             (SameLeader, 12_000, vec![(Isolate, Follower(0), 0, 0, 9_000), transfer])
         }
-        3 => (OtherLeader, 30_000, vec![(SlowLinks, Leader, 100 + 2 * any, 0, 12_000)]),
-        // All links are equally bad.
-        _ => {
+        SlowLeader => (OtherLeader, 30_000, vec![(SlowLinks, Leader, 100 + 2 * any, 0, 12_000)]),
+        EquallyBadLinks => {
             plan.settings.network.delay_us = 20_000 + 500 * any;
             let narrow = |place| (NarrowLinks, Node(place), 100_000, 0, 29_000);
             (SameLeader, 30_000, (0..plan.settings.nodes).map(narrow).collect())
@@ -73,25 +100,33 @@ fn known_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<Step>) {
     (period, steps)
 }
 
-/// Faults after which a leader does not know yet that it has been replaced.
+/// Returns the period of the faults in milliseconds.
 fn stale_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<Step>) {
-    use {Kind::*, Victim::*};
+    use {Kind::*, StaleLeader::*, Victim::*};
     (plan.clients, plan.pause) = (10, 200);
-    let (settings, case) = (&mut plan.settings, random.below(5));
-    if case == 0 {
-        // One follower often stays with the leader.
+    let all = [
+        LeaderInMinority,
+        ShorterPromises,
+        RestartedVoters,
+        ClosedLeaderLinks,
+        InterruptedTransfer,
+    ];
+    let situation = all[random.below(all.len() as u64) as usize];
+    plan.name_situation(situation);
+    let settings = &mut plan.settings;
+    if matches!(situation, LeaderInMinority) {
         settings.nodes = 5;
-        return (4_000, vec![(Partition, Leader, 2 << random.below(5), 0, 3_000)]);
+    } else {
+        (settings.nodes, settings.election_ms, settings.tuning.lease_reads) = (3, 3_000, true);
     }
-    (settings.nodes, settings.election_ms, settings.tuning.lease_reads) = (3, 3_000, true);
     let shorten = |place, at| (OtherTimeout, Follower(place), 150, at, at + 100);
     let isolate = |at| (Isolate, Leader, 0, at, at + 4_000);
-    match case {
-        1 => (12_000, vec![shorten(0, 0), shorten(1, 1_000), isolate(5_000)]),
-        2 => (8_000, vec![isolate(0), shorten(0, 1), shorten(1, 2)]),
-        3 => (8_000, vec![(ClosedLinks, Leader, 0, 0, 4_000)]),
-        // The leader is cut off at about the time at which it asks the follower to take over.
-        _ => {
+    match situation {
+        LeaderInMinority => (4_000, vec![(Partition, Leader, 2 << random.below(5), 0, 3_000)]),
+        ShorterPromises => (12_000, vec![shorten(0, 0), shorten(1, 1_000), isolate(5_000)]),
+        RestartedVoters => (8_000, vec![isolate(0), shorten(0, 1), shorten(1, 2)]),
+        ClosedLeaderLinks => (8_000, vec![(ClosedLinks, Leader, 0, 0, 4_000)]),
+        InterruptedTransfer => {
             let asked = u64::from(settings.network.delay_us) * 7 / 2_000;
             let fault = if random.chance(50) { Deaf } else { Mute };
             (6_000, vec![(Transfer, Follower(0), 0, 0, 0), (fault, Leader, 0, asked, 3_000)])

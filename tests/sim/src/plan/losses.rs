@@ -18,6 +18,17 @@ const A: Victim = Victim::Node(0);
 const B: Victim = Victim::Node(1);
 const C: Victim = Victim::Node(2);
 
+/// The functions of the same names describe these.
+#[derive(Clone, Copy, Debug)]
+enum Situation {
+    RandomLosses,
+    OnlyCopy,
+    DeposedLeader,
+    WipedVoter,
+    OldFirstMember,
+    AlteredValue,
+}
+
 /// `nodes` is the number of nodes that the plan must keep, if there is one.
 pub(super) fn add(plan: &mut Plan, nodes: Option<NodeNumber>) {
     let random = &mut SplitMix64(plan.seed ^ 0x1055);
@@ -29,18 +40,27 @@ pub(super) fn add(plan: &mut Plan, nodes: Option<NodeNumber>) {
     plan.has_users = false;
     plan.settings.tuning.quota_bytes = 0;
     plan.faults.retain(|fault| fault.end != LASTING && !fault.kind.deceives());
-    match random.below(if nodes.is_some() { 1 } else { 12 }) {
-        0..6 => add_random(plan, random),
-        6 | 7 => only_copy(plan, random),
-        8 => deposed_leader(plan),
-        9 => wiped_voter(plan),
-        10 => old_first_member(plan, random),
-        _ => altered_value(plan, random),
+    let situation = match random.below(if nodes.is_some() { 1 } else { 12 }) {
+        0..6 => Situation::RandomLosses,
+        6 | 7 => Situation::OnlyCopy,
+        8 => Situation::DeposedLeader,
+        9 => Situation::WipedVoter,
+        10 => Situation::OldFirstMember,
+        _ => Situation::AlteredValue,
+    };
+    plan.name_situation(situation);
+    match situation {
+        Situation::RandomLosses => random_losses(plan, random),
+        Situation::OnlyCopy => only_copy(plan, random),
+        Situation::DeposedLeader => deposed_leader(plan),
+        Situation::WipedVoter => wiped_voter(plan),
+        Situation::OldFirstMember => old_first_member(plan, random),
+        Situation::AlteredValue => altered_value(plan, random),
     }
     plan.faults.sort_by_key(|fault| fault.begin);
 }
 
-fn add_random(plan: &mut Plan, random: &mut SplitMix64) {
+fn random_losses(plan: &mut Plan, random: &mut SplitMix64) {
     let is_single = random.chance(50);
     for _ in 0..logarithmic(random, 1, 6) {
         let copied = CALM_START + random.below(plan.millis / 2);

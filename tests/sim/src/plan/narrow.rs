@@ -1,8 +1,8 @@
 //! Directed runs for mistakes that show only within a narrow window of time. They repeat their
 //! faults in an otherwise healthy cluster, so that one run meets the window several times.
 //!
-//! The seed's remainder selects them, so the seeds 1 to 30 have each. They have their own random
-//! numbers, so a change here does not affect the other runs.
+//! The seed's remainder selects them, so any 64 consecutive seeds have each. They have their own
+//! random numbers, so a change here does not affect the other runs.
 
 use coracle_core::platform::SplitMix64;
 
@@ -27,6 +27,13 @@ pub(super) enum Situation {
     UnappliedRevocation,
     /// A follower loses its power again and again, often between a write to its log and the sync.
     TornLogs,
+    /// A leader is cut off with entries that the next one replaces. All members then restart.
+    ReplacedEntries,
+    /// The others commit a leader's entries without its knowledge. It soon receives a snapshot in
+    /// their place, while their clients still wait.
+    SupersededProposals,
+    /// Watchers begin at compacted revisions, many of which are deletions. There are no faults.
+    CompactedDeletions,
 }
 
 impl Situation {
@@ -36,6 +43,9 @@ impl Situation {
             20 => Some(Situation::SlowReadIndex),
             22 => Some(Situation::UnappliedRevocation),
             26 => Some(Situation::TornLogs),
+            38 => Some(Situation::ReplacedEntries),
+            41 => Some(Situation::SupersededProposals),
+            43 => Some(Situation::CompactedDeletions),
             _ => None,
         }
     }
@@ -43,6 +53,7 @@ impl Situation {
     /// Replaces the faults of `plan`, and the settings that the situation depends on.
     pub(super) fn apply(self, plan: &mut Plan) {
         let random = &mut SplitMix64(plan.seed ^ 0x9a44);
+        plan.name_situation(self);
         let settings = &mut plan.settings;
         settings.nodes = 3;
         settings.heartbeat_ms = 100;
@@ -63,6 +74,9 @@ impl Situation {
             Situation::SlowReadIndex => 10_000,
             Situation::UnappliedRevocation => 4_000,
             Situation::TornLogs => 700,
+            Situation::ReplacedEntries => 9_000,
+            Situation::SupersededProposals => 3_000,
+            Situation::CompactedDeletions => plan.millis.max(1),
         };
         match self {
             // Many clients must wait at the slow follower at the same time.
@@ -74,6 +88,21 @@ impl Situation {
             Situation::TornLogs => {
                 settings.tuning.batch_interval_ms = 5_000;
                 settings.snapshot_count = 5_000;
+            }
+            // A snapshot would purge the replaced entries.
+            Situation::ReplacedEntries => settings.snapshot_count = 5_000,
+            // The next leader must have purged the entries before their clients give up.
+            Situation::SupersededProposals => {
+                settings.heartbeat_ms = 30;
+                settings.election_ms = 300;
+                settings.snapshot_count = 2;
+                settings.tuning.catchup_entries = Some(0);
+                plan.clients = 12;
+            }
+            // With low limits, watchers read older revisions from the store and not from memory.
+            Situation::CompactedDeletions => {
+                settings.tuning.low_limits = true;
+                plan.compacts_deletions = true;
             }
             Situation::OlderCopyVotes => {}
         }
@@ -108,6 +137,16 @@ impl Situation {
                 let amount = random.below(6) as u32;
                 vec![Fault { amount, ..fault(Kind::PowerLoss, Victim::Follower(0), 0, 300) }]
             }
+            Situation::ReplacedEntries => {
+                let crash = |place| fault(Kind::Crash, Victim::Node(place), 5_000, 5_500);
+                vec![fault(Kind::Isolate, Victim::Leader, 0, 3_000), crash(0), crash(1), crash(2)]
+            }
+            // The leader's entries still reach the others at first.
+            Situation::SupersededProposals => vec![
+                fault(Kind::Deaf, Victim::Leader, 0, 1_500),
+                fault(Kind::Mute, Victim::Leader, 250, 1_500),
+            ],
+            Situation::CompactedDeletions => Vec::new(),
         }
     }
 }

@@ -5,32 +5,45 @@ use coracle_core::platform::SplitMix64;
 use super::{CALM_START, Plan, change_time};
 use crate::fault::{Fault, Kind, Victim};
 
+#[derive(Clone, Copy, Debug)]
+enum Situation {
+    /// The next leader has a revocation in its log, and is asked to renew the lease. With a slow
+    /// disk, it is confirmed as the leader well before it applies that entry.
+    KilledRevoker,
+    /// The others commit a leader's entry without its knowledge, and it then receives a snapshot
+    /// instead, while its client still waits.
+    DeafLeader,
+    /// Clients write and leases expire between the two entries of a change.
+    FailedChanges,
+}
+
 /// Adds a scenario to some of the plans that have several nodes and no deceived member.
 pub(super) fn add(plan: &mut Plan, random: &mut SplitMix64) {
     if plan.settings.nodes < 3 || plan.faults.iter().any(|fault| fault.kind.deceives()) {
         return;
     }
     let election = u64::from(plan.settings.election_ms);
-    match random.below(100) {
-        // The next leader has a revocation in its log, and is asked to renew the lease. With a slow
-        // disk, it is confirmed as the leader well before it applies that entry.
-        0..12 => {
+    let situation = match random.below(100) {
+        0..12 => Situation::KilledRevoker,
+        12..30 if election <= 1_200 => Situation::DeafLeader,
+        30..40 => Situation::FailedChanges,
+        _ => return,
+    };
+    plan.name_situation(situation);
+    match situation {
+        Situation::KilledRevoker => {
             plan.settings.disk_latency_us = plan.settings.election_ms * 100;
             repeat(plan, random, Kind::Crash, Victim::RevokingLeader, 2_000 + 4 * election);
         }
-        // The others commit a leader's entry without its knowledge, and it then receives a snapshot
-        // instead, while its client still waits.
-        12..30 if election <= 1_200 => {
+        Situation::DeafLeader => {
             plan.settings.snapshot_count = 1 + random.below(4) as u32;
             plan.settings.tuning.catchup_entries = Some(0);
             repeat(plan, random, Kind::Deaf, Victim::Leader, 500 + 3 * election);
         }
-        // Clients write and leases expire between the two entries of a change.
-        30..40 => {
+        Situation::FailedChanges => {
             let length = change_time(&plan.settings);
             repeat(plan, random, Kind::FailedChange, Victim::Leader, length);
         }
-        _ => {}
     }
 }
 

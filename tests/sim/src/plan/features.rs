@@ -1,0 +1,104 @@
+//! Names the faults and the situation of a plan, and selects the seeds whose plans have some names.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+use coracle_lab::protocol::NodeNumber;
+
+use super::Plan;
+
+/// The feature of a plan in which members are wiped or rolled back beside other faults.
+const LOSSES: &str = "losses";
+/// A selection ends after this many consecutive seeds without the features. The rarest situation
+/// has about one seed in 150.
+const SKIPPED_MAX: u64 = 100_000;
+
+/// The name of a variant on the command line: `torn-logs` for `TornLogs`.
+fn name_of(variant: impl Debug) -> String {
+    let mut name = String::new();
+    for letter in format!("{variant:?}").chars() {
+        if letter.is_uppercase() && !name.is_empty() {
+            name.push('-');
+        }
+        name.push(letter.to_ascii_lowercase());
+    }
+    name
+}
+
+impl Plan {
+    pub(super) fn name_situation(&mut self, situation: impl Debug) {
+        self.situation = Some(name_of(situation));
+    }
+
+    /// The names of the kinds of its faults, such as `power-loss`.
+    pub fn fault_names(&self) -> BTreeSet<String> {
+        self.faults.iter().map(|fault| name_of(fault.kind)).collect()
+    }
+
+    /// The names by which a [`Selection`] finds this plan.
+    fn features(&self) -> BTreeSet<String> {
+        let mut features = self.fault_names();
+        features.extend(self.situation.clone());
+        features.extend(self.has_losses().then(|| LOSSES.to_owned()));
+        features
+    }
+}
+
+/// The plans of consecutive seeds, without those that lack one of the required features.
+pub struct Selection {
+    pub next_seed: u64,
+    pub minutes: f64,
+    pub nodes: Option<NodeNumber>,
+    pub required: Vec<String>,
+}
+
+impl Selection {
+    /// # Errors
+    /// If no further plan has the features. The text lists the features that plans have.
+    pub fn next_plan(&mut self) -> Result<Plan, String> {
+        let mut known = BTreeSet::new();
+        for _ in 0..SKIPPED_MAX {
+            let plan = Plan::draw(self.next_seed, self.minutes, self.nodes);
+            self.next_seed = self.next_seed.wrapping_add(1);
+            let features = plan.features();
+            if self.required.iter().all(|name| features.contains(name)) {
+                return Ok(plan);
+            }
+            known.extend(features);
+        }
+        Err(format!(
+            "None of {SKIPPED_MAX} seeds has {}. Name fewer or others of these: {}.",
+            self.required.join(" and "),
+            Vec::from_iter(known).join(", ")
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn selection(required: &[&str]) -> Selection {
+        let required = required.iter().map(|name| (*name).to_owned()).collect();
+        Selection { next_seed: 1, minutes: 1.0, nodes: None, required }
+    }
+
+    #[test]
+    fn a_selection_has_only_the_seeds_with_all_features() {
+        let seeds = |required| {
+            let mut selection = selection(required);
+            [(); 3].map(|()| selection.next_plan().unwrap().seed)
+        };
+        assert_eq!(seeds(&[]), [1, 2, 3]);
+        assert_eq!(seeds(&["torn-logs", "power-loss"]), [26, 90, 154]);
+        for seed in seeds(&[LOSSES, "wipe"]) {
+            assert!(Plan::draw(seed, 1.0, None).has_losses());
+        }
+    }
+
+    #[test]
+    fn an_unknown_feature_is_refused_with_the_known_ones() {
+        let refusal = selection(&["torn-log"]).next_plan().unwrap_err();
+        assert!(refusal.contains("has torn-log.") && refusal.contains("torn-logs"), "{refusal}");
+    }
+}
