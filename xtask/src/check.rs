@@ -37,7 +37,9 @@ use crate::run::{Steps, cargo, run};
 use crate::runner::{Format, Load, Runner, Test};
 use crate::share::{HOSTS, Share};
 use crate::wasm::Build;
-use crate::{browser, build, dist, edge, fuzz, libtest, paths, released, scripts, setup, sim, www};
+use crate::{
+    browser, build, dist, edge, fuzz, library, libtest, paths, released, scripts, setup, sim, www,
+};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -91,6 +93,10 @@ enum Part {
     Conformance4,
     /// A minute of fuzzing the HTTP/2 server
     Fuzz,
+    /// The simulator finds each deliberate bug
+    Bugs,
+    /// Rustdoc's warnings, and the patch of `base2histogram` that embedding programs may have
+    Library,
     /// Real members of Coracle and etcd under lasting faults
     Lasting,
     /// Real members heal 200 damaged files of each kind
@@ -296,6 +302,11 @@ impl Plan<'_> {
             Part::Browser => self.browser()?,
             Part::Sim => self.queue(self.selected(sim::tests(self.is_long)?), &[]),
             Part::Fuzz => self.check("fuzz", || fuzz::fuzz(&fuzz::Options::default())),
+            Part::Bugs => self.check("bugs", sim::find_bugs),
+            Part::Library => {
+                self.check("rustdoc", library::check_documentation);
+                self.check("base2histogram", library::check_histogram_patch);
+            }
             Part::Backups => {
                 let variables = [("CORACLE_SEAWEEDFS", setup::seaweedfs()?.into())];
                 self.queue(self.process_tests("processes")?, &variables);
@@ -403,7 +414,7 @@ impl Plan<'_> {
             }
         }
         let mut of_packages = Vec::new();
-        for commit in released::with_package() {
+        for commit in released::with_package(self.is_long) {
             for mut test in self.all_rust_tests(Some("edge"))? {
                 test.name += &format!("::{commit}");
                 test.command.env("CORACLE_RELEASED_COMMIT", commit);

@@ -31,6 +31,7 @@ mod fuzz;
 mod health;
 mod install;
 mod lessons;
+mod library;
 mod libtest;
 mod offline;
 mod package;

@@ -20,12 +20,12 @@ const PROFILE: &str = "sim";
 /// The number of seeds in each of [`tests`].
 const BATCH: u64 = 5;
 
-#[derive(clap::Args)]
+#[derive(clap::Args, Default)]
 pub(crate) struct Options {
     /// The first seed [default: a new one].
     #[arg(long)]
     seed: Option<u64>,
-    /// The number of seeds to run, beginning with the first. [default: 1 with --seed, else 100]
+    /// The number of seeds to run, without those that --with skips. [default: 1 with --seed, else 100]
     #[arg(long)]
     seeds: Option<u64>,
     /// The length of each run in virtual minutes. [default: 1]
@@ -40,16 +40,21 @@ pub(crate) struct Options {
     /// Report failures without searching for the fewest faults that cause them.
     #[arg(long)]
     no_shrink: bool,
-    /// Skip the seeds in which no member is wiped or rolled back beside other faults.
+    /// Skip the seeds whose plans lack one of these kinds of faults or situations, such as
+    /// `power-loss` or `torn-logs`.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    with: Vec<String>,
+    /// The same as `--with losses`: members are wiped or rolled back beside other faults.
     #[arg(long)]
     only_losses: bool,
     /// Write the trace and the experiment of every run, not only of failures.
     #[arg(long)]
     write: bool,
-    /// Run with a deliberate bug; docs/internals/testing.md lists their names.
+    /// Run with a deliberate bug, and only seeds that have what it needs; docs/internals/testing.md
+    /// lists the bugs.
     #[arg(long)]
     bug: Option<String>,
-    /// Search for each deliberate bug, or for that of --bug, in --seeds seeds [default: 500], and
+    /// Search for each deliberate bug, or for that of --bug, in --seeds runs [default: 500], and
     /// write the score into docs/internals/testing.md.
     #[arg(long, conflicts_with = "seed")]
     bugs: bool,
@@ -59,7 +64,7 @@ pub(crate) struct Options {
 /// contains nothing more.
 pub(crate) fn sim(options: &Options) -> Result<()> {
     if options.bugs {
-        return bugs::score(options);
+        return bugs::score(options, bugs::Page::Written);
     }
     let mut command = match &options.bug {
         Some(name) => bugs::simulator_with(name)?,
@@ -77,13 +82,19 @@ pub(crate) fn sim(options: &Options) -> Result<()> {
     add("--nodes", options.nodes.map(|nodes| nodes.to_string()));
     add("--jobs", options.jobs.map(|jobs| jobs.to_string()));
     command.args(options.no_shrink.then_some("--no-shrink"));
-    command.args(options.only_losses.then_some("--only-losses"));
+    command.args(options.with.iter().map(|name| format!("--with={name}")));
+    command.args(options.only_losses.then_some("--with=losses"));
     command.args(options.write.then_some("--write"));
     let status = command.status().context("the simulator does not start")?;
     match status.success() {
         true => Ok(()),
         false => std::process::exit(1),
     }
+}
+
+/// Fails unless the simulator finds each deliberate bug. Changes no file of the source.
+pub(crate) fn find_bugs() -> Result<()> {
+    bugs::score(&Options::default(), bugs::Page::Unchanged)
 }
 
 /// The seeds 1 to 30. A long run has 200 others, which follow from the content of the last commit:

@@ -3,11 +3,21 @@
 //!
 //! All patches are applied to one copy of the source, so one build has all bugs. Each bug acts only
 //! if the variable [`SWITCH`] has its name.
+//!
+//! A patch begins with a sentence that describes its bug. These lines may follow:
+//!
+//! | line | meaning |
+//! |---|---|
+//! | `Needs: a, b` | only seeds whose plans have these kinds of faults or situations are run |
+//! | `Harmless: why` | the bug breaks no property, so there is no search for it |
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Mutex;
+use std::thread;
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 
@@ -19,124 +29,221 @@ use crate::run::capture;
 const BASE: &str = "base";
 /// The environment variable that the switch reads.
 const SWITCH: &str = "CORACLE_BUG";
-/// How many seeds are tried for each bug by default.
-const SEEDS: u64 = 500;
+/// How many runs search for each bug by default.
+const RUNS: u64 = 500;
 /// The score is in this page, between the lines [`BEGIN`] and [`END`].
 const PAGE: &str = "docs/internals/testing.md";
 const BEGIN: &str = "<!-- bugs: written by `cargo xtask sim --bugs` -->";
 const END: &str = "<!-- end of bugs -->";
-/// How the result of a bug that was not found begins.
-const MISSED: &str = "**missed**";
 
-/// The description of each bug, by its name.
-type Bugs = BTreeMap<String, String>;
+/// The lines of a patch before its changes.
+#[derive(Debug, Default, PartialEq)]
+struct Bug {
+    description: String,
+    needs: Vec<String>,
+    /// Why it breaks no property.
+    harmless: Option<String>,
+}
 
-/// The last two cells of a bug's row in the table.
-struct Row {
-    /// A seed that finds the bug.
-    seed: Option<u64>,
-    /// The property that the seed breaks, or how many seeds missed the bug.
-    result: String,
+/// All bugs, by their names.
+type Bugs = BTreeMap<String, Bug>;
+
+#[derive(Clone, Debug, PartialEq)]
+enum Score {
+    Found { seed: u64, property: String },
+    Missed,
+    Harmless,
+}
+
+/// The result of one call of the simulator.
+struct Searched {
+    score: Score,
+    runs: u64,
+}
+
+/// Whether a search writes its scores into [`PAGE`].
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Page {
+    Written,
+    Unchanged,
+}
+
+impl Bug {
+    fn read(patch: &str) -> Bug {
+        let head = || patch.lines().take_while(|line| !line.starts_with("diff "));
+        let field = |name: &str| head().find_map(|line| line.strip_prefix(name));
+        let needs = field("Needs: ").into_iter().flat_map(|names| names.split(','));
+        Bug {
+            description: head().next().unwrap_or_default().to_owned(),
+            needs: needs.map(|name| name.trim().to_owned()).collect(),
+            harmless: field("Harmless: ").map(str::to_owned),
+        }
+    }
+
+    fn command(&self, simulator: &Path, name: &str) -> Command {
+        let mut command = Command::new(simulator);
+        command.env(SWITCH, name).args(self.needs.iter().map(|need| format!("--with={need}")));
+        command
+    }
 }
 
 /// The command that runs the simulator with the bug `name`.
 pub(super) fn simulator_with(name: &str) -> Result<Command> {
     let bugs = read_bugs(Some(name))?;
-    let mut command = Command::new(build(&bugs)?);
-    command.env(SWITCH, name);
-    Ok(command)
+    Ok(bugs[name].command(&build(&bugs)?, name))
 }
 
-/// Searches for each bug, and writes its row as soon as it is known. Fails if a bug is missed.
-pub(super) fn score(options: &Options) -> Result<()> {
+/// Searches for each bug, one on each processor. Fails if a bug is missed.
+pub(super) fn score(options: &Options, page: Page) -> Result<()> {
     let bugs = read_bugs(options.bug.as_deref())?;
-    let simulator = build(&bugs)?;
-    let page = paths::root().join(PAGE);
-    let seeds = options.seeds.unwrap_or(SEEDS);
-    let is_wanted = |name: &&String| options.bug.as_ref().is_none_or(|only| only == *name);
-    let (mut searched, mut missed) = (0, 0);
-    for name in bugs.keys().filter(is_wanted) {
-        let known = read_rows(&fs::read_to_string(&page)?).remove(name).and_then(|row| row.seed);
-        let row = search(&simulator, name, known, seeds, options.jobs)?;
-        let seed = row.seed.map(|seed| format!("seed {seed}, ")).unwrap_or_default();
-        println!("{name}: {seed}{}", row.result);
-        searched += 1;
-        missed += usize::from(row.seed.is_none());
-        fs::write(&page, with_row(&fs::read_to_string(&page)?, &bugs, name, row)?)?;
-    }
-    println!("{searched} bugs were searched for, and {missed} were not detected.");
-    ensure!(missed == 0, "the simulator misses some bugs; see {PAGE}");
+    let path = paths::root().join(PAGE);
+    let search = Search {
+        simulator: build(&bugs)?,
+        runs: options.seeds.unwrap_or(RUNS),
+        known: read_scores(&fs::read_to_string(&path)?),
+        passing: Mutex::default(),
+    };
+    let is_wanted = |name: &String| options.bug.as_ref().is_none_or(|only| only == name);
+    let waiting = Mutex::new(bugs.iter().filter(|(name, _)| is_wanted(name)));
+    let scores = Mutex::new(BTreeMap::new());
+    let work = || -> Result<()> {
+        loop {
+            let Some((name, bug)) = waiting.lock().expect("no panic").next() else { return Ok(()) };
+            let score = search.score(name, bug)?;
+            let mut scores = scores.lock().expect("no panic");
+            scores.insert(name.clone(), score);
+            // Each row is written at once, so that an interrupted search keeps its results.
+            if page == Page::Written {
+                fs::write(&path, with_scores(&fs::read_to_string(&path)?, &bugs, &scores)?)?;
+            }
+        }
+    };
+    let jobs = options.jobs.unwrap_or(thread::available_parallelism()?.get()).max(1);
+    let start = Instant::now();
+    thread::scope(|scope| {
+        let threads: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
+        threads.into_iter().try_for_each(|thread| thread.join().expect("no panic"))
+    })?;
+    let scores = scores.into_inner().expect("no panic");
+    println!("{} The search took {} s.", summary(&scores), start.elapsed().as_secs());
+    let missed = scores.iter().filter(|(_, score)| **score == Score::Missed);
+    let missed: Vec<&str> = missed.map(|(name, _)| name.as_str()).collect();
+    ensure!(missed.is_empty(), "the simulator misses {}; see {PAGE}", missed.join(", "));
     Ok(())
 }
 
-/// Tries the seed that found the bug last time, and then the seeds from 1 to `seeds`.
-fn search(
-    simulator: &Path,
-    name: &str,
-    known: Option<u64>,
-    seeds: u64,
-    jobs: Option<usize>,
-) -> Result<Row> {
-    let run = |bug: &str, first: u64, count: u64| {
-        let mut command = Command::new(simulator);
-        command.env(SWITCH, bug).arg("--until-failure");
-        command.args([format!("--seed={first}"), format!("--seeds={count}")]);
-        let output = command.args(jobs.map(|jobs| format!("--jobs={jobs}"))).output()?;
-        let failure = first_failure(&String::from_utf8_lossy(&output.stdout));
-        ensure!(
-            output.status.success() || failure.is_some(),
-            "the simulator ended with {} for {name}: {}",
-            output.status,
-            String::from_utf8_lossy(&output.stderr)
-        );
-        Ok(failure)
-    };
-    for (first, count) in known.map(|seed| (seed, 1)).into_iter().chain([(1, seeds)]) {
-        if let Some((seed, result)) = run(name, first, count)? {
-            ensure!(run("", seed, 1)?.is_none(), "seed {seed} also fails without a bug");
-            return Ok(Row { seed: Some(seed), result });
-        }
-    }
-    Ok(Row { seed: None, result: format!("{MISSED} by {seeds} seeds") })
+struct Search {
+    simulator: PathBuf,
+    runs: u64,
+    /// The scores of the last search.
+    known: BTreeMap<String, Score>,
+    /// The seeds that have passed without a bug.
+    passing: Mutex<BTreeSet<u64>>,
 }
 
-/// The lowest seed that failed in the simulator's output, and the property that it broke.
-fn first_failure(output: &str) -> Option<(u64, String)> {
+impl Search {
+    /// Tries the seed that found the bug last time, and then the seeds from 1 on. Prints the result.
+    fn score(&self, name: &str, bug: &Bug) -> Result<Score> {
+        if let Some(why) = &bug.harmless {
+            println!("{name}: harmless: {why}");
+            return Ok(Score::Harmless);
+        }
+        let mut searched = Searched { score: Score::Missed, runs: 0 };
+        let mut how = "the seed of the table".to_owned();
+        if let Some(Score::Found { seed, .. }) = self.known.get(name) {
+            searched = run(bug.command(&self.simulator, name), *seed, 1)?;
+        }
+        if searched.score == Score::Missed {
+            searched = run(bug.command(&self.simulator, name), 1, self.runs)?;
+            how = format!("run {} from seed 1 on", searched.runs);
+        }
+        match &searched.score {
+            Score::Found { seed, property } => {
+                self.expect_to_pass(*seed)?;
+                println!("{name}: seed {seed} breaks {property} ({how})");
+            }
+            _ => println!("{name}: missed by {} runs", searched.runs),
+        }
+        Ok(searched.score)
+    }
+
+    fn expect_to_pass(&self, seed: u64) -> Result<()> {
+        if self.passing.lock().expect("no panic").insert(seed) {
+            let without_bug = run(Bug::default().command(&self.simulator, ""), seed, 1)?;
+            ensure!(without_bug.score == Score::Missed, "seed {seed} also fails without a bug");
+        }
+        Ok(())
+    }
+}
+
+/// Runs up to `runs` seeds from `first` on, until one fails.
+fn run(mut simulator: Command, first: u64, runs: u64) -> Result<Searched> {
+    simulator.args(["--until-failure", "--jobs=1"]);
+    let output = simulator.args([format!("--seed={first}"), format!("--seeds={runs}")]).output()?;
+    let searched = read_output(&String::from_utf8_lossy(&output.stdout));
+    let fits_status = |it: &Searched| output.status.success() == (it.score == Score::Missed);
+    searched.filter(fits_status).with_context(|| {
+        let errors = String::from_utf8_lossy(&output.stderr);
+        format!("{simulator:?} ended with {}: {errors}", output.status)
+    })
+}
+
+/// `None` if the simulator has not come to its end.
+fn read_output(output: &str) -> Option<Searched> {
     let failure = |line: &str| {
         let (seed, violation) = line.strip_prefix("Seed ")?.split_once(" breaks ")?;
-        Some((seed.parse().ok()?, violation.split_once(": ")?.0.to_owned()))
+        let property = violation.split_once(": ")?.0.to_owned();
+        Some(Score::Found { seed: seed.parse().ok()?, property })
     };
-    output.lines().filter_map(failure).min()
+    let runs = output.lines().last()?.split_once(" seeds ran")?.0.parse().ok()?;
+    Some(Searched { score: output.lines().find_map(failure).unwrap_or(Score::Missed), runs })
 }
 
-fn read_rows(page: &str) -> BTreeMap<String, Row> {
+const MISSED: &str = "**missed**";
+const HARMLESS: &str = "harmless";
+
+fn read_scores(page: &str) -> BTreeMap<String, Score> {
     let row = |line: &str| {
         let (name, cells) = line.strip_prefix("| `")?.split_once("` |")?;
         let mut cells = cells.rsplit('|').skip(1).map(str::trim);
-        let (result, seed) = (cells.next()?.to_owned(), cells.next()?.parse().ok());
-        Some((name.to_owned(), Row { seed, result }))
+        let property = cells.next()?.to_owned();
+        let score = match cells.next()?.parse() {
+            Ok(seed) => Score::Found { seed, property },
+            Err(_) if property == HARMLESS => Score::Harmless,
+            Err(_) => Score::Missed,
+        };
+        Some((name.to_owned(), score))
     };
     let table = page.lines().skip_while(|line| *line != BEGIN).take_while(|line| *line != END);
     table.filter_map(row).collect()
 }
 
-/// `page` with a new row for the bug `name`. Missed bugs come first.
-fn with_row(page: &str, bugs: &Bugs, name: &str, row: Row) -> Result<String> {
+fn summary(scores: &BTreeMap<String, Score>) -> String {
+    let count = |wanted: Score| scores.values().filter(|score| **score == wanted).count();
+    let (missed, harmless) = (count(Score::Missed), count(Score::Harmless));
+    let found = scores.len() - missed - harmless;
+    format!("Bugs: {}. Found: {found}. Harmless: {harmless}. Missed: {missed}.", scores.len())
+}
+
+/// `page` with these scores in place of the earlier ones of the same bugs.
+fn with_scores(page: &str, bugs: &Bugs, new: &BTreeMap<String, Score>) -> Result<String> {
     let (before, rest) = page.split_once(BEGIN).context("the page has no place for the table")?;
     let (_, after) = rest.split_once(END).context("the table has no end")?;
-    let mut rows = read_rows(page);
-    rows.insert(name.to_owned(), row);
-    let (mut found, mut missed) = (Vec::new(), Vec::new());
-    for (name, description) in bugs {
-        let Some(Row { seed, result }) = rows.get(name) else { continue };
-        let lines = if seed.is_some() { &mut found } else { &mut missed };
-        let seed = seed.map(|seed| seed.to_string()).unwrap_or_default();
-        lines.push(format!("| `{name}` | {description} | {seed} | {result} |\n"));
+    let mut scores = read_scores(page);
+    scores.extend(new.clone());
+    scores.retain(|name, _| bugs.contains_key(name));
+    let mut table = "| Bug | What it does | Needs | Seed | Found by |\n".to_owned();
+    table += "|---|---|---|--:|---|\n";
+    for (name, score) in &scores {
+        let Bug { description, needs, .. } = &bugs[name];
+        let result = match score {
+            Score::Found { seed, property } => format!("{seed} | {property}"),
+            Score::Missed => format!(" | {MISSED}"),
+            Score::Harmless => format!(" | {HARMLESS}"),
+        };
+        table += &format!("| `{name}` | {description} | {} | {result} |\n", needs.join(", "));
     }
-    let score = format!("Of {} bugs, {} are found and {}", bugs.len(), found.len(), missed.len());
-    let head = "| Bug | What it does | Seed | Found by |\n|---|---|--:|---|\n";
-    let rows = missed.concat() + &found.concat();
-    Ok(format!("{before}{BEGIN}\n{score} are missed.\n\n{head}{rows}{END}{after}"))
+    Ok(format!("{before}{BEGIN}\n{}\n\n{table}{END}{after}", summary(&scores)))
 }
 
 fn folder() -> PathBuf {
@@ -150,8 +257,7 @@ fn read_bugs(required: Option<&str>) -> Result<Bugs> {
         let file = entry?.file_name();
         let name = file.to_str().and_then(|file| file.strip_suffix(".patch"));
         if let Some(name) = name.filter(|name| *name != BASE) {
-            let patch = fs::read_to_string(folder().join(&file))?;
-            bugs.insert(name.to_owned(), patch.lines().next().unwrap_or_default().to_owned());
+            bugs.insert(name.to_owned(), Bug::read(&fs::read_to_string(folder().join(&file))?));
         }
     }
     if let Some(name) = required {
@@ -219,19 +325,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_failed_seed_counts() {
-        let output = "\nSeed 9 breaks watches: a: b\n\nSeed 8 breaks leases, never early: c\n";
-        assert_eq!(first_failure(output), Some((8, "leases, never early".to_owned())));
-        assert_eq!(first_failure("1 seeds ran"), None);
+    fn a_patch_names_what_its_bug_needs() {
+        let bug = Bug::read("Fails.\nNeeds: crash, torn-logs\n\ndiff --git\nHarmless: no\n");
+        assert_eq!((&*bug.description, bug.harmless), ("Fails.", None));
+        assert_eq!(bug.needs, ["crash", "torn-logs"]);
+        assert_eq!(Bug::read("Waits.\nHarmless: It ends.\n").harmless.unwrap(), "It ends.");
     }
 
     #[test]
-    fn a_new_row_keeps_the_others_and_updates_the_score() {
-        let bugs = Bugs::from(["a", "b"].map(|name| (name.to_owned(), "Fails.".to_owned())));
-        let page = format!("before\n{BEGIN}\n| `a` | Fails. | 7 | watches |\n{END}\nafter\n");
-        let page = with_row(&page, &bugs, "b", Row { seed: None, result: MISSED.into() }).unwrap();
-        assert!(page.contains("Of 2 bugs, 1 are found and 1 are missed."), "{page}");
-        let seeds: Vec<_> = read_rows(&page).into_values().map(|row| row.seed).collect();
-        assert_eq!(seeds, [Some(7), None]);
+    fn a_search_counts_only_if_the_simulator_has_come_to_its_end() {
+        let failure = "\nSeed 8 breaks leases, never early: c: d\n";
+        assert!(read_output(failure).is_none());
+        let searched = read_output(&format!("{failure}\n3 seeds ran, of those")).unwrap();
+        let property = "leases, never early".to_owned();
+        assert_eq!((searched.score, searched.runs), (Score::Found { seed: 8, property }, 3));
+        assert_eq!(read_output("30 seeds ran, of those").unwrap().score, Score::Missed);
+    }
+
+    #[test]
+    fn new_scores_keep_the_other_rows_and_update_the_summary() {
+        let bugs = Bugs::from(["a", "b", "c"].map(|name| (name.to_owned(), Bug::read("Fails."))));
+        let page = format!("before\n{BEGIN}\n| `a` | Fails. | | 7 | watches |\n{END}\nafter\n");
+        let new = [("b".to_owned(), Score::Missed), ("c".to_owned(), Score::Harmless)];
+        let page = with_scores(&page, &bugs, &new.into()).unwrap();
+        assert!(page.contains("Bugs: 3. Found: 1. Harmless: 1. Missed: 1."), "{page}");
+        let found = Score::Found { seed: 7, property: "watches".to_owned() };
+        let scores: Vec<_> = read_scores(&page).into_values().collect();
+        assert_eq!(scores, [found, Score::Missed, Score::Harmless]);
     }
 }
