@@ -160,6 +160,9 @@ impl<R: AsyncRuntime> Node<R> {
         if !self.is_writable() || !status.membership_settled {
             return None;
         }
+        if self.must_record_first_members(change, &status) {
+            return None;
+        }
         let mut voters = status.voters.clone();
         let changes_voters = match change {
             _ if self.lost_cluster.has_members.load(Ordering::Acquire) => false,
@@ -182,6 +185,18 @@ impl<R: AsyncRuntime> Node<R> {
             self.apply_whole_log().await;
         }
         Some(is_raft_first)
+    }
+
+    /// Whether `change` adds a further member although the log still lacks one of the first voters.
+    /// The new member knows only the log, so its list would lack that voter.
+    fn must_record_first_members(&self, change: MemberChange, status: &RaftStatus) -> bool {
+        let is_further = match change {
+            MemberChange::Voter(id) => !status.voters.contains(&id),
+            MemberChange::Learner => true,
+            MemberChange::Remove(_) => false,
+        };
+        let unrecorded = self.state.members.unrecorded_seeds();
+        is_further && unrecorded.iter().any(|first| status.voters.contains(&first.id))
     }
 
     /// Moves Raft's membership to the table's, and accepts writes once their voters are equal.

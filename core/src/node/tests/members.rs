@@ -5,10 +5,12 @@ use std::time::Duration;
 use futures_channel::oneshot;
 
 use super::cluster::{Cluster, HEALTH_INTERVAL, url};
+use crate::api::coraclepb::MemberAdd;
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::etcdserverpb as pb;
-use crate::auth::Caller;
+use crate::apply::Reply;
+use crate::auth::{Caller, Identity};
 use crate::error::Error;
 use crate::node::StopReason;
 use crate::platform::step::Tag;
@@ -52,6 +54,19 @@ fn a_first_leader_whose_proposals_time_out_still_records_all_first_members() {
     cluster.heal();
     cluster.until("the log has all members", |_| unrecorded() == Some(0));
     assert_eq!(cluster.leader(), leader);
+}
+
+#[test]
+fn a_further_member_is_added_only_after_all_first_members_are_in_the_log() {
+    let cluster = Cluster::new(5);
+    let leader = cluster.leader();
+    let node = cluster.nodes[&leader].clone();
+    assert!(node.state.members.unrecorded_seeds().len() > 2);
+    let member = pb::Member { id: 7, peer_ur_ls: vec![url(7)], is_learner: true, ..<_>::default() };
+    let add = CommandRequest::MemberAdd(MemberAdd { member: Some(member), max_learners: None });
+    let added = cluster.run_on(leader, async move { node.propose(&Identity::Internal, add).await });
+    // The answer has the members that the log had at this entry.
+    assert!(matches!(&added, Ok(Reply::Members(members)) if members.len() == 6), "{added:?}");
 }
 
 #[test]
