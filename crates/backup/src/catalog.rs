@@ -54,7 +54,8 @@ impl Ends {
                 break;
             }
         }
-        ends.intact.sort_by_key(|end| end.position);
+        // In an idle cluster, an older marker has the same position, but lists expired snapshots.
+        ends.intact.sort_by_key(|end| (end.position, end.oldest_index()));
         Ok(ends)
     }
 }
@@ -156,11 +157,8 @@ impl Catalog {
 
     /// Whether the snapshot or log at `path` is older than all that the retention keeps.
     pub fn has_expired(&self, path: &str) -> bool {
-        let (name, _) = Layers::of_name(path.rsplit('/').next().unwrap_or(path));
-        self.end.iter().filter_map(|end| end.snapshots.first()).any(|oldest| {
-            Position::of_snapshot(name).is_some_and(|it| it.index < oldest.position.index)
-                || Span::of_log(name).is_some_and(|it| it.to.index <= oldest.position.index)
-        })
+        let oldest = self.end.as_ref().and_then(End::oldest_index);
+        oldest.is_some_and(|index| is_before(path, index))
     }
 
     /// The latest position that any file names.
@@ -245,6 +243,13 @@ impl Catalog {
         }
         problems
     }
+}
+
+/// Whether only moments before the entry `index` need the snapshot or log at `path`.
+pub(crate) fn is_before(path: &str, index: u64) -> bool {
+    let (name, _) = Layers::of_name(path.rsplit('/').next().unwrap_or(path));
+    Position::of_snapshot(name).is_some_and(|it| it.index < index)
+        || Span::of_log(name).is_some_and(|it| it.to.index <= index)
 }
 
 /// Tells how to restore `position`, the last one before a missing or damaged file.

@@ -152,6 +152,11 @@ pub struct Hash {
 }
 
 impl End {
+    /// The index of the oldest snapshot that it lists.
+    pub(crate) fn oldest_index(&self) -> Option<u64> {
+        self.snapshots.first().map(|snapshot| snapshot.position.index)
+    }
+
     pub(crate) fn encode(&self) -> Result<Bytes> {
         let header = if self.encoding.is_plain() { HEADER } else { HEADER_2 };
         let text = format!("{header}{}\n", serde_json::to_string(self)?);

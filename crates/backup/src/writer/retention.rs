@@ -10,16 +10,31 @@ use crate::format::Snapshot;
 /// At least so many snapshots are kept, with all commands after them.
 const KEPT_SNAPSHOTS: usize = 3;
 
+/// How many snapshots stay whatever their age; `None` if all do.
+///
+/// A clock that is far ahead makes all snapshots look expired. So as many stay as a busy cluster
+/// takes within the retention.
+fn kept_snapshots(Options { retention, snapshot_interval, .. }: Options) -> Option<usize> {
+    let intervals = retention.as_millis().div_ceil(snapshot_interval.as_millis().max(1));
+    let kept = usize::try_from(intervals + 1).ok()?.max(KEPT_SNAPSHOTS);
+    (!retention.is_zero()).then_some(kept)
+}
+
+/// The index of the oldest snapshot, if the files are as [`delete_before`] leaves them: no log is
+/// older, and as many snapshots exist as the retention keeps. Earlier snapshots have expired then,
+/// even if an end marker still lists them.
+pub(super) fn expired_before(catalog: &Catalog, options: Options) -> Option<u64> {
+    let oldest = catalog.snapshots.first()?.index;
+    let has_older_log = catalog.logs.iter().any(|log| log.to.index <= oldest);
+    (!has_older_log && catalog.snapshots.len() >= kept_snapshots(options)?).then_some(oldest)
+}
+
 /// The place of the oldest snapshot that is needed; `None` if nothing before any has expired.
 pub(super) fn oldest_needed(snapshots: &[Snapshot], now: u64, options: Options) -> Option<usize> {
     let retention = options.retention;
     let oldest_moment =
         now.checked_sub(retention.as_millis() as u64).filter(|_| !retention.is_zero())?;
-    // A clock that is far ahead makes all snapshots look expired. So as many stay as a busy cluster
-    // takes within the retention.
-    let intervals = retention.as_millis().div_ceil(options.snapshot_interval.as_millis().max(1));
-    let kept = usize::try_from(intervals + 1).ok()?.max(KEPT_SNAPSHOTS);
-    let candidates = &snapshots[..=snapshots.len().checked_sub(kept)?];
+    let candidates = &snapshots[..=snapshots.len().checked_sub(kept_snapshots(options)?)?];
     // If the clocks were once behind, an old time may follow one that has not expired.
     let first_kept = |it: &Snapshot| (oldest_moment + 1..=now).contains(&it.taken_millis);
     let before = &candidates[..candidates.iter().position(first_kept).unwrap_or(candidates.len())];

@@ -22,17 +22,37 @@ pub(super) struct Turn {
     has_tidied: bool,
     /// Whether files are lost that the end of the backup needs, until there is a new snapshot.
     pub(super) is_broken: bool,
+    /// Whether the last log or snapshot was not stored, perhaps because the destination is full.
+    pub(super) needs_room: bool,
 }
 
 impl Turn {
     pub(super) fn new(history: History, name: &str, end: End, mut markers: Vec<String>) -> Turn {
         markers.sort();
         let name = name.to_owned();
-        Turn { history, name, end, stored: None, markers, has_tidied: false, is_broken: false }
+        Turn {
+            history,
+            name,
+            end,
+            stored: None,
+            markers,
+            has_tidied: false,
+            is_broken: false,
+            needs_room: false,
+        }
     }
 
     pub(super) fn has_stored(&self) -> bool {
         self.stored.is_some()
+    }
+
+    /// The index before which files may be deleted now, if those before `oldest` have expired.
+    ///
+    /// A reader reports a snapshot as missing while the stored marker lists it, so the marker is
+    /// replaced first. Only a full destination needs the deletions before it accepts a marker.
+    pub(super) fn deletable_before(&self, oldest: u64) -> u64 {
+        let listed = self.stored.as_ref().and_then(End::oldest_index).unwrap_or(0);
+        if self.needs_room { oldest } else { oldest.min(listed) }
     }
 
     /// Whether the marker or the mark must be replaced at once. A new hash waits for the next log,
@@ -71,7 +91,9 @@ impl Turn {
             // Without this mark the upload still succeeds, but may be followed by another gap.
             writer.renew(|mark| BackupMark { keep_from: position.index, ..mark });
         }
-        let snapshot = writer.put_snapshot(self.history, position, export)?;
+        let snapshot = writer.put_snapshot(self.history, position, export);
+        self.needs_room = snapshot.is_err();
+        let snapshot = snapshot?;
         if let Some(from) = gap_from {
             writer.state().counts.gaps += 1;
             tracing::warn!(%from, to = %position, "the backup has a gap");
@@ -85,7 +107,9 @@ impl Turn {
     pub(super) fn put_log(&mut self, writer: &Writer) -> Result<()> {
         let from = self.end.position;
         if let Some(to) = writer.source.position().filter(|to| to.index > from.index) {
-            writer.put_log(self.history, Span { from, to })?;
+            let stored = writer.put_log(self.history, Span { from, to });
+            self.needs_room = stored.is_err();
+            stored?;
             self.end.position = to;
         }
         Ok(())

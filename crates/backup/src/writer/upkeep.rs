@@ -11,8 +11,9 @@ use anyhow::{Context, Result, anyhow};
 use super::schedule::IDLE_PERIODS;
 use super::turn::Turn;
 use super::{Writer, retention};
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, is_before};
 use crate::format::{Hash, History, Position, Snapshot};
+use crate::problem::Problem;
 
 /// A new process deletes nothing for so many [periods](super::Options::period). If its disk is a
 /// copy, the original cluster has noticed that by then.
@@ -30,6 +31,8 @@ enum Done {
 
 struct Audit {
     is_restorable: bool,
+    /// See [`retention::expired_before`].
+    expired_before: Option<u64>,
     deletion: Result<()>,
 }
 
@@ -46,6 +49,10 @@ pub(super) struct Upkeep {
     is_outdated: bool,
     /// The index of the oldest snapshot that the retention keeps.
     oldest: u64,
+    /// The index before which the last audit was to delete files.
+    deleted_before: u64,
+    /// The index before which the last audit has found all files deleted by the retention.
+    expired_before: u64,
     deletes_from: Duration,
     next_snapshot: Duration,
     next_audit: Duration,
@@ -67,25 +74,25 @@ impl Upkeep {
             job: None,
             is_outdated: false,
             oldest: 0,
+            deleted_before: 0,
+            expired_before: 0,
             next_snapshot: now,
             next_audit: now,
             next_hash: now,
         }
     }
 
-    /// This member no longer writes the history for which the current job works.
+    /// This member no longer writes the history for which the current job works, or the destination
+    /// is not as it has left it. Its next turn begins with an audit.
     pub(super) fn abandon(&mut self) {
         self.is_outdated = true;
         self.oldest = 0;
+        self.deleted_before = 0;
+        self.expired_before = 0;
+        self.next_audit = Duration::ZERO;
         let errors = &mut self.writer.state().errors;
         errors.snapshot = None;
         errors.audit = None;
-    }
-
-    /// The destination is not as this member has left it, so its files are checked soon.
-    pub(super) fn distrust(&mut self) {
-        self.abandon();
-        self.next_audit = Duration::ZERO;
     }
 
     /// Adds the result of a finished job to the next marker, and removes expired snapshots from it.
@@ -98,15 +105,15 @@ impl Upkeep {
         }
         let source = &self.writer.source;
         let snapshots = &mut turn.end.snapshots;
+        // An earlier writer may have deleted these without being able to replace its marker.
+        let expired = snapshots.partition_point(|it| it.position.index < self.expired_before);
+        snapshots.drain(..expired.min(snapshots.len().saturating_sub(1)));
         if source.monotonic() >= self.deletes_from
             && let Some(now) = source.trusted_time()
             && let Some(needed) = retention::oldest_needed(snapshots, now, self.writer.options)
         {
             snapshots.drain(..needed);
-            let oldest = snapshots[0].position.index;
-            if std::mem::replace(&mut self.oldest, oldest) != oldest {
-                self.next_audit = Duration::ZERO;
-            }
+            self.oldest = snapshots[0].position.index;
         }
     }
 
@@ -117,10 +124,12 @@ impl Upkeep {
                 turn.end.snapshots.push(snapshot);
                 turn.end.snapshots.sort_by_key(|snapshot| snapshot.position);
                 turn.is_broken = false;
+                turn.needs_room = false;
                 writer.state().errors.snapshot = None;
             }
             Done::Snapshot(Err(error)) => {
                 self.next_snapshot = backoff(&writer, took);
+                turn.needs_room = true;
                 let error = writer.failed(&error.context("cannot save a snapshot"));
                 writer.state().errors.snapshot = Some(error);
             }
@@ -129,7 +138,8 @@ impl Upkeep {
                 let pause = (took * HASH_PAUSE).max(writer.options.period());
                 self.next_hash = writer.source.monotonic() + pause;
             }
-            Done::Audit(Ok(Audit { is_restorable, deletion })) => {
+            Done::Audit(Ok(Audit { is_restorable, expired_before, deletion })) => {
+                self.expired_before = expired_before.unwrap_or(0);
                 let error = deletion.err().map(|error| writer.failed(&error));
                 writer.state().errors.audit = error;
                 if !is_restorable && !turn.is_broken {
@@ -165,9 +175,10 @@ impl Upkeep {
         if !needs_snapshot {
             self.writer.state().errors.snapshot = None;
         }
-        if now >= self.next_audit {
+        let oldest = turn.deletable_before(self.oldest);
+        if now >= self.next_audit || oldest > self.deleted_before {
             self.next_audit = now + options.period() * AUDIT_PERIODS;
-            let oldest = self.oldest;
+            self.deleted_before = oldest;
             self.spawn(move |writer| Done::Audit(audit(writer, history, position, oldest)));
         } else if needs_snapshot && now >= self.next_snapshot {
             self.spawn(move |writer| {
@@ -214,7 +225,12 @@ impl Upkeep {
 /// Checks that `position` can be restored, and only then deletes what is before the entry `oldest`.
 fn audit(writer: &Writer, history: History, position: Position, oldest: u64) -> Result<Audit> {
     let catalog = Catalog::read(&*writer.destination, history)?;
-    for problem in catalog.problems() {
+    let expired_before = retention::expired_before(&catalog, writer.options);
+    let has_expired = |problem: &Problem| {
+        let file = problem.missing_file().zip(expired_before);
+        file.is_some_and(|(path, index)| is_before(path, index))
+    };
+    for problem in catalog.problems().iter().filter(|problem| !has_expired(problem)) {
         tracing::warn!(problem = problem.to_string(), "the backup has lost a file");
     }
     let is_restorable = catalog.periods().iter().any(|it| it.to.index >= position.index);
@@ -223,5 +239,5 @@ fn audit(writer: &Writer, history: History, position: Position, oldest: u64) -> 
             .context("expired files stay; permit deletions, or set --backup-retention=0"),
         false => Ok(()),
     };
-    Ok(Audit { is_restorable, deletion })
+    Ok(Audit { is_restorable, expired_before, deletion })
 }

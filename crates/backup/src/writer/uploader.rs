@@ -178,7 +178,7 @@ impl Uploader {
             && !turn.is_undisturbed(&writer)?
         {
             if turn.has_stored() {
-                self.upkeep.distrust();
+                self.upkeep.abandon();
             }
             self.turn = None;
         }

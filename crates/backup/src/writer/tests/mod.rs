@@ -13,7 +13,7 @@ use rand::{RngExt, SeedableRng};
 
 use self::cluster::{Cluster, OPTIONS};
 use super::Options;
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, is_before};
 use crate::destination::memory::{Fault, Memory};
 use crate::destination::{Address, Destination};
 use crate::format::History;
@@ -98,9 +98,7 @@ fn random_faults_leave_no_gap_and_no_false_report() {
         cluster.write_for(45);
         assert!(cluster.status(cluster.writer()).0.lag_ms <= 10_000);
         assert_eq!(catalog(&cluster, &files).periods().len(), 1);
-        // A writer that cannot replace its marker still deletes expired files, to make room. They
-        // count as missing until the next writer's retention has passed them too.
-        cluster.write_for(SHORT_RETENTION.retention.as_secs());
+        assert_eq!(catalog(&cluster, &files).problems(), []);
         assert_eq!(complete(&mut cluster, &files), 0);
         assert_eq!(Catalog::all(&files).unwrap().len(), 1);
     }
@@ -175,6 +173,70 @@ fn a_clock_that_is_a_year_ahead_deletes_no_snapshot_of_the_retention() {
     cluster.write_for(12);
     let after = catalog(&cluster, &links[0]).snapshots;
     assert!(before[before.len() - 5..].iter().all(|it| after.contains(it)), "{after:?}");
+}
+
+/// One member with as many snapshots as the retention keeps, and one more that will soon expire.
+fn before_an_expiry() -> (Cluster, Memory) {
+    let (mut cluster, mut links) = start(1, OPTIONS);
+    let link = links.remove(0);
+    while catalog(&cluster, &link).snapshots.len() < 7 {
+        cluster.write_for(1);
+    }
+    cluster.write_for(10);
+    // A new process deletes nothing at first.
+    cluster.members[0].options = SHORT_RETENTION;
+    cluster.start(0);
+    cluster.write_for(10);
+    (cluster, link)
+}
+
+#[test]
+fn no_file_is_deleted_while_only_the_marker_that_lists_it_is_refused() {
+    let (mut cluster, link) = before_an_expiry();
+    let oldest = catalog(&cluster, &link).snapshots[0];
+    link.set_fault(Some(Fault::WriteOnce));
+    for _ in 0..40 {
+        cluster.write_for(10);
+        assert_eq!(catalog(&cluster, &link).problems(), []);
+    }
+    link.set_fault(None);
+    assert_eq!(complete(&mut cluster, &link), 0);
+    assert!(catalog(&cluster, &link).snapshots[0] > oldest);
+}
+
+#[test]
+fn the_next_writer_does_not_list_what_was_deleted_to_make_room() {
+    let (mut cluster, link) = before_an_expiry();
+    link.set_fault(Some(Fault::Full));
+    cluster.write_for(200);
+    assert_eq!(catalog(&cluster, &link).snapshots.len(), 6, "a full destination gets room");
+    link.set_fault(None);
+    cluster.start(0);
+    cluster.write_for(5);
+    assert_eq!(catalog(&cluster, &link).problems(), []);
+}
+
+#[test]
+fn the_next_writer_still_lists_lost_snapshots() {
+    /// The files with this suffix are lost, before the snapshot at this place.
+    struct Loss {
+        before: usize,
+        suffix: &'static str,
+    }
+    for Loss { before, suffix } in
+        [Loss { before: 1, suffix: ".db" }, Loss { before: 3, suffix: "" }]
+    {
+        let (mut cluster, link) = before_an_expiry();
+        let whole = catalog(&cluster, &link);
+        let index = whole.snapshots[before].index;
+        link.files.lock().retain(|name, _| !(is_before(name, index) && name.ends_with(suffix)));
+        cluster.start(0);
+        cluster.write_for(20);
+        let problems = catalog(&cluster, &link).problems();
+        let lost = whole.snapshots[..before].iter().map(|it| whole.snapshot_name(*it));
+        let reported = problems.iter().filter_map(|problem| problem.missing_file());
+        assert_eq!(Vec::from_iter(reported), Vec::from_iter(lost));
+    }
 }
 
 #[test]
