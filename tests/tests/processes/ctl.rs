@@ -7,14 +7,14 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::thread;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use coracle_tests::cluster::{Cluster, Kind};
 use coracle_tests::commands;
 use coracle_tests::http::HttpClient;
 use coracle_tests::member::DEFAULT_ELECTIONS;
 use coracle_tests::programs::EtcdctlRelease;
 use coracle_tests::wait::eventually;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 
 #[derive(Clone, Copy, Debug)]
 enum Program {
@@ -65,6 +65,14 @@ impl Running {
     fn signal(&self, signal: Signal) -> Result<()> {
         let pid = Pid::from_raw(i32::try_from(self.child.id())?).context("a process has an id")?;
         Ok(kill_process(pid, signal)?)
+    }
+
+    /// Stops the process until it gets `SIGCONT`, and waits until it has stopped.
+    fn pause(&self) -> Result<()> {
+        self.signal(Signal::STOP)?;
+        let changed = waitpid(Some(Pid::from_child(&self.child)), WaitOptions::UNTRACED)?;
+        ensure!(changed.is_some_and(|(_, status)| status.stopped()), "it has ended");
+        Ok(())
     }
 
     /// Waits for the end; returns the exit status and the error output.
@@ -273,36 +281,72 @@ fn ctl_06_a_watch_and_a_lease_continue_at_another_member() {
     });
 }
 
-/// Moves the leadership to member `index`, and waits until all members know that.
-fn make_leader(cluster: &Cluster, index: usize) -> Result<()> {
-    let statuses = || -> Result<Vec<serde_json::Value>> {
-        let output = Program::Coracle.run(cluster, &["endpoint", "status", "-w", "json"])?;
-        Ok(serde_json::from_slice(&output.stdout)?)
-    };
-    let id = statuses()?[index]["Status"]["header"]["member_id"].as_u64().context("an ID")?;
-    let moved = Program::Coracle.run(cluster, &["move-leader", &format!("{id:x}")])?;
-    ensure!(moved.status.success(), "{}", text(&moved.stderr));
-    eventually("the new leader", || Ok(statuses()?.iter().all(|it| it["Status"]["leader"] == id)))
+/// The results of `endpoint status` at these members.
+fn statuses(cluster: &Cluster, members: &[usize]) -> Result<Vec<serde_json::Value>> {
+    let endpoints = Vec::from_iter(members.iter().map(|index| cluster.client_address(*index)));
+    let mut command = Program::Coracle.command(cluster)?;
+    command.env("ETCDCTL_ENDPOINTS", endpoints.join(","));
+    let output = command.args(["endpoint", "status", "-w", "json"]).output()?;
+    ensure!(output.status.success(), "{}", text(&output.stderr));
+    let all: Vec<serde_json::Value> = serde_json::from_slice(&output.stdout)?;
+    Ok(all.into_iter().map(|mut one| one["Status"].take()).collect())
 }
 
+/// Moves the leadership to member `index`, and waits until all members know that.
+fn make_leader(cluster: &Cluster, index: usize) -> Result<()> {
+    let id = statuses(cluster, &[index])?[0]["header"]["member_id"].as_u64().context("an ID")?;
+    let moved = Program::Coracle.run(cluster, &["move-leader", &format!("{id:x}")])?;
+    ensure!(moved.status.success(), "{}", text(&moved.stderr));
+    let is_known = || Ok(statuses(cluster, &[0, 1, 2])?.iter().all(|it| it["leader"] == id));
+    eventually("the new leader", is_known)
+}
+
+/// Waits until these members agree that one of them leads.
+fn wait_for_leader_among(cluster: &Cluster, members: &[usize]) -> Result<()> {
+    eventually("a new leader", || {
+        let all = statuses(cluster, members)?;
+        let leads = |id| all.iter().all(|status| status["leader"] == id);
+        Ok(all.iter().any(|status| leads(status["header"]["member_id"].clone())))
+    })
+}
+
+/// The member that serves the only watch.
+fn watched_member(cluster: &Cluster) -> Result<usize> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    for index in 0..3 {
+        let mut client = HttpClient::new(&cluster.client_address(index));
+        let metrics = runtime.block_on(client.get("/metrics"))?;
+        if metrics.text().contains("\netcd_debugging_mvcc_watcher_total 1\n") {
+            return Ok(index);
+        }
+    }
+    bail!("no member has the watch")
+}
+
+/// Kills the member that serves the watch, while it leads.
 fn goes_on_elsewhere(program: Program) -> Result<()> {
     let mut cluster = Cluster::start(Kind::Coracle, 3)?;
     let granted = text(&program.run(&cluster, &["lease", "grant", "15"])?.stdout);
     let lease = granted.split(' ').nth(1).context("a lease")?.to_owned();
     let mut keeper = program.start(&cluster, &["lease", "keep-alive", &lease])?;
     keeper.line()?;
-    // A watch ends if it reconnects during an election (see the next test), so the member that is
-    // killed must not lead.
-    make_leader(&cluster, 1)?;
     let mut watch = program.start(&cluster, &["watch", "w", "--rev=1"])?;
-    for value in ["before", "after"] {
-        put(program, &cluster, "w", value)?;
+    let see = |watch: &mut Running, cluster: &Cluster, value: &str| {
+        put(program, cluster, "w", value)?;
         let event = [watch.line()?, watch.line()?, watch.line()?];
         ensure!(event == ["PUT", "w", value], "{event:?}");
-        if value == "before" {
-            cluster.kill(0)?;
-        }
-    }
+        Ok(())
+    };
+    see(&mut watch, &cluster, "before")?;
+    let leader = watched_member(&cluster)?;
+    make_leader(&cluster, leader)?;
+    // As with etcd, a watch ends if it reconnects during an election (see the next test). So its
+    // process is paused until the election is over. The lease is renewed throughout.
+    watch.pause()?;
+    cluster.kill(leader)?;
+    wait_for_leader_among(&cluster, &[(leader + 1) % 3, (leader + 2) % 3])?;
+    watch.signal(Signal::CONT)?;
+    see(&mut watch, &cluster, "after")?;
     // The command may have printed one of these lines before the kill. The lease expires after the
     // time of three renewals.
     for _ in 0..5 {
