@@ -19,6 +19,7 @@ use crate::error::{Code, Error};
 use crate::platform::{Mismatch, TransportError};
 use crate::raft::PeerError;
 use crate::raft::types::AsyncRuntime;
+use crate::raft::well_formed::check_request;
 
 impl<R: AsyncRuntime> Node<R> {
     /// Answers a request of member `from` (0 for a process that has not joined yet).
@@ -48,6 +49,9 @@ impl<R: AsyncRuntime> Node<R> {
     /// Compares this member's data with that of the sender of `request`. Returns the answer if the
     /// request must not be carried out.
     fn screen(&self, from: u64, request: &Request, past: Option<&pb::Past>) -> Option<pb::Status> {
+        if let Err(malformed) = check_request(request, self.identity.member_id) {
+            return Some(PeerError::Malformed(malformed).to_wire());
+        }
         let mut verdict = self.comparison.examine(from, past.filter(|_| from != 0));
         if verdict == Verdict::Accept
             && let Some(index) = contradiction(request, &self.log, &self.state.lineage)

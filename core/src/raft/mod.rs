@@ -117,6 +117,7 @@ mod status;
 pub mod storage;
 mod timeouts;
 pub mod types;
+pub(crate) mod well_formed;
 mod workarounds;
 
 pub use consensus::Consensus;

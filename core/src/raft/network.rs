@@ -25,6 +25,7 @@ use super::replication::snapshot::OutgoingSnapshot;
 use super::replication::window::Window;
 use super::storage::snapshot::RaftSnapshot;
 use super::types::{TypeConfig, Vote};
+use super::well_formed::check_response;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
@@ -98,6 +99,9 @@ impl<R: AsyncRuntime> Peer<R> {
         }
         let answer = answer?;
         let response = answer.response;
+        if let Some(Err(malformed)) = response.as_ref().map(check_response) {
+            return Err(TransportError::Broken(malformed.to_string()));
+        }
         if let Some(Response::Error(status)) = &response
             && PeerError::from_wire(status) == PeerError::Removed
         {

@@ -78,7 +78,10 @@ pub(super) fn recover(
         let tail = scanner.tail();
         segments.insert(*number, file.clone());
         segments.note_durable(*number, tail.end);
-        let unconfirmed = bytes[tail.durable_to as usize..tail.end as usize].to_vec();
+        let Some(unconfirmed) = bytes.get(tail.durable_to as usize..tail.end as usize) else {
+            return Err(corrupt(*number, tail.end, "a record claims a sync beyond the last one"));
+        };
+        let unconfirmed = unconfirmed.to_vec();
         let length = bytes.len() as u64;
         last = Some(Opened { number: *number, file, length, tail, unconfirmed });
     }

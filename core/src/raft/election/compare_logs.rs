@@ -14,6 +14,7 @@ use crate::platform::{PeerTarget, TransportError};
 use crate::raft::Consensus;
 use crate::raft::context::Context;
 use crate::raft::types::LogId;
+use crate::raft::well_formed::check_response;
 
 /// For how many polls a candidate's request waits for missing answers.
 const POLLS: u32 = 5;
@@ -93,6 +94,9 @@ impl<R: AsyncRuntime> Context<R> {
         let question = pb::VoteRequest { vote: Some(vote), ..Default::default() };
         let request = pb::PeerRequest::of(Request::PreVote(question));
         let answer = match self.host.transport.call(voter, request, self.timeouts.answer).await {
+            Ok(pb::PeerResponse { response: Some(it), .. }) if check_response(&it).is_err() => {
+                return;
+            }
             Ok(pb::PeerResponse { response: Some(Response::PreVote(answer)), .. }) => Some(answer),
             Ok(_) | Err(TransportError::Timeout(_)) => return,
             Err(TransportError::Refused(_)) => None,

@@ -111,6 +111,11 @@ impl<R: AsyncRuntime> LogStore<R> {
         if logged.max(committed) > end && !alone {
             return Err(log_lacks(disk, end, logged.max(committed)));
         }
+        // A member stores its vote in a term before that term's entries. Alone, it votes again.
+        let voted = log_state.vote.filter(|_| !alone).map_or(u64::MAX, |it| it.leader_id.term);
+        if let Some(entry) = log_state.index.term_out_of_order(voted) {
+            return Err(log_is_disordered(disk, entry));
+        }
         if log_state.lacks_entries() {
             log_state.committed = last;
             log_state.committed_unwritten = true;
@@ -174,6 +179,14 @@ fn log_lacks(disk: &dyn Disk, end: u64, known: u64) -> Fatal {
         "Was the raft log corrupted, truncated, or lost? Put its newest copy back. {OTHERWISE}"
     );
     Fatal::Lost(Damage::Log, Explanation::new(cause, advice))
+}
+
+fn log_is_disordered(disk: &dyn Disk, entry: u64) -> Fatal {
+    Fatal::Incomplete(format!(
+        "entry {entry} of the log in {} has an impossible term. Put a copy of the log back, or \
+         remove the member from the cluster, delete its data and add it again",
+        log_folder(disk)
+    ))
 }
 
 pub(super) fn log_is_foreign(disk: &dyn Disk) -> Fatal {

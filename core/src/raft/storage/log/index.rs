@@ -119,6 +119,15 @@ impl Index {
         Ok(())
     }
 
+    /// The first entry whose term is below that of the entry before it, or above `highest`.
+    pub(super) fn term_out_of_order(&self, highest: u64) -> Option<u64> {
+        let mut lowest = 0;
+        let is_wrong = |slot: &Slot| {
+            !(std::mem::replace(&mut lowest, slot.term)..=highest).contains(&slot.term)
+        };
+        self.slots.iter().position(is_wrong).map(|at| self.first + at as u64)
+    }
+
     /// The index of an entry that should be there but is missing, if the replay began too late.
     pub(super) fn hole(&self) -> Option<u64> {
         let expected = self.purged.map_or(0, |id| id.index + 1);

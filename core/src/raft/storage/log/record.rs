@@ -12,6 +12,7 @@ use prost::Message;
 use crate::api::coraclepb as pb;
 use crate::raft::convert::{Malformed, membership_message};
 use crate::raft::types::{CommittedLeaderId, Entry, LogId, Membership, ProposedCommand, Vote};
+use crate::raft::well_formed::{check_log_id, check_number};
 use crate::wal::{Batch, Kind};
 
 const LOG_ID_BYTES: usize = 16;
@@ -78,6 +79,11 @@ impl LogBase {
     pub(super) fn decode(bytes: &[u8]) -> Result<LogBase, Malformed> {
         let stored = StoredState::decode(bytes);
         let stored = stored.map_err(|_| Malformed("a segment's start is not a state"))?;
+        check_number(stored.vote.unwrap_or_default().term)?;
+        [stored.purged, stored.last, stored.committed]
+            .into_iter()
+            .flatten()
+            .try_for_each(check_log_id)?;
         Ok(LogBase {
             vote: stored.vote.map(Vote::from),
             purged: stored.purged.map(LogId::from),
@@ -126,8 +132,9 @@ impl Change {
         let change = match kind {
             Kind::Start | Kind::Mark => return Ok(None),
             Kind::Vote => {
-                let vote = pb::Vote::decode(payload);
-                return vote.map(|vote| Some(Change::Vote(vote.into()))).map_err(|_| NOT_A_VOTE);
+                let vote = pb::Vote::decode(payload).map_err(|_| NOT_A_VOTE)?;
+                check_number(vote.term)?;
+                return Ok(Some(Change::Vote(vote.into())));
             }
             // The payload is decoded when the entry is read.
             Kind::Entry => return Ok(Some(Change::Appended(get_log_id(&mut payload)?))),
@@ -220,5 +227,6 @@ fn get_log_id(payload: &mut impl Buf) -> Result<LogId, Malformed> {
         return Err(Malformed("a log id is cut off"));
     }
     let leader_id = CommittedLeaderId::new(payload.get_u64_le());
-    Ok(LogId { leader_id, index: payload.get_u64_le() })
+    let id = LogId { leader_id, index: payload.get_u64_le() };
+    check_log_id(id.into()).map(|()| id)
 }
