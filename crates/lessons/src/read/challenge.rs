@@ -11,6 +11,9 @@ use crate::script::Instruction;
 const EXAMPLE: &str = "{turn_ms: 3000, moves: {crash: {say: Crash node, for: [1, 2], do: {crash: \
                        $1}}, wait: {say: Wait}}}, and optionally `rule_off` with `rule_on`";
 const MOVES_MAX: usize = 60;
+/// Limits for the script of a group of moves, and for each word that is filled into it.
+const SCRIPT_BYTES_MAX: usize = 4_096;
+const WORD_BYTES_MAX: usize = 100;
 const TURN_MS_MAX: u64 = 60_000;
 
 pub(super) fn read(value: Value) -> Result<Challenge, String> {
@@ -24,6 +27,9 @@ pub(super) fn read(value: Value) -> Result<Challenge, String> {
         let name = step_name(name)?;
         moves
             .extend(expand(&name, group).map_err(|right| format!("for the move {name}: {right}"))?);
+        if moves.len() > MOVES_MAX {
+            break;
+        }
     }
     let rule_off = parts.remove("rule_off").map(script).transpose()?.unwrap_or_default();
     let rule_on = parts.remove("rule_on").map(formatted).transpose()?.unwrap_or_default();
@@ -44,10 +50,18 @@ fn expand(name: &str, group: Value) -> Result<Vec<Move>, String> {
     if !parts.is_empty() || choices.len() > MOVES_MAX {
         return Err(EXAMPLE.into());
     }
+    if template.len() > SCRIPT_BYTES_MAX {
+        return Err(format!("a shorter `do`, of at most {SCRIPT_BYTES_MAX} bytes"));
+    }
     let one = |choice: Value| {
         let (mut filled, mut words) = (template.clone(), vec![name.to_owned()]);
         for value in list(choice).into_iter().take(2) {
             let (mark, word) = (format!("${}", words.len()), step_name(value.clone())?);
+            if word.len() > WORD_BYTES_MAX {
+                return Err(format!(
+                    "a shorter word in `for`, of at most {WORD_BYTES_MAX} letters"
+                ));
+            }
             filled = filled.replace(&json(&mark), &json(&value)).replace(&mark, &word);
             words.push(word);
         }

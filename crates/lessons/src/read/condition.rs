@@ -3,8 +3,7 @@
 use serde_yaml_ng::value::{Tag, TaggedValue};
 use serde_yaml_ng::{Mapping, Value};
 
-use super::json;
-use super::options::{list, text, typed};
+use super::options::{as_json, list, text, typed};
 use super::text::{is_node, nodes};
 use crate::condition::Condition;
 
@@ -123,7 +122,7 @@ fn looks(value: &Value) -> Result<String, String> {
         _ => false,
     };
     match value.as_mapping() {
-        Some(looks) if !looks.is_empty() && looks.iter().all(is_known) => Ok(json(value)),
+        Some(looks) if !looks.is_empty() && looks.iter().all(is_known) => as_json(value),
         _ => Err("for holds {keys: {prefix: /a, count: 2}}, or the same with leases, watches, \
                   log, state or events, or {clients: [{id: 11, status: holding}]}"
             .to_owned()),

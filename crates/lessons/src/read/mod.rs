@@ -5,6 +5,7 @@
 //! | this file | the structure of a lesson: front matter, introduction, steps |
 //! | [`text`] | CommonMark as a tree with few kinds of nodes |
 //! | [`options`] | the YAML of front matter and blocks |
+//! | [`yaml_cost`] | limits for the nesting and the aliases of YAML |
 //! | [`task`] | the block `coracle` |
 //! | [`challenge`] | the moves of a challenge |
 //! | [`exercise`] | programming exercises |
@@ -18,6 +19,7 @@ mod options;
 mod script;
 mod task;
 mod text;
+mod yaml_cost;
 
 use std::fmt;
 

@@ -20,6 +20,9 @@ pub(super) struct Options {
 impl Options {
     /// Reads YAML that begins at the line `first_line` of the lesson.
     pub(super) fn read(first_line: usize, yaml: &str) -> Result<Options, Problem> {
+        let too_costly = |right| Problem::new(first_line, format!("this block takes {right}"));
+        super::yaml_cost::check(yaml).map_err(too_costly)?;
+
         let parsed: Result<Option<Mapping>, _> = serde_yaml_ng::from_str(yaml);
         let values = parsed.map_err(|error| {
             let line = error.location().map_or(first_line, |it| first_line + it.line() - 1);
@@ -87,6 +90,11 @@ pub(super) fn text(value: Value) -> Result<String, String> {
         Value::Number(number) => Ok(number.to_string()),
         _ => Err("a text".to_owned()),
     }
+}
+
+/// Encodes a value as JSON, which has no lists, mappings or `null` as names.
+pub(super) fn as_json(value: &Value) -> Result<String, String> {
+    serde_json::to_string(value).map_err(|_| "a word before each `:`".to_owned())
 }
 
 /// The elements of a list; any other value is a list of one.

@@ -3,8 +3,7 @@
 use serde_yaml_ng::{Mapping, Value};
 
 use super::condition::condition;
-use super::json;
-use super::options::{list, text};
+use super::options::{as_json, list, text};
 use super::text::{end_parts, is_client, is_node, nodes};
 use crate::script::{Command, Instruction, VARIED_NODES};
 
@@ -147,7 +146,7 @@ fn action(name: &str, value: Value) -> Result<String, String> {
         parts.into_iter().zip(shape.chars()).map(|(part, shape)| part_of_action(part, shape));
     let mut parts = parts.collect::<Option<Vec<Value>>>().ok_or_else(wrong)?;
     let value = if shape.len() > 1 { Value::Sequence(parts) } else { parts.remove(0) };
-    Ok(json(&Value::Mapping([(Value::String(name.to_owned()), value)].into_iter().collect())))
+    as_json(&Value::Mapping([(Value::String(name.to_owned()), value)].into_iter().collect()))
 }
 
 /// Returns a part of an action's value if it has this type. Nodes are texts.

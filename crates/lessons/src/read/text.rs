@@ -234,6 +234,8 @@ impl Builder<'_> {
         for (number, text) in code.lines().enumerate() {
             let read = || {
                 let (label, action) = text.split_once(": ").ok_or_else(|| ACTION.to_owned())?;
+                super::yaml_cost::check(action)?;
+
                 let action = serde_yaml_ng::from_str(action).map_err(|error| error.to_string())?;
                 Ok::<_, String>((label.to_owned(), script(action)?))
             };
@@ -248,7 +250,7 @@ impl Builder<'_> {
     /// Parses a block of command lines, one per line. The lines after `txn` are its input.
     fn commands(&mut self, code: &str, node: Option<&str>, line: usize) {
         if let Some(name) = node.filter(|name| !is_node(name)) {
-            self.problem(line, &format!("{name} is no node; nodes are {}", nodes()));
+            return self.problem(line, &format!("{name} is no node; nodes are {}", nodes()));
         }
         let mut commands: Vec<Command> = Vec::new();
         for text in code.lines() {
