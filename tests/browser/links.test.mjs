@@ -75,3 +75,24 @@ test("links of a returning visitor give the same run and keys in another browser
     await visit(own, "#laboratory");
   }
 });
+
+test("a run of another version warns only if its outcome has changed", async (t) => {
+  const page = await open(await browser(t), "#laboratory");
+  const coracle = lab(page);
+  await coracle.start({ storage: "memory", seed: "5" });
+  await coracle.run(EFFECT_MS);
+  assert.equal((await coracle.exec("put /a 1")).code, 0);
+  const text = await coracle.save();
+  assert.equal(await coracle.load(text), undefined);
+  const saved = { ...JSON.parse(text), trace_hash: "another" };
+  const notices = page.getByTestId("notice");
+  const load = async (run) =>
+    assert.match(await coracle.load(JSON.stringify(run)), /took another course/);
+  await load(saved);
+  await load({ ...saved, outcome: undefined });
+  await notices.filter({ hasText: "saved with an earlier version" }).waitFor();
+  // Notices appear in order, so one for the first run would be there by now.
+  assert.equal(await notices.filter({ hasText: /differ/ }).count(), 0);
+  await load({ ...saved, outcome: "00000000" });
+  await notices.filter({ hasText: "ends differently" }).waitFor();
+});

@@ -627,9 +627,9 @@ fn an_experiment_that_takes_another_course_is_loaded_and_says_so() {
         let experiment = experiment.to_string();
         let mut other = Laboratory::new(settings(1, 1));
         let answer = other.ask(|id| Request::Load { id, experiment });
-        let Ok(Answer::OtherCourse(sentence)) = answer else { panic!("{answer:?}") };
+        let Ok(Answer::OtherCourse(course)) = answer else { panic!("{answer:?}") };
         assert_eq!(other.exec("get a", None).stdout, "a\n1\n");
-        sentence
+        course.to_string()
     };
     // As after a change of timing: all can be repeated, and what follows is not the same.
     let sentence = loaded(|experiment| experiment["trace_hash"] = "of another version".into());

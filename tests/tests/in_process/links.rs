@@ -4,10 +4,13 @@ use std::io::Write;
 
 use coracle_core::platform::SplitMix64;
 use coracle_lab::conductor::Boot;
-use coracle_lab::protocol::{Action, Answer, NetworkChange, Report, Request};
+use coracle_lab::protocol::{
+    Action, Answer, ClientSetup, NetworkChange, Outcome, Program, Report, Request,
+};
 use coracle_tests::laboratory::{Laboratory, settings};
 use flate2::Compression;
 use flate2::write::DeflateEncoder;
+use serde_json::{Value, json};
 
 /// Thirty actions of a visitor, as a class would share them.
 fn lesson() -> Laboratory {
@@ -203,4 +206,143 @@ fn a_run_can_continue_from_an_earlier_moment() {
     assert_eq!(lab.exec("put /a 2", Some(first)).code, 0);
     let later = lab.ask(|id| Request::GoBack { id, until: u64::MAX });
     assert!(later.unwrap_err().contains("has not come yet"));
+}
+
+/// A link to the present moment.
+fn link_of(lab: &mut Laboratory) -> Value {
+    serde_json::from_str(&lab.text(|id| Request::Link { id, until: None })).expect("JSON")
+}
+
+/// Opens a link as a release would whose trace differs.
+fn outcome_in_another_release(mut link: Value) -> Outcome {
+    link["trace_hash"] = "another".into();
+    let experiment = link.to_string();
+    match Laboratory::new(settings(1, 1)).ask(|id| Request::Load { id, experiment }) {
+        Ok(Answer::OtherCourse(course)) => course.outcome,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Adds an action at the end of a run.
+fn with_action(mut link: Value, action: Value) -> Value {
+    let timed = json!([link["until"], action]);
+    link["actions"].as_array_mut().expect("a list").push(timed);
+    link
+}
+
+/// A cluster that node 1 leads, with one key.
+fn led_by_node_1(seed: u64) -> Laboratory {
+    let mut lab = Laboratory::new(settings(3, seed));
+    if lab.leader() != 1 {
+        lab.act(Action::Transfer(1));
+    }
+    lab.run(1_000);
+    assert_eq!(lab.leader(), 1);
+    assert_eq!(lab.exec("put /a 1", None).code, 0);
+    lab
+}
+
+#[test]
+fn a_run_with_other_delays_has_the_same_outcome() {
+    let mut lab = led_by_node_1(5);
+    lab.act(Action::Isolate(2));
+    lab.act(Action::Crash(2));
+    lab.run(500);
+    let saved: Value = serde_json::from_str(&lab.text(|id| Request::Save { id })).expect("JSON");
+    let link = link_of(&mut lab);
+    assert_eq!(saved["outcome"], link["outcome"]);
+    for mut run in [saved, link] {
+        run["settings"]["network"] = json!({ "delay_us": 9_000 });
+        assert_eq!(outcome_in_another_release(run.clone()), Outcome::Same);
+        let impossible = with_action(run, json!({ "restart": 1 }));
+        assert_eq!(outcome_in_another_release(impossible), Outcome::Same);
+    }
+}
+
+#[test]
+fn another_leader_key_running_node_or_cut_changes_the_outcome() {
+    let mut lab = led_by_node_1(5);
+    let until = lab.state().time;
+    lab.run(1_000);
+    let link = link_of(&mut lab);
+    let exec = |line| json!({ "exec": { "id": 9, "line": line, "node": null } });
+    for action in [
+        json!({ "transfer": 2 }),
+        exec("put /a 2"),
+        exec("put /b 1"),
+        exec("del /a"),
+        json!({ "crash": 2 }),
+        json!({ "pause": 2 }),
+        json!({ "cut_one_way": [2, 3] }),
+    ] {
+        let mut changed = link.clone();
+        changed["actions"].as_array_mut().expect("a list").push(json!([until, action]));
+        assert_eq!(outcome_in_another_release(changed), Outcome::Changed, "{action}");
+    }
+}
+
+#[test]
+fn terms_revisions_leases_and_a_lagging_follower_do_not_change_the_outcome() {
+    let with_lock = |lab: &mut Laboratory| {
+        let does = Program::Lock { name: "/l".to_owned(), ttl: 60, writes: None, fenced: false };
+        lab.act(Action::AddClient(ClientSetup { name: String::new(), node: Some(1), does }));
+        lab.run(1_000);
+        assert_eq!(lab.exec("put /last 1", Some(1)).code, 0);
+        lab.exec("get /l/ --prefix --keys-only --consistency=s", Some(1)).stdout
+    };
+    let mut plain = led_by_node_1(5);
+    let plain_key = with_lock(&mut plain);
+    let mut busy = led_by_node_1(6);
+    for leader in [2, 1] {
+        busy.act(Action::Transfer(leader));
+        busy.run(1_000);
+        assert_eq!(busy.exec("put /a 1", None).code, 0);
+    }
+    let slow = NetworkChange { delay_ms: Some(400.0), ..NetworkChange::default() };
+    busy.act(Action::Link(1, 3, slow));
+    assert_ne!(with_lock(&mut busy), plain_key);
+    assert!(busy.node(3).revision < busy.node(1).revision);
+    let digest = link_of(&mut plain)["outcome"].clone();
+    assert_eq!(link_of(&mut busy)["outcome"], digest);
+    // Links that were shared contain such digests.
+    assert_eq!(digest, "57f6bf1e");
+}
+
+#[test]
+fn a_cluster_without_a_running_node_has_an_outcome() {
+    let mut lab = led_by_node_1(5);
+    (1..=3).for_each(|node| lab.act(Action::Crash(node)));
+    assert_eq!(outcome_in_another_release(link_of(&mut lab)), Outcome::Same);
+}
+
+#[test]
+fn a_link_without_a_digest_is_doubtful_if_an_action_is_impossible_or_names_a_message() {
+    let older = |lab: &mut Laboratory| {
+        let mut link = link_of(lab);
+        link.as_object_mut().expect("an object").remove("outcome").expect("a digest");
+        link
+    };
+    let mut lab = led_by_node_1(5);
+    let link = older(&mut lab);
+    assert_eq!(outcome_in_another_release(link.clone()), Outcome::ProbablySame);
+    let impossible = with_action(link, json!({ "restart": 1 }));
+    assert_eq!(outcome_in_another_release(impossible), Outcome::Doubtful);
+    for naming in [Action::DropMessage, |id| Action::DelayMessage(id, 1.0)] {
+        let mut lab = led_by_node_1(5);
+        lab.start("put /a 2", None, false);
+        lab.run(1);
+        let message = lab.frame().sent.last().expect("the request is under way").id;
+        lab.act(naming(message));
+        assert_eq!(outcome_in_another_release(older(&mut lab)), Outcome::Doubtful);
+    }
+}
+
+/// Released pages refuse another version and other actions, but ignore an unknown field at the top.
+#[test]
+fn the_digest_is_one_more_field_in_the_same_version() {
+    let link = link_of(&mut led_by_node_1(5));
+    let fields = Vec::from_iter(link.as_object().expect("an object").keys().map(String::as_str));
+    let known = ["actions", "release", "settings", "trace_hash", "until", "version"];
+    assert_eq!(Vec::from_iter(fields.into_iter().filter(|it| !known.contains(it))), ["outcome"]);
+    assert_eq!(link["version"], 1);
 }

@@ -200,7 +200,7 @@ async fn text(engine: Engine, make: impl FnOnce(u64) -> Request) -> Reply {
 async fn load(engine: Engine, experiment: JsValue) -> Reply {
     let experiment = experiment.as_string().ok_or("load takes the text that save gave")?;
     match engine.ask(|id| Request::Load { id, experiment }).await? {
-        Answer::OtherCourse(sentence) => Ok(sentence.into()),
+        Answer::OtherCourse(course) => Ok(course.to_string().into()),
         _ => Ok(JsValue::UNDEFINED),
     }
 }

@@ -1,12 +1,12 @@
 //! Applies the engine's reports to the state.
 
-use coracle_lab::protocol::{Answer, Frame, Record, Report, Speed, StorageReason, What};
+use coracle_lab::protocol::{Answer, Frame, Outcome, Record, Report, Speed, StorageReason, What};
 
 use super::runs::Source;
 use super::scenarios::Phase;
 use super::{Selection, State, feed};
 use crate::classroom::director;
-use crate::words::{engine, raft};
+use crate::words::{engine, moments, raft};
 
 impl State {
     pub(super) fn report(&mut self, report: Report, real: f64) {
@@ -18,10 +18,13 @@ impl State {
             Report::Packet { id, node, at, body } => self.runs.packet(id, node, at, &body),
             Report::Exit { id, code } => self.runs.end(id, code),
             Report::Done { result: Err(sentence), .. } => self.notice(sentence, true),
-            // A repetition can take long, and the visitor may be absent at its end.
-            Report::Done { result: Ok(Answer::OtherCourse(sentence)), .. } => {
-                self.notice(sentence, false);
-            }
+            Report::Done { result: Ok(Answer::OtherCourse(course)), .. } => match course.outcome {
+                Outcome::Same => {}
+                Outcome::ProbablySame => self.notice(moments::OLDER.to_owned(), true),
+                // A repetition can take long, and the visitor may be absent at its end.
+                Outcome::Changed => self.notice(moments::changed(course.left_out), false),
+                Outcome::Doubtful => self.notice(course.to_string(), false),
+            },
             Report::Done { result: Ok(_), .. } => {}
             Report::Storage(reason) => {
                 if reason == StorageReason::Lost {

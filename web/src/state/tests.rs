@@ -61,11 +61,19 @@ fn failures_are_shown() {
 }
 
 #[test]
-fn the_notice_about_another_course_remains_until_it_is_closed() {
-    let mut state = State::default();
-    let result = Ok(Answer::OtherCourse("it differs".to_string()));
-    state.reduce(Msg::Reported(Report::Done { id: 1, result }, 0.0));
-    assert_eq!((state.notices[0].text.as_str(), state.notices[0].expires), ("it differs", false));
-    state.reduce(Msg::Restarted);
-    assert!(state.notices.is_empty());
+fn only_a_warning_about_another_outcome_remains_until_it_is_closed() {
+    use coracle_lab::protocol::{OtherCourse, Outcome};
+    for (outcome, expires) in [
+        (Outcome::Same, None),
+        (Outcome::ProbablySame, Some(true)),
+        (Outcome::Changed, Some(false)),
+        (Outcome::Doubtful, Some(false)),
+    ] {
+        let mut state = State::default();
+        let result = Ok(Answer::OtherCourse(OtherCourse { outcome, left_out: 0 }));
+        state.reduce(Msg::Reported(Report::Done { id: 1, result }, 0.0));
+        assert_eq!(state.notices.first().map(|notice| notice.expires), expires, "{outcome:?}");
+        state.reduce(Msg::Restarted);
+        assert!(state.notices.iter().all(|notice| notice.expires), "{outcome:?}");
+    }
 }

@@ -8,8 +8,9 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::replay::REPEATED;
 use super::{Boot, DiskImage, packed};
-use crate::protocol::{Action, Nanos, NodeNumber, Settings};
+use crate::protocol::{Action, MAX_NODES, Nanos, NodeNumber, Settings};
 
 const VERSION: u32 = 1;
 /// The version of links that contain `packed_disks`. A release that reads only version 1 would
@@ -41,6 +42,10 @@ pub(super) struct Experiment {
     pub(super) until: Nanos,
     /// Empty in a link to a moment that was past when the link was made.
     pub(super) trace_hash: String,
+    /// The digest of the [outcome](super::outcome). It is absent where `trace_hash` is empty, and
+    /// in experiments of releases up to 0.4.0, which also ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) outcome: Option<String>,
 }
 
 impl Experiment {
@@ -63,7 +68,12 @@ impl Experiment {
             actions: actions.to_vec(),
             until,
             trace_hash,
+            outcome: None,
         }
+    }
+
+    pub(super) fn with_outcome(self, digest: String) -> Experiment {
+        Experiment { outcome: Some(digest), ..self }
     }
 
     /// # Errors
@@ -72,7 +82,12 @@ impl Experiment {
         let experiment: Experiment = serde_json::from_str(text)
             .map_err(|error| format!("this is not a saved experiment: {error}"))?;
         match experiment.version {
-            VERSION | PACKED_VERSION => Ok(experiment),
+            VERSION | PACKED_VERSION => match experiment.impossible_part() {
+                None => Ok(experiment),
+                Some(part) => Err(format!(
+                    "this experiment is damaged: no page saves such {part}; ask for it again"
+                )),
+            },
             other => Err(format!(
                 "a saved experiment of version {other}; this page reads {VERSION} and \
                  {PACKED_VERSION}"
@@ -80,23 +95,33 @@ impl Experiment {
         }
     }
 
+    /// The part with values that the conductor never writes, and that it does not check later.
+    fn impossible_part(&self) -> Option<&'static str> {
+        let memory = self.memory.as_deref().and_then(|text| serde_json::from_str(text).ok());
+        if memory.is_some_and(|memory: Memory| !memory.is_possible()) {
+            return Some("a list of nodes");
+        }
+        if !self.actions.is_sorted_by_key(|(at, _)| *at) {
+            return Some("an order of actions");
+        }
+        self.actions.iter().any(|(_, action)| !is_recordable(action)).then_some("a command")
+    }
+
     pub(super) fn to_text(&self) -> Result<String, String> {
         serde_json::to_string(self).map_err(|error| error.to_string())
     }
 
-    /// An experiment as a short text for links, without default values and with packed disks.
-    /// [`Experiment::parse`] reads it.
+    /// An experiment for [`Experiment::to_link`], with packed disks and a short hash.
     ///
     /// # Errors
     /// Returns a sentence if the cluster began with too much data on its disks.
-    pub(super) fn link(
+    pub(super) fn for_link(
         boot: &Boot,
         actions: &[(Nanos, Action)],
         until: Nanos,
         trace_hash: &str,
-    ) -> Result<String, String> {
-        let json = |value: serde_json::Result<Value>| value.map_err(|error| error.to_string());
-        let usual = json(serde_json::to_value(Settings::default()))?;
+    ) -> Result<Experiment, String> {
+        let usual = json(&Settings::default())?;
         // The conductor also ignores a memory that it cannot read.
         let memory = boot.memory.as_deref().and_then(|text| serde_json::from_str(text).ok());
         let memory = memory.map(|mut memory: Value| {
@@ -110,8 +135,13 @@ impl Experiment {
             experiment.version = PACKED_VERSION;
             experiment.packed_disks = Some(packed::pack(&boot.disks).ok_or(TOO_MUCH_DATA)?);
         }
-        let mut link = json(serde_json::to_value(experiment))?;
-        shorten(&mut link["settings"], &usual);
+        Ok(experiment)
+    }
+
+    /// A short text without default values. [`Experiment::parse`] reads it.
+    pub(super) fn to_link(&self) -> Result<String, String> {
+        let mut link = json(self)?;
+        shorten(&mut link["settings"], &json(&Settings::default())?);
         shorten(&mut link, &serde_json::json!({ "disks": {} }));
         Ok(link.to_string())
     }
@@ -132,6 +162,22 @@ impl Experiment {
         };
         Ok(Boot { settings: self.settings.clone(), memory: self.memory.clone(), disks })
     }
+}
+
+fn is_recordable(action: &Action) -> bool {
+    match action {
+        Action::Exec { id, .. } | Action::Input { id, .. } | Action::Interrupt { id } => {
+            *id < REPEATED
+        }
+        Action::Burst(actions) => {
+            actions.iter().all(|it| matches!(it, Action::Exec { .. }) && is_recordable(it))
+        }
+        _ => true,
+    }
+}
+
+fn json(value: &impl Serialize) -> Result<Value, String> {
+    serde_json::to_value(value).map_err(|error| error.to_string())
 }
 
 /// Removes properties that are `null` or equal to those in `usual`.
@@ -157,6 +203,15 @@ pub(super) struct Memory {
     /// The nodes, with the data that their next start needs.
     pub(super) nodes: Vec<RememberedNode>,
     pub(super) initial: Vec<NodeNumber>,
+}
+
+impl Memory {
+    fn is_possible(&self) -> bool {
+        let mut numbers = self.nodes.iter().map(|node| &node.number).chain(&self.initial);
+        self.boots <= u32::MAX.into()
+            && self.initial.len() <= MAX_NODES.into()
+            && numbers.all(|number| (1..=MAX_NODES).contains(number))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

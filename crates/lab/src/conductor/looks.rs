@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::activity::Recorder;
 use super::describe::describe;
+use super::outcome::Awaiting;
 use super::{Conductor, Task};
 use crate::looks::condition::fits;
 use crate::looks::requests::Request;
@@ -33,11 +34,13 @@ pub(super) struct Looks {
     pub(super) until: Option<Until>,
 }
 
-enum Purpose {
+pub(super) enum Purpose {
     /// Answers this request.
     Answer(u64),
     /// Is compared with this pattern.
     Compare(Value),
+    /// Completes the digest of the outcome, for the request `id`.
+    Outcome { id: u64, awaiting: Awaiting },
 }
 
 /// The condition until which time runs.
@@ -185,7 +188,7 @@ impl Conductor {
         None
     }
 
-    fn ask_node(&mut self, node: NodeNumber, look: Look, purpose: Purpose) {
+    pub(super) fn ask_node(&mut self, node: NodeNumber, look: Look, purpose: Purpose) {
         self.looks.open.push_back((node, purpose));
         self.tasks.push_back(Task::Look { node, look });
     }
@@ -201,6 +204,7 @@ impl Conductor {
                 let is_so = seen.is_ok_and(|seen| fits(&pattern, &seen.to_json()));
                 self.compared(is_so);
             }
+            Purpose::Outcome { id, awaiting } => self.saw_outcome(id, awaiting, seen.ok()),
         }
     }
 
@@ -258,7 +262,11 @@ impl Conductor {
             Look::Activity => {
                 Seen::Activity(self.recorder.as_ref().map(Recorder::activity).unwrap_or_default())
             }
-            Look::Keys(_) | Look::Leases(_) | Look::Watches(_) | Look::History(_) => {
+            Look::Keys(_)
+            | Look::Leases(_)
+            | Look::Watches(_)
+            | Look::History(_)
+            | Look::KeysDigest => {
                 let node = look.node().unwrap_or_else(|| self.best_informed());
                 let state = self.nodes.get(&node).filter(|state| state.has_process());
                 state
@@ -276,7 +284,7 @@ impl Conductor {
     }
 
     /// Returns the leader, or without a leader the node with the highest applied index.
-    fn best_informed(&self) -> NodeNumber {
+    pub(super) fn best_informed(&self) -> NodeNumber {
         let applied = |node: &NodeNumber| {
             let state = self.nodes.get(node);
             state.map_or((false, 0), |state| (state.has_process(), state.status.applied))

@@ -30,6 +30,7 @@ mod looks;
 mod network;
 mod nodes;
 mod operations;
+mod outcome;
 mod pace;
 mod packed;
 mod replay;
@@ -59,6 +60,7 @@ use self::logs::Logs;
 use self::looks::Looks;
 use self::network::Links;
 use self::nodes::NodeState;
+use self::outcome::Awaiting;
 use self::pace::Pace;
 use self::replay::Replay;
 use self::requests::Requests;
@@ -412,8 +414,7 @@ impl Conductor {
             Request::Save { id } => {
                 let hash = self.trace.hash();
                 let saved = Experiment::new(&self.boot, &self.actions, self.now, hash);
-                let text = saved.to_text().map(Answer::Text);
-                self.answer(id, text);
+                self.answer_with_outcome(id, Awaiting::Save(Box::new(saved)));
             }
             Request::Link { id, until } => self.link(id, until),
             Request::GoBack { id, until } => self.go_back(id, until),
@@ -441,8 +442,11 @@ impl Conductor {
         // The trace has one hash, that of now.
         let hash = past.map_or_else(|| self.trace.hash(), |_| String::new());
         let actions: Vec<_> = self.actions.iter().filter(|(at, _)| *at <= until).cloned().collect();
-        let link = Experiment::link(&self.boot, &actions, until, &hash);
-        self.answer(id, link.map(Answer::Text));
+        match Experiment::for_link(&self.boot, &actions, until, &hash) {
+            Ok(link) if past.is_none() => self.answer_with_outcome(id, Awaiting::Link(link.into())),
+            // The outcome of an earlier moment is no longer known.
+            link => self.answer(id, link.and_then(|link| link.to_link()).map(Answer::Text)),
+        }
     }
 
     fn answer(&mut self, id: u64, result: Result<Answer, String>) {

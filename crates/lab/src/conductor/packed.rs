@@ -21,6 +21,8 @@ use crate::protocol::NodeNumber;
 const TEXT_BYTES_MAX: usize = 64_000;
 /// The maximum size of all files. A short text could otherwise expand to gigabytes.
 const FILES_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The maximum number of files. An empty one takes three bytes here, and many more in memory.
+const FILES_MAX: usize = 10_000;
 /// These bytes are followed by the number of further zeros.
 const ZEROS: [u8; 8] = [0; 8];
 
@@ -31,6 +33,9 @@ pub(super) fn pack(disks: &Disks) -> Option<String> {
     let mut files = Vec::new();
     for (node, image) in disks {
         files.extend(image.iter().map(|(name, bytes)| (name, node, bytes)));
+    }
+    if files.len() > FILES_MAX {
+        return None;
     }
     files.sort();
     let bytes = postcard::to_stdvec(&files).ok().filter(|bytes| bytes.len() <= FILES_BYTES_MAX)?;
@@ -45,8 +50,10 @@ pub(super) fn unpack(text: &str) -> Option<Disks> {
     let mut counted = Vec::new();
     let decoder = DeflateDecoder::new(compressed.as_slice());
     decoder.take(FILES_BYTES_MAX as u64).read_to_end(&mut counted).ok()?;
-    let files: Vec<(String, NodeNumber, Vec<u8>)> =
-        postcard::from_bytes(&restore_zeros(&counted)?).ok()?;
+    let bytes = restore_zeros(&counted)?;
+    // A list begins with its length.
+    postcard::from_bytes::<usize>(&bytes).ok().filter(|count| *count <= FILES_MAX)?;
+    let files: Vec<(String, NodeNumber, Vec<u8>)> = postcard::from_bytes(&bytes).ok()?;
     let mut disks = Disks::new();
     for (name, node, bytes) in files {
         disks.entry(node).or_default().insert(name, bytes);

@@ -8,15 +8,13 @@ use std::collections::VecDeque;
 
 use super::Conductor;
 use super::experiment::Experiment;
-use crate::protocol::{Action, Answer, CLIENT, Nanos, Report, Request, Speed, What};
-
-/// The message after a repetition with a different trace.
-const OTHER_COURSE: &str = "The experiment is loaded, but it took another course than when it was \
-                            saved, as happens with another version of Coracle: its actions were \
-                            repeated at the same times, and what followed from them differs.";
+use super::outcome::Awaiting;
+use crate::protocol::{
+    Action, Answer, CLIENT, Nanos, OtherCourse, Outcome, Report, Request, Speed, What,
+};
 
 /// The first number of repeated commands. The page numbers its own commands from 1.
-const REPEATED: u64 = 1 << 40;
+pub(super) const REPEATED: u64 = 1 << 40;
 
 /// A repetition that has not ended yet.
 pub(super) struct Replay {
@@ -25,6 +23,8 @@ pub(super) struct Replay {
     pub(super) until: Nanos,
     /// The hash of the original trace, or the beginning of the hash; none if the original went on.
     trace_hash: Option<String>,
+    /// The digest of the original's outcome, if that has one.
+    outcome: Option<String>,
     /// How many actions could not be repeated.
     impossible: usize,
 }
@@ -83,6 +83,7 @@ impl Conductor {
                     actions: saved.actions.into(),
                     until: saved.until,
                     trace_hash: Some(saved.trace_hash).filter(|hash| !hash.is_empty()),
+                    outcome: saved.outcome,
                     impossible: 0,
                 });
             }
@@ -96,7 +97,14 @@ impl Conductor {
         }
         let actions = self.actions.iter().filter(|(at, _)| *at <= until).cloned().collect();
         self.start_over(self.boot.clone(), Speed::Paused);
-        self.replay = Some(Replay { request: id, actions, until, trace_hash: None, impossible: 0 });
+        self.replay = Some(Replay {
+            request: id,
+            actions,
+            until,
+            trace_hash: None,
+            outcome: None,
+            impossible: 0,
+        });
     }
 
     /// Repeats the next recorded action, if its time has come.
@@ -150,13 +158,21 @@ impl Conductor {
             Some(saved) => hash.starts_with(saved),
             None => replay.impossible == 0,
         };
-        let answer = match (is_same, replay.impossible) {
-            (true, _) => Answer::Text(hash),
-            (false, 0) => Answer::OtherCourse(OTHER_COURSE.to_owned()),
-            (false, count) => Answer::OtherCourse(format!(
-                "{OTHER_COURSE} Actions that were impossible there and are left out: {count}."
-            )),
-        };
-        self.answer(replay.request, Ok(answer));
+        if is_same {
+            return self.answer(replay.request, Ok(Answer::Text(hash)));
+        }
+        let left_out = replay.impossible;
+        if let Some(saved) = replay.outcome {
+            let comparison = Awaiting::Comparison { saved, left_out };
+            return self.answer_with_outcome(replay.request, comparison);
+        }
+        // In another trace, the number of a message may belong to another message.
+        let names_message = self
+            .actions
+            .iter()
+            .any(|(_, action)| matches!(action, Action::DropMessage(_) | Action::DelayMessage(..)));
+        let is_doubtful = left_out > 0 || names_message;
+        let outcome = if is_doubtful { Outcome::Doubtful } else { Outcome::ProbablySame };
+        self.answer(replay.request, Ok(Answer::OtherCourse(OtherCourse { outcome, left_out })));
     }
 }

@@ -63,6 +63,8 @@ pub enum Look {
     Exchange(PacketId),
     /// The cluster at an earlier time.
     Moment(Nanos),
+    /// A hash of all keys and values, without revisions and the IDs of leases.
+    KeysDigest,
 }
 
 /// Selects the latest `limit` requests, of all clients, of one client, or of one command in the
@@ -218,6 +220,7 @@ pub enum Seen {
     Diagram(diagram::Diagram),
     Exchange(Box<diagram::Exchange>),
     Moment(Box<(Lab, Vec<Flight>)>),
+    KeysDigest([u8; 32]),
 }
 
 impl Seen {
@@ -235,6 +238,7 @@ impl Seen {
             Seen::Diagram(_)
             | Seen::Exchange(_)
             | Seen::Moment(_)
+            | Seen::KeysDigest(_)
             | Seen::Activity(_)
             | Seen::History(_) => Ok(Value::Null),
             Seen::Events(events) => Ok(events.to_json(|_| None)),

@@ -6,6 +6,7 @@ use coracle_core::auth::Caller;
 use coracle_core::error::Error;
 use coracle_core::lease::LeaseView;
 use futures_util::FutureExt;
+use sha2::{Digest, Sha256};
 
 use super::{LabNode, NodeProcess, TAG};
 use crate::looks::history::{History, REVISIONS};
@@ -71,9 +72,31 @@ impl NodeProcess {
                 let history = self.executor.enter(TAG, || history(&node, from));
                 history.map(Seen::History).map_err(|error| error.to_string())
             }
+            Look::KeysDigest => {
+                let digest = self.executor.enter(TAG, || keys_digest(&node));
+                digest.map(Seen::KeysDigest).map_err(|error| error.to_string())
+            }
             _ => Err("a node does not know this".to_owned()),
         }
     }
+}
+
+/// Hashes all keys and values. Shared links depend on the result, so it must not change.
+fn keys_digest(node: &LabNode) -> Result<[u8; 32], Error> {
+    let all = RangeRequest { limit: 0, ..request(&KeysOf::default()) };
+    let (found, _) = node.look_at_keys(&all)?;
+    let hash_of = |kv: &KeyValue| {
+        // The key of a lock or an election ends with the ID of its lease.
+        let lease = format!("/{:x}", kv.lease);
+        let name = kv.key.strip_suffix(lease.as_bytes()).filter(|_| kv.lease != 0);
+        let name = name.unwrap_or(&kv.key);
+        let length = (name.len() as u64).to_le_bytes();
+        Sha256::new().chain_update(length).chain_update(name).chain_update(&kv.value).finalize()
+    };
+    // The order of such keys depends on the IDs too.
+    let mut hashes = Vec::from_iter(found.kvs.iter().map(hash_of));
+    hashes.sort_unstable();
+    Ok(hashes.iter().fold(Sha256::new(), Sha256::chain_update).finalize().into())
 }
 
 /// Reads the same section of the store at each of its latest revisions.

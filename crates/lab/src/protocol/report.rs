@@ -1,5 +1,7 @@
 //! The conductor's reports to the page.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use super::{Body, Flight, Lab, Nanos, NodeNumber, PacketId, Record, StorageKind};
@@ -110,9 +112,41 @@ pub enum Answer {
     Holds(bool),
     /// The number of virtual milliseconds until the condition held.
     Took(f64),
-    /// The experiment was loaded, but its trace differs from the saved one. Contains a sentence for
-    /// the visitor.
-    OtherCourse(String),
+    /// The experiment was loaded, but its trace differs from the saved one.
+    OtherCourse(OtherCourse),
+}
+
+/// How a repeated run differs from the original. Its text is the result of `window.coracle.load`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OtherCourse {
+    pub outcome: Outcome,
+    /// How many actions were impossible.
+    pub left_out: usize,
+}
+
+/// Whether a repeated run ends with the original's leader, keys, running nodes and cut links.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    Same,
+    Changed,
+    /// The original has no digest of its outcome, but all of its actions were repeated.
+    ProbablySame,
+    /// The original has no digest, and an action was impossible or names a message by its number.
+    Doubtful,
+}
+
+impl fmt::Display for OtherCourse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(
+            "The experiment is loaded, but it took another course than when it was saved, as \
+             happens with another version of Coracle: its actions were repeated at the same \
+             times, and what followed from them differs.",
+        )?;
+        match self.left_out {
+            0 => Ok(()),
+            count => write!(f, " Actions that were impossible there and are left out: {count}."),
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
