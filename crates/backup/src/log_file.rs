@@ -9,6 +9,7 @@ use anyhow::{Result, anyhow, ensure};
 use bytes::Bytes;
 use coracle_core::api::coraclepb::Command;
 use coracle_core::apply::decode;
+use coracle_core::limits::PEER_MESSAGE_BYTES;
 use crc32c::{crc32c, crc32c_append};
 
 use crate::destination::Reader;
@@ -68,6 +69,7 @@ impl Decoder {
         let (index, length) = (self.read::<8>()?, self.read::<4>()?);
         // The length is not checked yet, so memory is taken only as bytes arrive.
         let wanted = u32::from_le_bytes(length);
+        ensure!(wanted as usize <= PEER_MESSAGE_BYTES, "a command is too long");
         let mut command = Vec::with_capacity(wanted.min(2 << 20) as usize);
         (&mut self.file).take(wanted.into()).read_to_end(&mut command)?;
         self.checksum =

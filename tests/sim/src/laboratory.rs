@@ -13,7 +13,7 @@ use coracle_lab::conductor::{Boot, Conductor, DiskImage, Task};
 use coracle_lab::node::{NodeProcess, step_bytes};
 use coracle_lab::protocol::{
     Action, Answer, Frame, Lab, Nanos, NodeNumber, NodeView, Report, Request, Settings, Speed,
-    StepOutput, StorageKind, Stream,
+    StepInput, StepOutput, StorageKind, Stream,
 };
 
 use crate::panics::catch;
@@ -51,6 +51,8 @@ pub struct Laboratory {
     /// How often the process of each node was started.
     starts: BTreeMap<NodeNumber, u64>,
     observer: Option<Observer>,
+    /// If it is set, the input of every step is added.
+    pub inputs: Option<BTreeMap<NodeNumber, Vec<StepInput>>>,
     /// The last text that the conductor asked to have saved.
     pub memory: Option<String>,
     reports: Vec<Report>,
@@ -98,6 +100,7 @@ impl Laboratory {
             steps: 0,
             starts: BTreeMap::new(),
             observer: None,
+            inputs: None,
             memory: None,
             reports: Vec::new(),
             next_id: 1,
@@ -152,6 +155,9 @@ impl Laboratory {
             }
             Task::Step { node, input } => {
                 self.steps += 1;
+                if let Some(inputs) = &mut self.inputs {
+                    inputs.entry(node).or_default().push(input.clone());
+                }
                 let process = self.processes.get_mut(&node).expect("only processes are stepped");
                 if let Some(observer) = &mut self.observer {
                     match catch(|| process.step(input)) {

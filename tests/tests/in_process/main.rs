@@ -3,6 +3,7 @@
 mod checker;
 mod diagram;
 mod elections;
+mod fuzz;
 mod lab_clients;
 mod lab_tools;
 mod laboratory;

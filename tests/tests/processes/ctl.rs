@@ -305,7 +305,7 @@ fn make_leader(cluster: &Cluster, index: usize) -> Result<()> {
 fn wait_for_leader_among(cluster: &Cluster, members: &[usize]) -> Result<()> {
     eventually("a new leader", || {
         let all = statuses(cluster, members)?;
-        let leads = |id| all.iter().all(|status| status["leader"] == id);
+        let leads = |id: serde_json::Value| all.iter().all(|status| status["leader"] == id);
         Ok(all.iter().any(|status| leads(status["header"]["member_id"].clone())))
     })
 }

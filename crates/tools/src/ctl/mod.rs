@@ -26,6 +26,9 @@ use futures_util::future::LocalBoxFuture;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 
+#[doc(hidden)]
+pub use self::undo::planned_transactions;
+
 /// See [`Environment::check_server_flags`].
 pub type FlagCheck = fn(&str) -> Result<Vec<String>, String>;
 

@@ -1,9 +1,11 @@
 //! Applies a saved plan, with several keys in each transaction, and then looks at the keys again.
 
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
 use coracle_api::error::Error;
 use coracle_api::etcdserverpb::request_op::Request;
 use coracle_api::etcdserverpb::response_op::Response;
@@ -34,17 +36,38 @@ struct Tally {
     reverted: u64,
 }
 
+/// The result of reading a whole plan once.
+#[derive(Default)]
+struct Survey {
+    entries: Vec<Entry>,
+    last_key: Option<Bytes>,
+}
+
+impl Survey {
+    fn of(plan: &mut PlanReader) -> Result<Survey> {
+        let mut survey = Survey::default();
+        while let (offset, Some(planned)) = (plan.offset()?, plan.next()?) {
+            survey.entries.push(Entry::new(offset, &planned));
+            survey.last_key = Some(planned.step.key);
+        }
+        Ok(survey)
+    }
+}
+
+/// The steps of each transaction that `undo --apply` would send for the plan at `path`. Tests read
+/// plans with it, because it needs no cluster.
+pub fn planned_transactions(path: &Path) -> Result<Vec<Vec<Step>>> {
+    let mut plan = PlanReader::open(path)?;
+    let entries = Survey::of(&mut plan)?.entries;
+    batches(&entries).iter().map(|batch| read(&mut plan, batch)).collect()
+}
+
 impl Session<'_> {
     pub(super) async fn apply(&self) -> Result<()> {
         // The first pass finds damage before anything is written.
         let mut plan = PlanReader::open(self.plan)?;
-        let mut entries = Vec::new();
-        let mut key = None;
-        while let (offset, Some(planned)) = (plan.offset()?, plan.next()?) {
-            entries.push(Entry::new(offset, &planned));
-            key = Some(planned.step.key);
-        }
-        let Some(key) = key else {
+        let Survey { entries, last_key } = Survey::of(&mut plan)?;
+        let Some(key) = last_key else {
             self.print("The plan has nothing left to do.");
             return Ok(());
         };

@@ -16,6 +16,7 @@ use coracle_core::error::Code;
 use coracle_ctl::client::{Reply, RpcError};
 use coracle_ctl::environment::{Environment, Undo};
 
+pub use self::apply::planned_transactions;
 pub(super) use self::plan::discard;
 use crate::client::rpc_error;
 

@@ -1,0 +1,114 @@
+//! Lessons in Markdown, with their blocks of YAML. The page reads those of other sites.
+
+use std::fs;
+
+use coracle_lessons::read::{json, read};
+
+use super::{Cost, MB, Mutator, Search, alone, within};
+
+const FRONT_MATTER: &str = "---\ntitle: A\nminutes: 1\nabout: B\n---\n\n";
+/// For a lesson of the greatest size.
+const LIMIT: Cost = Cost { bytes: 64 * MB, allocations: 2_000_000 };
+
+/// Each step of the course, as a lesson of its own.
+fn steps() -> Vec<String> {
+    let mut paths = Vec::from_iter(fs::read_dir("../www/lessons/en").unwrap().flatten());
+    paths.sort_by_key(fs::DirEntry::path);
+    let mut steps = Vec::new();
+    for entry in paths {
+        let lesson = fs::read_to_string(entry.path()).unwrap();
+        steps.extend(lesson.split("\n## ").skip(1).map(|step| format!("{FRONT_MATTER}## {step}")));
+    }
+    steps
+}
+
+#[test]
+fn mutated_lessons_are_read_or_refused() {
+    alone(|| {
+        let steps = steps();
+        let make = |mutator: &mut Mutator| {
+            let mut lesson = mutator.pick(&steps).clone();
+            for _ in mutator.times(3) {
+                let mut lines = Vec::from_iter(lesson.split_inclusive('\n').map(str::to_owned));
+                let mut options =
+                    Vec::from_iter(lines.iter_mut().filter(|it| it.starts_with("#|")));
+                match mutator.pick_mut(&mut options).filter(|_| mutator.one_in(2)) {
+                    Some(option) => {
+                        mutator.text(option);
+                        lesson = lines.concat();
+                    }
+                    None => mutator.text(&mut lesson),
+                }
+            }
+            lesson
+        };
+        let search = Search { cases: 200, limit: Cost { bytes: 16 * MB, allocations: 500_000 } };
+        search.run(make, |lesson| read(&lesson).map(|lesson| json(&lesson)).is_ok());
+    });
+}
+
+fn with_block(language: &str, content: &str) -> String {
+    format!("{FRONT_MATTER}## A step\n\nText.\n\n```{language}\n{content}\n```\n")
+}
+
+#[track_caller]
+fn assert_refused(lesson: &str, advice: &str) {
+    let problems = within(LIMIT, || read(lesson)).unwrap_err();
+    assert!(problems.iter().any(|it| it.text.contains(advice)), "{:.300}", problems[0].text);
+}
+
+#[test]
+fn aliases_that_repeat_too_much_are_refused() {
+    alone(|| {
+        let aliases = "*a,".repeat(10_000);
+        for anchor in [format!("[{}]", "1,".repeat(10_000)), "x".repeat(100_000)] {
+            let yaml = format!("[&a {anchor}, !tag [{aliases}]]");
+            assert_refused(&with_block("coracle", &format!("#| do: {yaml}")), "fewer aliases");
+            assert_refused(&with_block("act", &format!("Label: {yaml}")), "fewer aliases");
+        }
+        read(&with_block("coracle", "#| step: a\n#| do: [&put put a 1, *put, *put]")).unwrap();
+    });
+}
+
+/// The parser's time grows with the square of the depth, before it applies its own limit.
+#[test]
+fn deeply_nested_yaml_is_refused_before_it_is_parsed() {
+    alone(|| {
+        for level in ["[", "{a: ", r#"["]","#] {
+            let yaml = format!("#| do: {}", level.repeat(40_000));
+            assert_refused(&with_block("coracle", &yaml), "brackets");
+        }
+    });
+}
+
+#[test]
+fn a_long_name_of_a_node_is_not_copied_for_each_command() {
+    alone(|| {
+        let language = format!("etcdctl {}", "n".repeat(100_000));
+        assert_refused(&with_block(&language, &"a\n".repeat(50_000)), "is no node");
+    });
+}
+
+#[test]
+fn a_challenge_whose_moves_expand_too_far_is_refused() {
+    alone(|| {
+        let choices = Vec::from_iter((0..60).map(|it| it.to_string())).join(",");
+        let long_script = format!("{{say: A, for: [{choices}], do: [{}]}}", "a,".repeat(50_000));
+        let long_word =
+            format!("{{say: A, for: [{}], do: {}}}", "w".repeat(200_000), "$1".repeat(2_000));
+        for group in [long_script, long_word] {
+            let yaml = format!("#| step: a\n#| challenge: {{turn_ms: 1, moves: {{m: {group}}}}}");
+            assert_refused(&with_block("coracle", &yaml), "a shorter");
+        }
+    });
+}
+
+#[test]
+fn names_that_json_cannot_hold_are_refused() {
+    alone(|| {
+        let condition = "#| step: a\n#| do: {until: {holds: {keys: {[a]: 1}}}}";
+        assert_refused(&with_block("coracle", condition), "a word before each");
+        let action = "Label: {add_client: {does: {watch: {[a]: 1}}}}";
+        assert_refused(&with_block("act", action), "a word before each");
+    });
+}

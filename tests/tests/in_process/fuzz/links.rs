@@ -1,0 +1,201 @@
+//! Links and saved experiments, from the address to the end of the repeated run.
+
+use std::io::{Read, Write};
+use std::mem::ManuallyDrop;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+use coracle_lab::conductor::Boot;
+use coracle_lab::protocol::{Answer, MILLISECOND, Request};
+use coracle_lessons::play::moment::{from_fragment, to_fragment};
+use coracle_tests::laboratory::{Laboratory, settings};
+use flate2::Compression;
+use flate2::read::DeflateDecoder;
+use flate2::write::DeflateEncoder;
+use serde_json::{Value, json};
+
+use super::{Cost, MB, Mutator, Search, alone, within};
+
+/// A run may be as long as its author likes, and the page shows its progress. So the cost is only
+/// bounded for each second of it, and the mutated runs end here.
+const END: u64 = 600 * MILLISECOND;
+const LIMIT: Cost = Cost { bytes: 128 * MB, allocations: 5_000_000 };
+
+/// One action of each kind.
+fn actions() -> Vec<Value> {
+    let exec = |id: u64, line: &str| json!({ "exec": { "id": id, "line": line, "node": 1 } });
+    let client = |does: Value| json!({ "add_client": { "name": "a", "node": 1, "does": does } });
+    let mut actions = vec![
+        exec(1, "put a 1"),
+        exec(2, "lease grant 5"),
+        exec(3, "get a --rev=1 --limit=1 --command-timeout=1s"),
+        json!({ "burst": [exec(4, "txn"), exec(5, "watch a")] }),
+        json!({ "input": { "id": 4, "line": "mod(\"a\") > \"0\"" } }),
+        json!({ "interrupt": { "id": 5 } }),
+        client(json!({ "lock": { "name": "l", "ttl": 2, "writes": "w" } })),
+        client(json!({ "register": { "key": "k", "ttl": 2 } })),
+        client(json!({ "watch": { "prefix": "a", "revision": "1" } })),
+    ];
+    let others = r#"[{"crash":1},{"restart":1},{"pause":2},{"resume":2},{"isolate":1},
+        {"lose_disk":2},{"tear_log":1},{"corrupt_log":1},{"fill_disk":[1,true]},{"slow_disk":[1,5]},
+        {"skew_clock":[1,2]},{"elect":2},{"transfer":2},{"cut":[1,2]},{"cut_one_way":[1,2]},
+        {"mend":[1,2]},{"link":[1,2,{"delay_ms":1,"loss":0.5}]},{"partition":[[1],[2]]},
+        {"network":{"jitter_ms":9,"duplicate":0.5}},{"heal":true},{"add_node":true},
+        {"add_learner":true},{"promote":2},{"remove_node":2},{"remove_client":11},
+        {"drop_message":"9"},{"delay_message":["9",5]},{"failed":{"node":1,"reason":"a"}},
+        {"fault":[1,{"flip_bit":7}]},{"fault":[1,{"power_loss":2}]},{"fault":[1,{"cut_file":7}]},
+        {"hang_disk":[1,{"log":true,"state":false}]},{"block_calls":[1,2]},{"bandwidth":[1,2,900]},
+        {"add_voter":true},{"cancel_changes":5},{"disconnect":[1,2]},{"election_timeout":[1,300]},
+        {"self_healing":true},{"damage_disk":1},{"rule_off":"sync"},{"rule_off":"log_check"}]"#;
+    actions.extend(serde_json::from_str::<Vec<Value>>(others).unwrap());
+    actions
+}
+
+/// An experiment on empty disks with all its settings, and a link with the disks of a cluster.
+fn originals() -> [Value; 2] {
+    let mut lab = Laboratory::new(settings(2, 1));
+    let saved = lab.text(|id| Request::Save { id });
+    lab.leader();
+    lab.exec("put a 1", None);
+    let boot = Boot { settings: settings(2, 1), memory: lab.memory.clone(), disks: lab.images() };
+    let link = Laboratory::boot(boot).text(|id| Request::Link { id, until: None });
+    [saved, link].map(|text| serde_json::from_str(&text).unwrap())
+}
+
+fn pack(bytes: &[u8]) -> Value {
+    let mut encoder = DeflateEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(bytes).unwrap();
+    STANDARD_NO_PAD.encode(encoder.finish().unwrap()).into()
+}
+
+/// Changes what is inside a text of the experiment, and encodes it again.
+fn mutate_inside(mutator: &mut Mutator, run: &mut Value) {
+    let memory = run["memory"].as_str().and_then(|text| serde_json::from_str(text).ok());
+    let packed = run["packed_disks"].as_str().and_then(|text| STANDARD_NO_PAD.decode(text).ok());
+    if let Some(mut memory) = memory.filter(|_| mutator.one_in(2)) {
+        mutator.json(&mut memory);
+        run["memory"] = memory.to_string().into();
+    } else if let Some(packed) = packed {
+        let mut bytes = Vec::new();
+        // An earlier mutation may have damaged the text, which leaves a part of the bytes.
+        _ = DeflateDecoder::new(&packed[..]).read_to_end(&mut bytes);
+        mutator.bytes(&mut bytes);
+        run["packed_disks"] = pack(&bytes);
+    } else if let Some(settings) = run.get_mut("settings") {
+        mutator.json(settings);
+    }
+}
+
+fn mutated(mutator: &mut Mutator, originals: &[Value], actions: &[Value]) -> String {
+    let mut run = mutator.pick(originals).clone();
+    let timed = (1..=6).map(|place| json!([place * END / 8, mutator.pick(actions)]));
+    run["actions"] = timed.collect();
+    run["until"] = END.into();
+    for _ in mutator.times(3) {
+        match mutator.below(5) {
+            0 => mutator.json(&mut run),
+            1 | 2 => mutator.json(&mut run["actions"]),
+            _ => mutate_inside(mutator, &mut run),
+        }
+    }
+    let mut text = run.to_string();
+    if mutator.one_in(8) {
+        mutator.text(&mut text);
+    }
+    let mut fragment = to_fragment(&text);
+    if mutator.one_in(12) {
+        mutator.text(&mut fragment);
+    }
+    fragment
+}
+
+/// The run, with no time after [`END`].
+fn shortened(text: String) -> String {
+    let Ok(mut run) = serde_json::from_str::<Value>(&text) else { return text };
+    let count = run["actions"].as_array().map_or(0, Vec::len);
+    let times = (0..count).map(|place| format!("/actions/{place}/0")).chain(["/until".to_owned()]);
+    for pointer in times {
+        if let Some(time) = run.pointer_mut(&pointer).filter(|time| time.as_u64() > Some(END)) {
+            *time = END.into();
+        }
+    }
+    run.to_string()
+}
+
+fn load(experiment: String) -> Result<Answer, String> {
+    // After a panic it is not dropped, which could panic again.
+    let mut lab = ManuallyDrop::new(Laboratory::with_pictures(settings(1, 1)));
+    let answer = lab.ask(|id| Request::Load { id, experiment });
+    lab.frame();
+    drop(ManuallyDrop::into_inner(lab));
+    answer
+}
+
+#[test]
+fn mutated_links_are_repeated_or_refused() {
+    alone(|| {
+        let originals = originals();
+        let actions = actions();
+        Search { cases: 30, limit: LIMIT }.run(
+            |mutator| mutated(mutator, &originals, &actions),
+            |fragment| from_fragment(&fragment).is_some_and(|run| load(shortened(run)).is_ok()),
+        );
+    });
+}
+
+/// The error for a short run with these further fields.
+#[track_caller]
+fn refusal(fields: Value) -> String {
+    let mut run =
+        json!({ "version": 2, "settings": {}, "actions": [], "until": END, "trace_hash": "" });
+    run.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    within(LIMIT, || load(run.to_string())).unwrap_err()
+}
+
+#[test]
+fn disks_with_millions_of_empty_files_are_refused() {
+    alone(|| {
+        // Ten million files, eight zeros, and the number of further zeros: three for each file.
+        let mut packed = Vec::new();
+        prost::encoding::encode_varint(10_000_000, &mut packed);
+        packed.extend([0; 8]);
+        prost::encoding::encode_varint(30_000_000, &mut packed);
+        assert!(refusal(json!({ "packed_disks": pack(&packed) })).contains("damaged"));
+    });
+}
+
+#[test]
+fn values_that_no_page_saves_are_refused() {
+    alone(|| {
+        let memory = |boots: u64, numbers: &[u8], initial: &[u8]| {
+            let node = |number| {
+                json!({
+                    "number": number, "existing": false, "disk_lost": false, "promote": false
+                })
+            };
+            let nodes = Vec::from_iter(numbers.iter().map(node));
+            let memory =
+                json!({ "settings": {}, "boots": boots, "nodes": nodes, "initial": initial });
+            json!({ "memory": memory.to_string() })
+        };
+        let action = |action: Value| json!({ "actions": [[0, action]] });
+        let exec = json!({ "exec": { "id": u64::MAX, "line": "get a", "node": null } });
+        for fields in [
+            memory(u64::MAX, &[1], &[1]),
+            memory(1, &Vec::from_iter(0..=255), &[1]),
+            memory(1, &[1], &[1; 10_000]),
+            action(json!({ "burst": [{ "skew_clock": [1, 0] }] })),
+            action(json!({ "burst": [exec] })),
+            action(exec),
+            // The conductor would wait for ever for the earlier time.
+            json!({
+                "actions": [[END, { "crash": 1 }], [1, { "restart": 1 }], [2, { "crash": 1 }]]
+            }),
+            action(json!({ "input": { "id": u64::MAX, "line": null } })),
+            action(json!({ "interrupt": { "id": u64::MAX } })),
+        ] {
+            let refusal = refusal(fields.clone());
+            assert!(refusal.contains("ask for it again"), "{fields}: {refusal}");
+        }
+    });
+}

@@ -1,0 +1,223 @@
+//! The segments of the log, from their records to a node that has started and applied them.
+
+use std::mem::ManuallyDrop;
+
+use coracle_core::api::coraclepb::Vote;
+use coracle_core::raft::storage::log::LOG_END_FILE;
+use coracle_core::wal::Kind;
+use coracle_lab::conductor::{Boot, DiskImage};
+use coracle_lab::protocol::{Condition, Settings, Tuning};
+use coracle_tests::laboratory::{Laboratory, settings};
+use crc32c::{crc32c, crc32c_append};
+use prost::Message;
+
+use super::{Cost, MB, Mutator, Search, alone};
+
+const HEADER_BYTES: usize = 20;
+/// A term and an index, with which most records begin.
+const LOG_ID_BYTES: usize = 16;
+/// The format and the end of the previous segment, with which a segment's first record begins.
+const START_BYTES: usize = 8;
+
+#[derive(Clone)]
+struct Record {
+    kind: u32,
+    /// `None` stands for the record's own offset.
+    durable_to: Option<u32>,
+    payload: Vec<u8>,
+}
+
+#[derive(Clone)]
+struct Segment {
+    number: u64,
+    records: Vec<Record>,
+}
+
+impl Segment {
+    fn parse(name: &str, mut bytes: &[u8]) -> Option<Segment> {
+        let number = u64::from_str_radix(name.strip_prefix("wal-")?, 16).ok()?;
+        let mut records = Vec::new();
+        while let Some(header) = bytes.split_off(..HEADER_BYTES).filter(|header| header[4] != 0) {
+            let length = u32::from_le_bytes(*header.first_chunk()?) as usize;
+            let payload = bytes.split_off(..length.next_multiple_of(4))?[..length].to_vec();
+            records.push(Record { kind: header[4].into(), durable_to: None, payload });
+        }
+        Some(Segment { number, records })
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for Record { kind, durable_to, payload } in &self.records {
+            let offset = bytes.len() as u64;
+            let header = [payload.len() as u32, *kind, durable_to.unwrap_or(offset as u32)];
+            let header = header.map(u32::to_le_bytes).concat();
+            let place = [self.number, offset].map(u64::to_le_bytes).concat();
+            let header_crc = crc32c_append(crc32c(&place), &header);
+            let mut padded = payload.clone();
+            padded.resize(payload.len().next_multiple_of(4), 0);
+            let sums = [header_crc, crc32c_append(header_crc, &padded)].map(u32::to_le_bytes);
+            bytes.extend([header, sums.concat(), padded].concat());
+        }
+        bytes
+    }
+}
+
+/// A node that was killed, with several segments and with entries that its database lacks.
+#[derive(Clone)]
+struct Killed {
+    boot: Boot,
+    segments: Vec<Segment>,
+}
+
+impl Killed {
+    fn new() -> Killed {
+        let tuning =
+            Tuning { segment_bytes: 1_024, batch_interval_ms: 60_000, ..Tuning::default() };
+        let settings = Settings { tuning, snapshot_count: 15, ..settings(1, 1) };
+        let mut lab = Laboratory::new(settings.clone());
+        lab.leader();
+        let puts = ["put a 1"; 14];
+        let others =
+            ["lease grant 9", "del a", "compaction 3", "role add r", "put b 2", "alarm list"];
+        for line in puts.into_iter().chain(others) {
+            assert_eq!(lab.exec(line, None).code, 0, "{line}");
+        }
+        let boot = Boot { settings, memory: lab.memory.clone(), disks: lab.images() };
+        let files = boot.disks[&1].iter();
+        let segments = files.filter_map(|(name, bytes)| Segment::parse(name, bytes)).collect();
+        Killed { boot, segments }
+    }
+
+    fn disk(&mut self) -> &mut DiskImage {
+        self.boot.disks.get_mut(&1).unwrap()
+    }
+
+    /// Writes the segments to the disk, each with the true end of the one before.
+    fn sealed(mut self) -> Killed {
+        let mut end = None::<u32>;
+        for mut segment in std::mem::take(&mut self.segments) {
+            let start = segment.records.first_mut();
+            let field = start.and_then(|start| start.payload.get_mut(4..START_BYTES));
+            field.zip(end).into_iter().for_each(|(to, end)| to.copy_from_slice(&end.to_le_bytes()));
+            let bytes = segment.encode();
+            end = Some(bytes.len() as u32);
+            self.disk().insert(format!("wal-{:016x}", segment.number), bytes);
+        }
+        self
+    }
+
+    /// The node's condition a second after its start.
+    fn start(self) -> Condition {
+        // After a panic it is not dropped, which could panic again.
+        let mut lab = ManuallyDrop::new(Laboratory::boot(self.boot));
+        lab.run(1_000);
+        let condition = lab.state().nodes.pop().map_or(Condition::Removed, |node| node.condition);
+        drop(ManuallyDrop::into_inner(lab));
+        condition
+    }
+}
+
+/// Changes the protobuf that follows the first `skipped` bytes.
+fn mutate_message(mutator: &mut Mutator, payload: &mut Vec<u8>, skipped: usize) {
+    let mut message = payload.split_off(skipped.min(payload.len()));
+    mutator.protobuf(&mut message);
+    payload.extend(message);
+}
+
+fn mutate_record(mutator: &mut Mutator, record: &mut Record) {
+    let Record { kind, durable_to, payload } = record;
+    match mutator.below(10) {
+        0 => *durable_to = Some(mutator.number(500) as u32),
+        1 => mutator.bytes(payload),
+        2 => {
+            *kind = mutator.below(9) as u32;
+            payload.truncate(LOG_ID_BYTES);
+        }
+        _ if *kind == Kind::Start as u32 => mutate_message(mutator, payload, START_BYTES),
+        _ if *kind == Kind::Vote as u32 => mutate_message(mutator, payload, 0),
+        3..7 if *kind == Kind::Entry as u32 => mutate_message(mutator, payload, LOG_ID_BYTES + 1),
+        _ => {
+            if let Some(number) = payload.as_chunks_mut::<8>().0.get_mut(mutator.below(2)) {
+                *number = mutator.number(u64::from_le_bytes(*number)).to_le_bytes();
+            }
+        }
+    }
+}
+
+fn mutated(mutator: &mut Mutator, mut killed: Killed) -> Killed {
+    for _ in mutator.times(2) {
+        // A change in an earlier segment mostly contradicts the start of the next one.
+        let count = killed.segments.len();
+        let place = if mutator.one_in(3) { mutator.below(count) } else { count - 1 };
+        let records = &mut killed.segments[place].records;
+        match mutator.below(6) {
+            0 => mutator.list(records),
+            1 if !records.is_empty() => {
+                let mut further = mutator.pick(records).clone();
+                further.kind =
+                    *mutator.pick(&[Kind::Truncate, Kind::Purge, Kind::Committed]) as u32;
+                further.payload.truncate(LOG_ID_BYTES);
+                mutate_record(mutator, &mut further);
+                records.push(further);
+            }
+            _ => mutator.pick_mut(records).into_iter().for_each(|it| mutate_record(mutator, it)),
+        }
+    }
+    let mut killed = killed.sealed();
+    // This file refuses a log that has become shorter. It has a length, a checksum and a message.
+    if mutator.one_in(2)
+        && let Some(file) = killed.disk().remove(LOG_END_FILE)
+        && mutator.one_in(4)
+    {
+        let mut message = file[8..].to_vec();
+        mutator.protobuf(&mut message);
+        let header = [message.len() as u32, crc32c(&message)].map(u32::to_le_bytes).concat();
+        killed.disk().insert(LOG_END_FILE.to_owned(), [header, message].concat());
+    }
+    if mutator.one_in(8) {
+        let mut files =
+            Vec::from_iter(killed.disk().iter_mut().filter(|it| it.0.starts_with("wal")));
+        mutator.pick_mut(&mut files).into_iter().for_each(|(_, bytes)| mutator.bytes(bytes));
+    }
+    killed
+}
+
+#[test]
+fn a_node_with_a_mutated_log_runs_or_stops_with_an_error() {
+    alone(|| {
+        let killed = Killed::new();
+        assert!(killed.segments.len() > 1);
+        Search { cases: 60, limit: Cost { bytes: 32 * MB, allocations: 500_000 } }
+            .run(|mutator| mutated(mutator, killed.clone()), |it| it.start() == Condition::Up);
+    });
+}
+
+#[test]
+fn impossible_records_with_right_checksums_stop_the_node() {
+    let record = |kind: Kind, term: u64, index: u64| {
+        let mut payload = [term, index].map(u64::to_le_bytes).concat();
+        // The tag of an entry without a command.
+        payload.extend((kind == Kind::Entry).then_some(0));
+        Record { kind: kind as u32, durable_to: None, payload }
+    };
+    let killed = Killed::new();
+    let all = killed.segments.iter().flat_map(|segment| &segment.records);
+    let last = all.rev().find(|record| record.kind == Kind::Entry as u32).unwrap();
+    let [term, index] = [0, 1].map(|at| u64::from_le_bytes(last.payload.as_chunks().0[at]));
+    let vote = Vote { term: u64::MAX, ..Vote::default() }.encode_to_vec();
+    let mark = Record { kind: Kind::Mark as u32, durable_to: Some(u32::MAX), payload: Vec::new() };
+    for (further, reason) in [
+        (mark, "claims a sync"),
+        (record(Kind::Purge, term, u64::MAX), "impossibly high"),
+        (record(Kind::Truncate, term, u64::MAX), "impossibly high"),
+        (Record { kind: Kind::Vote as u32, durable_to: None, payload: vote }, "impossibly high"),
+        (record(Kind::Entry, term + 9, index + 1), "impossible term"),
+        (record(Kind::Entry, term - 1, index + 1), "impossible term"),
+    ] {
+        let mut killed = killed.clone();
+        killed.segments.last_mut().unwrap().records.push(further);
+        let condition = killed.sealed().start();
+        let is_told = matches!(&condition, Condition::Stopped(text) if text.contains(reason));
+        assert!(is_told, "{condition:?} does not say {reason:?}");
+    }
+}

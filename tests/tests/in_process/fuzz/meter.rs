@@ -1,0 +1,116 @@
+//! Counts the memory and the allocations of all threads. Allocations stand for work: unlike time,
+//! their number does not depend on how busy the machine is.
+
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, AtomicUsize};
+
+/// The process ends at this multiple of a limit, before it fills the machine or runs for ever.
+const ABORT_FACTOR: usize = 8;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Cost {
+    /// The most bytes that were in use at one time, besides those from before.
+    pub(super) bytes: usize,
+    pub(super) allocations: usize,
+}
+
+impl Cost {
+    pub(super) fn fits(self, limit: Cost) -> bool {
+        self.bytes <= limit.bytes && self.allocations <= limit.allocations
+    }
+
+    pub(super) fn max(self, other: Cost) -> Cost {
+        Cost {
+            bytes: self.bytes.max(other.bytes),
+            allocations: self.allocations.max(other.allocations),
+        }
+    }
+}
+
+struct Meter {
+    is_on: AtomicBool,
+    case: AtomicU64,
+    bytes: AtomicIsize,
+    peak: AtomicUsize,
+    allocations: AtomicUsize,
+    abort_bytes: AtomicUsize,
+    abort_allocations: AtomicUsize,
+}
+
+#[global_allocator]
+static METER: Meter = Meter {
+    is_on: AtomicBool::new(false),
+    case: AtomicU64::new(0),
+    bytes: AtomicIsize::new(0),
+    peak: AtomicUsize::new(0),
+    allocations: AtomicUsize::new(0),
+    abort_bytes: AtomicUsize::new(0),
+    abort_allocations: AtomicUsize::new(0),
+};
+
+/// Runs `work`, and returns its cost. If it far exceeds `limit`, names `case` and ends the process.
+pub(super) fn measure<T>(limit: Cost, case: u64, work: impl FnOnce() -> T) -> (T, Cost) {
+    METER.case.store(case, Relaxed);
+    METER.bytes.store(0, Relaxed);
+    METER.peak.store(0, Relaxed);
+    METER.allocations.store(0, Relaxed);
+    METER.abort_bytes.store(limit.bytes * ABORT_FACTOR, Relaxed);
+    METER.abort_allocations.store(limit.allocations * ABORT_FACTOR, Relaxed);
+    METER.is_on.store(true, Relaxed);
+    let result = work();
+    METER.is_on.store(false, Relaxed);
+    (result, Cost { bytes: METER.peak.load(Relaxed), allocations: METER.allocations.load(Relaxed) })
+}
+
+impl Meter {
+    fn add(&self, change: isize) {
+        if !self.is_on.load(Relaxed) {
+            return;
+        }
+        let bytes = self.bytes.fetch_add(change, Relaxed).saturating_add(change).max(0) as usize;
+        self.peak.fetch_max(bytes, Relaxed);
+        let allocations = self.allocations.fetch_add(usize::from(change > 0), Relaxed);
+        if bytes > self.abort_bytes.load(Relaxed)
+            || allocations > self.abort_allocations.load(Relaxed)
+        {
+            self.is_on.store(false, Relaxed);
+            let cost = Cost { bytes, allocations };
+            eprintln!("CORACLE_CASE={} was ended at {cost:?}", self.case.load(Relaxed));
+            std::process::abort();
+        }
+    }
+}
+
+// SAFETY: each method passes its arguments to the system's allocator, and returns its result.
+unsafe impl GlobalAlloc for Meter {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        self.add(layout.size() as isize);
+        unsafe { System.alloc(layout) }
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        self.add(layout.size() as isize);
+        unsafe { System.alloc_zeroed(layout) }
+    }
+
+    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        self.add(size as isize - layout.size() as isize);
+        unsafe { System.realloc(pointer, layout, size) }
+    }
+
+    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        self.add(-(layout.size() as isize));
+        unsafe { System.dealloc(pointer, layout) }
+    }
+}
+
+#[test]
+fn memory_counts_also_if_it_is_freed_or_in_another_thread() {
+    super::alone(|| {
+        let limit = Cost { bytes: super::MB, allocations: 1_000 };
+        let fill = || drop(std::hint::black_box(vec![1_u8; 2 * super::MB]));
+        let (_, cost) = measure(limit, 0, || std::thread::spawn(fill).join());
+        assert!(!cost.fits(limit) && cost.bytes < 3 * super::MB, "{cost:?}");
+    });
+}

@@ -1,0 +1,279 @@
+//! Seeded changes of bytes, text, JSON, protobuf and DER.
+//!
+//! A change of a structured format mostly keeps the structure valid, and corrects the lengths
+//! around it, so that the decoder reaches the changed value.
+
+use std::ops::Range;
+
+use coracle_core::platform::SplitMix64;
+use prost::encoding::{decode_varint, encode_varint};
+use serde_json::Value;
+
+/// Numbers at which lengths, indexes and sums go wrong.
+const EDGES: [u64; 12] =
+    [0, 1, 2, 9, 255, 65_535, (1 << 31) - 1, (1 << 32) - 1, 1 << 32, (1 << 63) - 1, 1 << 63, !0];
+/// Pieces of text that have a meaning in JSON, YAML, Markdown or quoted keys.
+const TOKENS: [&str; 24] = [
+    "[", "]", "{", "}", "\"", "'", "\\", "\\x", "\\u", ": ", ", ", "- ", "> ", "\n", "\n## a\n",
+    "\n```\n", "*a ", "&a ", "!a ", "$1", "-", "null", "é", "\0",
+];
+
+pub(super) struct Mutator {
+    random: SplitMix64,
+    is_idle: bool,
+}
+
+impl Mutator {
+    pub(super) fn new(seed: u64, case: u64) -> Mutator {
+        Mutator { random: SplitMix64(SplitMix64(seed).next_u64() ^ case), is_idle: false }
+    }
+
+    /// A mutator for which [`Mutator::times`] is empty and [`Mutator::one_in`] is false.
+    pub(super) fn idle() -> Mutator {
+        Mutator { is_idle: true, ..Mutator::new(0, 0) }
+    }
+
+    /// A number below `end`, or 0.
+    pub(super) fn below(&mut self, end: usize) -> usize {
+        (self.random.next_u64() % end.max(1) as u64) as usize
+    }
+
+    pub(super) fn one_in(&mut self, count: usize) -> bool {
+        !self.is_idle && self.below(count) == 0
+    }
+
+    /// One round for each mutation of an input: from 1 to `most`.
+    pub(super) fn times(&mut self, most: usize) -> Range<usize> {
+        if self.is_idle { 0..0 } else { 0..1 + self.below(most) }
+    }
+
+    pub(super) fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
+        &items[self.below(items.len())]
+    }
+
+    pub(super) fn pick_mut<'a, T>(&mut self, items: &'a mut [T]) -> Option<&'a mut T> {
+        items.get_mut(self.below(items.len()))
+    }
+
+    /// A number near `old`, or one of the [`EDGES`].
+    pub(super) fn number(&mut self, old: u64) -> u64 {
+        match self.below(5) {
+            0 => old.wrapping_add(1 + self.below(3) as u64),
+            1 => old.wrapping_sub(1 + self.below(3) as u64),
+            2 => self.random.next_u64() >> self.below(64),
+            _ => *self.pick(&EDGES),
+        }
+    }
+
+    /// Removes, repeats or exchanges elements.
+    pub(super) fn list<T: Clone>(&mut self, items: &mut Vec<T>) {
+        let one = self.below(items.len());
+        let other = self.below(items.len());
+        match self.below(4) {
+            _ if items.is_empty() => {}
+            0 => drop(items.remove(one)),
+            1 => items.insert(other, items[one].clone()),
+            2 => items.swap(one, other),
+            _ => items.truncate(one),
+        }
+    }
+
+    pub(super) fn bytes(&mut self, bytes: &mut Vec<u8>) {
+        let at = self.below(bytes.len());
+        let end = bytes.len().min(at + 1 + self.below(16));
+        match self.below(7) {
+            _ if bytes.is_empty() => bytes.push(self.number(0) as u8),
+            0 | 1 => bytes[at] ^= 1 << self.below(8),
+            2 | 3 => {
+                let mut number = self.number(bytes[at].into()).to_le_bytes().to_vec();
+                number.truncate(1 << self.below(4));
+                if self.one_in(2) {
+                    number.reverse();
+                }
+                bytes[at..].iter_mut().zip(number).for_each(|(byte, new)| *byte = new);
+            }
+            4 => drop(bytes.drain(at..end)),
+            5 => drop(bytes.splice(at..at, bytes[at..end].repeat(self.repetitions()))),
+            _ => bytes.truncate(at),
+        }
+    }
+
+    /// Mostly one, and sometimes enough for deep nesting.
+    fn repetitions(&mut self) -> usize {
+        if self.one_in(6) { 1 << self.below(12) } else { 1 }
+    }
+
+    pub(super) fn text(&mut self, text: &mut String) {
+        let at = text.floor_char_boundary(self.below(text.len()));
+        match self.below(6) {
+            0 | 1 => {
+                let digits = run_of(text, at, |letter| letter.is_ascii_digit());
+                let number = self.number(text[digits.clone()].parse().unwrap_or(0));
+                text.replace_range(digits, &number.to_string());
+            }
+            2 => {
+                let from = text.floor_char_boundary(self.below(text.len()));
+                let word = text[run_of(text, from, char::is_alphanumeric)].to_owned();
+                text.replace_range(run_of(text, at, char::is_alphanumeric), &word);
+            }
+            3 => text.insert_str(at, &self.pick(&TOKENS).repeat(self.repetitions())),
+            4 => {
+                let mut lines = Vec::from_iter(text.split_inclusive('\n'));
+                self.list(&mut lines);
+                *text = lines.concat();
+            }
+            _ => {
+                let mut bytes = std::mem::take(text).into_bytes();
+                self.bytes(&mut bytes);
+                *text = String::from_utf8_lossy(&bytes).into_owned();
+            }
+        }
+    }
+
+    pub(super) fn json(&mut self, value: &mut Value) {
+        match value {
+            Value::Array(items) if self.one_in(6) => self.list(items),
+            Value::Array(items) => self.pick_mut(items).into_iter().for_each(|it| self.json(it)),
+            Value::Object(fields) => {
+                let Some(name) = fields.keys().nth(self.below(fields.len())).cloned() else {
+                    return;
+                };
+                match self.one_in(10) {
+                    true => drop(fields.remove(&name)),
+                    false => self.json(&mut fields[&name]),
+                }
+            }
+            Value::String(text) => self.text(text),
+            Value::Bool(flag) => *flag = !*flag,
+            _ if self.one_in(10) => *value = (*self.pick(&[-1.0, 0.5, 1e-300, 1e300])).into(),
+            _ => *value = self.number(value.as_u64().unwrap_or(0)).into(),
+        }
+    }
+
+    pub(super) fn protobuf(&mut self, bytes: &mut Vec<u8>) {
+        let Some(mut fields) = Field::all(bytes).filter(|_| !self.one_in(20)) else {
+            return self.bytes(bytes);
+        };
+        let place = self.below(fields.len());
+        match self.below(10) {
+            // A field with the value 0 is absent, so only a new field can change it.
+            _ if fields.is_empty() || self.one_in(8) => {
+                let key = (1 + self.below(8) as u64) << 3;
+                fields.push(Field { key, number: self.number(0), content: Vec::new() });
+            }
+            0 => self.list(&mut fields),
+            1 => fields[place].key = fields[place].key & 7 | (1 + self.below(20) as u64) << 3,
+            _ => match &mut fields[place] {
+                Field { key, number, .. } if *key & 7 == VARINT => *number = self.number(*number),
+                Field { key, content, .. } if *key & 7 == DELIMITED => self.protobuf(content),
+                Field { content, .. } => content[0] ^= 1 << self.below(8),
+            },
+        }
+        bytes.clear();
+        fields.iter().for_each(|field| field.encode(bytes));
+    }
+
+    pub(super) fn der(&mut self, bytes: &mut Vec<u8>) {
+        let Some(mut elements) = Element::all(bytes).filter(|_| !self.one_in(30)) else {
+            return self.bytes(bytes);
+        };
+        // Larger elements are chosen more often, because they contain more values.
+        let mut offset = self.below(elements.iter().map(|it| it.content.len() + 8).sum());
+        let is_chosen = |it: &Element| {
+            let rest = offset.checked_sub(it.content.len() + 8);
+            rest.map(|rest| offset = rest).is_none()
+        };
+        let place = elements.iter().position(is_chosen).unwrap_or(0);
+        match self.below(16) {
+            0 => self.list(&mut elements),
+            1 => elements[place].tag = elements[place].tag & 0xe0 | self.below(31) as u8,
+            _ => self.der(&mut elements[place].content),
+        }
+        *bytes = elements.iter().flat_map(Element::encode).collect();
+    }
+}
+
+/// The first run of such letters from `at` on; empty if there is none.
+fn run_of(text: &str, at: usize, is_wanted: fn(char) -> bool) -> Range<usize> {
+    let start = text[at..].find(is_wanted).map_or(text.len(), |found| at + found);
+    let length = text[start..].find(|letter| !is_wanted(letter));
+    start..length.map_or(text.len(), |length| start + length)
+}
+
+const VARINT: u64 = 0;
+const FIXED_64: u64 = 1;
+const DELIMITED: u64 = 2;
+const FIXED_32: u64 = 5;
+
+/// A field of protobuf. The lowest three bits of `key` tell whether it has a number or content.
+#[derive(Clone)]
+struct Field {
+    key: u64,
+    number: u64,
+    content: Vec<u8>,
+}
+
+impl Field {
+    /// `None` if the bytes are no message.
+    fn all(mut bytes: &[u8]) -> Option<Vec<Field>> {
+        let mut fields = Vec::new();
+        while !bytes.is_empty() {
+            let key = decode_varint(&mut bytes).ok()?;
+            let number = match key & 7 {
+                VARINT | DELIMITED => decode_varint(&mut bytes).ok()?,
+                FIXED_64 => 8,
+                FIXED_32 => 4,
+                _ => return None,
+            };
+            let length = if key & 7 == VARINT { 0 } else { number as usize };
+            fields.push(Field { key, number, content: bytes.split_off(..length)?.to_vec() });
+        }
+        Some(fields)
+    }
+
+    fn encode(&self, bytes: &mut Vec<u8>) {
+        encode_varint(self.key, bytes);
+        match self.key & 7 {
+            VARINT => encode_varint(self.number, bytes),
+            DELIMITED => encode_varint(self.content.len() as u64, bytes),
+            _ => {}
+        }
+        bytes.extend(&self.content);
+    }
+}
+
+/// An element of DER.
+#[derive(Clone)]
+pub(super) struct Element {
+    pub(super) tag: u8,
+    pub(super) content: Vec<u8>,
+}
+
+impl Element {
+    /// `None` unless the bytes are one or more elements.
+    pub(super) fn all(mut bytes: &[u8]) -> Option<Vec<Element>> {
+        let mut elements = Vec::new();
+        while elements.is_empty() || !bytes.is_empty() {
+            let tag = *bytes.split_off_first()?;
+            let length = match *bytes.split_off_first()? {
+                short @ 0..=0x7f => short.into(),
+                long @ 0x81..=0x83 => {
+                    let digits = bytes.split_off(..usize::from(long & 3))?;
+                    digits.iter().fold(0, |sum, digit| sum << 8 | usize::from(*digit))
+                }
+                _ => return None,
+            };
+            elements.push(Element { tag, content: bytes.split_off(..length)?.to_vec() });
+        }
+        Some(elements)
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let digits = self.content.len().to_be_bytes().into_iter().skip_while(|digit| *digit == 0);
+        let length = match Vec::from_iter(digits) {
+            _ if self.content.len() < 0x80 => vec![self.content.len() as u8],
+            digits => [vec![0x80 | digits.len() as u8], digits].concat(),
+        };
+        [&[self.tag], &length[..], &self.content].concat()
+    }
+}
