@@ -34,6 +34,10 @@ pub(super) enum Situation {
     SupersededProposals,
     /// Watchers begin at compacted revisions, many of which are deletions. There are no faults.
     CompactedDeletions,
+    /// With slow disks, clients renew a lease at the leader while it revokes that lease.
+    RenewedWhileRevoked,
+    /// The log has small segments and is purged often, and a follower restarts again and again.
+    PurgedSegments,
 }
 
 impl Situation {
@@ -46,6 +50,8 @@ impl Situation {
             38 => Some(Situation::ReplacedEntries),
             41 => Some(Situation::SupersededProposals),
             43 => Some(Situation::CompactedDeletions),
+            46 => Some(Situation::RenewedWhileRevoked),
+            51 => Some(Situation::PurgedSegments),
             _ => None,
         }
     }
@@ -77,11 +83,12 @@ impl Situation {
             Situation::ReplacedEntries => 9_000,
             Situation::SupersededProposals => 3_000,
             Situation::CompactedDeletions => plan.millis.max(1),
+            Situation::RenewedWhileRevoked | Situation::PurgedSegments => 2_000,
         };
         match self {
             // Many clients must wait at the slow follower at the same time.
             Situation::SlowReadIndex => plan.clients = 16,
-            Situation::UnappliedRevocation => {
+            Situation::UnappliedRevocation | Situation::RenewedWhileRevoked => {
                 settings.disk_latency_us = 100_000 + random.below(50_000) as u32;
             }
             // Most operations of the disk are then those of the log.
@@ -103,6 +110,11 @@ impl Situation {
             Situation::CompactedDeletions => {
                 settings.tuning.low_limits = true;
                 plan.compacts_deletions = true;
+            }
+            Situation::PurgedSegments => {
+                settings.snapshot_count = 20;
+                settings.tuning.catchup_entries = Some(5);
+                settings.tuning.segment_bytes = 4 * 1024;
             }
             Situation::OlderCopyVotes => {}
         }
@@ -147,6 +159,14 @@ impl Situation {
                 fault(Kind::Mute, Victim::Leader, 250, 1_500),
             ],
             Situation::CompactedDeletions => Vec::new(),
+            // A fault of the revoking leader makes the clients renew the lease.
+            Situation::RenewedWhileRevoked => {
+                vec![Fault {
+                    amount: 300,
+                    ..fault(Kind::SlowDisk, Victim::RevokingLeader, 0, 1_900)
+                }]
+            }
+            Situation::PurgedSegments => vec![fault(Kind::Crash, Victim::Follower(0), 0, 200)],
         }
     }
 }
