@@ -20,13 +20,15 @@ fn kept_snapshots(Options { retention, snapshot_interval, .. }: Options) -> Opti
     (!retention.is_zero()).then_some(kept)
 }
 
-/// The index of the oldest snapshot, if the files are as [`delete_before`] leaves them: no log is
-/// older, and as many snapshots exist as the retention keeps. Earlier snapshots have expired then,
-/// even if an end marker still lists them.
-pub(super) fn expired_before(catalog: &Catalog, options: Options) -> Option<u64> {
-    let oldest = catalog.snapshots.first()?.index;
-    let has_older_log = catalog.logs.iter().any(|log| log.to.index <= oldest);
-    (!has_older_log && catalog.snapshots.len() >= kept_snapshots(options)?).then_some(oldest)
+/// The index of the oldest snapshot, if the files are as [`delete_before`] leaves them: that
+/// snapshot is from before the retention, no log is older, and as many snapshots exist as the
+/// retention keeps. Earlier snapshots have expired then, even if an end marker still lists them.
+pub(super) fn expired_before(catalog: &Catalog, now: u64, options: Options) -> Option<u64> {
+    let oldest = catalog.snapshots.first()?;
+    let oldest_moment = now.checked_sub(options.retention.as_millis() as u64)?;
+    let has_older_log = catalog.logs.iter().any(|log| log.to.index <= oldest.index);
+    let has_enough = catalog.snapshots.len() >= kept_snapshots(options)?;
+    (oldest.unix_millis <= oldest_moment && !has_older_log && has_enough).then_some(oldest.index)
 }
 
 /// The place of the oldest snapshot that is needed; `None` if nothing before any has expired.

@@ -225,7 +225,9 @@ impl Upkeep {
 /// Checks that `position` can be restored, and only then deletes what is before the entry `oldest`.
 fn audit(writer: &Writer, history: History, position: Position, oldest: u64) -> Result<Audit> {
     let catalog = Catalog::read(&*writer.destination, history)?;
-    let expired_before = retention::expired_before(&catalog, writer.options);
+    let now = writer.source.trusted_time();
+    let expired_before =
+        now.and_then(|now| retention::expired_before(&catalog, now, writer.options));
     let has_expired = |problem: &Problem| {
         let file = problem.missing_file().zip(expired_before);
         file.is_some_and(|(path, index)| is_before(path, index))

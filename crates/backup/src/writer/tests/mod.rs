@@ -222,14 +222,21 @@ fn the_next_writer_still_lists_lost_snapshots() {
     struct Loss {
         before: usize,
         suffix: &'static str,
+        options: Options,
     }
-    for Loss { before, suffix } in
-        [Loss { before: 1, suffix: ".db" }, Loss { before: 3, suffix: "" }]
-    {
+    // With these, more snapshots remain than the retention keeps, but none has expired.
+    let day = Duration::from_secs(24 * 3_600);
+    let rare_snapshots = Options { retention: day, snapshot_interval: day, ..OPTIONS };
+    for Loss { before, suffix, options } in [
+        Loss { before: 1, suffix: ".db", options: SHORT_RETENTION },
+        Loss { before: 3, suffix: "", options: SHORT_RETENTION },
+        Loss { before: 2, suffix: "", options: rare_snapshots },
+    ] {
         let (mut cluster, link) = before_an_expiry();
         let whole = catalog(&cluster, &link);
         let index = whole.snapshots[before].index;
         link.files.lock().retain(|name, _| !(is_before(name, index) && name.ends_with(suffix)));
+        cluster.members[0].options = options;
         cluster.start(0);
         cluster.write_for(20);
         let problems = catalog(&cluster, &link).problems();
