@@ -56,7 +56,7 @@ pub(crate) struct Options {
     bug: Option<String>,
     /// Search for each deliberate bug, or for that of --bug, in --seeds runs [default: 500], and
     /// write the score into docs/internals/testing.md.
-    #[arg(long, conflicts_with = "seed")]
+    #[arg(long, conflicts_with_all = ["seed", "with", "only_losses", "nodes", "minutes"])]
     bugs: bool,
 }
 

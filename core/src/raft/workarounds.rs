@@ -82,9 +82,10 @@ impl<R: AsyncRuntime> Consensus<R> {
             let request = VoteRequest { vote, last_log_id, leadership_transfer_from };
             match self.raft.vote(request).await {
                 // A leader's message was ahead in openraft's queue, and has begun another lease.
-                Ok(answer) if answer.vote.leader_id.term < term => {
-                    let previous = leadership_transfer_from.replace(answer.vote);
-                    assert_ne!(previous, Some(answer.vote), "only a lease refuses a higher term");
+                Ok(VoteResponse { vote: own, .. })
+                    if own.leader_id.term < term && leadership_transfer_from != Some(own) =>
+                {
+                    leadership_transfer_from = Some(own);
                 }
                 Ok(_) | Err(_) => return,
             }
@@ -110,9 +111,10 @@ impl<R: AsyncRuntime> Consensus<R> {
 impl<R: AsyncRuntime> Peer<R> {
     /// The entries that this member probably lacks, in place of a new leader's first `message`.
     ///
-    /// openraft searches the whole log for the last common entry by halving it, with a round trip
-    /// and up to a megabyte for each step. The paper begins at the end, where the logs usually
-    /// agree. If the member accepts this message, the pipeline answers all steps itself.
+    /// If a member refuses the leader's first entry, openraft searches the whole log for the last
+    /// common one by halving it, with a round trip and up to a megabyte for each step. The paper
+    /// begins at the end, where the logs usually agree. If the member accepts this message, the
+    /// pipeline answers all steps itself.
     pub(super) fn tail_instead_of(&self, message: &Append) -> Option<Append> {
         let (context, vote, commit) = (&self.context, message.vote, message.commit);
         let before_last = context.log.last_log_id()?.index.checked_sub(1)?;

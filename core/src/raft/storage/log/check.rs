@@ -182,11 +182,9 @@ fn log_lacks(disk: &dyn Disk, end: u64, known: u64) -> Fatal {
 }
 
 fn log_is_disordered(disk: &dyn Disk, entry: u64) -> Fatal {
-    Fatal::Incomplete(format!(
-        "entry {entry} of the log in {} has an impossible term. Put a copy of the log back, or \
-         remove the member from the cluster, delete its data and add it again",
-        log_folder(disk)
-    ))
+    let cause = format!("entry {entry} of the log in {} has an impossible term", log_folder(disk));
+    let advice = format!("Put its newest intact copy back. {OTHERWISE}");
+    Fatal::Lost(Damage::Log, Explanation::new(cause, advice))
 }
 
 pub(super) fn log_is_foreign(disk: &dyn Disk) -> Fatal {
