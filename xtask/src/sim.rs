@@ -25,7 +25,8 @@ pub(crate) struct Options {
     /// The first seed [default: a new one].
     #[arg(long)]
     seed: Option<u64>,
-    /// The number of seeds to run, without those that --with skips. [default: 1 with --seed, else 100]
+    /// The number of seeds to run, without those that --with skips.
+    /// [default: 1 with --seed, else 100]
     #[arg(long)]
     seeds: Option<u64>,
     /// The length of each run in virtual minutes. [default: 1]

@@ -86,7 +86,7 @@ fn check_one(lease: &Lease, conditions: &Conditions<'_>) -> Option<Violation> {
         false => lease.touched.max(conditions.calm) + conditions.extension,
     };
     let lifetime = ttl + EXPIRY_SLACK + EXPIRY_ROUND_TRIPS * conditions.round_trip;
-    // The successor extends a lease that it has not renewed itself, unless that was overdue already.
+    // The successor extends a lease that it has not renewed itself, unless that was overdue.
     let extended =
         conditions.hand_over.filter(|at| (lease.renewed..=since + lifetime).contains(at));
     let last = extended.map_or(since, |at| since.max(at + conditions.extension)) + lifetime;

@@ -101,7 +101,7 @@ fn a_voter_stays_if_it_starts_before_its_addition_is_confirmed() {
 }
 
 /// The leader's log has hung for two election timeouts when the fault ends, and its write is still
-/// under way. So it hands over in a healthy cluster (rule 10), and its successor extends all leases.
+/// under way. So it hands over in a healthy cluster (rule 10). Its successor extends all leases.
 #[test]
 fn a_hand_over_just_after_the_faults_may_extend_leases() {
     let mut settings = settings(3, 1);

@@ -142,7 +142,7 @@ struct Search {
 }
 
 impl Search {
-    /// Tries the seed that found the bug last time, and then the seeds from 1 on. Prints the result.
+    /// Tries the seed that found the bug last time, and then the seeds from 1 on.
     fn score(&self, name: &str, bug: &Bug) -> Result<Score> {
         if let Some(why) = &bug.harmless {
             println!("{name}: harmless: {why}");

@@ -207,14 +207,12 @@ mod long {
     use super::*;
 
     #[test]
-    #[ignore = "needs --long"]
     fn homework_that_was_solved_slowly_is_still_checked() {
         expect_checked(&SLOW);
     }
 
     /// Tests the code that makes the stored data of the next release.
     #[test]
-    #[ignore = "needs --long"]
     fn the_course_of_this_version_is_stored() {
         let folder = env::var_os("CORACLE_KEEP_DATA").map(PathBuf::from);
         let store = |name: &str, json: serde_json::Value| {
