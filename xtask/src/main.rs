@@ -27,6 +27,7 @@ mod demo;
 mod dist;
 mod edge;
 mod exercises;
+mod fonts;
 mod fuzz;
 mod health;
 mod install;

@@ -487,7 +487,7 @@ fn npm_install(folder: &Path, packages: &[&str]) -> Result<()> {
 }
 
 /// Installs an npm package (`name@version`) into `.cache/node`; returns its `node_modules`.
-fn node_package(package: &str) -> Result<PathBuf> {
+pub(crate) fn node_package(package: &str) -> Result<PathBuf> {
     let folder = paths::cache().join("node");
     let modules = folder.join("node_modules");
     let (name, _) =

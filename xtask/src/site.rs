@@ -81,6 +81,7 @@ fn media_type(path: &Path) -> &'static str {
         "json" => "application/json",
         "webmanifest" => "application/manifest+json",
         "svg" => "image/svg+xml",
+        "woff2" => "font/woff2",
         "png" => "image/png",
         "ico" => "image/x-icon",
         "txt" | "md" => "text/plain; charset=utf-8",

@@ -15,7 +15,7 @@ use crate::browser::Visit;
 use crate::build::bindgen;
 use crate::run::run;
 use crate::wasm::Build;
-use crate::{exercises, lessons, offline, paths, setup, site, wasm};
+use crate::{exercises, fonts, lessons, offline, paths, setup, site, wasm};
 
 /// A WebAssembly program of the site.
 struct Program {
@@ -116,7 +116,7 @@ pub(crate) fn build(build: Build) -> Result<PathBuf> {
     let compiled = compile(build, &PACKAGES)?;
     publish(
         &[
-            laboratory_files(build, &compiled)?,
+            laboratory_files(build, &compiled, fonts::files()?)?,
             console_files(build, &compiled)?,
             exercise_files(build, &compiled)?,
         ]
@@ -129,7 +129,7 @@ pub(crate) fn build_laboratory(build: Build) -> Result<PathBuf> {
     let compiled = compile(build, &[LABORATORY.package, lessons::PACKAGE])?;
     // Another demo may be serving its console from this folder, so no file is removed.
     let dist = paths::root().join("www").join(DIST);
-    copy(&laboratory_files(build, &compiled)?, &dist)?;
+    copy(&laboratory_files(build, &compiled, fonts::files_if_available())?, &dist)?;
     Ok(dist)
 }
 
@@ -159,10 +159,15 @@ fn compile(build: Build, programs: &[&str]) -> Result<PathBuf> {
 }
 
 /// The files that browsers store for visits without a network, each with its path in the site.
-fn laboratory_files(build: Build, compiled: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
+fn laboratory_files(
+    build: Build,
+    compiled: &Path,
+    fonts: Vec<(PathBuf, PathBuf)>,
+) -> Result<Vec<(PathBuf, PathBuf)>> {
     let work = work_folder(build)?;
     let mut files = static_files()?;
     files.retain(|(_, place)| !is_for_console(place) && !place.starts_with(exercises::FOLDER));
+    files.extend(fonts);
     files.extend(LABORATORY.files(build, compiled)?);
     files.extend(lessons::files(compiled, &work)?);
     files.push(exercises::loader(&files, &work)?);

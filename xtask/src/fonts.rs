@@ -1,0 +1,52 @@
+//! The page's typefaces: their Latin subsets and their licences, from Fontsource's npm packages.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+
+use crate::{paths, setup};
+
+struct Font {
+    package: &'static str,
+    version: &'static str,
+    /// The path of the subset in the package.
+    file: &'static str,
+    /// Its name in the site, which `www/styles/base.css` uses.
+    name: &'static str,
+}
+
+const FONTS: [Font; 2] = [
+    Font {
+        package: "@fontsource-variable/inter",
+        version: "6.0.1",
+        file: "files/inter-latin-opsz-normal.woff2",
+        name: "inter",
+    },
+    Font {
+        package: "@fontsource/jetbrains-mono",
+        version: "5.3.1",
+        file: "files/jetbrains-mono-latin-500-normal.woff2",
+        name: "jetbrains-mono",
+    },
+];
+
+/// Installs the packages. Returns the fonts and their licences, each with its path in the site.
+pub(crate) fn files() -> Result<Vec<(PathBuf, PathBuf)>> {
+    let mut files = Vec::new();
+    for Font { package, version, file, name } in FONTS {
+        let folder = setup::node_package(&format!("{package}@{version}"))?.join(package);
+        files.push((folder.join(file), format!("fonts/{name}.woff2").into()));
+        files.push((folder.join("LICENSE"), format!("fonts/{name}-license.txt").into()));
+    }
+    Ok(files)
+}
+
+/// The same for the demo's first page, which must also start without npm. Browsers then use the
+/// system's fonts.
+pub(crate) fn files_if_available() -> Vec<(PathBuf, PathBuf)> {
+    let files = paths::program("npm").and_then(|_| files().ok());
+    files.unwrap_or_else(|| {
+        println!("    npm cannot install the page's fonts, so the page uses those of the system");
+        Vec::new()
+    })
+}
