@@ -15,10 +15,10 @@ export const [NAMES, LETTER, ROW] = [62, 6.4, 15];
 /** The distance at which the state of a line is written again. */
 const REPEAT = 400;
 const FIRST_CLIENT = 11;
-/** @type {Record<string, string>} */
+/** The variable of base.css for each kind of message. @type {Record<string, string>} */
 const COLORS = {
-  append: "append", heartbeat: "append", vote: "vote", pre_vote: "vote", snapshot: "snapshot",
-  transfer_leader: "transfer", propose: "forward", read_index: "forward", client: "heartbeat",
+  append: "accent", heartbeat: "accent", vote: "watch", pre_vote: "watch", snapshot: "lease",
+  transfer_leader: "watch", propose: "body", read_index: "body",
 };
 
 /** @type {(parent: Element | null, name: string, values?: object, text?: string) => SVGElement} */
@@ -225,7 +225,7 @@ export class Drawing {
       if (width <= 0 || state === "removed") continue;
       const isOff = ["down", "stopped", "paused", "starting"].includes(state);
       const isFirst = /^(leader|holding|leading)/.test(state);
-      const tint = this.color(isOff ? "soft" : isClient(id) ? "lease" : `term-${Number(term) % 7}`);
+      const tint = this.color(isOff ? "soft" : isClient(id) ? "lease" : `term-${Number(term) % 4}`);
       const isBroken = Boolean(cut) || /down|paused|cut off/.test(state);
       const stroke = isBroken ? this.color("bad") : tint;
       const border = { stroke, "stroke-dasharray": isOff ? "2 3" : "none" };
@@ -248,7 +248,7 @@ export class Drawing {
     const beats = this.run.heartbeats.filter(([time, of]) => of === id && this.overlaps(time, time));
     const places = new Set(beats.map(([time]) => Math.round(this.x(time) / 3) * 3));
     const d = [...places].map((x) => `M${x} ${y + 7}v4`).join("");
-    add(this.layer, "path", { d, stroke: this.color("message-heartbeat") });
+    add(this.layer, "path", { d, stroke: this.color("edge") });
   }
 
   drawFaults() {
@@ -314,7 +314,7 @@ export class Drawing {
     const content = fields.map((field) => field.join(" ")).join(", ");
     const about = `${way}: ${content}. ${text ?? ""}${lost ? " The message is lost." : ""}`;
     const item = this.item(`message-${id}`, (sent_ms + Math.min(last, this.view.to)) / 2, about);
-    const color = `message-${COLORS[kind] ?? "other"}`;
+    const color = COLORS[kind] ?? "edge";
     const line = { x1, y1, x2, y2, stroke: this.color(color) };
     add(item, "line", { ...line, "stroke-dasharray": answer ? "4 2" : "none" });
     add(item, "line", { ...line, "stroke-width": 9, "stroke-opacity": 0 });

@@ -2,7 +2,7 @@
 // of the address. The program replaces all of it (web/src/app.rs).
 
 /** @typedef {{ plain?: string, element?: [string, Piece[]], link?: [string, Piece[]] }} Piece */
-/** @typedef {{ id: string, title: string, text: Piece[], task: { setup: string, stop: unknown } }} Step */
+/** @typedef {{ id: string, title: string, text: Piece[], task: { setup: string, symbols?: string[] } }} Step */
 
 /** The name of the story, which has a layout of its own. */
 const STORY = "raft";
@@ -50,41 +50,57 @@ const at = (x, y, content) => `<g transform="translate(${x} ${y})">${content}</g
 /** @type {(number: number, radius: number) => string} */
 const node = (number, radius) =>
   `<circle class="first-node" r="${radius}" />
-  <text class="node-number" y="${radius / 20}" font-size="${radius * 0.62}">${number}</text>`;
+  <text class="node-number" font-size="${Math.max(13, radius * 0.71)}">${number}</text>`;
 
 /**
- * The first moment of the story, at the places that web/src/state/geometry.rs chooses.
+ * The first moment of the story, at the places that web/src/state/arrangement.rs chooses.
  * @type {(width: number, height: number) => string}
  */
 function firstStop(width, height) {
-  const x = (width - 94) / 2;
-  const y = (height - 10) / 2;
-  const you = `<g class="client"><rect x="-28" y="-13" width="56" height="26" rx="6" />
-    <text class="client-name" y="5">you</text></g>`;
-  const log = `<g class="log-tail"><g class="entry is-empty"><rect width="92" height="18" rx="4" />
-    <text x="8" y="13">empty log</text></g></g>`;
-  const client = x >= 330 ? at(x - 260, y, you) : at(x, 64, you);
-  return client + at(x, y, node(1, 30)) + at(x + 42, y - 31.5, log);
+  const radius = Math.min(38, Math.max(14, Math.min(width, height) / 6));
+  const x = width / 2 + (width >= 330 ? 85 : 0);
+  const you = `<g class="client"><rect x="-28" y="-17" width="56" height="34" rx="9" />
+    <text class="client-name">you</text></g>`;
+  return at(Math.max(101, x - 170), height / 2, you) + at(x, height / 2, node(1, radius));
 }
 
-/** @type {(width: number, height: number, count: number) => string} */
+/**
+ * Nodes on a circle, with the room for labels that web/src/state/arrangement.rs leaves around three.
+ * @type {(width: number, height: number, count: number) => string}
+ */
 function ring(width, height, count) {
-  const reach = count === 1 ? 0 : Math.min(width, height) / 3;
-  const radius = Math.min(30, Math.min(width, height) / 9);
+  const lowest = count % 2 ? Math.cos(Math.PI / count) : 1;
+  const reachFor = (/** @type {number} */ radius) =>
+    Math.min((height - 2 * (radius + 50)) / (1 + lowest), width / 2 - radius - 20, 4.62 * radius);
+  const radius = [38, 32, 27, 24, 20].find((it) => reachFor(it) >= 3.47 * it) ?? 17;
+  const reach = count === 1 ? 0 : Math.max(reachFor(radius), Math.min(width, height) / 3);
+  const middle = (height + reach * (1 - lowest)) / 2;
   const place = (/** @type {number} */ index) => {
     const angle = (2 * Math.PI * index) / count;
-    const x = width / 2 + reach * Math.sin(angle);
-    return at(x, height / 2 - reach * Math.cos(angle), node(index + 1, radius));
+    return at(width / 2 + reach * Math.sin(angle), middle - reach * Math.cos(angle), node(index + 1, radius));
   };
   return Array.from({ length: count }, (_, index) => place(index)).join("");
+}
+
+/** Shows the table of logs with this number of empty rows, or none. @type {(count: number) => void} */
+function showLogs(count) {
+  const row = (/** @type {number} */ index) =>
+    `<tr><th><span><span class="log-node">${index + 1}</span></span></th></tr>`;
+  find(".cluster").classList.toggle("has-logs", count > 0);
+  find(".log-table").style.setProperty("--nodes", String(count));
+  find(".logs tbody").innerHTML = Array.from({ length: count }, (_, index) => row(index)).join("");
 }
 
 /** @type {(width: number, height: number) => string} */
 let picture = (width, height) => ring(width, height, 3);
 
 function draw() {
+  if (!page.isConnected) return;
+  const rem = Number.parseFloat(getComputedStyle(document.documentElement).fontSize);
+  // The limit is that of web/src/components/log_table/columns.rs.
+  find(".log-table").classList.toggle("is-narrow", find(".log-area").clientWidth < 24 * rem);
   const { width, height } = find(".stage-area").getBoundingClientRect();
-  const zoom = Math.max(1, Math.min(width / 340, height / 310));
+  const zoom = Math.max(1, rem / 16, Math.min(width / 520, height / 400));
   find(".skeleton").setAttribute("viewBox", `0 0 ${width / zoom} ${height / zoom}`);
   find(".skeleton").innerHTML = picture(width / zoom, height / zoom);
 }
@@ -98,7 +114,7 @@ async function showStep(name, id) {
   if (location.hash !== address) return;
   const index = Math.max(0, steps.findIndex((step) => step.id === id));
   const heading = Object.assign(document.createElement("h2"), { textContent: steps[index].title });
-  find(name === STORY ? ".story-text" : ".lesson-text").replaceChildren(heading, ...formatted(steps[index].text));
+  find(name === STORY ? ".story-text" : ".lesson-pane").replaceChildren(heading, ...formatted(steps[index].text));
   for (const button of page.querySelectorAll(/** @type {"button"} */ (".story button"))) {
     const other = steps[index + Number(button.value)];
     button.disabled = !other;
@@ -107,6 +123,9 @@ async function showStep(name, id) {
   // A stop continues with the nodes of the one before, unless it has settings of its own.
   const settings = steps.slice(0, index + 1).map(({ task }) => JSON.parse(task.setup));
   const { nodes = 3 } = name === STORY ? settings.findLast((it) => it.election_ms) : settings[index];
+  // A step has the symbols of the one before, unless it names its own.
+  const symbols = steps.slice(0, index + 1).findLast(({ task }) => task.symbols)?.task.symbols;
+  showLogs(name === STORY && symbols?.includes("logs") ? nodes : 0);
   const isFirstStop = name === STORY && index === 0;
   picture = isFirstStop ? firstStop : (width, height) => ring(width, height, nodes);
   // Elsewhere, only the number of the nodes is known, and not their state.
@@ -127,6 +146,7 @@ function show() {
   if (!page.isConnected) return;
   const asked = new URLSearchParams(location.hash.slice(1));
   page.className = `page is-focused ${layout(asked)}`;
+  showLogs(page.matches(".has-tour") ? 3 : 0);
   if (!/^[a-z-]+$/.test(asked.get("lesson") ?? "")) return;
   picture = () => "";
   // The program explains why a lesson cannot be loaded.

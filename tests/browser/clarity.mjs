@@ -67,6 +67,7 @@ function unclear() {
 
 /// The problems of the page. If CORACLE_SCREENSHOTS names a folder, saves a screenshot there.
 export async function clarity(page, name) {
+  await page.evaluate(() => document.fonts.ready);
   const folder = process.env.CORACLE_SCREENSHOTS;
   if (folder) {
     await mkdir(folder, { recursive: true });

@@ -49,11 +49,11 @@ test("in the console, a click kills the leader's process, and another one leads"
   await click(page, "action-crash");
   await until("the process is gone", () => !exists(id));
   await page.locator(`${LEADER}:not([data-node="${first}"])`).first().waitFor();
-  await shows(page, "situation", "It reaches 2 of 3 voting nodes, a majority: writes work.");
+  await shows(page, "situation", /^Writes work.*reaches 2 of 3 nodes, a majority\./);
   await shows(page, "warning-down", "was killed");
   await isAccessible(page);
   await click(page, "heal");
-  await shows(page, "situation", "It reaches all 3 voting nodes: writes work.");
+  await shows(page, "situation", /^Writes work\. .*reaches all 3 nodes\./);
   assert.deepEqual([page.workers(), await page.evaluate(() => "coracle" in window)], [[], false]);
 });
 

@@ -99,7 +99,7 @@ test("the manual's exercise loads its files on demand, and runs only after a cli
   await verdict(page, "untested");
   await until("the worker ends", () => workers().length === 0);
 
-  await page.getByRole("link", { name: "All lessons" }).click();
+  await page.getByRole("link", { name: "Course", exact: true }).click();
   const other = Buffer.from(String(buffer).replace("title: Own", "title: Other"));
   await id(page, "lesson-file").setInputFiles({ name: "other.md", mimeType: "text/plain", buffer: other });
   assert.match(await editor(page).innerText(), /source\.value/);

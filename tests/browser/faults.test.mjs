@@ -139,7 +139,7 @@ test("a client in the picture by its buttons, and its name is text", async (t) =
   await holds(0);
   await click("Continue");
   await holds(1);
-  await click("Isolate");
+  await click("Cut off");
   await holds(0);
   await click("Mend its links");
   await holds(1);

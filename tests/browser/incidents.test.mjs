@@ -22,7 +22,7 @@ test("an incident hides its cause, is solved by typing, and then shows the cause
   await prepared(page, "sixth");
   assert.equal(await id(page, "variant").innerText(), "Variant 7");
   await comes(id(page, "application").getByText("gets errors"));
-  const telling = "[data-testid=all-tools], [data-testid=situation], [data-testid=heal], .node-body";
+  const telling = "[data-testid=all-tools], [data-testid=situation], [data-testid=heal], .node-body, .log-table";
   assert.equal(await page.locator(telling).count(), 0);
   await page.keyboard.press("h");
   assert.equal((await lab(page).state()).links.length, 1, "a key has repaired the link");

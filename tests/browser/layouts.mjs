@@ -26,6 +26,7 @@ export async function arrange(page, { width, height, isTouch, attribute, isProje
     return document.documentElement.hasAttribute("data-projector");
   }, attribute);
   if (wasProjected !== Boolean(isProjected)) await page.keyboard.press("x");
+  await page.evaluate(() => document.fonts.ready);
   await settled(page);
 }
 
@@ -137,19 +138,25 @@ async function problems(page, step, layout, names) {
     // Elsewhere, the text of a step scrolls together with its buttons.
     ...(layout === "laptop" && hasButtons && !isDone ? [[".run-button"]] : []),
     ...(hasCluster ? [] : [[".picture, space-time"]]),
-    ...(hasCluster && step.symbols.includes("logs") ? [[".log-tail, .log-grid table"]] : []),
+    ...(hasCluster && step.symbols.includes("logs") ? [[".logs"]] : []),
     // At the end of a step, the logs have gone on, and show only their latest keys.
     ...(isDone && hasCluster
       ? []
       : names.things.map((it) => [".pictures", it])),
   ];
   const sizes = await page.evaluate(() => {
-    const { width, height } = document.querySelector(".pictures").getBoundingClientRect();
+    const box = (selector) => document.querySelector(selector).getBoundingClientRect();
+    const [picture, terminal, text] = [".stage", ".panel-terminal", ".lesson-pane"].map(box);
+    const share = (picture.width * (picture.height + terminal.height)) / (innerWidth * innerHeight);
+    // A phone gives half of its height to the text, or a third above a terminal.
+    const isUpright = innerHeight > innerWidth;
+    const textHeight = innerHeight / (terminal.height ? 3 : 2);
+    const hasAnswer = document.querySelector(".advice, .time-waits");
     const scrolls = (it) =>
       it && (it.scrollHeight > it.clientHeight + 1 || it.scrollWidth > it.clientWidth + 1);
     return [
-      width * height < (innerWidth * innerHeight) / 2 &&
-        `the picture has only ${width} × ${height}`,
+      share < (isUpright ? 1 / 3 : 0.48) && `the picture has only ${picture.width} × ${picture.height}`,
+      isUpright && !hasAnswer && text.height < textHeight - 1 && `the text has only ${text.height} px`,
       scrolls(document.documentElement) && "the page scrolls",
       scrolls(document.querySelector(".ideas")) && "the picture scrolls",
     ].filter(Boolean);

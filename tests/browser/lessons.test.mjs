@@ -120,7 +120,7 @@ test("a lesson file without `show` gets pictures, and can be left in each way", 
   const source = await readFile("www/lessons/en/07-watches.md", "utf8");
   const buffer = Buffer.from(source.replaceAll(/^#\| (show|symbols): .*\n/gm, ""));
   const ways = [
-    () => page.getByRole("link", { name: "All lessons" }).click(),
+    () => page.getByRole("link", { name: "Course", exact: true }).click(),
     () => page.goBack(),
     async () => {
       for (const step of ["resume", "compacted", "failover", "progress", "filters"]) {
@@ -136,7 +136,7 @@ test("a lesson file without `show` gets pictures, and can be left in each way", 
     await id(page, "lesson-file").setInputFiles(file);
     await state(page, "ready").waitFor();
     await sees(id(page, "picture-watchers"));
-    await sees(id(page, "tail-1"));
+    await sees(id(page, "grid-1"));
     await leave();
     await id(page, "lesson-link").first().waitFor();
   }
@@ -163,7 +163,7 @@ test("a lesson leaves the saved data to the laboratory", async (t) => {
   const other = await open(context, "#laboratory");
   await other.locator("[data-testid=storage][data-kind=browser]").waitFor();
   await other.close();
-  await page.getByRole("link", { name: "All lessons" }).click();
+  await page.getByRole("link", { name: "Course", exact: true }).click();
   await page.getByRole("link", { name: "Experiment" }).click();
   await page.locator("[data-testid=storage][data-kind=browser]").waitFor();
   assert.equal(await id(page, "lesson").count(), 0);

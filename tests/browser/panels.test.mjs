@@ -14,20 +14,19 @@ const entry = (page, node, text, fate = "") =>
 
 test("the logs of all nodes show what stays, and what will be overwritten", async (t) => {
   const { page, first, rest } = await visitor(t, { viewport });
-  await id(page, "tab-logs").click();
   await succeeds(page, "put /stays 1");
   for (const node of [first, ...rest]) {
-    await comes(entry(page, node, "put /stays", ".is-applied"));
+    await comes(entry(page, node, "/stays=1", ".is-applied"));
   }
 
   // A leader without a majority appends an entry that will not be committed.
   const coracle = lab(page);
   await coracle.act({ isolate: first });
   await coracle.exec("put /goes 1 --command-timeout=200ms", { node: first });
-  await comes(entry(page, first, "put /goes", ".is-waiting"));
+  await comes(entry(page, first, "/goes=1", ".is-waiting"));
   await coracle.until({ state: { nodes: [{ id: { not: first }, role: "leader" }] } });
   await coracle.exec("put /instead 1", { node: rest[0] });
-  const lost = entry(page, first, "put /goes", ".is-overwritten");
+  const lost = entry(page, first, "/goes=1", ".is-overwritten");
   await comes(lost);
   await lost.hover();
   const about = id(page, "log-about");
@@ -46,7 +45,7 @@ test("the logs of all nodes show what stays, and what will be overwritten", asyn
 
   await coracle.act({ heal: true });
   await advance(page, 5_000);
-  await comes(entry(page, first, "put /instead"));
+  await comes(entry(page, first, "/instead=1"));
   await sees(lost, "detached");
 });
 
@@ -59,7 +58,6 @@ test("a snapshot stands for the entries that it replaced, and a finger explains 
   await coracle.until({ state: { nodes: [{ role: "leader" }] } });
   for (let put = 0; put < 45; put += 1) await coracle.exec(`put /a ${put}`);
   await advance(page, 1_000);
-  await id(page, "tab-logs").tap();
   await page.locator(".is-snapshot button").first().tap();
   await comes(id(page, "log-about").getByText(/keeps a snapshot instead/));
   assert.equal(await overflow(page), 0);
@@ -212,7 +210,6 @@ test("a link shows the moment in another browser, and the Back button returns to
 test("the timeline leads back to an event, and the run goes on differently from there", async (t) => {
   const { page, first } = await visitor(t, { viewport });
   await succeeds(page, "put /a 1");
-  await id(page, "tab-logs").click();
   const range = id(page, "timeline-range");
   const beforeCrash = Number(await range.getAttribute("max"));
   await advance(page, 100);

@@ -150,13 +150,13 @@ test("the diagram marks the cut node and the wrong read, and no label covers an 
   await id(page, "diagram-verdict").getByText("outside this stretch").waitFor();
 });
 
-test("the grid shows terms, and what the leader knows of a node that is down", async (t) => {
+test("the table of logs shows terms, and what the leader knows of a node that is down", async (t) => {
   const page = await open(await browser(t), "#course");
   await begin(page, "raft-logs", "missing-entries");
   const { last, entries } = await lab(page).log({ node: 1 });
   const variables = await id(page, "grid-1").locator(".variable").allInnerTexts();
   assert.deepEqual(variables.slice(1), [String(Number(last) + 1), last]);
-  await sees(id(page, "grid-1").getByText(`term ${entries.at(-1).term}`).first());
+  await sees(id(page, "grid-1").getByText(`t${entries.at(-1).term}`, { exact: true }).first());
   assert.doesNotMatch(await id(page, "pictures").innerText(), /member add|start-up/);
 });
 

@@ -32,9 +32,10 @@ for (const name of ["laptop", "phone"]) {
     await page.getByRole("button", { name: "Next" }).click();
     await page.getByText("One copy is not enough").waitFor();
     await page.keyboard.press("PageUp");
-    await page.getByText("empty log").waitFor();
+    await page.locator(".client-name").waitFor();
+    await page.evaluate(() => document.fonts.ready);
     assert.deepEqual(await hidden(page, [["progress"]]), []);
-    const parts = [".node-number", ".client-name", ".entry rect", ".story-text", ".story .primary"];
+    const parts = [".node-number", ".client-name", ".log-node", ".story-text", ".story .primary"];
     const places = () => Promise.all(parts.map((part) => page.locator(part).boundingBox()));
     const before = await places();
     const text = await page.locator(".story-text").innerText();
@@ -44,12 +45,13 @@ for (const name of ["laptop", "phone"]) {
       assert.ok(distance < 4, `${parts[index]} has moved by ${distance} px`);
     }
     assert.equal(await page.locator(".story-text").innerText(), text);
-    assert.equal(await drawn(page), "you put x=1 OK x=11");
+    assert.equal(await drawn(page), "you put x=1 OK 1");
+    assert.deepEqual(await page.locator(".entry-label").allInnerTexts(), ["x=1"]);
     assert.equal(await page.locator(".node-crown, .node-track").count(), 0);
   });
 }
 
-test("the front page begins with its own words, shows the course, and has no terminal", async (t) => {
+test("the front page begins with its own words, leads to the course, and has no terminal", async (t) => {
   const page = await newTab(await browser(t));
   const arrive = await beforeProgram(page, "");
   const words = () => page.locator(".tour :is(h2, .tour-about)").allInnerTexts();
@@ -59,7 +61,7 @@ test("the front page begins with its own words, shows the course, and has no ter
   for (const size of [{ width: 1280, height: 720 }, LAYOUTS.phone]) {
     await page.setViewportSize(size);
     await sees(id(page, "terminal-input"), "hidden");
-    assert.deepEqual(await hidden(page, [[".tour + h2"]]), []);
+    assert.deepEqual(await hidden(page, [[".entrances a"]]), []);
   }
 });
 
@@ -72,7 +74,8 @@ test("stops and moments need no nodes, and a crash waits until they have caught 
     assert.equal(await page.locator(".node-crown").count(), 2);
     await id(page, "stops").selectOption({ index: 3 });
     await page.locator(".tag").getByText("vote for me?").first().waitFor();
-    assert.doesNotMatch(await drawn(page), /term|log|you/);
+    assert.doesNotMatch(await drawn(page), /term|t\d|you/);
+    assert.equal(await id(page, "picture-logs").count(), 0);
     await id(page, "scrubber").fill("20");
     await node(page, 1).and(page.locator("[data-role=follower]")).waitFor();
     for (const number of [2, 3]) {
@@ -93,7 +96,7 @@ test("stops and moments need no nodes, and a crash waits until they have caught 
 test("the nodes take over from the recording without a change of the picture", async (t) => {
   const page = await open(await browser(t), "#lesson=raft&step=commit");
   await is(page, "commit");
-  const logsAndNodes = () => page.locator(".log-tail, .node").allTextContents();
+  const logsAndNodes = () => page.locator(".logs tr, .node").allTextContents();
   const recorded = await logsAndNodes();
   assert.equal((await lab(page).keys()).keys[0].value, "1");
   await lab(page).run(0);
@@ -129,7 +132,7 @@ test("a teacher's story says that it waits, and loses no click meanwhile", async
   await withoutEngine(page, async () => {
     await id(page, "next").click();
     await is(page, "one-crash", "preparing");
-    assert.match(await id(page, "tail-1").textContent(), /x=1/);
+    assert.match(await id(page, "grid-1").textContent(), /x=1/);
     await id(page, "stops").selectOption({ index: 5 });
     await is(page, "leader", "preparing");
     await page.getByText("Preparing this stop").waitFor();
@@ -146,11 +149,12 @@ test("a challenge is played on its nodes, and Undo shows the earlier turn at onc
     await node(page, number).locator(".node-body").click();
     await id(page, `pick-${move}-${number}`).click();
   };
+  const withLogs = async () => (await drawn(page)) + (await page.locator(".logs").textContent());
   const turn = async (move, number) => {
     await pick(move, number);
     await is(page, "elect-three");
     await settled(page);
-    return drawn(page);
+    return withLogs();
   };
   await is(page, "elect-three");
   const before = await turn("crash", 1);
@@ -158,7 +162,7 @@ test("a challenge is played on its nodes, and Undo shows the earlier turn at onc
   await withoutEngine(page, async () => {
     await id(page, "undo").click();
     await is(page, "elect-three", "preparing");
-    assert.equal(await drawn(page), before);
+    assert.equal(await withLogs(), before);
     await pick("crash", 2);
     await pick("restart", 1);
     await id(page, "score").getByText("Waiting: 2 moves").waitFor();
@@ -168,9 +172,10 @@ test("a challenge is played on its nodes, and Undo shows the earlier turn at onc
 
 test("the laboratory opens without its tools, and remembers that they were opened", async (t) => {
   const page = await open(await browser(t, { isNewcomer: true }), "#laboratory");
-  const controls = await page.locator("main :is(button, input, textarea, select):visible").all();
+  const controls = await page.locator(":is(main, .dock) :is(button, input, textarea, select):visible").all();
   const names = await Promise.all(controls.map((it) => it.getAttribute("data-testid")));
-  assert.deepEqual(names, ["pause", "speed-0.25", "speed-1", "speed-4"]);
+  assert.deepEqual(names, ["terminal-input", "terminal-node", "dock-key", "dock-value", "write", "read", "dock-node",
+    "split", "heal", "pause", "step-message", "speed-0.25", "speed-1", "speed-4"]);
   await sees(id(page, "clock"));
   await id(page, "all-tools").click();
   await page.reload();

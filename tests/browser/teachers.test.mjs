@@ -40,7 +40,7 @@ test("only a step that is solved alone counts, and a teacher can replay it", asy
   await solveAlone(page, step);
   await page.waitForFunction(() => localStorage.getItem("coracle-solutions"));
   assert.equal(await stored(page), `keys/${step.id}`);
-  await page.getByRole("link", { name: "All lessons" }).click();
+  await page.getByRole("link", { name: "Course", exact: true }).click();
   const [download] = await Promise.all([
     page.waitForEvent("download"), id(page, "export-progress").click(),
   ]);

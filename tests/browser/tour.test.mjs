@@ -40,7 +40,7 @@ for (const name of ["laptop", "phone"]) {
     await reached(page, 1);
     // The members write their names to the log. The labels of these messages fade in real time.
     for (let ticks = 0; ticks < 5; ticks += 1) await tick(page);
-    await comes(page.locator(".entry.is-uncommitted, .entry.is-missing"), "detached");
+    await comes(page.locator(".entry.is-uncommitted"), "detached");
     await page.waitForFunction(() => !document.querySelector(".tag"));
     await collect(page);
     // Without a click, the tour writes by itself.
@@ -118,7 +118,7 @@ test("no page scrolls beyond its content", async (t) => {
   const context = await browser(t, { viewport: LAYOUTS.laptop });
   for (const path of ["", "#course", "#lesson=keys&step=first-key", "#laboratory"]) {
     const page = await open(context, path);
-    if (!path || path === "#course") await id(page, "lesson-file").waitFor({ state: "attached" });
+    if (path === "#course") await id(page, "lesson-file").waitFor({ state: "attached" });
     await settled(page);
     const excess = () => document.documentElement.scrollHeight - document.body.scrollHeight;
     assert.equal(await page.evaluate(excess), 0, path);

@@ -3,9 +3,11 @@
 use yew::prelude::*;
 
 use crate::classroom::Classroom;
+use crate::classroom::state::View;
 use crate::components::banners::Banners;
 use crate::components::client_panel::ClientPanel;
 use crate::components::consent::Consent;
+use crate::components::dock::Dock;
 use crate::components::experiment::Experiment;
 use crate::components::explained::Explanation;
 use crate::components::faults::Faults;
@@ -13,7 +15,6 @@ use crate::components::feed::FeedPanel;
 use crate::components::header::Header;
 use crate::components::help::Help;
 use crate::components::inspector::Inspector;
-use crate::components::logs::Logs;
 use crate::components::popover::Popover;
 use crate::components::replaying::Replaying;
 use crate::components::stage::Stage;
@@ -82,13 +83,14 @@ fn Page() -> Html {
     let attempt = use_slice((), |state, ()| state.classroom.attempt);
     // The actions in the picture can wait for the nodes of a story, but the other tools cannot.
     let is_behind = use_slice((), |state, ()| state.playback().is_some());
+    let is_laboratory = use_slice((), |state, ()| state.classroom.view == View::Closed);
     let panel = |of: Tab, content: Html| {
         let mut class = classes!("panel", format!("panel-{}", of.id()));
         class.extend((tab == of).then_some("is-tab"));
         class.extend((side == of).then_some("is-side"));
         let id = format!("panel-{}", of.id());
         // After the engine has ended, events can still be read and filtered.
-        let content = if matches!(of, Tab::Feed | Tab::Logs | Tab::Keys) {
+        let content = if matches!(of, Tab::Feed | Tab::Keys) {
             content
         } else {
             controls(is_over || is_behind && of != Tab::Inspect, content)
@@ -105,7 +107,6 @@ fn Page() -> Html {
     if !is_focused {
         panels.push(panel(Tab::Client, html! { <ClientPanel /> }));
         panels.push(panel(Tab::Faults, html! { <Faults /> }));
-        panels.push(panel(Tab::Logs, html! { <Logs /> }));
         panels.push(panel(Tab::Keys, html! { <Stores /> }));
     }
     panels.push(panel(Tab::Terminal, html! { <Terminal /> }));
@@ -132,6 +133,7 @@ fn Page() -> Html {
                 <>{ for panels }</>
                 <Explanation />
             </main>
+            if is_laboratory { { controls(is_over, html! { <Dock /> }) } }
             <Help />
             <Consent />
         </div>

@@ -38,26 +38,31 @@ pub(crate) fn arc_id(node: NodeNumber) -> String {
 #[derive(PartialEq)]
 struct Mark {
     placed: Placed,
-    kind: MessageKind,
+    is_heartbeat: bool,
     is_answer: bool,
     is_picked: bool,
-    /// The beginning of its way, and its direction in radians.
+    /// The beginning of its way.
     start: Point,
-    heading: f64,
     /// Whether a label stands for it. The canvas then has the way that it has come.
     has_tag: bool,
-    /// Whether it is a heartbeat in a picture that omits their answers, and has room for more.
+    /// Whether it is a heartbeat in a picture that omits them beside other messages.
     is_pulse: bool,
+}
+
+/// The values of the style sheet's variables, which a canvas cannot use by their names.
+#[derive(Default)]
+struct Colors {
+    heartbeat: String,
+    message: String,
+    paper: String,
+    lost: String,
 }
 
 struct Painter {
     canvas: Option<Canvas>,
-    /// In the order of [`shapes::KINDS`], like the colours.
-    shapes: Vec<Option<Shape>>,
+    dot: Option<Shape>,
     cross: Option<Shape>,
-    colors: Vec<String>,
-    paper: String,
-    lost: String,
+    colors: Colors,
     is_dark: Option<bool>,
     /// What the canvas shows, unless it must be drawn again.
     last: Option<Vec<Mark>>,
@@ -72,11 +77,9 @@ struct Painter {
 pub(crate) fn start(visitor: Visitor) {
     let mut painter = Painter {
         canvas: None,
-        shapes: shapes::KINDS.map(|kind| Shape::new(shapes::message(kind))).into(),
+        dot: Shape::new(shapes::DOT),
         cross: Shape::new(shapes::CROSS),
-        colors: Vec::new(),
-        paper: String::new(),
-        lost: String::new(),
+        colors: Colors::default(),
         is_dark: None,
         last: None,
         tags: 0,
@@ -120,7 +123,10 @@ impl Painter {
 
     fn paint(&mut self, state: &State, real: f64) {
         let now = state.now(real);
-        dom::set_text(CLOCK, &format_clock(now.time / 1000));
+        let clock = format_clock(now.time / 1000);
+        // Only the tools step through single events, which are microseconds apart.
+        let hidden = if state.is_focused() { " 000".len() } else { 0 };
+        dom::set_text(CLOCK, &clock[..clock.len() - hidden]);
         self.read_colors();
         arcs(state, now);
         if self.canvas.as_ref().is_none_or(|canvas| !canvas.is_shown()) {
@@ -135,10 +141,12 @@ impl Painter {
             return;
         }
         self.is_dark = Some(is_dark);
-        let color = |kind| dom::css_variable(shapes::color(kind));
-        self.colors = shapes::KINDS.map(color).into();
-        self.paper = dom::css_variable("--panel");
-        self.lost = dom::css_variable("--bad");
+        self.colors = Colors {
+            heartbeat: dom::css_variable("--edge"),
+            message: dom::css_variable("--ink"),
+            paper: dom::css_variable("--panel"),
+            lost: dom::css_variable("--bad"),
+        };
         self.last = None;
     }
 
@@ -152,17 +160,16 @@ impl Painter {
         for dot in state.dots().into_iter().rev() {
             let flight = &dot.flight;
             let Some(placed) = dot.place(now, ring) else { continue };
-            let Some((start, end)) = ring.lane(flight.from, flight.to) else { continue };
+            let Some((start, _)) = ring.lane(flight.from, flight.to) else { continue };
             let tag = Tag::new(state, flight, placed, now, &tagged);
             let is_heartbeat = flight.message.kind == MessageKind::Heartbeat;
             marks.push(Mark {
                 placed,
-                kind: flight.message.kind,
+                is_heartbeat,
                 is_answer: flight.message.answer,
                 is_picked: picked == Some(flight.id),
                 start,
-                heading: start.heading(end),
-                // With all tools, each message has the shape that the legend shows.
+                // With all tools, each message also has a dot at its exact place.
                 has_tag: tag.is_some() && !is_heartbeat && state.is_focused(),
                 is_pulse: is_heartbeat && state.is_focused(),
             });
@@ -184,30 +191,22 @@ impl Painter {
             return;
         }
         canvas.clear();
-        let size = (ring.radius / 7.5).clamp(4.0, 7.5);
+        let size = (ring.radius / 8.0).clamp(3.5, 4.2);
+        let Colors { heartbeat, message, paper, lost } = &self.colors;
+        let Some((dot, cross)) = self.dot.as_ref().zip(self.cross.as_ref()) else { return };
         for mark in self.last.insert(marks) {
-            let placed = mark.placed;
-            let kind = shapes::KINDS.iter().position(|kind| *kind == mark.kind);
-            let drawn = kind.and_then(|kind| self.shapes.get(kind).zip(self.colors.get(kind)));
-            let Some((Some(shape), color)) = drawn else { continue };
-            let is_heartbeat = mark.kind == MessageKind::Heartbeat;
-            let size = if mark.is_pulse { size.max(5.5) * 1.8 } else { size };
-            let turn = if is_heartbeat { mark.heading } else { 0.0 };
-            let alpha = placed.alpha * if is_heartbeat { 0.75 } else { 1.0 };
-            let ink = Ink { color, paper: &self.paper, is_filled: !mark.is_answer, alpha };
+            let Placed { at, alpha, is_lost, .. } = mark.placed;
+            let color = if mark.is_heartbeat { heartbeat } else { message };
+            let ink = Ink { color, paper, is_filled: !mark.is_answer, alpha };
             if mark.has_tag {
-                canvas.trail(mark.start, placed.at, color);
+                canvas.trail(mark.start, at, heartbeat);
             }
-            if placed.is_lost {
-                let ink = Ink { color: &self.lost, ..ink };
-                if let Some(cross) = &self.cross {
-                    canvas.draw(cross, placed.at, size * 1.3, 0.0, &ink);
-                }
-                continue;
-            }
-            let size = if mark.is_picked { size * 1.7 } else { size };
-            if !mark.has_tag || mark.is_picked {
-                canvas.draw(shape, placed.at, size, turn, &ink);
+            if is_lost {
+                canvas.draw(cross, at, size * 1.5, &Ink { color: lost, ..ink });
+            } else if mark.is_picked {
+                canvas.draw(dot, at, size * 1.7, &ink);
+            } else if !mark.has_tag {
+                canvas.draw(dot, at, size, &ink);
             }
         }
     }

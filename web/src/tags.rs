@@ -1,23 +1,22 @@
-//! The messages that travel with a label. An entry travels from one log to the other.
+//! The messages that travel with a label. Each is a pill with an arrow in its direction.
 
-use coracle_lab::protocol::{Flight, MessageKind, NodeNumber};
+use coracle_lab::protocol::{Flight, MessageKind};
 use coracle_lessons::symbol::Symbol;
 
 use crate::components::node::term_class;
 use crate::state::State;
 use crate::state::flights::{Moment, Placed};
-use crate::state::geometry::{Geometry, Point, ROW, Rect};
-use crate::state::playback::Playback;
+use crate::state::geometry::{Geometry, Rect};
 use crate::words::raft;
 use crate::{dom, shapes};
 
 /// The element whose children show the labels, and their number.
 pub(crate) const TAGS: &str = "message-tags";
 pub(crate) const TAGS_MAX: usize = 16;
-/// The part of its time in which an entry moves from a log to the link, or from there to a log.
-const RAMP: f64 = 0.25;
-/// The room for the shape of a message.
-const SHAPE: f64 = 22.0;
+/// How far a label can be from its message.
+const DISTANCE_MAX: u32 = 140;
+/// The room for the dot of a message.
+const DOT: f64 = 14.0;
 
 pub(crate) struct Tag<'a> {
     flight: &'a Flight,
@@ -49,20 +48,11 @@ impl<'a> Tag<'a> {
         let label = if placed.is_lost { raft::lost(&label) } else { label };
         let (width, height) = size(&label);
         let is_entry = flight.message.kind == MessageKind::Append && !flight.message.answer;
-        let is_moving = now.rate > 0.0 && !now.is_still
-            || state.playback().map(Playback::part).is_some_and(|part| part < 1.0);
-        let area = match (is_entry && is_moving).then(|| on_ramp(state, flight, placed)).flatten() {
-            Some(at) => Rect { x: at.x - width / 2.0, y: at.y - height / 2.0, width, height },
-            None => {
-                let mut others: Vec<Rect> = newer.iter().map(|tag| tag.area).collect();
-                // The pulse and the cross stay visible beside their labels.
-                let Point { x, y } = placed.at;
-                let own =
-                    Rect { x: x - SHAPE / 2.0, y: y - SHAPE / 2.0, width: SHAPE, height: SHAPE };
-                others.extend((is_heartbeat || placed.is_lost).then_some(own));
-                state.geometry.place_tag(placed.at, (width, height), &others)?
-            }
-        };
+        let mut others: Vec<Rect> = newer.iter().map(|tag| tag.area).collect();
+        // The dot of a heartbeat and the cross stay visible beside their labels.
+        others.extend((is_heartbeat || placed.is_lost).then(|| Rect::around(placed.at, DOT, DOT)));
+        let wanted = Rect::around(placed.at, width, height);
+        let area = state.geometry.room_near(wanted, DISTANCE_MAX, &others)?;
         let look = match state.node(flight.from) {
             _ if placed.is_lost => "is-lost".to_owned(),
             Some(leader) if is_entry => {
@@ -76,30 +66,10 @@ impl<'a> Tag<'a> {
     }
 }
 
-/// The place of an entry that is between a log and the link.
-fn on_ramp(state: &State, flight: &Flight, placed: Placed) -> Option<Point> {
-    let (start, end) = state.geometry.lane(flight.from, flight.to)?;
-    let between = |node, link: Point, part: f64| Some(last_row(state, node)?.towards(link, part));
-    match placed.part {
-        part if part < RAMP => between(flight.from, start.towards(end, RAMP), part / RAMP),
-        part if part > 1.0 - RAMP => {
-            between(flight.to, end.towards(start, RAMP), (1.0 - part) / RAMP)
-        }
-        _ => None,
-    }
-}
-
-/// The middle of the last place in a node's log. A follower's is empty until the entry arrives.
-fn last_row(state: &State, node: NodeNumber) -> Option<Point> {
-    let (_, log) = state.geometry.logs.iter().find(|(number, _)| *number == node)?;
-    let used = state.tail(node, (log.height / ROW).round() as u64).len().max(1);
-    Some(Point { y: log.y + (used as f64 - 0.5) * ROW, ..log.centre() })
-}
-
-/// The size of a label with the widest usual font (`www/styles/ring.css`).
+/// The size of a label in `www/styles/ring.css`, whose font has characters of equal width.
 fn size(label: &str) -> (f64, f64) {
     let letters = label.lines().map(|line| line.chars().count()).max().unwrap_or(0);
-    (letters as f64 * 7.6 + 30.0, label.lines().count() as f64 * 14.0 + 7.0)
+    (letters as f64 * 7.25 + 16.0, label.lines().count() as f64 * 14.0 + 6.0)
 }
 
 /// Shows the labels, and hides the rest of the `before` ones of the last picture.
@@ -120,7 +90,12 @@ pub(crate) fn show(tags: &[Tag], before: usize, ring: &Geometry) {
         let x = area.centre().x * ring.zoom;
         let y = area.centre().y * ring.zoom;
         let heading = ring.lane(flight.from, flight.to).map_or(0.0, |(from, to)| from.heading(to));
-        let style = format!("translate:{x:.1}px {y:.1}px;--heading:{heading:.2}rad");
+        // The distance from the centre to the edge in that direction.
+        let edge =
+            (area.width / 2.0 / heading.cos().abs()).min(area.height / 2.0 / heading.sin().abs());
+        let tip = (edge + 1.5) * ring.zoom;
+        let style =
+            format!("translate:{x:.1}px {y:.1}px;--heading:{heading:.2}rad;--tip:{tip:.1}px");
         dom::update_attribute(&element, "style", &style);
     }
 }

@@ -6,7 +6,7 @@ use coracle_web::words::decide::{self as words, Field};
 use yew::prelude::*;
 
 /// The number of colours for terms in `base.css`.
-const COLOURS: u64 = 7;
+const COLOURS: u64 = 4;
 
 pub(crate) fn cards(situation: &Situation) -> Html {
     let list = |fields: Vec<Field>| {

@@ -42,7 +42,6 @@ pub(crate) fn label(member: &Member, trend: Trend) -> Label {
         status,
         is_trouble,
         is_unknown: condition(member) == Condition::Starting,
-        is_lagging: trend.lag.is_some(),
     }
 }
 

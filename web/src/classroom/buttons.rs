@@ -4,6 +4,7 @@ use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
 use super::verbs::PANE;
+use crate::components::icon::{Icon, icon};
 use crate::dom::layout;
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::words::classroom as words;
@@ -45,7 +46,7 @@ fn button(visitor: &Visitor, label: &str, instructions: &[Instruction], disabled
     html! {
         <li>
             <button class="run-button" data-testid="run-button" {onclick} {disabled}>
-                <span class="run-sign" aria-hidden="true">{ "▶" }</span>
+                { icon(Icon::Play) }
                 if is_command { <code>{ label }</code> } else { { label } }
                 if let Some(node) = node { <span class="faint">{ words::at(&node) }</span> }
             </button>

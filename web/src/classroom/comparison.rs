@@ -23,7 +23,7 @@ pub(super) fn Comparison(props: &Props) -> Html {
     };
     html! {
         <article data-testid="comparison">
-            <nav class="lesson-nav" aria-label={words::STEPS}>
+            <nav class="lesson-links" aria-label={words::STEPS}>
                 <a href="#course">{ "← " }{ words::ALL_LESSONS }</a>
             </nav>
             <h2 id={HEADING} tabindex="-1">{ words::COMPARISON }</h2>

@@ -12,7 +12,7 @@ use super::verbs::{HEADING, PANE};
 use crate::dom::{self, layout};
 use crate::exercise::Workbench;
 use crate::hooks::{use_slice, use_visitor};
-use crate::words::{classroom, exercise as words};
+use crate::words::exercise as words;
 
 #[component]
 pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
@@ -56,14 +56,8 @@ pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
             <article class="lesson is-dense" data-testid="lesson" data-step={step.id.clone()}
                 data-state={if is_done { "done" } else { "ready" }}>
                 <div id={PANE} class="lesson-pane" tabindex="0">
-                    <p class="lesson-nav">
-                        <span>{ &lesson.title }</span>
-                        { check_link(open) }
-                        <span class="faint">
-                            { classroom::step(open.step + 1, lesson.steps.len()) }
-                        </span>
-                    </p>
                     <h2 id={HEADING} tabindex="-1">{ &step.title }</h2>
+                    <p class="lesson-links">{ check_link(open) }</p>
                     <div class="lesson-text">{ texts(&step.text, open) }</div>
                     if !lesson.intro.is_empty() {
                         <details>

@@ -6,30 +6,31 @@ use yew::prelude::*;
 
 use super::state::Open;
 use super::text::texts;
+use crate::components::progress::{self, Progress};
 use crate::hooks::Visitor;
 use crate::words::classroom as words;
 
 pub(super) fn goals(visitor: &Visitor, open: &Open) -> Html {
     let count = open.task().goals.len();
-    // A small window shows only this goal.
+    // Only a challenge shows the other goals too.
     let current = open.progress.open(open.task()).first().copied().unwrap_or(count);
     let goal = |(index, goal): (usize, &Goal)| {
-        let (class, sign, label) = match open.progress.reached.get(index) {
-            Some(true) => ("is-reached", "✓", words::REACHED),
-            _ => ("", "○", words::NOT_REACHED),
-        };
-        let class = classes!(class, (index + 1 == current).then_some("is-current"));
+        let is_reached = open.progress.reached.get(index) == Some(&true);
+        let is_current = index + 1 == current;
+        let class =
+            classes!(is_reached.then_some("is-reached"), is_current.then_some("is-current"));
         html! {
             <li {class} data-testid="goal">
-                <span class="goal-sign" role="img" aria-label={label}>{ sign }</span>
+                <span class="goal-number">
+                    if is_reached { { progress::mark(Progress::Reached) } }
+                    { words::goal(index + 1, count) }{ " " }
+                </span>
                 <span>{ texts(&goal.say, open) }</span>
-                if count > 1 { <span class="goal-number">{ words::goal(index + 1, count) }</span> }
             </li>
         }
     };
     html! {
         <div class="goals" role="status">
-            <h3>{ words::GOALS }</h3>
             <ol>{ for open.task().goals.iter().enumerate().map(goal) }</ol>
             if let Some(stuck) = open.progress.stuck {
                 { dead_end(visitor, open, stuck) }

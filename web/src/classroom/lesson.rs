@@ -53,7 +53,7 @@ pub(super) fn Lesson(props: &Props) -> Html {
     );
     let terms = Terms::default();
     let has_intro = open.step == 0 && !lesson.intro.is_empty();
-    let intro = has_intro.then(|| intro(open, savings == SAVINGS.len(), &terms));
+    let intro = has_intro.then(|| intro(open, savings > 0, &terms));
     let [question_text, experiment_text] =
         [question, experiment].map(|it| explained(it, open, &terms));
     let end = match is_done || !open.has_goals() {
@@ -67,14 +67,9 @@ pub(super) fn Lesson(props: &Props) -> Html {
             data-step={step.id.clone()}
             data-state={if is_done { "done" } else { state(open) }}>
             <div id={PANE} class="lesson-pane" tabindex={(!has_controls).then_some("0")}>
-                <p class="lesson-nav">
-                    <span>{ &lesson.title }</span>
-                    { check_link(open) }
-                    <Variant />
-                    <span class="faint">{ words::step(open.step + 1, lesson.steps.len()) }</span>
-                </p>
-                { intro }
                 <h2 id={HEADING} tabindex="-1">{ &step.title }</h2>
+                <p class="lesson-links">{ check_link(open) }<Variant /></p>
+                { intro }
                 <div class="lesson-text">{ question_text }</div>
                 if let Some(question) = &open.task().predict {
                     { prediction(&visitor, open, question) }
@@ -200,7 +195,9 @@ fn prediction(visitor: &Visitor, open: &Open, question: &Prediction) -> Html {
     };
     html! {
         <fieldset class="prediction">
-            <legend>{ words::PREDICT }{ texts(&question.question, open) }</legend>
+            <legend>
+                <span class="label">{ words::PREDICT }</span>{ texts(&question.question, open) }
+            </legend>
             { for question.choices.iter().enumerate().map(choice) }
         </fieldset>
     }
@@ -272,17 +269,22 @@ pub(super) fn End(props: &EndProps) -> Html {
     html! {
         <nav class="lesson-end" aria-label={words::STEPS}>
             if open.step > 0 {
-                <button onclick={go(open.step - 1)} data-testid="back">{ words::BACK }</button>
-            }
-            if (open.step > 0 || has_acted) && open.task().exercise.is_none() {
-                <button onclick={again} data-testid="again" title={words::AGAIN}
-                    aria-label={words::AGAIN}>{ icon(Icon::Again) }</button>
+                <button class="back" onclick={go(open.step - 1)} data-testid="back">
+                    { icon(Icon::Back) }<span>{ words::BACK }</span>
+                </button>
             }
             // Only a step with goals has a solution after its last hint.
             if !is_done && open.hints < hints + usize::from(open.has_goals()) {
-                <button data-testid="hint" onclick={hint}
+                <button class="quiet help" data-testid="hint" onclick={hint}
                     title={(open.hints == hints).then_some(teachers::NO_CREDIT)}>
-                    { if open.hints < hints { words::HINT } else { words::SOLUTION } }
+                    { icon(if open.hints < hints { Icon::Hint } else { Icon::Read }) }
+                    <span>{ if open.hints < hints { words::HINT } else { words::SOLUTION } }</span>
+                </button>
+            }
+            if (open.step > 0 || has_acted) && open.task().exercise.is_none() {
+                <button class="quiet again" onclick={again} data-testid="again"
+                    title={words::AGAIN}>
+                    { icon(Icon::Again) }<span>{ words::RESET }</span>
                 </button>
             }
             if let Some(address) = super::homework::address() {
@@ -294,7 +296,8 @@ pub(super) fn End(props: &EndProps) -> Html {
             } else if !(is_last && dom::is_embedded()) {
                 <button class={classes!("next", is_over.then_some("primary"))}
                     onclick={go(open.step + 1)} data-testid="next">
-                    { if is_last { words::FINISH } else { words::NEXT } }
+                    <span>{ if is_last { words::FINISH } else { words::NEXT } }</span>
+                    { icon(if is_last { Icon::Check } else { Icon::Forward }) }
                 </button>
             }
         </nav>

@@ -9,7 +9,7 @@
 //! | [`homework`] | stores a student's answers for the homework page |
 //! | [`check`] | plays an author's solutions and mistakes |
 //! | [`laboratory`], [`typed`] | the engine and the terminal, for steps and goals |
-//! | [`ways`] | the three choices in the head of the page |
+//! | [`ways`], [`crumbs`] | the choices in the head of the page; the open lesson there |
 //! | [`director`], [`mod@bench`] | plays the scripts of stories and challenges |
 //! | [`stops`] | opens the stops of a story, from its recording or on the nodes |
 //! | [`story`], [`moves`] | a stop of a story; the buttons of a challenge |
@@ -29,6 +29,7 @@ mod buttons;
 mod check;
 mod comparison;
 mod course;
+pub(crate) mod crumbs;
 pub(crate) mod director;
 mod exercise;
 mod goals;
@@ -75,7 +76,7 @@ pub(crate) fn Classroom() -> Html {
         use_slice((), |state, ()| (state.classroom.view.clone(), state.classroom.attempt));
     let content = match &view {
         View::Closed => return html! {},
-        View::Tour => html! { <><TourPanel /><Course /></> },
+        View::Tour => html! { <TourPanel /> },
         View::Course => html! { <Course /> },
         View::Comparison(open) => html! { <Comparison open={(**open).clone()} /> },
         View::Server => html! { <Server /> },

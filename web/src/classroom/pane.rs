@@ -8,11 +8,10 @@ use crate::dom::{self, layout};
 use crate::hooks::use_slice;
 use crate::words::classroom as words;
 
-/// The classes that make a step need less room: smaller text, only the present goal, and a folded
-/// introduction.
-pub(super) const SAVINGS: [&str; 3] = ["is-dense", "has-one-goal", "is-folded"];
+/// The classes that make a step need less room: a folded introduction, and smaller gaps.
+pub(super) const SAVINGS: [&str; 2] = ["is-folded", "is-dense"];
 
-/// A button below the text, while more of it follows. Phones hide their scroll bars.
+/// A button at the end of the pane, while more text follows. Phones hide their scroll bars.
 #[component]
 pub(super) fn MoreBelow() -> Html {
     const LINE: i32 = 24;

@@ -24,7 +24,7 @@ pub(crate) enum View {
     /// Nothing, so that the laboratory uses the whole page.
     #[default]
     Closed,
-    /// The front page: the tour, and below it the list of lessons.
+    /// The front page: the tour, and the ways into the course.
     Tour,
     /// The list of lessons.
     Course,
@@ -208,7 +208,7 @@ impl Classroom {
         match self.view {
             _ if self.is_story() => &["has-classroom", "has-lesson", "has-story"],
             _ if self.is_exercise() => &["has-classroom", "has-lesson", "has-exercise"],
-            View::Closed => &[],
+            View::Closed => &["is-laboratory"],
             View::Tour => &["has-classroom", "has-tour"],
             View::Course | View::Server | View::Trouble(_) => &["has-classroom", "has-article"],
             View::Comparison(_) | View::Check(_) => {
@@ -218,7 +218,7 @@ impl Classroom {
         }
     }
 
-    /// Which of the three choices is active.
+    /// Which of the choices in the header is active.
     pub(crate) fn way(&self) -> Option<Way> {
         match self.view {
             View::Tour => None,

@@ -10,6 +10,7 @@ use super::stops::go_to;
 use super::text::texts;
 use super::verbs::HEADING;
 use crate::components::icon::{Icon, icon};
+use crate::components::progress;
 use crate::dom;
 use crate::hooks::{use_slice, use_visitor};
 use crate::state::playback::{Control, Playback};
@@ -59,25 +60,21 @@ pub(super) fn Story(props: &Props) -> Html {
                 { texts(&step.text, open) }{ texts(&step.after, open) }
                 if matches!(open.cluster, Cluster::Failed(_)) { { cluster(&visitor, open) } }
             </div>
-            <div class="story-aside">
-                <p class="story-note" role="status">{ note }{ " " }{ check_link(open) }</p>
-                { list_of_stops(open) }
-            </div>
+            <p class="story-note" role="status">{ note }{ " " }{ check_link(open) }</p>
             <nav aria-label={classroom::STEPS}>
-                <button data-testid="back" disabled={number == 1} onclick={turn(false)}>
-                    { classroom::BACK }
-                </button>
                 if is_recorded {
                     <Scrubber is_disabled={is_awaited || has_tools} />
                 } else {
-                    <button data-testid="again" title={words::REPEAT} aria-label={words::REPEAT}
-                        onclick={again}>{ icon(Icon::Again) }</button>
-                    <progress value={number.to_string()} max={count.to_string()}
-                        aria-label={open.lesson.title.clone()} />
+                    <button class="square" data-testid="again" title={words::REPEAT}
+                        aria-label={words::REPEAT} onclick={again}>{ icon(Icon::Again) }</button>
                 }
+                <button data-testid="back" disabled={number == 1} onclick={turn(false)}>
+                    { icon(Icon::Back) }{ classroom::BACK }
+                </button>
                 <button class="primary" data-testid="next" disabled={number == count}
-                    onclick={turn(true)}>{ classroom::NEXT }</button>
+                    onclick={turn(true)}>{ classroom::NEXT }{ icon(Icon::Forward) }</button>
             </nav>
+            <div class="story-stops">{ progress::bar(open.step, count) }{ list_of_stops(open) }</div>
         </article>
     }
 }
@@ -99,7 +96,7 @@ fn list_of_stops(open: &Open) -> Html {
         go_to(&shown, dom::value(&event).parse().unwrap_or(shown.step));
     });
     html! {
-        <select data-testid="stops" aria-label={words::STOPS} {onchange}>
+        <select data-testid="stops" aria-label={words::STOPS} title={words::STOPS} {onchange}>
             { for (0..steps.len()).map(option) }
         </select>
     }
@@ -133,11 +130,11 @@ fn Scrubber(props: &ScrubberProps) -> Html {
     let onpointerup = Callback::from(|_| dom::blur());
     html! {
         <>
-            <button data-testid="again" title={label} aria-label={label} {onclick}
-                disabled={props.is_disabled}>{ icon(sign) }</button>
             <input type="range" data-testid="scrubber" data-scrubs="" aria-label={words::MOMENT}
-                min="0" max={POSITIONS.to_string()} value={position.to_string()} {oninput}
-                {onpointerup} disabled={props.is_disabled} />
+                title={words::MOMENT} min="0" max={POSITIONS.to_string()}
+                value={position.to_string()} {oninput} {onpointerup} disabled={props.is_disabled} />
+            <button class="square" data-testid="again" title={label} aria-label={label} {onclick}
+                disabled={props.is_disabled}>{ icon(sign) }</button>
         </>
     }
 }

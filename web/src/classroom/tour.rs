@@ -13,11 +13,11 @@ use yew::prelude::*;
 
 use super::state::{Change, View};
 use crate::components::icon::{Icon, icon};
+use crate::components::progress::{self, Progress};
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::state::command::Line;
 use crate::state::runs::Runs;
 use crate::state::{Msg, State};
-use crate::words::classroom::{NOT_REACHED, REACHED};
 use crate::words::labels::faults::HEAL;
 use crate::words::pictures::short;
 use crate::words::tour as words;
@@ -71,9 +71,9 @@ impl Tour {
         use Symbol::{Commits, Heartbeats, Logs, Roles, Timers, Votes, You};
         match self {
             Tour::Electing => &[Roles, Timers, Votes],
-            Tour::Elected { .. } => &[Roles, Heartbeats],
+            Tour::Elected { .. } => &[Roles, Timers, Heartbeats],
             Tour::Failover { .. } => &[Roles, Timers, Votes, You, Logs, Commits],
-            _ => &[Roles, Heartbeats, You, Logs, Commits],
+            _ => &[Roles, Timers, Heartbeats, You, Logs, Commits],
         }
     }
 
@@ -137,7 +137,7 @@ fn written_key(line: &str) -> Option<String> {
     words.next().filter(|command| command == "put").and(words.next())
 }
 
-pub(crate) fn is_whole(lab: &Lab) -> bool {
+fn is_whole(lab: &Lab) -> bool {
     let works = |condition: &Condition| matches!(condition, Condition::Up | Condition::Starting);
     lab.nodes.iter().all(|node| works(&node.condition)) && !lab.links.iter().any(|link| link.cut)
 }
@@ -192,32 +192,48 @@ pub(super) fn TourPanel() -> Html {
     let visitor = use_visitor();
     let (tour, needs_repair) =
         use_slice((), |state, ()| (state.classroom.tour.clone(), needs_repair(state)));
+    let lessons = use_slice((), |state, ()| state.classroom.course.len());
     let reached = tour.reached();
-    let step = |(number, name): (usize, &&'static str)| {
-        let (class, sign, label) = match number < reached {
-            true => ("is-reached", "✓", REACHED),
-            false => (if number == reached { "is-current" } else { "" }, "○", NOT_REACHED),
-        };
-        html! {
-            <li {class}>
-                <span class="goal-sign" role="img" aria-label={label}>{ sign }</span>{ *name }
-            </li>
-        }
-    };
     let shown = match &tour {
         Tour::Done { leader, key } => Tour::Done { leader: *leader, key: short(key.as_bytes()) },
         tour => tour.clone(),
     };
+    let now = if needs_repair { words::BROKEN.to_owned() } else { words::now(&shown) };
+    // At the end, the last step stays open and says what has happened.
+    let open = reached.min(words::STEPS.len() - 1);
+    let step = |(number, name): (usize, &&'static str)| {
+        let mark = progress::mark(Progress::of(number, reached));
+        match number == open {
+            // The sentence keeps its element, so that screen readers announce its changes.
+            true => html! {
+                <li key="open" class="is-current">
+                    { mark }
+                    <div>
+                        <b>{ *name }</b>
+                        <p class="tour-now" role="status">{ &now }</p>
+                        { action(&visitor, &tour, needs_repair) }
+                    </div>
+                </li>
+            },
+            false => html! { <li key={number}>{ mark }{ *name }</li> },
+        }
+    };
     html! {
         <div class="tour" data-testid="tour" data-reached={reached.to_string()}>
             <h2>{ words::TITLE }</h2>
-            <p class="tour-about">{ words::ABOUT }</p>
+            <p class="tour-about lead">{ words::ABOUT }</p>
+            <p class="label">{ words::DURATION }</p>
             <ol class="tour-steps">{ for words::STEPS.iter().enumerate().map(step) }</ol>
-            <p class="tour-now" role="status">
-                { if needs_repair { words::BROKEN.to_owned() } else { words::now(&shown) } }
-            </p>
-            { action(&visitor, &tour, needs_repair) }
-            <a class="tour-story" href="#lesson=raft" data-testid="to-story">{ words::STORY }</a>
+            <div class="entrances">
+                <a class="button primary" href="#lesson=raft" data-testid="to-story">
+                    <span><small>{ words::ABOVE_STORY }</small>{ words::STORY }</span>
+                    { icon(Icon::Forward) }
+                </a>
+                <a class="button" href="#course" data-testid="to-course">
+                    <span><small>{ words::above_course(lessons) }</small>{ words::COURSE }</span>
+                    { icon(Icon::Forward) }
+                </a>
+            </div>
         </div>
     }
 }
@@ -229,25 +245,23 @@ fn action(visitor: &Visitor, tour: &Tour, needs_repair: bool) -> Html {
         let onclick = Callback::from(move |_| act(&visitor));
         html! { <button {class} data-testid={id} {onclick}>{ label }</button> }
     };
-    let way = |(href, name, about): (&'static str, &'static str, &'static str)| {
-        html! { <li><a class="button" {href}><b>{ name }</b>{ " " }<span>{ about }</span></a></li> }
-    };
     match tour {
         _ if needs_repair => {
-            button("tour-repair", "primary", HEAL.into(), |it| it.act(Action::Heal(true)))
+            button("tour-repair", "", HEAL.into(), |it| it.act(Action::Heal(true)))
         }
         Tour::Elected { .. } => {
-            let label = html! { <>{ icon(Icon::Play) }{ words::WRITE }</> };
-            button("tour-write", "primary", label, Visitor::write_greeting)
+            let label = html! { <>{ icon(Icon::Write) }{ words::WRITE }</> };
+            button("tour-write", "", label, Visitor::write_greeting)
         }
         Tour::Done { .. } => html! {
-            <>
-                <ul class="tour-ways">{ for words::WAYS.map(way) }</ul>
-                { button("tour-again", "quiet", words::AGAIN.into(), |it| {
+            <p class="tour-ways">
+                <a href="#laboratory">{ words::LABORATORY }</a>
+                <a href="#server">{ words::SERVER }</a>
+                { button("tour-again", "link-button", words::AGAIN.into(), |it| {
                     it.act(Action::Heal(true));
                     it.dispatch(Msg::Classroom(Change::Tour(Tour::Electing)));
                 }) }
-            </>
+            </p>
         },
         _ => html! {},
     }

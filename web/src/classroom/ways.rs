@@ -1,4 +1,4 @@
-//! The choices in the head of the page: learn, experiment, run it as a server, the demo's console.
+//! The choices in the head of the page: learn, experiment, teach, run a server, the console.
 
 use yew::prelude::*;
 
@@ -11,6 +11,7 @@ use crate::words::classroom as words;
 pub(crate) enum Way {
     Learn,
     Experiment,
+    Teach,
     Serve,
 }
 
@@ -25,6 +26,7 @@ pub(crate) fn Ways() -> Html {
         <nav class="ways" aria-label={words::WAYS}>
             { way(Way::Learn, "#course", words::LEARN) }
             { way(Way::Experiment, "#laboratory", words::EXPERIMENT) }
+            { way(Way::Teach, "#teach", words::TEACH) }
             { way(Way::Serve, "#server", words::SERVE) }
             if dom::is_in_demo() {
                 <a href="./?console" title={words::CONSOLE.1} data-testid="to-console">

@@ -16,6 +16,10 @@ pub(crate) struct Props {
     /// The beginning of the cells' ids.
     pub(crate) name: &'static str,
     pub(crate) label: &'static str,
+    #[prop_or("cells")]
+    pub(crate) class: &'static str,
+    #[prop_or_default]
+    pub(crate) style: Option<AttrValue>,
     pub(crate) onpick: Callback<Place>,
     /// The next cell in the direction of an arrow key.
     pub(crate) beside: Callback<(Place, Arrow), Option<Place>>,
@@ -32,7 +36,7 @@ pub(crate) enum Arrow {
 
 #[component]
 pub(crate) fn Cells(props: &Props) -> Html {
-    let Props { name, label, ref onpick, ref beside, ref children } = *props;
+    let Props { name, label, class, ref style, ref onpick, ref beside, ref children } = *props;
     let pick = |onpick: &Callback<Place>, event: &Event| {
         if let Some(place) = place(event) {
             onpick.emit(place);
@@ -56,7 +60,7 @@ pub(crate) fn Cells(props: &Props) -> Html {
     });
     html! {
         <div class="cells-scroll">
-            <table class="cells" aria-label={label} {onkeydown}
+            <table {class} style={style.clone()} aria-label={label} {onkeydown}
                 onmouseover={Callback::from(move |event: MouseEvent| pick(&over, &event))}
                 onfocusin={Callback::from(move |event: FocusEvent| pick(&focus, &event))}
                 onclick={Callback::from(move |event: MouseEvent| pick(&click, &event))}>

@@ -1,12 +1,12 @@
 //! A client in the picture.
 
-use coracle_lab::protocol::{ClientView, Condition, NodeNumber};
+use coracle_lab::protocol::{ClientView, Condition};
 use yew::prelude::*;
 
 use super::node::badge;
 use crate::hooks::{use_slice, use_visitor};
 use crate::state::Selection;
-use crate::state::geometry::Point;
+use crate::state::geometry::Stand;
 use crate::words::classroom;
 
 /// Longer names are shortened in the picture. The panel shows the whole name.
@@ -16,14 +16,13 @@ const BADGE: f64 = 20.0;
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
-    pub(crate) client: NodeNumber,
-    pub(crate) at: Point,
+    pub(crate) stand: Stand,
 }
 
 #[component]
 pub(crate) fn ClientShape(props: &Props) -> Html {
     let visitor = use_visitor();
-    let Props { client, at } = *props;
+    let Stand { client, at, has_details, .. } = props.stand;
     let (view, is_selected) = use_slice(client, |state, client| {
         let view = state.lab.clients.iter().find(|view| view.id == *client);
         // Without its output, which changes more often.
@@ -51,8 +50,10 @@ pub(crate) fn ClientShape(props: &Props) -> Html {
             <rect x="-16" y="-16" width="32" height="32" rx="8" />
             <path d="M0 -10a4 4 0 1 1 -.01 0M-9 10a9 7 0 0 1 18 0" />
             if view.condition != Condition::Up { { badge(&view.condition, BADGE) } }
-            <text y="29">{ name }{ " " }</text>
-            <text x={geometry.inset(at, doing).to_string()} y="44">{ doing }{ " " }</text>
+            <text x={geometry.inset(at.x, &name).to_string()} y="27">{ &name }{ " " }</text>
+            if has_details {
+                <text x={geometry.inset(at.x, doing).to_string()} y="42">{ doing }{ " " }</text>
+            }
         </g>
     }
 }

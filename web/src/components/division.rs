@@ -1,34 +1,98 @@
-//! The groups of a divided network, each on a tinted area.
+//! A divided network: each group on a shaded area, and the cut between two groups.
 
+use coracle_core::trace::Role;
+use coracle_lab::protocol::{Condition, NodeNumber};
 use yew::prelude::*;
 
 use crate::hooks::use_slice;
-use crate::state::geometry::Point;
+use crate::state::cut::{self, Cut};
+use crate::state::geometry::{Geometry, Labels, Point, Rect};
 use crate::state::groups;
+use crate::words::raft as text;
 
 #[component]
 pub(crate) fn Division() -> Html {
-    let (ring, groups) = use_slice((), |state, ()| {
-        let (nodes, groups) = (state.ring(), state.groups());
-        let is_clear = groups::are_side_by_side(&nodes, &groups);
-        (state.geometry.clone(), if is_clear { groups } else { Vec::new() })
+    let ring = use_slice((), |state, ()| state.geometry.clone());
+    let groups = use_slice((), |state, ()| {
+        let groups = state.groups();
+        if groups::are_side_by_side(&state.ring(), &groups) { groups } else { Vec::new() }
     });
-    let outline = |group: &Vec<u8>| {
-        let places: Vec<_> = group.iter().filter_map(|node| ring.place(*node)).collect();
-        let corner = |place: &Point| format!("{} {}", place.x, place.y);
-        let corners: Vec<_> = places.iter().map(corner).collect();
+    // The size of a group says what it can do only if all nodes run and vote.
+    let has_names = use_slice((), |state, ()| {
+        let mut nodes = state.lab.nodes.iter();
+        nodes.all(|it| it.condition == Condition::Up && it.role != Role::Learner)
+    });
+    let cut = cut::between(&ring, &groups);
+    let reach = cut.map_or(ring.reach, |cut| ring.reach.min(cut.clearance - 4.0));
+    let name = cut.and_then(|cut| place_of_name(&ring, cut));
+    let outline = |group: &Vec<NodeNumber>| {
+        let places = group.iter().filter_map(|node| ring.place(*node));
+        let corners: Vec<_> = places.map(|place| format!("{} {}", place.x, place.y)).collect();
         // A line without a length is still drawn with its round ends.
         let path = format!("M{}Z", corners.join("L"));
-        let width = 2.0 * ring.reach;
         html! {
             <g class="group" data-testid="group" data-nodes={group_id(group)}>
-                <path class="group-area" d={path} stroke-width={width.to_string()} />
+                <path class="group-area" d={path} stroke-width={(2.0 * reach).to_string()} />
+                if let Some(cut) = cut.filter(|_| has_names) {
+                    { group_name(&ring, group, cut, name) }
+                }
             </g>
         }
     };
-    html! { <g class="division">{ for groups.iter().map(outline) }</g> }
+    html! {
+        <g class="division">
+            { for groups.iter().map(outline) }
+            if let Some(Cut { start, end, .. }) = cut {
+                <path class="cut-line" data-testid="cut"
+                    d={format!("M{} {}L{} {}", start.x, start.y, end.x, end.y)} />
+            }
+            if let Some(Point { x, y }) = name.map(Rect::centre) {
+                <g class="cut-name" transform={format!("translate({x} {y})")}>
+                    <rect x="-21" y="-12" width="42" height="24" rx="12" />
+                    <text>{ text::CUT }{ " " }</text>
+                </g>
+            }
+        </g>
+    }
 }
 
-fn group_id(group: &[u8]) -> String {
+/// The free place at an end of the line, for the word that names it.
+fn place_of_name(ring: &Geometry, cut: Cut) -> Option<Rect> {
+    let near = |end| ring.room_near(Rect::around(end, 46.0, 26.0), 15, &[]);
+    near(cut.start).or_else(|| near(cut.end))
+}
+
+/// The size of a group in words, on its side of the cut, if there is room.
+fn group_name(ring: &Geometry, group: &[NodeNumber], cut: Cut, taken: Option<Rect>) -> Html {
+    let count = ring.seats.len();
+    let middle = cut::middle(ring, group);
+    let is_above = middle.y < cut.start.towards(cut.end, 0.5).y;
+    let outwards = cut.start.towards(cut.end, 0.5).heading(middle);
+    // The label of a single node is on its outer side, so the name stands above or below that.
+    let wanted = match group {
+        [_] if outwards.cos().abs() < 0.3 => Point { x: middle.x + ring.reach + 70.0, ..middle },
+        [_] => {
+            let rise = if is_above { -20.0 } else { ring.reach + 30.0 };
+            Point { x: middle.x + 36.0 * outwards.cos().signum(), y: middle.y - rise }
+        }
+        _ => middle.ahead(outwards, ring.reach + 70.0),
+    };
+    let on_line = (0..=10).map(|tenth| cut.start.towards(cut.end, f64::from(tenth) / 10.0));
+    let others: Vec<_> = on_line.map(|at| Rect::around(at, 20.0, 20.0)).chain(taken).collect();
+    let has_room = count <= 3 && ring.labels == Labels::Full && ring.radius >= 30.0;
+    let place = has_room.then(|| ring.room_near(Rect::around(wanted, 96.0, 44.0), 40, &others));
+    let Some(Point { x, y }) = place.flatten().map(Rect::centre) else { return html! {} };
+    let line = |y: f64, text: String| {
+        html! { <text class="group-name" x={x.to_string()} y={y.to_string()}>{ text }{ " " }</text> }
+    };
+    html! {
+        <>
+            { line(y - 10.0, text::group(group.len(), count).to_owned()) }
+            { line(y + 10.0, text::group_size(group.len(), count)) }
+        </>
+    }
+}
+
+fn group_id(group: &[NodeNumber]) -> String {
     group.iter().map(ToString::to_string).collect::<Vec<_>>().join("-")
 }

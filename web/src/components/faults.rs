@@ -35,7 +35,7 @@ fn members(visitor: &Visitor, is_full: bool) -> Html {
     };
     html! {
         <div class="actions">
-            <button class="primary" data-testid="heal" onclick={act(Action::Heal(true))}
+            <button data-testid="heal" onclick={act(Action::Heal(true))}
                 title={text::HEAL_HINT}>
                 { icon(Icon::Heal) }{ text::HEAL }
             </button>

@@ -1,16 +1,18 @@
-//! The head of the page: its name, the place of the disks, the theme, the help.
+//! The head of the page: its name, the other views or the place in a lesson, and the settings.
 
 use coracle_lab::protocol::{StorageKind, StorageReason};
 use yew::prelude::*;
 
 use super::icon::{Icon, icon};
+use super::laboratory_menu::LaboratoryMenu;
+use crate::classroom::crumbs::Crumbs;
 use crate::classroom::state::View;
 use crate::classroom::ways::Ways;
 use crate::dom;
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::state::{Msg, Theme};
-use crate::words::labels::{TAGLINE, header as text};
-use crate::words::{classroom, engine};
+use crate::words::engine;
+use crate::words::labels::header as text;
 
 #[component]
 pub(crate) fn Header() -> Html {
@@ -21,6 +23,9 @@ pub(crate) fn Header() -> Html {
         let view = &state.classroom.view;
         (state.is_focused(), matches!(view, View::Lesson(_) | View::Loading))
     });
+    let is_laboratory = use_slice((), |state, ()| state.classroom.view == View::Closed);
+    // A visitor whose data is not saved must learn that also without the tools.
+    let note = note.filter(|it| !is_focused || !is_lesson && it.kind() == StorageKind::Memory);
     let is_concealed = use_slice((), |state, ()| state.is_concealed());
     use_effect_with(theme, |theme| dom::apply_theme(*theme));
     use_effect_with(is_projected, |is_projected| dom::project(*is_projected));
@@ -36,13 +41,9 @@ pub(crate) fn Header() -> Html {
         <header class="header">
             { logo() }
             <h1>{ "Coracle" }</h1>
-            <p class="tagline">{ TAGLINE }</p>
-            if !(is_focused && is_lesson) {
-                <Ways />
-            } else if !dom::is_embedded() {
-                <a class="to-course" href="#course">{ classroom::ALL_LESSONS }</a>
-            }
-            if !(is_focused && is_lesson) { { storage_chip(note) } }
+            if is_lesson { <Crumbs /> } else { <Ways /> }
+            if is_laboratory && is_focused { <LaboratoryMenu /> }
+            { storage_chip(note) }
             if !is_focused {
                 { theme_button(&visitor, theme) }
                 <button class="quiet" data-testid="projector" onclick={project}
@@ -59,8 +60,8 @@ pub(crate) fn Header() -> Html {
 pub fn logo() -> Html {
     html! {
         <svg class="logo" viewBox="0 0 32 32" aria-hidden="true">
-            <path class="logo-boat" d="M3 12h26a13 11 0 0 1-26 0z" />
-            <path class="logo-rib" d="M11 12q1 7 5 11M21 12q-1 7-5 11" />
+            <path class="logo-boat" d="M3 11h26a13 12 0 0 1-26 0z" />
+            <path class="logo-rib" d="M11 11q1 7 5 11.5M21 11q-1 7-5 11.5" />
             <path class="logo-wave" d="M2 28q3.5-3 7 0t7 0 7 0 7 0" />
         </svg>
     }
@@ -70,9 +71,9 @@ fn tools_button(visitor: &Visitor, has_tools: bool) -> Html {
     let visitor = visitor.clone();
     let onclick = Callback::from(move |_| visitor.show_tools(!has_tools));
     html! {
-        <button class={classes!("all-tools", has_tools.then_some("is-chosen"))} {onclick}
-            data-testid="all-tools" aria-pressed={has_tools.to_string()}>
-            { icon(Icon::Tools) }{ text::ALL_TOOLS }
+        <button class={classes!("quiet", "all-tools", has_tools.then_some("is-chosen"))}
+            {onclick} data-testid="all-tools" aria-pressed={has_tools.to_string()}>
+            { icon(Icon::Tools) }<span>{ text::ALL_TOOLS }</span>
         </button>
     }
 }
@@ -85,9 +86,9 @@ fn storage_chip(note: Option<StorageReason>) -> Html {
         StorageKind::Memory => ("memory", text::DISKS_IN_MEMORY),
     };
     html! {
-        <details class="chip" data-testid="storage" data-kind={id}>
-            <summary>{ text }</summary>
-            <p class="chip-text">{ engine::storage(&note) }</p>
+        <details class="drop storage" data-testid="storage" data-kind={id}>
+            <summary class="button quiet">{ text }</summary>
+            <p>{ engine::storage(&note) }</p>
         </details>
     }
 }

@@ -23,17 +23,28 @@ pub enum Icon {
     Up,
     Down,
     Tools,
+    Back,
+    Forward,
+    Right,
+    Check,
+    Hint,
+    Power,
+    Cut,
+    More,
+    Crown,
+    Write,
+    Read,
 }
 
 impl Icon {
     fn path(self) -> &'static str {
         match self {
             Icon::Play => "M6 4l13 8-13 8z",
-            Icon::Pause => "M7 5v14M17 5v14",
+            Icon::Pause => "M8.3 5.3v13.4M15.7 5.3v13.4",
             Icon::StepBack => "M19 5l-9 7 9 7zM5 5v14",
             Icon::StepEvent => "M5 5l9 7-9 7zM19 5v14",
             Icon::StepMessage => "M3 6h18v12H3zM3 7l9 7 9-7",
-            Icon::Again => "M4 12a8 8 0 1 1 2.5 5.8M4 19v-5h5",
+            Icon::Again => "M4.2 12a7.8 7.8 0 1 0 2.6-5.7L4.2 8.7M4.2 3.7v5h5",
             Icon::Dice => {
                 "M4 4h16v16H4zM8.5 8.5h.01M15.5 8.5h.01M12 12h.01M8.5 15.5h.01M15.5 15.5h.01"
             }
@@ -46,7 +57,8 @@ impl Icon {
             Icon::Moon => "M20 14.5A8 8 0 0 1 9.5 4a8 8 0 1 0 10.5 10.5z",
             Icon::Auto => "M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18v18M12 8h6M12 12h8M12 16h6",
             Icon::Heal => {
-                "M12 20S3 14.5 3 8.5A4.5 4.5 0 0 1 12 7a4.5 4.5 0 0 1 9 1.5C21 14.5 12 20 12 20z"
+                "M7.5 12h9M7.5 12a2.6 2.6 0 1 1-5.2 0 2.6 2.6 0 0 1 5.2 0\
+                 M21.7 12a2.6 2.6 0 1 1-5.2 0 2.6 2.6 0 0 1 5.2 0"
             }
             Icon::Plus => "M12 5v14M5 12h14",
             Icon::Close => "M6 6l12 12M18 6L6 18",
@@ -54,6 +66,20 @@ impl Icon {
             Icon::Up => "M6 15l6-6 6 6",
             Icon::Down => "M6 9l6 6 6-6",
             Icon::Tools => "M4 7h9M17 7h3M15 4v6M4 17h3M11 17h9M9 14v6",
+            Icon::Back => "M19.5 12h-15M10.5 6l-6 6 6 6",
+            Icon::Forward => "M4.5 12h15M13.5 6l6 6-6 6",
+            Icon::Right => "M9 5.3l6.7 6.7L9 18.7",
+            Icon::Check => "M4.5 12.7l4.8 4.6L19.5 6.7",
+            Icon::Hint => "M9 20.7h6M9 17c0-2.7-3-3.5-3-7.5a6 6 0 0 1 12 0c0 4-3 4.8-3 7.5z",
+            Icon::Power => "M12 3v9M6.9 6.3a7.8 7.8 0 1 0 10.2 0",
+            Icon::Cut => "M2.3 12h5.2M16.5 12h5.2M14.3 4.5l-4.6 15",
+            Icon::More => "M4.5 12h.6M11.7 12h.6M18.9 12h.6",
+            Icon::Crown => "M5 18L3 7l5.5 4L12 5l3.5 6L21 7l-2 11z",
+            Icon::Write => "M3.7 20.3l1.1-4.5L16.5 4 20 7.5 8.2 19.2z",
+            Icon::Read => {
+                "M2.3 12S6 5.3 12 5.3s9.7 6.7 9.7 6.7-3.7 6.7-9.7 6.7S2.3 12 2.3 12z\
+                 M12 9.5a2.5 2.5 0 1 0 0 5 2.5 2.5 0 0 0 0-5"
+            }
         }
     }
 }

@@ -1,23 +1,11 @@
-//! Explains the shapes on the canvas.
+//! Selects how messages are drawn, and explains the picture.
 
-use coracle_lab::protocol::MessageKind;
 use yew::prelude::*;
 
+use crate::dom;
 use crate::hooks::{use_slice, use_visitor};
 use crate::state::Msg;
 use crate::words::labels::legend as text;
-use crate::{dom, shapes, words};
-
-/// The shape for a kind of message, as on the canvas: filled for requests, hollow for answers.
-pub(crate) fn glyph(kind: MessageKind, answer: bool) -> Html {
-    let color = format!("var({})", shapes::color(kind));
-    let fill = if answer { "none".into() } else { color.clone() };
-    html! {
-        <svg class="glyph" viewBox="-2 -2 4 4" aria-hidden="true">
-            <path d={shapes::message(kind)} {fill} stroke={color} stroke-width=".3" />
-        </svg>
-    }
-}
 
 #[component]
 pub(crate) fn Legend() -> Html {
@@ -33,10 +21,6 @@ pub(crate) fn Legend() -> Html {
     let onchange = Callback::from(move |event: Event| {
         visitor.dispatch(Msg::Heartbeats(dom::is_checked(&event)))
     });
-    let entry = |kind: MessageKind| {
-        let (name, about) = words::kind(kind);
-        html! { <li title={about}>{ glyph(kind, false) }{ name }</li> }
-    };
     html! {
         <div class="legend">
             <label class="tick">
@@ -50,10 +34,9 @@ pub(crate) fn Legend() -> Html {
             </label>
             <details>
                 <summary>{ text::TITLE }</summary>
-                <div class="legend-text">
-                    <ul class="legend-kinds">{ for shapes::KINDS.into_iter().map(entry) }</ul>
-                    <p class="faint">{ text::MORE }</p>
-                </div>
+                <ul class="legend-text">
+                    { for text::SENTENCES.map(|sentence| html! { <li>{ sentence }</li> }) }
+                </ul>
             </details>
         </div>
     }

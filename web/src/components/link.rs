@@ -16,14 +16,16 @@ pub(crate) struct Props {
     pub(crate) b: NodeNumber,
     pub(crate) start: Point,
     pub(crate) end: Point,
-    /// Whether it is one of several cut links between two groups of nodes.
+    /// Whether it crosses the line between two groups, which stands for its cut.
     pub(crate) is_between: bool,
+    /// Whether one of its nodes has crashed.
+    pub(crate) is_idle: bool,
 }
 
 #[component]
 pub(crate) fn LinkShape(props: &Props) -> Html {
     let visitor = use_visitor();
-    let Props { a, b, start, end, is_between } = *props;
+    let Props { a, b, start, end, is_between, is_idle } = *props;
     let (there, back, is_selected) = use_slice((a, b), |state, (a, b)| {
         let is_selected = state.selection == Some(Selection::Link(*a, *b));
         (state.way(*a, *b), state.way(*b, *a), is_selected)
@@ -36,6 +38,7 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
     class.extend(own.map(|_| "is-own"));
     class.extend(is_slow.map(|is_slow| if is_slow { "is-distant" } else { "is-near" }));
     class.extend(is_between.then_some("is-between"));
+    class.extend(is_idle.then_some("is-idle"));
     class.extend(is_selected.then_some("is-selected"));
     let onkeydown = Callback::from(move |event: KeyboardEvent| {
         if event.key() == "Enter" {
@@ -55,21 +58,20 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
         <g {class} role="button" tabindex="0" aria-label={label} data-link={format!("{a}-{b}")}
             data-testid={format!("link-{a}-{b}")} data-condition={condition} {onkeydown}>
             { line("link-hit", start, end) }
-            if there.cut && back.cut {
+            if there.cut && back.cut && !is_between {
                 { line("link-line", start, start.towards(end, 0.44)) }
                 { line("link-line", end, end.towards(start, 0.44)) }
             } else {
                 { line("link-line", start, end) }
             }
-            { mark(there, back, start, end) }
+            if !is_between { { mark(there, back, start, end) } }
             if let Some(quality) = quality {
-                <text class="link-quality" x={middle.x.to_string()}
-                    y={(middle.y + 4.0).to_string()}>
+                <text class="link-quality" x={middle.x.to_string()} y={middle.y.to_string()}>
                     { quality }
                 </text>
             } else if condition == "one-way" {
                 <text class="link-quality" x={middle.x.to_string()}
-                    y={(middle.y + 26.0).to_string()} aria-hidden="true">
+                    y={(middle.y + 20.0).to_string()} aria-hidden="true">
                     { raft::ONE_WAY }
                 </text>
             } else if own.is_some() {
@@ -98,13 +100,13 @@ fn mark(there: LinkView, back: LinkView, start: Point, end: Point) -> Html {
     };
     match (there.cut, back.cut) {
         (true, true) => {
-            html! { <path class="link-cross" d={shapes::CROSS} transform={place(0.0, 8.0)} /> }
+            html! { <path class="link-cross" d={shapes::CROSS} transform={place(0.0, 6.0)} /> }
         }
         (false, false) => html! {},
         (is_back_only, _) => {
             let turn = if is_back_only { turn + 180.0 } else { turn };
             let arrow = "M-.8 -.9L1 0L-.8 .9";
-            html! { <path class="link-arrow" d={arrow} transform={place(turn, 9.0)} /> }
+            html! { <path class="link-arrow" d={arrow} transform={place(turn, 7.0)} /> }
         }
     }
 }

@@ -4,7 +4,6 @@ use coracle_lab::looks::{Look, Seen};
 use coracle_lab::protocol::{Action, Flight, MILLISECOND};
 use yew::prelude::*;
 
-use super::legend::glyph;
 use crate::hooks::use_looks;
 use crate::hooks::{use_slice, use_visitor};
 use crate::words::{self, labels::message as text, panels};
@@ -54,7 +53,7 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
     html! {
         <div class="inspect" data-testid="message-panel" data-id={id.to_string()}>
             <h2>
-                { glyph(message.kind, message.answer) }{ panels::message(message) }
+                { panels::message(message) }
             </h2>
             <p>{ about }</p>
             <p>{ panels::way_of_message(&props.flight, left.map(|left| left as f64 / 100.0)) }</p>

@@ -4,7 +4,6 @@
 use coracle_lab::protocol::{CLIENT, Flight, Speed};
 use yew::prelude::*;
 
-use super::legend::glyph;
 use crate::hooks::{use_slice, use_visitor};
 use crate::state::Selection;
 use crate::words::{labels::stage as text, panels};
@@ -36,7 +35,7 @@ pub(crate) fn Messages() -> Html {
         let (visitor, id) = (visitor.clone(), flight.id);
         let onclick = Callback::from(move |_| visitor.select_message(id));
         let Flight { from, to, message, .. } = flight;
-        let way = format!("{}→{}", short(*from), short(*to));
+        let way = format!("{}→{} {}", short(*from), short(*to), words::kind(message.kind).0);
         // The label begins with the visible text, so that people can select the button by voice.
         let label = format!("{way}: {}", panels::message_label(flight));
         let class = classes!("message", (picked == Some(id)).then_some("is-chosen"));
@@ -45,7 +44,6 @@ pub(crate) fn Messages() -> Html {
                 data-kind={shapes::kind_id(message.kind)} data-answer={message.answer.to_string()}
                 data-from={from.to_string()} data-to={to.to_string()} {onclick}
                 aria-label={label}>
-                { glyph(message.kind, message.answer) }
                 { way }
             </button>
         }

@@ -5,6 +5,7 @@ use coracle_lab::protocol::{Action, Condition, NodeNumber, NodeView};
 use yew::prelude::*;
 
 use super::explained::explained;
+use super::icon::{Icon, icon};
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::state::display::solution_uses;
 use crate::state::{Msg, Popover, Selection, State};
@@ -29,6 +30,7 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
     let visitor = use_visitor();
     let nodes = use_slice((), |state, ()| state.ring());
     let Some((view, wanted)) = use_slice(props.node, view) else { return html! {} };
+    let role = |it: Item| button(&visitor, it.id, it.words, it.action);
     html! {
         <div class="inspect" data-testid="node-panel" data-node={view.id.to_string()}>
             <h2>{ words::node_first(view.id) }
@@ -38,7 +40,7 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
             </h2>
             <p>{ explained(&panels::about_node(&view)) }</p>
             <div class="actions">
-                { for roles(&visitor, &view, |id| !wanted.contains(&id)) }
+                { for roles(&view, |id| !wanted.contains(&id)).into_iter().map(role) }
                 { button(&visitor, "remove", text::REMOVE, Action::RemoveNode(view.id)) }
             </div>
             { facts(&view) }
@@ -61,35 +63,52 @@ fn button(
     html! { <button data-testid={format!("action-{id}")} {title} {onclick}>{ label }</button> }
 }
 
+/// An action in the menu of a node.
+struct Item {
+    /// For tests.
+    id: &'static str,
+    icon: Icon,
+    /// Its label and its explanation.
+    words: (&'static str, &'static str),
+    /// What it does, in a few words.
+    about: &'static str,
+    key: &'static str,
+    action: Action,
+}
+
 #[component]
 pub fn NodeActions(props: &Props) -> Html {
     let visitor = use_visitor();
     let (has_details, is_live) =
         use_slice((), |state, ()| (state.popover == Popover::Details, state.live.is_some()));
+    // The keys act only on a node that was selected with the keyboard.
+    let has_keys = use_slice((), |state, ()| state.is_keyed);
     let Some((view, wanted)) = use_slice(props.node, view) else { return html! {} };
-    let (node, is_down) = (view.id, is_down(&view));
-    let one = |id, words, action| button(&visitor, id, words, action);
+    let mut items = faults(&view);
+    items.extend(roles(&view, |id| !is_live && wanted.contains(&id)));
+    let item = |Item { id, icon: sign, words, about, key, action }: Item| {
+        let visitor = visitor.clone();
+        let onclick = Callback::from(move |_| visitor.act(action.clone()));
+        html! {
+            <button data-testid={format!("action-{id}")} title={words.1} {onclick}>
+                { icon(sign) }<span>{ words.0 }</span>
+                if has_keys { <kbd aria-hidden="true">{ key }</kbd> }
+                if !has_details { <small>{ about }</small> }
+            </button>
+        }
+    };
     let onclick = {
         let extent = if has_details { Popover::Actions } else { Popover::Details };
         let visitor = visitor.clone();
         Callback::from(move |_| visitor.dispatch(Msg::Popover(extent)))
     };
     html! {
-        <div class="actions quick-actions" data-testid="quick-actions" data-of={node.to_string()}>
-            { match is_down {
-                true => one("restart", text::RESTART, Action::Restart(node)),
-                false => one("crash", text::CRASH, Action::Crash(node)),
-            } }
-            if view.condition == Condition::Paused {
-                { one("resume", text::RESUME, Action::Resume(node)) }
-            } else if !is_down {
-                { one("pause", text::PAUSE, Action::Pause(node)) }
-            }
-            { one("isolate", text::ISOLATE, Action::Isolate(node)) }
+        <div class="menu" data-testid="quick-actions" data-of={view.id.to_string()}>
+            { for items.into_iter().map(item) }
             if !is_live {
-                { for roles(&visitor, &view, |id| wanted.contains(&id)) }
-                <button data-testid="more" aria-expanded={has_details.to_string()} {onclick}>
-                    { text::MORE }
+                <button class="menu-more" data-testid="more" {onclick}
+                    aria-expanded={has_details.to_string()}>
+                    { icon(Icon::More) }<span>{ text::MORE }</span>{ icon(Icon::Right) }
                 </button>
             }
             if matches!(view.condition, Condition::Stopped(_)) && !has_details {
@@ -103,20 +122,46 @@ fn is_down(view: &NodeView) -> bool {
     matches!(view.condition, Condition::Down | Condition::Stopped(_))
 }
 
-/// The buttons that give a node another role, as far as `is_wanted` selects their ids.
-fn roles(
-    visitor: &Visitor,
-    view: &NodeView,
-    is_wanted: impl Fn(&'static str) -> bool,
-) -> Vec<Html> {
-    let can_lead = !is_down(view) && view.role != Role::Leader;
-    let all = [
-        (can_lead, "elect", text::ELECT, Action::Elect(view.id)),
-        (can_lead, "transfer", text::TRANSFER, Action::Transfer(view.id)),
-        (view.role == Role::Learner, "promote", text::PROMOTE, Action::Promote(view.id)),
-    ];
-    let offered = all.into_iter().filter(|(applies, id, ..)| *applies && is_wanted(id));
-    offered.map(|(_, id, words, action)| button(visitor, id, words, action)).collect()
+/// The actions that stop a node or cut it off, and those that undo a stop.
+fn faults(view: &NodeView) -> Vec<Item> {
+    use text::briefly;
+    let node = view.id;
+    let item = |id, icon, words, about, key, action| Item { id, icon, words, about, key, action };
+    let restart = Action::Restart(node);
+    let mut items = vec![match is_down(view) {
+        true => item("restart", Icon::Power, text::RESTART, briefly::RESTART, "C", restart),
+        false => item("crash", Icon::Power, text::CRASH, briefly::CRASH, "C", Action::Crash(node)),
+    }];
+    if view.condition == Condition::Paused {
+        let resume = Action::Resume(node);
+        items.push(item("resume", Icon::Play, text::RESUME, briefly::RESUME, "P", resume));
+    } else if !is_down(view) {
+        let pause = Action::Pause(node);
+        items.push(item("pause", Icon::Pause, text::PAUSE, briefly::PAUSE, "P", pause));
+    }
+    let isolate = Action::Isolate(node);
+    items.push(item("isolate", Icon::Cut, text::ISOLATE, briefly::ISOLATE, "I", isolate));
+    items
+}
+
+/// The actions that give a node another role, as far as `is_wanted` selects their ids.
+fn roles(view: &NodeView, is_wanted: impl Fn(&'static str) -> bool) -> Vec<Item> {
+    use text::briefly;
+    let node = view.id;
+    let item =
+        |id, words, about, key, action| Item { id, icon: Icon::Crown, words, about, key, action };
+    let mut items = Vec::new();
+    if !is_down(view) && view.role != Role::Leader {
+        let transfer = Action::Transfer(node);
+        items.push(item("elect", text::ELECT, briefly::ELECT, "E", Action::Elect(node)));
+        items.push(item("transfer", text::TRANSFER, briefly::TRANSFER, "L", transfer));
+    }
+    if view.role == Role::Learner {
+        let promote = item("promote", text::PROMOTE, briefly::PROMOTE, "V", Action::Promote(node));
+        items.push(Item { icon: Icon::Check, ..promote });
+    }
+    items.retain(|item| is_wanted(item.id));
+    items
 }
 
 fn disk_and_clock(visitor: &Visitor, view: &NodeView) -> Html {

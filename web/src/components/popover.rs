@@ -17,10 +17,11 @@ use crate::words::labels::{CLOSE, stage as text};
 
 pub(crate) const POPOVER: &str = "popover";
 /// The classes of what the popover should not cover, each with the cost of one covered pixel.
-const OBSTACLES: [(&str, f64); 6] = [
+const OBSTACLES: [(&str, f64); 7] = [
     ("node-body", 20.0),
-    ("log-tail", 1.0),
-    ("client", 1.0),
+    ("log-table", 0.5),
+    ("node-role", 3.0),
+    ("client", 3.0),
     ("classroom", 0.6),
     ("situation", 0.3),
     ("panel", 0.5),
@@ -67,7 +68,7 @@ pub fn Popover(props: &Props) -> Html {
         <div id={POPOVER} class="popover" data-testid="popover" role="group"
             aria-label={text::ACTIONS}>
             <div class="popover-content">{ content }</div>
-            <button class="quiet" data-testid="popover-close" aria-label={CLOSE} {onclick}>
+            <button class="popover-close" data-testid="popover-close" aria-label={CLOSE} {onclick}>
                 { icon(Icon::Close) }
             </button>
         </div>
@@ -126,6 +127,15 @@ impl Placer {
         };
         let obstacles: Vec<_> = OBSTACLES.into_iter().flat_map(boxes).collect();
         let at = placement::beside(anchor, size, layout::window_size(), &obstacles);
-        dom::set_attribute(&popover, "style", &format!("left:{:.0}px;top:{:.0}px", at.x, at.y));
+        let arrow = anchor.centre().y - at.y;
+        let side = match () {
+            () if !(16.0..size.1 - 16.0).contains(&arrow) => "none",
+            () if at.x >= anchor.right() => "left",
+            () if at.x + size.0 <= anchor.x => "right",
+            () => "none",
+        };
+        dom::set_attribute(&popover, "data-arrow", side);
+        let style = format!("left:{:.0}px;top:{:.0}px;--arrow:{arrow:.0}px", at.x, at.y);
+        dom::set_attribute(&popover, "style", &style);
     }
 }

@@ -1,23 +1,22 @@
-//! The ring: nodes, logs, links, and the canvas on which messages move.
+//! The ring: nodes, links, clients, and the canvas on which messages move.
 //!
 //! This file handles all clicks and drags, because a dot can be over a link, and a drag ends at
 //! another node than it began.
 
-use coracle_lab::protocol::{Action, CLIENT, NodeNumber};
-use coracle_lessons::symbol::{Part, Symbol};
+use coracle_lab::protocol::{Action, CLIENT, Condition, NodeNumber};
+use coracle_lessons::symbol::Part;
 use yew::prelude::*;
 
 use super::client_shape::ClientShape;
 use super::division::Division;
 use super::link::LinkShape;
-use super::log_tail::LogTail;
 use super::node::NodeShape;
 use super::terminal_shape::TerminalShape;
 use crate::dom;
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::paint::CANVAS;
-use crate::state::geometry::{Geometry, Point};
-use crate::state::{Msg, Selection, flights};
+use crate::state::geometry::{Geometry, Point, Room};
+use crate::state::{Msg, Selection, cut, flights};
 use crate::tags::{TAGS, TAGS_MAX};
 
 pub(super) const AREA: &str = "stage-area";
@@ -43,7 +42,9 @@ pub fn RingArea() -> Html {
     use_effect_with((), {
         let visitor = visitor.clone();
         move |()| {
-            let tell = move |width, height| visitor.dispatch(Msg::Resized(width, height));
+            let tell = move |width, height| {
+                visitor.dispatch(Msg::Resized(Room { width, height, rem: dom::layout::rem() }));
+            };
             let watch = dom::SizeWatch::new(AREA, tell);
             move || drop(watch)
         }
@@ -182,16 +183,20 @@ fn Ring() -> Html {
     let (ring, nodes, groups) =
         use_slice((), |state, ()| (state.geometry.clone(), state.ring(), state.groups()));
     let unknown = use_slice((), |state, ()| state.unknown_nodes());
-    let has_logs = use_slice((), |state, ()| state.shows(Symbol::Logs));
+    let down = use_slice((), |state, ()| {
+        let down = state.lab.nodes.iter().filter(|node| node.condition == Condition::Down);
+        down.map(|node| node.id).collect::<Vec<_>>()
+    });
     let focus = use_slice((), |state, ()| state.focus());
     let is_receded = |node| !focus.nodes.is_empty() && !focus.nodes.contains(&node);
-    let about = focus.part.map(|part| match part {
-        Part::Timers => "is-about-timers",
-        Part::Terms => "is-about-terms",
-        Part::Logs => "is-about-logs",
-    });
+    let about = match focus.part {
+        Some(Part::Timers) => Some("is-about-timers"),
+        Some(Part::Terms) => Some("is-about-terms"),
+        Some(Part::Logs) | None => None,
+    };
+    let has_cut = cut::between(&ring, &groups).is_some();
     let is_between = |a: NodeNumber, b: NodeNumber| {
-        !groups.is_empty() && !groups.iter().any(|group| group.contains(&a) && group.contains(&b))
+        has_cut && !groups.iter().any(|group| group.contains(&a) && group.contains(&b))
     };
     let Geometry { width, height, .. } = *ring;
     let pairs = nodes
@@ -201,35 +206,26 @@ fn Ring() -> Html {
     let is_known = |(a, b): &(_, _)| !(unknown.contains(a) && unknown.contains(b));
     let links = pairs.filter(|pair| !ring.plan.is_row && is_known(pair)).filter_map(|(a, b)| {
         let (start, end) = (ring.place(a)?, ring.place(b)?);
-        let rim = (ring.radius + 8.0) / start.distance(end).max(1.0);
+        let rim = (ring.timer_radius() + 3.0) / start.distance(end).max(1.0);
         let (start, end) = (start.towards(end, rim), end.towards(start, rim));
         let is_between = is_between(a, b);
-        Some(html! { <LinkShape key={format!("{a}-{b}")} {a} {b} {start} {end} {is_between} /> })
-    });
-    let shapes = nodes.iter().filter_map(|node| {
-        let at = ring.place(*node)?;
-        let Geometry { radius, is_dense, is_crowded, .. } = *ring;
-        let node = *node;
+        let is_idle = down.contains(&a) || down.contains(&b);
         Some(html! {
-            <NodeShape key={node} {node} {at} {radius} {is_dense} {is_crowded}
-                is_receded={is_receded(node)} />
+            <LinkShape key={format!("{a}-{b}")} {a} {b} {start} {end} {is_between} {is_idle} />
         })
     });
-    let clients =
-        ring.clients.iter().filter(|(client, _)| *client != CLIENT).map(|(client, at)| {
-            html! { <ClientShape key={*client} client={*client} at={*at} /> }
-        });
-    let logs = ring.logs.iter().filter(|_| has_logs).map(|(node, area)| {
-        html! { <LogTail key={*node} node={*node} area={*area} is_receded={is_receded(*node)} /> }
+    let shapes = ring.seats.iter().map(|seat| {
+        html! { <NodeShape key={seat.node} seat={*seat} is_receded={is_receded(seat.node)} /> }
     });
+    let programs = ring.stands.iter().filter(|stand| stand.client != CLIENT);
+    let clients = programs.map(|it| html! { <ClientShape key={it.client} stand={*it} /> });
     html! {
-        <svg class={classes!("ring", about)}
+        <svg class={classes!("ring", about, (nodes.len() > 5).then_some("is-crowded"))}
             viewBox={format!("0 0 {} {}", width.max(1.0), height.max(1.0))}>
             <Division />
             <g class="links">{ for links }</g>
             <line id={RUBBER} class="rubber" />
             <TerminalShape />
-            <g>{ for logs }</g>
             <g>{ for clients }</g>
             <g>{ for shapes }</g>
         </svg>

@@ -1,5 +1,6 @@
 //! The stage: the chosen pictures, the caption of the cluster, and the controls below them.
 
+use coracle_lab::outlook::{Outlook, outlook};
 use coracle_lab::protocol::{Action, NetworkChange, Request};
 use coracle_lessons::lesson::Picture;
 use coracle_lessons::symbol::Symbol;
@@ -10,6 +11,7 @@ use super::explained::explained;
 use super::guide::GuidePanel;
 use super::icon::{Icon, icon};
 use super::legend::Legend;
+use super::log_table::LogTable;
 use super::messages::Messages;
 use super::ring::RingArea;
 use super::slider::Slider;
@@ -33,6 +35,7 @@ pub(crate) fn Stage() -> Html {
         visitor.engine().send(Request::SlowMotion(*mode));
         visitor.engine().send(Request::Lesson(*lesson));
     });
+    let has_logs = use_slice((), |state, ()| state.has_logs());
     let is_racing = use_slice((), |state, ()| state.is_racing);
     let is_set_up = use_slice((), |state, ()| state.shows_set_up());
     let (is_concealed, is_revealed) =
@@ -47,21 +50,26 @@ pub(crate) fn Stage() -> Html {
     let pace = classes!(is_racing.then_some("is-racing"), is_set_up.then_some("is-set-up"));
     let has_ring = pictures.contains(&Picture::Cluster);
     let has_ideas = pictures.iter().any(is_idea);
-    let class = classes!("cluster", if has_ring { "is-ring" } else { "is-row" });
+    let form = if has_ring { "is-ring" } else { "is-row" };
+    let class = classes!("cluster", form, has_logs.then_some("has-logs"));
     html! {
         <section class={classes!("stage", pace)} aria-label={text::TITLE}>
             if !is_focused { <Chooser /> }
             <GuidePanel />
-            <div class="pictures" data-testid="pictures">
+            <div class="pictures" data-testid="pictures" style={format!("--nodes:{nodes}")}>
+                <Violations is_in_picture=true />
                 <div class={classes!("pictures-above", has_ring.then_some("has-ring"))}>
                     if has_ideas { <Ideas /> }
-                    <div {class} style={format!("--nodes:{nodes}")}>
-                        <Violations is_in_picture=true />
-                        <Caption />
-                        <RingArea />
-                        <SymbolKey />
+                    <div {class}>
+                        <div class="cluster-parts">
+                            <Caption />
+                            <RingArea />
+                            if has_logs && has_ring { <LogTable /> }
+                            <SymbolKey />
+                        </div>
                     </div>
                 </div>
+                if has_logs && !has_ring { <LogTable /> }
                 { wide(&pictures) }
             </div>
             if is_focused && is_revealed {
@@ -100,6 +108,18 @@ fn caption(state: &State) -> String {
     }
 }
 
+/// Whether writes work, for the sign before the caption. Real members do not always know.
+fn tone(state: &State) -> Option<&'static str> {
+    let tone = match outlook(&state.lab) {
+        _ if state.fatal.is_some() => "bad",
+        _ if state.shows_set_up() || situation::is_starting(&state.lab) => "waiting",
+        Outlook::Commits { .. } => "good",
+        Outlook::Waits => "waiting",
+        Outlook::Uncertain { .. } | Outlook::Refused { .. } | Outlook::Blocked { .. } => "bad",
+    };
+    state.live.is_none().then_some(tone)
+}
+
 /// Explains the symbols that are new in the step.
 #[component]
 fn SymbolKey() -> Html {
@@ -117,10 +137,13 @@ pub fn Caption() -> Html {
     let (caption, is_plain, invited) = use_slice((), |state, ()| {
         (caption(state), state.is_focused() || state.live.is_some(), state.invited())
     });
+    let tone = use_slice((), |state, ()| tone(state));
+    let (verdict, reason) = situation::split(&caption);
+    let words = |text: &str| if is_plain { text.into() } else { explained(text) };
     html! {
-        <p class="situation" data-testid="situation" aria-live="polite">
+        <p class="situation" data-testid="situation" data-tone={tone} aria-live="polite">
             <span>
-                { if is_plain { caption.into() } else { explained(&caption) } }
+                <b>{ words(verdict) }</b>{ words(reason) }
                 if let Some(leader) = invited {
                     <strong class="invitation" data-testid="leader-hint"
                         data-node={leader.to_string()}>{ text::CLICK_THE_LEADER }</strong>

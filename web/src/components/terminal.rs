@@ -14,6 +14,7 @@ use super::node_select::{Choice, node_select};
 use super::output::Output;
 use super::steps::Follow;
 use super::terminal_queue::{Queue, reader};
+use crate::classroom::state::View;
 use crate::dom;
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::state::Msg;
@@ -47,6 +48,8 @@ pub(crate) fn Terminal() -> Html {
         (state.tab, state.display.clone(), state.is_focused(), state.is_concealed())
     });
     let (is_large, is_focused) = (view.1.is_terminal_large, view.2);
+    let is_laboratory = use_slice((), |state, ()| state.classroom.view == View::Closed);
+    let has_text = !runs.is_empty() || !is_focused || is_laboratory;
     let visitor = use_visitor();
     let waiting = use_state_eq(|| 0);
     let queue = use_memo((), |()| Queue::new(visitor.clone(), waiting.setter()));
@@ -71,9 +74,8 @@ pub(crate) fn Terminal() -> Html {
                 </button>
             }
             <div id={SCROLL} class="terminal-output" data-testid="terminal-output" role="log"
-                aria-label={text::TITLE} tabindex={(!runs.is_empty() || !is_focused).then_some("0")}
-                onclick={focus}>
-                if runs.is_empty() && is_focused {
+                aria-label={text::TITLE} tabindex={has_text.then_some("0")} onclick={focus}>
+                if !has_text {
                     <p class="faint terminal-empty">{ text::OUTPUT }</p>
                 } else if runs.is_empty() {
                     { examples() }
@@ -198,7 +200,6 @@ fn Prompt(props: &PromptProps) -> Html {
     });
     html! {
         <div class="terminal-prompt">
-            { select }
             <span class="prompt" aria-hidden="true">
                 { if reader.is_some() { "input>" } else { "etcdctl" } }
             </span>
@@ -206,7 +207,9 @@ fn Prompt(props: &PromptProps) -> Html {
             <textarea id={INPUT} data-testid="terminal-input" value={(*line).clone()} {oninput}
                 rows="1" wrap="off" aria-multiline="false"
                 {onkeydown} autocomplete="off" autocapitalize="off" spellcheck="false"
-                aria-label={text::COMMAND_LINE} autocorrect="off" enterkeyhint="send" />
+                aria-label={text::COMMAND_LINE} autocorrect="off" enterkeyhint="send"
+                placeholder={reader.is_none().then_some(text::PLACEHOLDER)} />
+            { select }
         </div>
     }
 }

@@ -11,6 +11,7 @@ use crate::classroom::state::View;
 use crate::hooks::use_slice;
 use crate::pictures::scene::prepared_at;
 use crate::state::State;
+use crate::state::geometry::Point;
 use crate::words::pictures::clipped;
 use crate::words::raft as text;
 
@@ -44,11 +45,11 @@ pub(crate) fn TerminalShape() -> Html {
     });
     // The line shows which node has answered, and only a lesson asks how long that took.
     let has_source = use_slice((), |state, ()| !state.is_focused() || state.controls().terminal);
-    let top = if has_source { -49 } else { -35 };
-    let Some(at) = ring.place(CLIENT).filter(|_| is_shown) else { return html! {} };
-    let letters = (ring.terminal_width / LETTER) as usize;
+    let top = if has_source { -59 } else { -44 };
+    let Some(stand) = ring.stand(CLIENT).filter(|_| is_shown) else { return html! {} };
+    let letters = (stand.area.width / LETTER) as usize;
     let line = call.as_ref().and_then(|it| ring.lane(CLIENT, it.call.origin.node));
-    let line = line.map(|(from, to)| format!("M{} {}L{} {}", from.x, from.y, to.x, to.y));
+    let line = line.map(|(from, to)| arrow(from, to));
     let is_error = call.as_ref().is_some_and(|LatestCall { call, is_running }| {
         call.reply.as_ref().map_or(!is_running, |reply| reply.is_error)
     });
@@ -58,16 +59,29 @@ pub(crate) fn TerminalShape() -> Html {
         <>
             if let Some(d) = line { <path class="call-line" {d} /> }
             <g class="client" data-testid="you" data-terminal=""
-                transform={format!("translate({} {})", at.x, at.y)}>
-                <rect x="-28" y="-13" width="56" height="26" rx="6" />
-                <text class="client-name" y="5">{ text::YOU }{ " " }</text>
-                <text class="call" y={top.to_string()}>{ request }{ " " }</text>
-                <text class={classes!("call", "is-answer", is_error.then_some("is-error"))}
-                    y={(top + 15).to_string()}>
-                    { answer }{ " " }
-                </text>
-                if has_source { <text y="-19">{ source }</text> }
+                transform={format!("translate({} {})", stand.at.x, stand.at.y)}>
+                if stand.has_details {
+                    <rect x="-28" y="-17" width="56" height="34" rx="9" />
+                } else {
+                    <rect x="-21" y="-12" width="42" height="24" rx="7" />
+                }
+                <text class="client-name">{ text::YOU }{ " " }</text>
+                if stand.has_details {
+                    <text class="call" y={top.to_string()}>{ request }{ " " }</text>
+                    <text class={classes!("call", "is-answer", is_error.then_some("is-error"))}
+                        y={(top + 16).to_string()}>
+                        { answer }{ " " }
+                    </text>
+                    if has_source { <text y="-28">{ source }</text> }
+                }
             </g>
         </>
     }
+}
+
+/// The path of a line with a tip.
+fn arrow(from: Point, to: Point) -> String {
+    let [left, right] = [-0.6, 0.6].map(|turn| to.ahead(to.heading(from) + turn, 7.0));
+    let point = |point: Point| format!("{} {}", point.x, point.y);
+    format!("M{}L{}M{}L{}L{}", point(from), point(to), point(left), point(to), point(right))
 }

@@ -73,18 +73,17 @@ impl Canvas {
         let context = &self.context;
         self.place(Point::default(), 1.0);
         context.set_stroke_style_str(color);
-        context.set_line_width(2.5);
+        context.set_line_width(1.25);
         context.begin_path();
         context.move_to(from.x, from.y);
         context.line_to(to.x, to.y);
         context.stroke();
     }
 
-    /// Draws a shape with radius 1, enlarged by `size` and turned by `turn` radians.
-    pub(crate) fn draw(&self, shape: &Shape, at: Point, size: f64, turn: f64, ink: &Ink) {
+    /// Draws a shape with radius 1, enlarged by `size`.
+    pub(crate) fn draw(&self, shape: &Shape, at: Point, size: f64, ink: &Ink) {
         let context = &self.context;
         self.place(at, size);
-        let _ = context.rotate(turn);
         context.set_global_alpha(ink.alpha);
         context.set_fill_style_str(if ink.is_filled { ink.color } else { ink.paper });
         context.fill_with_path_2d(&shape.0);

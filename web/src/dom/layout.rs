@@ -2,7 +2,7 @@
 
 use web_sys::Element;
 
-use super::{document, element, set_attribute, window};
+use super::{document, element, root, set_attribute, window};
 use crate::state::geometry::Rect;
 
 /// The font sizes of pictures, in `rem`.
@@ -42,6 +42,27 @@ pub(crate) fn fit(id: &str) {
     }
 }
 
+/// Lets the Tab key reach an element while its content has to be scrolled.
+pub(crate) fn focus_if_scrolled(id: &str) {
+    let Some(area) = element(id) else { return };
+    match area.scroll_height() > area.client_height() {
+        true => set_attribute(&area, "tabindex", "0"),
+        false => drop(area.remove_attribute("tabindex")),
+    }
+}
+
+/// The size of an element's text in CSS pixels.
+pub(crate) fn font_size(element: &Element) -> f64 {
+    let style = window().get_computed_style(element).ok().flatten();
+    let size = style.and_then(|style| style.get_property_value("font-size").ok());
+    size.and_then(|size| size.trim_end_matches("px").parse().ok()).unwrap_or(16.0)
+}
+
+/// The size of the page's text in CSS pixels.
+pub(crate) fn rem() -> f64 {
+    font_size(&root())
+}
+
 /// The box of an element in the window.
 pub(crate) fn rect(element: &Element) -> Rect {
     let place = element.get_bounding_client_rect();
@@ -69,6 +90,12 @@ pub(crate) fn reveal(pane: &str, shown: &Element) {
     const MARGIN: f64 = 8.0;
     let Some(pane) = element(pane) else { return };
     let (outer, inner) = (rect(&pane), rect(shown));
-    let by = (inner.bottom() + MARGIN - outer.bottom()).max(0.0).min(inner.y - MARGIN - outer.y);
+    // The question of a step can stay at the top of its pane.
+    let style = |heading: &Element| window().get_computed_style(heading).ok().flatten();
+    let position = |heading: &Element| style(heading)?.get_property_value("position").ok();
+    let heading = pane.query_selector("h2").ok().flatten();
+    let sticky = heading.filter(|heading| position(heading).as_deref() == Some("sticky"));
+    let top = outer.y + sticky.map_or(0.0, |heading| rect(&heading).height);
+    let by = (inner.bottom() + MARGIN - outer.bottom()).max(0.0).min(inner.y - MARGIN - top);
     pane.set_scroll_top(pane.scroll_top() + by as i32);
 }

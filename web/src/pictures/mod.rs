@@ -14,12 +14,11 @@
 //! | [`queue`] | locks and elections |
 //! | [`kubernetes`] | wanted and existing objects |
 //! | [`storage`] | size, quota and snapshots |
-//! | [`grid`], [`diagram`] | all logs; the run over time |
+//! | [`diagram`] | the run over time |
 
 mod actor;
 pub(crate) mod contents;
 mod diagram;
-mod grid;
 mod keys;
 mod kubernetes;
 mod leases;
@@ -49,14 +48,9 @@ pub(crate) fn is_idea(picture: &Picture) -> bool {
     !matches!(picture, Picture::Cluster | Picture::Logs | Picture::Diagram)
 }
 
-/// The pictures that need the whole width, below the others.
+/// The picture that needs the whole width, below the others.
 pub(crate) fn wide(pictures: &[Picture]) -> Html {
-    html! {
-        <>
-            if pictures.contains(&Picture::Logs) { <grid::Grid /> }
-            if pictures.contains(&Picture::Diagram) { <diagram::Diagram /> }
-        </>
-    }
+    html! { if pictures.contains(&Picture::Diagram) { <diagram::Diagram /> } }
 }
 
 /// The chosen pictures of the store.

@@ -9,7 +9,6 @@ use coracle_lessons::symbol::Symbol;
 use super::State;
 use crate::classroom::director::Phase;
 use crate::classroom::state::{Cluster, View};
-use crate::classroom::tour::is_whole;
 
 /// The visitor's choices. They end with the step of a lesson.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,21 +84,26 @@ impl State {
         }
     }
 
-    /// Whether a story of at most three nodes is shown, whose entries have no indexes.
-    pub(super) fn is_sparse(&self) -> bool {
-        let symbols = self.classroom.lesson().and_then(|open| open.lesson.symbols(open.step));
-        let is_small = self.classroom.is_story() && self.is_focused() && self.lab.nodes.len() <= 3;
-        is_small && symbols.is_some_and(|symbols| !symbols.contains(&Symbol::Indexes))
+    /// Whether the stage has the table of logs. It keeps its room while a step is prepared.
+    pub(crate) fn has_logs(&self) -> bool {
+        let pictures = self.pictures();
+        let open = self.classroom.lesson().filter(|_| self.is_focused());
+        let symbols = open.and_then(|open| open.lesson.symbols(open.step));
+        let has_symbol = symbols.is_none_or(|symbols| symbols.contains(&Symbol::Logs));
+        pictures.contains(&Picture::Logs) || pictures.contains(&Picture::Cluster) && has_symbol
     }
 
-    /// Whether the nodes need no room for their logs. A story keeps the room, so that its nodes do
-    /// not move when the logs appear.
-    pub(super) fn omits_logs(&self) -> bool {
-        let Some(open) = self.classroom.lesson().filter(|_| self.is_focused()) else {
-            return false;
-        };
-        let has_none = open.lesson.symbols(open.step).is_some_and(|it| !it.contains(&Symbol::Logs));
-        has_none && !self.classroom.is_story() || open.task().show.contains(&Picture::Logs)
+    /// Whether the table explains a new leader's empty entry. A lesson does so in one step.
+    pub(crate) fn explains_empty_entry(&self) -> bool {
+        self.classroom.lesson().is_none_or(|open| {
+            self.empty_entry_steps.get(&open.name).is_none_or(|step| *step == open.step)
+        })
+    }
+
+    pub(super) fn note_empty_entry(&mut self) {
+        if let Some(open) = self.classroom.lesson() {
+            self.empty_entry_steps.entry(open.name.clone()).or_insert(open.step);
+        }
     }
 
     /// Whether the page hides the cluster, because the learner has to find what is wrong with it.
@@ -137,10 +141,8 @@ impl State {
         }
         let (mut controls, is_ready) = match &self.classroom.view {
             View::Lesson(open) => (controls_of(open.task()), open.cluster == Cluster::Ready),
-            View::Closed => {
-                let repair = !is_whole(&self.lab);
-                (Controls { time: true, repair, ..Controls::default() }, true)
-            }
+            // The laboratory has its other controls in the bar below the picture.
+            View::Closed => return Controls { terminal: true, ..Controls::default() },
             view => (Controls::default(), *view != View::Loading),
         };
         // The tour's own commands are shown in the picture.

@@ -1,11 +1,9 @@
-//! What the picture needs besides a [`Lab`] to show a real cluster, and its actions there.
+//! What the picture needs besides a `Lab` to show a real cluster, and its actions there.
 
 use coracle_api::console::Fault;
-use coracle_lab::protocol::{Action, Condition, Lab, NodeNumber};
-use coracle_lessons::symbol::Symbol;
+use coracle_lab::protocol::{Action, NodeNumber};
 
 use super::State;
-use super::logs::{self, Slot};
 
 /// The maximum number of characters of a name below a node.
 const NAME_MAX: usize = 13;
@@ -30,7 +28,6 @@ pub struct Label {
     pub is_trouble: bool,
     /// Whether it has no report, although its process may be running.
     pub is_unknown: bool,
-    pub is_lagging: bool,
 }
 
 impl Label {
@@ -82,19 +79,6 @@ impl State {
             self.ring().into_iter().filter(is_unknown).collect()
         } else {
             vec![]
-        }
-    }
-
-    /// The last places of a node's log.
-    pub(crate) fn tail(&self, node: NodeNumber, rows: u64) -> Vec<Slot> {
-        match self.label(node).zip(self.node(node)) {
-            Some((_, view)) if view.condition != Condition::Up => Vec::new(),
-            // Members report at different moments, so another log can be longer without a lag.
-            Some((label, view)) if !label.is_lagging => {
-                logs::tail(&Lab { nodes: vec![view.clone()], ..Lab::default() }, node, rows)
-            }
-            _ if !self.shows(Symbol::Indexes) => logs::writes(&self.lab, node, rows),
-            _ => logs::tail(&self.lab, node, rows),
         }
     }
 }

@@ -13,12 +13,12 @@
 //! | [`held`], [`playback`] | a recorded state in place of the engine's; its movement |
 //! | [`placement`] | the place of the popover |
 //! | [`flights`] | the messages on the canvas |
-//! | [`geometry`] | the positions of nodes and links |
-//! | [`groups`] | whether the network is divided |
+//! | [`geometry`], [`arrangement`] | the positions of nodes and clients; their choice |
+//! | [`groups`], [`cut`] | whether the network is divided; the line between two groups |
 //! | [`feed`] | the lines of the event feed |
 //! | [`causes`] | the reasons why a node's role changes |
 //! | [`live`] | what the picture shows of a real cluster |
-//! | [`logs`] | compares the logs |
+//! | [`logs`], [`log_sheet`] | compares the logs; what their table shows |
 //! | [`runs`] | commands and their output |
 //! | [`moment`] | a moment of a run as a part of an address |
 //! | [`stores`] | compares the keys |
@@ -29,9 +29,11 @@
 //! | [`keys`] | the functions of keys |
 //! | [`speed`] | the possible speeds |
 
+mod arrangement;
 pub(crate) mod causes;
 mod cluster;
 pub(crate) mod command;
+pub(crate) mod cut;
 pub(crate) mod display;
 mod experiment;
 pub(crate) mod feed;
@@ -41,6 +43,7 @@ pub(crate) mod groups;
 pub(crate) mod held;
 pub(crate) mod keys;
 pub mod live;
+pub(crate) mod log_sheet;
 pub(crate) mod logs;
 mod notices;
 pub(crate) mod past;
@@ -71,7 +74,7 @@ use self::display::Display;
 pub(crate) use self::experiment::Beginning;
 use self::feed::Feed;
 use self::flights::Flights;
-use self::geometry::Geometry;
+use self::geometry::{Geometry, Room};
 use self::held::{Held, Turn};
 use self::live::Live;
 pub(crate) use self::notices::Notice;
@@ -149,8 +152,9 @@ pub struct State {
     pub(crate) fatal: Option<String>,
     pub(crate) notices: Vec<Notice>,
     notice_number: u64,
-    /// The size of the stage, in CSS pixels.
-    size: (f64, f64),
+    room: Room,
+    /// For the name of each lesson, the step in which the table has explained an empty entry.
+    empty_entry_steps: BTreeMap<String, usize>,
     /// Whether everything is large enough for a lecture hall.
     pub(crate) is_projected: bool,
     pub(crate) heartbeats: bool,
@@ -209,7 +213,8 @@ impl Default for State {
             fatal: None,
             notices: Vec::new(),
             notice_number: 0,
-            size: (0.0, 0.0),
+            room: Room::default(),
+            empty_entry_steps: BTreeMap::new(),
             is_projected: false,
             heartbeats: true,
             is_help_open: false,

@@ -5,7 +5,7 @@ use super::geometry::{Point, Rect};
 
 /// The distance from the anchor, and from the edges of the window.
 const GAP: f64 = 10.0;
-const EDGE: f64 = 4.0;
+const EDGE: f64 = 12.0;
 
 /// Returns the upper left corner. Each obstacle has a weight: the cost of covering one pixel of it.
 pub(crate) fn beside(

@@ -6,7 +6,7 @@ use coracle_lab::protocol::{Flight, Lab, Nanos, NodeNumber, PacketId, Report, Sp
 use coracle_lessons::lesson::Picture;
 
 use super::display::Display;
-use super::geometry::{Geometry, Plan};
+use super::geometry::{Geometry, Plan, Room};
 use super::held::Hold;
 use super::live::Live;
 use super::presets::Playing;
@@ -49,7 +49,9 @@ pub(crate) enum Msg {
     SlowMotion(bool),
     ReducedMotion(bool),
     Tab(Tab),
-    Resized(f64, f64),
+    Resized(Room),
+    /// The table of logs shows its sentence about a new leader's empty entry.
+    EmptyEntryExplained,
     Heartbeats(bool),
     Help(bool),
     Ask(Option<Beginning>),
@@ -88,13 +90,12 @@ impl State {
     pub(crate) fn reduce(&mut self, msg: Msg) {
         self.change(msg);
         let plan = Plan {
-            size: self.size,
+            room: self.room,
             nodes: self.ring(),
             clients: self.lab.clients.iter().map(|client| client.id).collect(),
             is_row: !self.pictures().contains(&Picture::Cluster),
-            is_sparse: self.is_sparse(),
-            omits_logs: self.omits_logs(),
-            is_projected: self.is_projected,
+            needs_call: self.classroom.is_story() || self.classroom.view == View::Tour,
+            has_lanes: !self.is_focused(),
             is_live: self.live.is_some(),
         };
         if plan != self.geometry.plan {
@@ -141,7 +142,8 @@ impl State {
                 *self.tools() |= !matches!(tab, Tab::Terminal | Tab::Inspect);
                 self.open(tab);
             }
-            Msg::Resized(width, height) => self.size = (width, height),
+            Msg::Resized(room) => self.room = room,
+            Msg::EmptyEntryExplained => self.note_empty_entry(),
             Msg::Heartbeats(shown) => self.heartbeats = shown,
             Msg::Help(open) => self.is_help_open = open,
             Msg::Ask(beginning) => self.asked = beginning,

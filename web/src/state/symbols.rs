@@ -10,7 +10,7 @@ use crate::pictures::scene::prepared_at;
 use crate::words::raft;
 
 /// For the laboratory before its tools are opened, and for the cluster beside the list of lessons.
-const BASIC: [Symbol; 8] = [
+const BASIC: [Symbol; 9] = [
     Symbol::You,
     Symbol::Roles,
     Symbol::Timers,
@@ -19,6 +19,7 @@ const BASIC: [Symbol; 8] = [
     Symbol::Terms,
     Symbol::Logs,
     Symbol::Commits,
+    Symbol::Indexes,
 ];
 
 impl State {

@@ -9,22 +9,20 @@ pub(crate) enum Tab {
     Inspect,
     Client,
     Faults,
-    Logs,
     Keys,
     Terminal,
     Feed,
 }
 
 impl Tab {
-    pub(crate) const ALL: [Tab; 7] =
-        [Tab::Inspect, Tab::Client, Tab::Faults, Tab::Logs, Tab::Keys, Tab::Terminal, Tab::Feed];
+    pub(crate) const ALL: [Tab; 6] =
+        [Tab::Inspect, Tab::Client, Tab::Faults, Tab::Keys, Tab::Terminal, Tab::Feed];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Tab::Inspect => text::INSPECT,
             Tab::Client => text::CLIENT,
             Tab::Faults => text::FAULTS,
-            Tab::Logs => text::LOGS,
             Tab::Keys => text::KEYS,
             Tab::Terminal => text::TERMINAL,
             Tab::Feed => text::FEED,
@@ -36,7 +34,6 @@ impl Tab {
             Tab::Inspect => "inspect",
             Tab::Client => "client",
             Tab::Faults => "faults",
-            Tab::Logs => "logs",
             Tab::Keys => "keys",
             Tab::Terminal => "terminal",
             Tab::Feed => "feed",

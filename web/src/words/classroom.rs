@@ -8,6 +8,7 @@ pub(crate) const TITLE: &str = "Lessons";
 pub(crate) const VIOLATIONS: &str = "A promise was broken:";
 pub(crate) const LOADING: &str = "The lesson is loading …";
 pub(crate) const TROUBLE: &str = "This lesson cannot be shown";
+pub(crate) const COURSE: &str = "Course";
 pub(crate) const ALL_LESSONS: &str = "All lessons";
 pub(crate) const OTHER_BUILD: &str =
     "The lesson belongs to another version of this page. Reload the page.";
@@ -20,6 +21,7 @@ pub(crate) const WAYS: &str = "What to do here";
 /// The choices: their names and descriptions.
 pub const LEARN: (&str, &str) = ("Learn", "Lessons that are done on the cluster");
 pub const EXPERIMENT: (&str, &str) = ("Experiment", "The cluster with all tools, no lesson");
+pub(crate) const TEACH: (&str, &str) = ("Teach", "A lecture, homework and grading");
 pub(crate) const SERVE: (&str, &str) = ("Run a server", "The same store as a native server");
 pub(crate) const CONSOLE: (&str, &str) = ("Console", "The real members that the demo has started");
 pub(crate) const TABLE: &str = "The table of all differences";
@@ -31,10 +33,9 @@ pub(crate) const UNREADABLE: &str = "The file could not be read.";
 pub(crate) const STEPS: &str = "Steps";
 pub(crate) const NOT_READY: &str = "The cluster is not ready yet. Press Enter again in a moment.";
 pub(crate) const PREPARING: &str = "The cluster is being prepared …";
-pub(crate) const PREDICT: &str = "Before you try: ";
+pub(crate) const PREDICT: &str = "Predict first ";
 pub(crate) const RIGHT: &str = " ✓ Right";
 pub(crate) const PROGRAMS: &str = "Clients of the cluster";
-pub(crate) const GOALS: &str = "Goals";
 pub(crate) const REACHED: &str = "reached";
 pub(crate) const NOT_REACHED: &str = "not reached yet";
 pub(crate) const STILL_OPEN: &str = "This goal is still open: ";
@@ -51,6 +52,7 @@ pub(crate) const MORE: &str = "Scroll down";
 pub(crate) const BACK: &str = "Back";
 pub(crate) const FINISH: &str = "Finish";
 pub(crate) const INTRO: &str = "About this lesson";
+pub(crate) const RESET: &str = "Reset";
 pub(crate) const AGAIN: &str = "Begin this step again";
 
 pub(crate) const NO_READER: &str = "The program that reads lessons does not start.";
@@ -99,11 +101,20 @@ pub(crate) fn progress(done: usize, steps: usize, minutes: u32) -> String {
 }
 
 pub(crate) fn step(number: usize, count: usize) -> String {
-    format!("step {number} of {count}")
+    format!("Step {number} of {count}")
+}
+
+pub(crate) fn short_step(number: usize, count: usize) -> String {
+    format!("{number}/{count}")
+}
+
+/// The same in a story.
+pub(crate) fn stop(number: usize, count: usize) -> String {
+    format!("{number} of {count}")
 }
 
 pub(crate) fn goal(number: usize, count: usize) -> String {
-    format!("{number}/{count}")
+    if count == 1 { "Goal".to_owned() } else { format!("Goal {number} of {count}") }
 }
 
 pub(crate) fn predicted(is_right: bool) -> &'static str {
@@ -145,7 +156,7 @@ fn act(action: &str) -> String {
         "restart" => format!("Start {node} again"),
         "pause" => format!("Pause {node}"),
         "resume" => format!("Let {node} continue"),
-        "isolate" => format!("Isolate {node}"),
+        "isolate" => format!("Cut off {node}"),
         "elect" => format!("Let {node} ask for votes"),
         "transfer" => format!("Make {node} the leader"),
         "promote" => format!("Give {node} a vote"),

@@ -1,9 +1,6 @@
 //! Labels, headings and hints: all texts without variable parts, in the order of the parts of the
 //! page.
 
-/// The short description of the page.
-pub(crate) const TAGLINE: &str =
-    "Raft and etcd, running in this tab. Break them and see what happens.";
 /// A choice of a node, where it does not matter which one.
 pub(crate) const ANY_NODE: &str = "any node";
 pub(crate) const WHICH_NODE: &str = "Which node gets the command";
@@ -20,6 +17,8 @@ pub(crate) mod header {
     pub(crate) const HELP: &str = "Keyboard shortcuts";
     pub(crate) const HELP_HINT: &str = "Keyboard shortcuts (?)";
     pub(crate) const ALL_TOOLS: &str = "All tools";
+    pub(crate) const SIZE: &str = "Start over with this number of nodes";
+    pub(crate) const SCENARIOS: &str = "Scenarios";
     pub(crate) const SKIP: &str = "Skip to the terminal";
 }
 
@@ -37,7 +36,6 @@ pub(crate) mod tabs {
     pub(crate) const INSPECT: &str = "Inspect";
     pub(crate) const CLIENT: &str = "Client";
     pub(crate) const FAULTS: &str = "Network";
-    pub(crate) const LOGS: &str = "Logs";
     pub(crate) const KEYS: &str = "Keys";
     pub(crate) const TERMINAL: &str = "Terminal";
     pub(crate) const FEED: &str = "Events";
@@ -47,6 +45,9 @@ pub(crate) mod time {
     pub(crate) const ALL: &str = "Time";
     pub(crate) const PLAY: &str = "Continue (Space)";
     pub(crate) const PAUSE: &str = "Pause (Space)";
+    pub(crate) const PLAY_WORD: &str = "Continue";
+    pub(crate) const PAUSE_WORD: &str = "Pause";
+    pub(crate) const STEP_WORD: &str = "Step";
     pub(crate) const STEP_EVENT: &str = "Next event";
     pub(crate) const STEP_EVENT_HINT: &str = "Continue to the next event, then pause (.)";
     pub(crate) const STEP_MESSAGE: &str = "Next message";
@@ -57,6 +58,20 @@ pub(crate) mod time {
     pub(crate) const FULL_SPEED: &str = "full";
     pub(crate) const CLOCK: &str =
         "Time in the cluster since the start: minutes, seconds, microseconds";
+}
+
+pub(crate) mod dock {
+    pub(crate) const TITLE: &str = "Frequent commands";
+    pub(crate) const CLIENT: &str = "Client";
+    pub(crate) const KEY: &str = "key";
+    pub(crate) const VALUE: &str = "value";
+    pub(crate) const WRITE: &str = "Write";
+    pub(crate) const READ: &str = "Read";
+    pub(crate) const WHICH_NODE: &str = "Which node gets the write or the read";
+    pub(crate) const NETWORK: &str = "Network";
+    pub(crate) const SPLIT: &str = "Split";
+    pub(crate) const SPLIT_HINT: &str = "Cuts the links between a majority and the other nodes";
+    pub(crate) const HEAL: &str = "Heal";
 }
 
 pub(crate) mod experiment {
@@ -103,14 +118,16 @@ pub(crate) mod legend {
     pub(crate) const SLOW_MOTION: &str = "Slow motion";
     pub(crate) const SLOW_MOTION_HINT: &str =
         "Time slows down while a write or an election passes through the cluster";
-    pub(crate) const TITLE: &str = "What the shapes mean";
-    pub(crate) const MORE: &str = "Filled: a request. Outline: the answer. A red cross: the \
-         message was lost. Beside each node is the end of its log: an entry is dashed until the \
-         node knows that it is committed. “12 t3” is index 12 of term 3. \
-         The arc around a node grows while \
-         it hears from no leader; when it is complete, the node asks for votes. At full speed \
-         messages are too fast to see, so they are drawn a little longer than they travel, and \
-         only some heartbeats are drawn.";
+    pub(crate) const TITLE: &str = "What the picture shows";
+    pub(crate) const SENTENCES: [&str; 4] = [
+        "The leader is filled, a candidate has a heavy outline, and a learner a dotted one.",
+        "The arc around a node grows while it hears from no leader. When it is complete, the node \
+         asks for votes. “t3” is term 3.",
+        "A grey dot is a heartbeat, and a hollow dot is an answer. Other messages have a label if \
+         there is room. A red cross is a lost message.",
+        "At normal speed, messages are too fast to see. They are drawn a little longer than they \
+         travel, and only some heartbeats are drawn.",
+    ];
 }
 
 pub(crate) mod inspector {
@@ -127,7 +144,7 @@ pub(crate) mod inspector {
 }
 
 pub(crate) mod node {
-    pub(crate) const ISOLATE: (&str, &str) = ("Isolate", "Cuts all its links (i)");
+    pub(crate) const ISOLATE: (&str, &str) = ("Cut off", "Cuts all its links (i)");
     pub(crate) const CRASH: (&str, &str) =
         ("Crash", "Stops the machine at once; the others notice only its silence (c)");
     pub(crate) const RESTART: (&str, &str) = ("Start again", "With the data on its disk (c)");
@@ -172,6 +189,18 @@ pub(crate) mod node {
     pub(crate) const REVISION: &str = "revision";
     pub(crate) const MEMBER: &str = "member ID";
     pub(crate) const LINKS: &str = "Its links";
+
+    /// The explanations in a node's menu.
+    pub(crate) mod briefly {
+        pub(crate) const CRASH: &str = "Stops the machine at once";
+        pub(crate) const RESTART: &str = "With the data on its disk";
+        pub(crate) const PAUSE: &str = "Stands still for a while";
+        pub(crate) const RESUME: &str = "From where it stood still";
+        pub(crate) const ISOLATE: &str = "Cuts all its links";
+        pub(crate) const ELECT: &str = "Starts an election now";
+        pub(crate) const TRANSFER: &str = "The leader hands over to it";
+        pub(crate) const PROMOTE: &str = "The learner becomes a voter";
+    }
 }
 
 pub(crate) mod link {
@@ -264,6 +293,7 @@ pub(crate) mod client {
 }
 
 pub(crate) mod terminal {
+    pub(crate) const PLACEHOLDER: &str = "Type any command";
     pub(crate) const TITLE: &str = "Terminal";
     pub(crate) const COMMAND_LINE: &str = "Command line";
     /// The texts before and after the examples.

@@ -1,43 +1,40 @@
-//! The texts of the panel that compares the logs.
+//! The texts of the table of logs.
 
 use coracle_lab::protocol::NodeNumber;
 
 use super::{node, node_first};
 use crate::state::logs::{Entry, Fate};
 
-pub(crate) const TITLE: &str = "The logs of all nodes";
-pub(crate) const ABOUT: &str = "Each node writes all changes into its log, in the same order. \
-     Point at an entry, or go to it with Tab and the arrow keys.";
-pub(crate) const EMPTY: &str = "No node has written anything yet.";
-pub(crate) const NODE: &str = "Node";
-/// All marks with their meanings.
-pub(crate) const MARKS: [(Fate, &str); 4] = [
-    (Fate::Applied, "applied"),
-    (Fate::Committed, "committed"),
-    (Fate::Waiting, "not known to be committed"),
-    (Fate::Overwritten, "will be overwritten"),
-];
+pub(crate) const TITLE: &str = "The logs";
+pub(crate) const ABOUT: &str = "Point at an entry, or go to it with Tab and the arrow keys.";
+pub(crate) const INDEX: &str = "Index";
+pub(crate) const COMMITTED: &str = "committed";
+pub(crate) const NOT_COMMITTED: &str = "not yet";
 pub(crate) const SNAPSHOT: &str = "snapshot";
+pub(crate) const EMPTY_ENTRY: &str = "empty";
+pub(crate) const ABOUT_EMPTY_ENTRY: &str =
+    "A new leader first adds an empty entry. It changes no key.";
+pub(crate) const EMPTY_LOG: &str = "empty log";
+pub(crate) const LOST: &str = "can no longer be committed";
+/// The role and the log of a real member that does not answer.
+pub(crate) const UNKNOWN: &str = "unknown";
+pub(crate) const NO_REPORT: &str = "no report";
 
-/// The character of a mark, which is readable without its colour.
-pub(crate) fn sign(fate: Fate) -> &'static str {
-    match fate {
-        Fate::Applied => "✓",
-        Fate::Committed => "●",
-        Fate::Waiting => "…",
-        Fate::Overwritten => "✗",
+/// Stands in a row whose last entry is before the first column.
+pub(crate) fn ends(last: Option<u64>) -> String {
+    match last {
+        Some(index) => format!("ends at index {index}"),
+        None => "ends before these entries".to_owned(),
     }
 }
 
-/// The description of an entry for screen readers. It follows the entry's command.
-pub(crate) fn spoken(at: NodeNumber, entry: &Entry) -> String {
-    let fate = match entry.fate {
-        Fate::Applied => "applied",
-        Fate::Committed => "committed",
-        Fate::Waiting => "not known to be committed",
-        Fate::Overwritten => "will be overwritten",
-    };
-    format!(", entry {} of {}, {fate}", entry.index, node(at))
+/// The state of an entry for screen readers. It follows the entry's label.
+pub(crate) fn spoken(fate: Fate) -> &'static str {
+    match fate {
+        Fate::Applied | Fate::Committed => ", committed",
+        Fate::Waiting => ", not known to be committed",
+        Fate::Overwritten => ", will be overwritten",
+    }
 }
 
 /// Describes an entry and its state.
@@ -74,4 +71,4 @@ pub(crate) fn about_snapshot(at: NodeNumber, first: u64) -> String {
     )
 }
 
-pub(crate) const GRID: &str = "The logs by index, with the term of each entry";
+pub(crate) const GRID: &str = "The logs: a row for each node, and a column for each index";

@@ -30,25 +30,12 @@ pub(crate) fn about_node(view: &NodeView) -> String {
     }
 }
 
-/// The line below a node's role: its faults, or else its progress.
-pub(crate) fn facts(view: &NodeView, is_short: bool) -> String {
-    Some(troubles(view)).filter(|it| !it.is_empty()).unwrap_or_else(|| progress(view, is_short))
-}
-
 pub(crate) fn term(term: u64) -> String {
     format!("term {term}")
 }
 
-/// The node's revision and log position, or only its revision.
-fn progress(view: &NodeView, is_short: bool) -> String {
-    let NodeView { commit, applied, revision, .. } = view;
-    match (is_short, applied == commit) {
-        (true, _) => format!("revision {revision}"),
-        (false, true) => format!("committed {commit} · revision {revision}"),
-        (false, false) => {
-            format!("committed {commit} · applied {applied} · revision {revision}")
-        }
-    }
+pub(crate) fn revision(view: &NodeView) -> String {
+    format!("revision {}", view.revision)
 }
 
 /// The faults of a node's disk and clock.

@@ -17,7 +17,7 @@ const SHORT: usize = 44;
 pub(crate) const PICTURES: [(Picture, &str, &str); 11] = [
     (Picture::Cluster, "cluster", "Cluster"),
     (Picture::Diagram, "diagram", "Space-time"),
-    (Picture::Logs, "logs", "Log grid"),
+    (Picture::Logs, "logs", "Log variables"),
     (Picture::Keys, "keys", "Key order"),
     (Picture::Revisions, "revisions", "Revisions"),
     (Picture::Leases, "leases", "Leases"),

@@ -4,16 +4,17 @@ use coracle_core::trace::Role;
 use coracle_lab::looks::activity::Call;
 use coracle_lab::protocol::{Flight, Lab, MILLISECOND, MessageKind, NodeNumber};
 
+use super::logs::EMPTY_ENTRY;
 use super::pictures::clipped;
 use super::plural;
-use crate::state::logs::{Fate, Replication, Slot};
+use crate::state::logs::Replication;
 
 pub(crate) const YOU: &str = "you";
 pub(crate) const HEARTBEAT: &str = "heartbeat";
 pub(crate) const TIMER_RUNS: &str = "its timer runs";
-pub(crate) const EMPTY_LOG: &str = "empty log";
-/// Stands for the entries of clients before those that are drawn.
-pub(crate) const EARLIER: &str = "…";
+pub(crate) const CUT: &str = "cut";
+/// The label of the empty entry with which a leader begins its term.
+pub(crate) const NEW_LEADER: &str = "new leader";
 /// The label of a message whose entries only set the cluster up.
 pub(crate) const SET_UP: &str = "set-up";
 /// The maximum number of characters of a message's label.
@@ -21,7 +22,7 @@ const TAG_MAX: usize = 24;
 
 /// Whether the nodes have written an entry for themselves, and not for a client.
 pub(crate) fn is_internal(label: &str) -> bool {
-    matches!(label, "" | SET_UP | "start-up" | "new leader" | "member add")
+    matches!(label, "" | SET_UP | NEW_LEADER | "start-up" | "member add")
         || label.strip_suffix(" voters").is_some_and(|count| count.parse::<u8>().is_ok())
 }
 
@@ -38,19 +39,17 @@ pub(crate) fn entry(label: &str, letters: usize) -> String {
     }
 }
 
-/// The end of a log, for screen readers.
-pub(crate) fn tail(node: NodeNumber, slots: &[Slot]) -> String {
-    let slot = |Slot { index, entry, label }: &Slot| {
-        let state = match entry.map(|entry| entry.fate) {
-            Some(Fate::Applied | Fate::Committed) => "committed",
-            Some(Fate::Waiting) => "not committed",
-            Some(Fate::Overwritten) => "will be replaced",
-            None => "missing",
-        };
-        let term = entry.map(|entry| format!(" of term {}", entry.term)).unwrap_or_default();
-        format!(" Entry {index}{term} {label}: {state}.")
-    };
-    format!("The end of the log of node {node}.{}", slots.iter().map(slot).collect::<String>())
+/// The name of a group with this many of all nodes, in a divided network.
+pub(crate) fn group(size: usize, nodes: usize) -> &'static str {
+    match size {
+        1 => "Alone",
+        _ if size > nodes / 2 => "The majority",
+        _ => "No majority",
+    }
+}
+
+pub(crate) fn group_size(size: usize, nodes: usize) -> String {
+    format!("{size} of {nodes} nodes")
 }
 
 /// The caption while an entry is on its way.
@@ -93,7 +92,8 @@ pub(crate) fn tag(flight: &Flight, lab: &Lab, has_names: bool) -> Option<String>
         _ if !flight.label.is_empty() => {
             let is_named = has_names && message.kind == MessageKind::Append;
             let name = if is_named { "AppendEntries\n" } else { "" };
-            return Some(name.to_owned() + &clipped(&entry(&flight.label, TAG_MAX), TAG_MAX));
+            let label = if flight.label == NEW_LEADER { EMPTY_ENTRY } else { &flight.label };
+            return Some(name.to_owned() + &clipped(&entry(label, TAG_MAX), TAG_MAX));
         }
         (MessageKind::Append, true)
             if matches!(field("result"), Some("success" | "partial_success")) =>

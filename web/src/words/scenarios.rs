@@ -371,7 +371,7 @@ const CONFLICT: Scenario = Scenario {
             title: "Entries that only one node has",
             text: "Node LEADER is cut off and has added two writes to its log. Compare the logs: \
                    the entries at the end of its row are on no other node, and are not committed.",
-            tab: Some(Tab::Logs),
+            tab: None,
         },
         Stop {
             script: &[Until(NEW_LEADER), Exec("NEW", "put /kept 1"), Run(300)],
@@ -379,7 +379,7 @@ const CONFLICT: Scenario = Scenario {
             text: "Nodes ONE and OTHER have elected node NEW, and have committed entries of term \
                    TERM. They have the same indexes as the two lost writes: in these places the \
                    logs contradict each other.",
-            tab: Some(Tab::Logs),
+            tab: None,
         },
         Stop {
             script: &[
@@ -394,7 +394,7 @@ const CONFLICT: Scenario = Scenario {
             text: "Node NEW sent its entries with the index and term of the one before them. Node \
                    LEADER found its own entries there, of an older term, removed them, and took \
                    those of node NEW. Only entries that were never committed can be removed.",
-            tab: Some(Tab::Logs),
+            tab: None,
         },
     ],
 };
@@ -418,7 +418,7 @@ const SNAPSHOT: Scenario = Scenario {
             text: "Node ONE is down, and 19 writes came after. The other nodes delete old log \
                    entries, since their keys contain what these changed. Here they do it after 5 \
                    entries, so that you can see it; etcd does it after 10,000.",
-            tab: Some(Tab::Logs),
+            tab: None,
         },
         Stop {
             script: &[
@@ -430,7 +430,7 @@ const SNAPSHOT: Scenario = Scenario {
             text: "Node ONE returns and needs the entries that it has missed. The leader no longer \
                    has all of them, so it sent a snapshot: a copy of all its data. Node ONE \
                    replaced its own data with it, and goes on from there with the log.",
-            tab: Some(Tab::Logs),
+            tab: None,
         },
     ],
 };

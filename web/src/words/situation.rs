@@ -11,12 +11,18 @@ pub(crate) const STARTING: &str = "The nodes are starting.";
 
 /// Describes the state of the whole cluster in a few short sentences.
 pub fn situation(lab: &Lab) -> String {
-    describe(lab, |leader| format!("Node {} is the leader of term {}.", leader.id, leader.term))
+    describe(lab, |leader| format!("Node {} is the leader of term {}", leader.id, leader.term))
 }
 
-/// The same for a picture without terms.
+/// Splits a caption after the sentence that says whether writes work, if it begins with one.
+pub(crate) fn split(caption: &str) -> (&str, &str) {
+    let has_verdict = ["Writes ", "Puts "].iter().any(|start| caption.starts_with(start));
+    caption.split_at(caption.find('.').filter(|_| has_verdict).map_or(0, |end| end + 1))
+}
+
+/// Like [`situation`], for a picture without terms.
 pub(crate) fn without_terms(lab: &Lab) -> String {
-    describe(lab, |leader| format!("Node {} is the leader.", leader.id))
+    describe(lab, |leader| format!("Node {} is the leader", leader.id))
 }
 
 /// The same for a picture without roles.
@@ -30,7 +36,7 @@ pub(crate) fn without_roles(lab: &Lab) -> String {
         Outlook::Waits => "Writes wait for a moment.".into(),
         Outlook::Blocked { .. } => "Writes cannot succeed.".into(),
     };
-    format!("Running nodes: {running} of {}. {result}", lab.nodes.len())
+    format!("{result} Running nodes: {running} of {}.", lab.nodes.len())
 }
 
 fn describe(lab: &Lab, name_leader: fn(&NodeView) -> String) -> String {
@@ -38,19 +44,24 @@ fn describe(lab: &Lab, name_leader: fn(&NodeView) -> String) -> String {
         return STARTING.into();
     }
     let voters = voters(lab);
+    let named = |leader| lab.nodes.iter().find(|node| node.id == leader).map(name_leader);
+    let with_leader = |leader, text: String| match named(leader) {
+        Some(named) => (Some(leader), format!("{text} {named}.")),
+        None => (Some(leader), text),
+    };
     let (leader, truth) = match outlook(lab) {
         Outlook::Commits { leader, reached, only_through } => {
-            let only_through = only_through.or_else(|| without_cut_off(lab, reached));
-            (Some(leader), commits(reached, only_through.as_deref(), &voters))
+            let verdict = match only_through.or_else(|| without_cut_off(lab, reached)) {
+                Some(sound) => format!("Writes work through {}.", nodes(&sound)),
+                None => "Writes work.".to_owned(),
+            };
+            let named = named(leader).unwrap_or_default();
+            (Some(leader), format!("{verdict} {named}, and {}.", reach(lab, reached, &voters)))
         }
-        Outlook::Uncertain { leader, trouble } => (Some(leader), uncertain(trouble)),
-        Outlook::Refused { leader, refusal } => (Some(leader), refused(refusal).into()),
+        Outlook::Uncertain { leader, trouble } => with_leader(leader, uncertain(trouble)),
+        Outlook::Refused { leader, refusal } => with_leader(leader, refused(refusal).into()),
         Outlook::Waits => (None, waits(lab)),
-        Outlook::Blocked { reached } => (None, blocked(&voters, reached)),
-    };
-    let truth = match lab.nodes.iter().find(|node| Some(node.id) == leader) {
-        Some(node) => format!("{} {truth}", name_leader(node)),
-        None => truth,
+        Outlook::Blocked { reached } => (None, blocked(lab, &voters, reached)),
     };
     let believes = |node: &&NodeView| {
         let leads = node.role == Role::Leader && node.condition == Condition::Up;
@@ -66,7 +77,7 @@ fn describe(lab: &Lab, name_leader: fn(&NodeView) -> String) -> String {
 }
 
 /// Whether nodes that a majority needs are starting.
-fn is_starting(lab: &Lab) -> bool {
+pub(crate) fn is_starting(lab: &Lab) -> bool {
     let mut soon = lab.clone();
     let mut is_awaited = false;
     for node in &mut soon.nodes {
@@ -100,16 +111,19 @@ fn without_cut_off(lab: &Lab, reached: usize) -> Option<Vec<NodeNumber>> {
     })
 }
 
-fn commits(reached: usize, only_through: Option<&[u8]>, voters: &Voters) -> String {
+/// The word for the nodes that count. It says "voting" only if there are others.
+fn voting_nodes(lab: &Lab, voters: &Voters) -> &'static str {
+    let members = lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
+    if members.count() == voters.count { "nodes" } else { "voting nodes" }
+}
+
+fn reach(lab: &Lab, reached: usize, voters: &Voters) -> String {
     let count = voters.count;
-    let reason = match count {
-        1 => "It is alone, so it decides alone".into(),
-        _ if reached == count => format!("It reaches all {count} voting nodes"),
-        _ => format!("It reaches {reached} of {count} voting nodes, a majority"),
-    };
-    match only_through {
-        Some(sound) => format!("{reason}: writes work through {}.", nodes(sound)),
-        None => format!("{reason}: writes work."),
+    let nodes = voting_nodes(lab, voters);
+    match count {
+        1 => "decides alone".into(),
+        _ if reached == count => format!("reaches all {count} {nodes}"),
+        _ => format!("reaches {reached} of {count} {nodes}, a majority"),
     }
 }
 
@@ -123,13 +137,13 @@ fn uncertain(trouble: Trouble) -> String {
         Trouble::Backlog => "An earlier write is still waiting",
         Trouble::Hindered => "A link holds messages back",
     };
-    format!("{reason}: writes may fail.")
+    format!("Writes may fail. {reason}.")
 }
 
 fn refused(refusal: Refusal) -> &'static str {
     match refusal {
-        Refusal::NoSpace => "The database is out of space (NOSPACE): puts are refused.",
-        Refusal::Corrupt => "The alarm CORRUPT is raised: writes are refused.",
+        Refusal::NoSpace => "Puts are refused. The database is out of space (NOSPACE).",
+        Refusal::Corrupt => "Writes are refused. The alarm CORRUPT is raised.",
     }
 }
 
@@ -139,16 +153,15 @@ fn waits(lab: &Lab) -> String {
     let term = candidates().map(|node| node.term).max().unwrap_or(0);
     let newest: Vec<_> = candidates().filter(|node| node.term == term).map(|it| it.id).collect();
     let next = match newest.as_slice() {
-        [] => "Each node waits a random time. The first to finish asks the others for their votes."
+        [] => "No leader reaches a majority. The first node whose timer runs out asks for votes."
             .into(),
         [one] => format!("Node {one} asks the others for their votes."),
         several => format!(
-            "{} ask for votes at the same time. Each votes for itself, so the votes are split. If \
-             none wins, each waits a random time and tries again.",
+            "{} ask for votes at once, so the votes are split. If none wins, they try again.",
             capital(nodes(several))
         ),
     };
-    format!("No leader reaches a majority: writes wait for an election. {next}")
+    format!("Writes wait for an election. {next}")
 }
 
 /// The text with a capital letter at the beginning.
@@ -157,19 +170,20 @@ fn capital(mut text: String) -> String {
     text
 }
 
-fn blocked(voters: &Voters, reached: usize) -> String {
+fn blocked(lab: &Lab, voters: &Voters, reached: usize) -> String {
     let (count, majority) = (voters.count, voters.majority());
     if let Some(sentence) = majority_lost(voters) {
-        return sentence;
+        return format!("Writes cannot succeed. {sentence}");
     }
     let most = match reached {
         0 => "none of them works".into(),
         1 => "each of them is alone".into(),
         _ => format!("at most {reached} do"),
     };
+    let nodes = voting_nodes(lab, voters);
     format!(
-        "Writes cannot succeed: {majority} of {count} voting nodes have to reach each other, and \
-         {most}."
+        "Writes cannot succeed. {majority} of {count} {nodes} have to reach each other, \
+         and {most}."
     )
 }
 

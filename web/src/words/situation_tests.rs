@@ -6,7 +6,7 @@ use coracle_sim::laboratory::{Laboratory, settings};
 
 use super::*;
 
-const PROMISE: &str = "writes work";
+const PROMISE: &str = "Writes work";
 
 /// The faults of one kind and strength, for a cluster with this leader and these followers.
 type Faults = Box<dyn Fn(NodeNumber, &[NodeNumber]) -> Vec<Action>>;
@@ -153,7 +153,7 @@ fn the_caption_promises_writes_despite_mild_faults() {
         lab.leader();
         lab.act(action.clone());
         let (caption, succeeded) = put(&mut lab, 0);
-        let is_promised = caption.ends_with("It reaches all 3 voting nodes: writes work.");
+        let is_promised = caption.starts_with("Writes work.") && caption.ends_with("all 3 nodes.");
         assert!(is_promised && succeeded, "{action:?}: {caption}");
     }
 }
@@ -168,7 +168,8 @@ fn the_caption_says_when_the_quota_refuses_puts() {
     assert!((0..100).any(|_| lab.exec(&large, None).code != 0), "the quota is not reached");
     lab.run(500);
     let (caption, succeeded) = put(&mut lab, 0);
-    assert!(caption.ends_with("(NOSPACE): puts are refused.") && !succeeded, "{caption}");
+    assert!(caption.starts_with("Puts are refused.") && !succeeded, "{caption}");
+    assert!(caption.contains("(NOSPACE)"), "{caption}");
 
     lab.exec("del large", None);
     let revision = lab.node(1).revision;

@@ -6,12 +6,12 @@ use coracle_lessons::symbol::Symbol;
 pub(crate) fn sentence(symbol: Symbol) -> Option<&'static str> {
     Some(match symbol {
         Symbol::Roles => "Crown: the leader.",
-        Symbol::Timers => "Full ring: an election starts.",
-        Symbol::Heartbeats => "Grey pulse: the leader's heartbeat.",
+        Symbol::Timers => "Full arc: an election starts.",
+        Symbol::Heartbeats => "Grey dot: the leader's heartbeat.",
         Symbol::Terms => "Term: the number of an election.",
-        Symbol::Logs => "Boxes: a node's log of writes.",
-        Symbol::Commits => "✓: committed by a majority.",
-        Symbol::Indexes => "12 t3: entry 12, from term 3.",
+        Symbol::Logs => "Each row is a node's log of writes.",
+        Symbol::Commits => "Filled entry: committed by a majority.",
+        Symbol::Indexes => "Index: the number of an entry. t3: from term 3.",
         Symbol::Revisions => "Revision: the count of changes to the keys.",
         Symbol::You | Symbol::Votes | Symbol::Names => return None,
     })

@@ -2,9 +2,10 @@
 
 use crate::classroom::tour::Tour;
 
-pub(crate) const TITLE: &str = "Break a real Raft cluster";
-pub(crate) const ABOUT: &str = "These etcd nodes run in your browser, and agree by the Raft \
-                                algorithm. The tour takes a minute.";
+pub(crate) const TITLE: &str = "Break a real Raft cluster.";
+pub(crate) const ABOUT: &str =
+    "Three etcd nodes run in this tab: crash them, cut their links, and see how they still agree.";
+pub(crate) const DURATION: &str = "The tour takes a minute";
 pub(crate) const STEPS: [&str; 4] = [
     "The nodes elect a leader",
     "The cluster takes a write",
@@ -15,29 +16,25 @@ pub(crate) const WRITE: &str = "Write greeting = hello";
 pub(crate) const BROKEN: &str =
     "A node or a link is out of order, and the rest of the tour needs a majority after the crash.";
 pub(crate) const AGAIN: &str = "Take the tour again";
-/// The links at the end, each with its address and its description.
-pub(crate) const WAYS: [(&str, &str, &str); 3] = [
-    ("#course", "Take the course", "Short lessons, each done on this cluster"),
-    ("#laboratory", "Open the laboratory", "All tools, and no instructions"),
-    ("#server", "Run the server", "The same code, in place of etcd"),
-];
+pub(crate) const LABORATORY: &str = "Open the laboratory";
+pub(crate) const SERVER: &str = "Run the server";
 
 /// What happens now, or what the visitor should do.
 pub(crate) fn now(tour: &Tour) -> String {
     match tour {
         Tour::Electing => {
-            "Each node waits a random time, until its ring is full. The first one asks for votes."
+            "Each node waits a random time, until its arc is full. The first one asks for votes."
                 .to_owned()
         }
         Tour::Elected { leader, .. } => {
             format!(
-                "Node {leader} has won a majority of the votes, and wears the crown. Its grey \
-                 pulse tells the others that it is alive."
+                "Node {leader} has won a majority of the votes. Its heartbeats, the grey dots, \
+                 say that it is alive."
             )
         }
         Tour::Writing { .. } => {
             "In slow motion: the leader adds your write to its log, and copies it to the other \
-             logs. When a majority has it, it is committed (✓)."
+             logs. When a majority has it, it is committed and filled."
                 .to_owned()
         }
         Tour::Written { leader, .. } => {
@@ -55,4 +52,11 @@ pub(crate) fn now(tour: &Tour) -> String {
     }
 }
 
-pub(crate) const STORY: &str = "New to Raft? See Raft in ten minutes";
+pub(crate) const STORY: &str = "Raft in ten minutes";
+pub(crate) const ABOVE_STORY: &str = "New to Raft? Start here";
+pub(crate) const COURSE: &str = "The course";
+
+/// The line above the link to the course. The number is 0 until the list has loaded.
+pub(crate) fn above_course(lessons: usize) -> String {
+    if lessons == 0 { "All lessons".to_owned() } else { format!("{lessons} lessons") }
+}

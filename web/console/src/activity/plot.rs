@@ -10,7 +10,7 @@ use super::series::{Plot, Series};
 use crate::browser;
 use crate::words::activity as text;
 
-/// The number of colours (`--term-0` and so on). Lines also differ in their dashes.
+/// The number of colours (`--series-0` and so on). Lines also differ in their dashes.
 const COLOURS: usize = 7;
 const DASHES: [&str; 3] = ["none", "7 3", "2 3"];
 /// The possible minutes between two labels of the axis, and the most such gaps on it.
@@ -117,7 +117,7 @@ fn canvas(paths: Html) -> Html {
 }
 
 fn stroke(place: usize, path: AttrValue) -> Html {
-    let stroke = format!("var(--term-{})", place % COLOURS);
+    let stroke = format!("var(--series-{})", place % COLOURS);
     html! { <path d={path} {stroke} stroke-dasharray={DASHES[place % DASHES.len()]} /> }
 }
 

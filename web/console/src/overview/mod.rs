@@ -12,6 +12,7 @@ use coracle_ctl::findings::observation::Observation;
 use coracle_ctl::findings::words::{caller, phases};
 use coracle_lab::protocol::Action;
 use coracle_web::components::icon::{Icon, icon};
+use coracle_web::components::log_table::LogTable;
 use coracle_web::components::popover::{Placer, Popover};
 use coracle_web::components::ring::RingArea;
 use coracle_web::components::stage::Caption;
@@ -148,6 +149,7 @@ fn Picture(props: &PictureProps) -> Html {
             aria-label={labels::stage::TITLE}>
             <Caption />
             <RingArea />
+            <LogTable />
             if props.is_demo {
                 <footer>
                     <span class="faint">{ text::DEMO_HINT }</span>

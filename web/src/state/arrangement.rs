@@ -1,0 +1,334 @@
+//! Chooses the size and the places of the nodes and the clients.
+//!
+//! Nodes are on a circle in the order of their numbers, with their labels outside of it. Clients
+//! take the free places at the edges. The layout is the first one of [`SIZES`] in which nothing
+//! overlaps, so that it fills phones and projectors alike. `www/first-picture.js` repeats a part of
+//! this.
+
+use std::f64::consts::{PI, TAU};
+
+use coracle_lab::protocol::{CLIENT, NodeNumber};
+
+use super::geometry::{Geometry, Labels, Plan, Point, Rect, Room, SMALL, Seat, Side, Stand};
+
+/// The radius of a node and its labels, from the best layout.
+const SIZES: [(f64, Labels); 12] = [
+    (38.0, Labels::Full),
+    (32.0, Labels::Full),
+    (27.0, Labels::Full),
+    (24.0, Labels::Full),
+    (20.0, Labels::Full),
+    (17.0, Labels::Full),
+    (20.0, Labels::Brief),
+    (17.0, Labels::Brief),
+    (14.0, Labels::Brief),
+    (17.0, Labels::None),
+    (14.0, Labels::None),
+    (11.0, Labels::None),
+];
+/// The picture is enlarged if its room is wider and higher than this.
+const NATURAL_WIDTH: f64 = 520.0;
+const NATURAL_HEIGHT: f64 = 400.0;
+/// The height of a row of nodes.
+const ROW_HEIGHT: f64 = 46.0;
+const MARGIN: f64 = 2.0;
+/// The largest distance between two neighbours, in radii of a node.
+const SPREAD_MAX: f64 = 8.0;
+/// From this width on, a single node has the terminal at its left.
+const PAIR_WIDTH: f64 = 330.0;
+
+/// The box of a client, around the centre of its icon.
+struct Size {
+    area: Rect,
+    has_details: bool,
+}
+
+const fn size(width: f64, above: f64, below: f64, has_details: bool) -> Size {
+    Size { area: Rect { x: -width / 2.0, y: -above, width, height: above + below }, has_details }
+}
+
+/// The terminal has its call above it, and a program its name and its activity below it.
+const TERMINAL_SIZES: [Size; 4] = [
+    size(200.0, 68.0, 18.0, true),
+    size(150.0, 68.0, 18.0, true),
+    size(112.0, 68.0, 18.0, true),
+    size(46.0, 14.0, 14.0, false),
+];
+const PROGRAM_SIZES: [Size; 2] = [size(92.0, 18.0, 50.0, true), size(48.0, 17.0, 35.0, false)];
+
+/// Where the labels are: outside of the ring in all directions, or beside the nodes, which needs
+/// less height.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sides {
+    Around,
+    Beside,
+}
+
+impl Geometry {
+    pub(crate) fn new(plan: Plan) -> Geometry {
+        let Room { width, height, rem } = plan.room;
+        let zoom = match plan.is_row {
+            true => (height / ROW_HEIGHT).min(rem / 16.0),
+            false => f64::min(width / NATURAL_WIDTH, height / NATURAL_HEIGHT).max(rem / 16.0),
+        };
+        let zoom = zoom.max(1.0);
+        let empty =
+            Geometry { plan, zoom, width: width / zoom, height: height / zoom, ..Self::default() };
+        match empty.plan.nodes[..] {
+            _ if empty.plan.is_row => empty.row(),
+            [node] => empty.alone(node),
+            _ => empty.best_ring(),
+        }
+    }
+
+    fn row(mut self) -> Geometry {
+        let step = self.width / self.plan.nodes.len().max(1) as f64;
+        let seat = |(index, node): (usize, &NodeNumber)| {
+            let at = Point { x: step * (index as f64 + 0.5), y: self.height / 2.0 };
+            Seat { node: *node, at, side: Side::Below }
+        };
+        self.seats = self.plan.nodes.iter().enumerate().map(seat).collect();
+        self.radius = (step / 2.0 - 6.0).clamp(6.0, 15.0);
+        self.reach = step / 2.0 - 1.0;
+        self
+    }
+
+    fn alone(mut self, node: NodeNumber) -> Geometry {
+        self.radius = (self.width.min(self.height) / 6.0).clamp(14.0, 38.0);
+        self.labels = if self.height >= 120.0 { Labels::Full } else { Labels::Brief };
+        let shift = if self.width >= PAIR_WIDTH && !self.plan.is_live { 85.0 } else { 0.0 };
+        let at = Point { x: self.width / 2.0 + shift, y: self.height / 2.0 };
+        self.seats = vec![Seat { node, at, side: Side::Below }];
+        self.place_clients(Point { x: at.x - 170.0, y: at.y });
+        self
+    }
+
+    fn best_ring(self) -> Geometry {
+        let mut ring = Geometry::default();
+        for (radius, labels) in SIZES {
+            for sides in [Sides::Around, Sides::Beside] {
+                ring = Geometry { radius, labels, ..self.clone() };
+                if ring.arrange(sides) {
+                    return ring;
+                }
+            }
+        }
+        ring
+    }
+
+    /// Places everything. Returns whether it fits without overlaps.
+    fn arrange(&mut self, sides: Sides) -> bool {
+        let count = self.plan.nodes.len();
+        let seat = |(index, node): (usize, &NodeNumber)| {
+            let at = direction(index, count);
+            Seat { node: *node, at, side: self.side(at, sides) }
+        };
+        self.seats = self.plan.nodes.iter().enumerate().map(seat).collect();
+        let distance = self.spread();
+        self.reach = (self.radius + 14.0).min(distance / 2.0 - 3.0);
+
+        let taken = self.taken();
+        let is_clear = (0..taken.len()).all(|at| self.is_free(taken[at], &taken[..at]));
+        // A message with a label needs room between two nodes.
+        let radii = match (count <= 3, self.radius > SMALL) {
+            (true, true) => 6.0,
+            (true, false) | (false, true) => 4.6,
+            (false, false) => 3.3,
+        };
+        let first = self.seats.first().map_or_else(Point::default, |seat| seat.at);
+        let has_clients = self.place_clients(Point { x: first.x - 260.0, y: first.y });
+        is_clear && has_clients && distance >= radii * self.radius
+    }
+
+    /// The side of the label for a node in this direction from the centre of the ring.
+    fn side(&self, direction: Point, sides: Sides) -> Side {
+        let count = self.plan.nodes.len();
+        let is_upright = match sides {
+            _ if self.labels != Labels::Full => true,
+            Sides::Around => count <= 3 || direction.y.abs() > 0.7,
+            // In a large ring, the links of these nodes are nearly level.
+            Sides::Beside => count > 5 && direction.y.abs() > 0.95,
+        };
+        match is_upright {
+            true if direction.y < -0.1 => Side::Above,
+            true => Side::Below,
+            false if direction.x < -0.01 => Side::Left,
+            false => Side::Right,
+        }
+    }
+
+    /// Enlarges the circle of the seats from the radius 1 as far as the edges permit, and centres
+    /// it. Returns the distance between two neighbours.
+    fn spread(&mut self) -> f64 {
+        let rim = self.timer_radius() + 1.0;
+        let extents = |seat: &Seat| {
+            let label = self.label(seat.side);
+            let extent = |direction, low: f64, high: f64| Extent {
+                direction,
+                low: low.min(-rim),
+                high: high.max(rim),
+            };
+            (extent(seat.at.x, label.x, label.right()), extent(seat.at.y, label.y, label.bottom()))
+        };
+        let (across, down): (Vec<_>, Vec<_>) = self.seats.iter().map(extents).unzip();
+        let chord = 2.0 * (PI / self.seats.len().max(2) as f64).sin();
+        let radius = widest(&across, self.width).min(widest(&down, self.height));
+        let radius = radius.min(SPREAD_MAX * self.radius / chord).max(10.0);
+        let x = centre(&across, radius, self.width);
+        let y = centre(&down, radius, self.height);
+        for seat in &mut self.seats {
+            seat.at = Point { x: x + radius * seat.at.x, y: y + radius * seat.at.y };
+        }
+        radius * chord
+    }
+
+    /// Gives each client a free place, the terminal at `favourite` if possible. Returns whether all
+    /// have found one.
+    fn place_clients(&mut self, favourite: Point) -> bool {
+        if self.plan.is_live {
+            return true;
+        }
+        let mut taken = self.taken();
+        for (one, next) in self.seats.iter().zip(self.seats.iter().cycle().skip(1)) {
+            let on_link = |part| Rect::around(one.at.towards(next.at, part), 8.0, 8.0);
+            taken.extend([0.3, 0.4, 0.5, 0.6, 0.7].map(on_link));
+        }
+        let mut fits = true;
+        for client in [CLIENT].into_iter().chain(self.plan.clients.clone()) {
+            let sizes = if client == CLIENT { &TERMINAL_SIZES[..] } else { &PROGRAM_SIZES };
+            let favourite = (client == CLIENT).then_some(favourite);
+            let spots = sizes.iter().flat_map(|size| self.spots(client, size, favourite));
+            let covered =
+                |it: &Stand| taken.iter().map(|other| other.overlap(it.area)).sum::<f64>();
+            // Of equally good places, this is the first one.
+            let best = spots.min_by(|one, other| covered(one).total_cmp(&covered(other)));
+            let Some(stand) = best else { continue };
+            let lacks_call = client == CLIENT && self.plan.needs_call && !stand.has_details;
+            fits &= self.is_free(stand.area, &taken) && !lacks_call;
+            taken.push(stand.area);
+            self.stands.push(stand);
+        }
+        fits
+    }
+
+    /// The places for a client of this size: its favourite, the left edge, and the right edge.
+    fn spots(&self, client: NodeNumber, size: &Size, favourite: Option<Point>) -> Vec<Stand> {
+        let Size { area, has_details } = *size;
+        if area.width + 2.0 > self.width && has_details {
+            return Vec::new();
+        }
+        let level = |row: u32| self.height * f64::from(row) / 12.0;
+        let edge = |x: f64| (0..=12).map(move |row| Point { x, y: level(row) });
+        let stand = |wanted: Point| {
+            let x = wanted.x.min(self.width - area.right() - 1.0).max(1.0 - area.x);
+            let y = wanted.y.min(self.height - area.bottom() - 1.0).max(1.0 - area.y);
+            let at = Point { x, y };
+            Stand { client, at, area: area.moved(at), has_details }
+        };
+        favourite.into_iter().chain(edge(0.0)).chain(edge(self.width)).map(stand).collect()
+    }
+}
+
+/// The place of a node on a circle with radius 1.
+fn direction(index: usize, count: usize) -> Point {
+    // Two nodes are side by side, and four are a square; otherwise the first one is at the top.
+    let start = match count {
+        2 => 0.5,
+        4 => -0.375,
+        _ => -0.25,
+    };
+    Point::default().ahead((start + index as f64 / count as f64) * TAU, 1.0)
+}
+
+/// A node on one axis: its direction, and the ends of its boxes around its centre.
+struct Extent {
+    direction: f64,
+    low: f64,
+    high: f64,
+}
+
+/// The largest radius of the ring at which all nodes fit into `room`.
+fn widest(extents: &[Extent], room: f64) -> f64 {
+    let limit = |first: &Extent, last: &Extent| {
+        let apart = last.direction - first.direction;
+        (apart > 0.01).then(|| (room - 2.0 * MARGIN + first.low - last.high) / apart)
+    };
+    let limits = extents.iter().flat_map(|one| extents.iter().filter_map(move |it| limit(one, it)));
+    limits.fold(f64::MAX, f64::min)
+}
+
+/// The position of the ring's centre at which the picture is in the middle of `room`.
+fn centre(extents: &[Extent], radius: f64, room: f64) -> f64 {
+    let low = extents.iter().map(|it| it.direction * radius + it.low).fold(0.0, f64::min);
+    let high = extents.iter().map(|it| it.direction * radius + it.high).fold(0.0, f64::max);
+    (room - low - high) / 2.0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::geometry::ring;
+    use super::*;
+
+    fn assert_apart(ring: &Geometry, gap: f64) {
+        for (index, Seat { at: one, .. }) in ring.seats.iter().enumerate() {
+            assert!(one.x > ring.radius && one.x + ring.radius < ring.width, "{:?}", ring.plan);
+            assert!(one.y > ring.radius && one.y + ring.radius < ring.height, "{:?}", ring.plan);
+            for other in &ring.seats[index + 1..] {
+                assert!(one.distance(other.at) > 2.0 * ring.radius + gap, "{:?}", ring.plan);
+            }
+        }
+    }
+
+    #[test]
+    fn nine_nodes_fit_a_phone_without_touching() {
+        assert_apart(&ring((340.0, 340.0), 9, &[]), 0.0);
+        assert_apart(&ring((150.0, 170.0), 9, &[]), 0.0);
+    }
+
+    #[test]
+    fn nodes_do_not_touch_on_a_phone_in_landscape_format() {
+        for (size, count) in [((640.0, 200.0), 3), ((800.0, 230.0), 5), ((800.0, 230.0), 9)] {
+            assert_apart(&ring(size, count, &[]), 8.0);
+        }
+    }
+
+    #[test]
+    fn up_to_five_nodes_have_all_labels_on_a_phone_and_nine_on_a_laptop() {
+        let phones = (1..=5).map(|count| ((366.0, 260.0), count));
+        for (size, count) in phones.chain((1..=9).map(|count| ((540.0, 490.0), count))) {
+            let ring = ring(size, count, &[]);
+            assert_apart(&ring, 8.0);
+            assert_eq!(ring.labels, Labels::Full, "{count} in {size:?}");
+        }
+    }
+
+    #[test]
+    fn five_nodes_have_their_terms_beside_the_logs_of_a_phone() {
+        let ring = ring((150.0, 176.0), 5, &[]);
+        assert_apart(&ring, 8.0);
+        assert_eq!(ring.labels, Labels::Brief);
+    }
+
+    #[test]
+    fn the_ring_is_a_circle_in_a_wide_room() {
+        for count in 3..=9 {
+            let seats = ring((1200.0, 300.0), count, &[]).seats;
+            let side = |at: usize| seats[at].at.distance(seats[(at + 1) % seats.len()].at);
+            assert!((0..seats.len()).all(|at| (side(at) - side(0)).abs() < 1e-6), "{count}");
+        }
+    }
+
+    #[test]
+    fn clients_are_beside_the_nodes() {
+        let clients = [11, 12, 13, 14, 15];
+        for size in [(360.0, 330.0), (550.0, 330.0), (1000.0, 600.0)] {
+            let ring = ring(size, 3, &clients);
+            for node in [1, 2, 3] {
+                for client in clients {
+                    let distance = ring.place(node).unwrap().distance(ring.place(client).unwrap());
+                    assert!(distance > ring.radius + 24.0, "{client} and {node} in {size:?}");
+                }
+            }
+        }
+    }
+}

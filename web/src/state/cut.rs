@@ -1,0 +1,76 @@
+//! Finds the straight line between the two groups of a divided network.
+
+use std::f64::consts::FRAC_PI_2;
+
+use coracle_lab::protocol::NodeNumber;
+
+use super::geometry::{Geometry, Point};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Cut {
+    pub(crate) start: Point,
+    pub(crate) end: Point,
+    /// The distance from the line to the centres of the nearest nodes.
+    pub(crate) clearance: f64,
+}
+
+/// The middle of a group of nodes.
+pub(crate) fn middle(ring: &Geometry, group: &[NodeNumber]) -> Point {
+    let places = || group.iter().filter_map(|node| ring.place(*node));
+    let count = places().count().max(1) as f64;
+    let x = places().map(|place| place.x).sum::<f64>() / count;
+    Point { x, y: places().map(|place| place.y).sum::<f64>() / count }
+}
+
+/// Returns `None` unless there are two groups, and a line between them that touches no node.
+pub(crate) fn between(ring: &Geometry, groups: &[Vec<NodeNumber>]) -> Option<Cut> {
+    let [one, other] = groups else { return None };
+    let centre = middle(ring, &ring.plan.nodes);
+    let across = middle(ring, one).heading(middle(ring, other));
+    let level = |node: &NodeNumber| {
+        let place = ring.place(*node).unwrap_or(centre);
+        (place.x - centre.x) * across.cos() + (place.y - centre.y) * across.sin()
+    };
+    let last = one.iter().map(level).fold(f64::MIN, f64::max);
+    let first = other.iter().map(level).fold(f64::MAX, f64::min);
+    let clearance = (first - last) / 2.0;
+    if clearance < ring.timer_radius() + 2.0 || ring.plan.is_row {
+        return None;
+    }
+    let foot = centre.ahead(across, last + clearance);
+    let half = centre.distance(ring.seats.first()?.at) + ring.radius / 2.0;
+    let end = |heading: f64| {
+        let is_inside = |end: &Point| {
+            (4.0..ring.width - 4.0).contains(&end.x) && (4.0..ring.height - 4.0).contains(&end.y)
+        };
+        let mut ends =
+            (0..10).map(|tenth| foot.ahead(heading, half * f64::from(10 - tenth) / 10.0));
+        ends.find(is_inside).unwrap_or(foot)
+    };
+    Some(Cut { start: end(across - FRAC_PI_2), end: end(across + FRAC_PI_2), clearance })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::geometry::ring;
+    use super::*;
+
+    #[test]
+    fn the_line_has_one_group_on_each_side() {
+        let ring = ring((540.0, 490.0), 7, &[]);
+        let cut = between(&ring, &[vec![1, 2, 3, 4, 5], vec![6, 7]]).unwrap();
+        let is_left = |node| {
+            let place = ring.place(node).unwrap();
+            (cut.start.heading(place) - cut.start.heading(cut.end)).sin() > 0.0
+        };
+        assert!((2..=5).all(|node| is_left(node) == is_left(1)));
+        assert!((6..=7).all(|node| is_left(node) != is_left(1)));
+    }
+
+    #[test]
+    fn no_line_separates_mixed_groups_or_three() {
+        let ring = ring((540.0, 490.0), 5, &[]);
+        assert_eq!(between(&ring, &[vec![1, 3], vec![2, 4, 5]]), None);
+        assert_eq!(between(&ring, &[vec![1], vec![2], vec![3, 4, 5]]), None);
+    }
+}
