@@ -96,7 +96,7 @@ pub(crate) fn Terminal() -> Html {
 
 fn examples() -> Html {
     html! {
-        <p class="faint">
+        <p class="faint terminal-empty">
             { text::TRY }
             { for text::EXAMPLES.iter().enumerate().map(|(index, example)| html! {
                 <>

@@ -45,7 +45,7 @@ pub(crate) fn TerminalShape() -> Html {
     });
     // The line shows which node has answered, and only a lesson asks how long that took.
     let has_source = use_slice((), |state, ()| !state.is_focused() || state.controls().terminal);
-    let top = if has_source { -59 } else { -44 };
+    let top = if has_source { -60 } else { -46 };
     let Some(stand) = ring.stand(CLIENT).filter(|_| is_shown) else { return html! {} };
     let letters = (stand.area.width / LETTER) as usize;
     let line = call.as_ref().and_then(|it| ring.lane(CLIENT, it.call.origin.node));
@@ -72,7 +72,7 @@ pub(crate) fn TerminalShape() -> Html {
                         y={(top + 16).to_string()}>
                         { answer }{ " " }
                     </text>
-                    if has_source { <text y="-28">{ source }</text> }
+                    if has_source { <text y="-29">{ source }</text> }
                 }
             </g>
         </>

@@ -9,7 +9,7 @@ use std::f64::consts::{PI, TAU};
 
 use coracle_lab::protocol::{CLIENT, NodeNumber};
 
-use super::geometry::{Geometry, Labels, Plan, Point, Rect, Room, SMALL, Seat, Side, Stand};
+use super::geometry::{Call, Geometry, Labels, Plan, Point, Rect, Room, SMALL, Seat, Side, Stand};
 
 /// The radius of a node and its labels, from the best layout.
 const SIZES: [(f64, Labels); 12] = [
@@ -105,7 +105,9 @@ impl Geometry {
 
     fn best_ring(self) -> Geometry {
         let mut ring = Geometry::default();
-        for (radius, labels) in SIZES {
+        // Many large nodes would crowd the picture.
+        let largest = if self.plan.nodes.len() <= 4 { 0 } else { 2 };
+        for (radius, labels) in SIZES.into_iter().skip(largest) {
             for sides in [Sides::Around, Sides::Beside] {
                 ring = Geometry { radius, labels, ..self.clone() };
                 if ring.arrange(sides) {
@@ -125,7 +127,7 @@ impl Geometry {
         };
         self.seats = self.plan.nodes.iter().enumerate().map(seat).collect();
         let distance = self.spread();
-        self.reach = (self.radius + 14.0).min(distance / 2.0 - 3.0);
+        self.reach = (self.radius + 12.0).min(distance / 2.0 - 3.0);
 
         let taken = self.taken();
         let is_clear = (0..taken.len()).all(|at| self.is_free(taken[at], &taken[..at]));
@@ -136,7 +138,7 @@ impl Geometry {
             (false, false) => 3.3,
         };
         let first = self.seats.first().map_or_else(Point::default, |seat| seat.at);
-        let has_clients = self.place_clients(Point { x: first.x - 260.0, y: first.y });
+        let has_clients = self.place_clients(Point { x: first.x - 230.0, y: first.y });
         is_clear && has_clients && distance >= radii * self.radius
     }
 
@@ -191,11 +193,16 @@ impl Geometry {
         let mut taken = self.taken();
         for (one, next) in self.seats.iter().zip(self.seats.iter().cycle().skip(1)) {
             let on_link = |part| Rect::around(one.at.towards(next.at, part), 8.0, 8.0);
+            taken.push(Rect::around(one.at, 2.0 * self.timer_radius(), 2.0 * self.timer_radius()));
             taken.extend([0.3, 0.4, 0.5, 0.6, 0.7].map(on_link));
         }
         let mut fits = true;
         for client in [CLIENT].into_iter().chain(self.plan.clients.clone()) {
-            let sizes = if client == CLIENT { &TERMINAL_SIZES[..] } else { &PROGRAM_SIZES };
+            let sizes = match client {
+                CLIENT if self.plan.call == Call::Omitted => &TERMINAL_SIZES[3..],
+                CLIENT => &TERMINAL_SIZES,
+                _ => &PROGRAM_SIZES,
+            };
             let favourite = (client == CLIENT).then_some(favourite);
             let spots = sizes.iter().flat_map(|size| self.spots(client, size, favourite));
             let covered =
@@ -203,7 +210,8 @@ impl Geometry {
             // Of equally good places, this is the first one.
             let best = spots.min_by(|one, other| covered(one).total_cmp(&covered(other)));
             let Some(stand) = best else { continue };
-            let lacks_call = client == CLIENT && self.plan.needs_call && !stand.has_details;
+            let lacks_call =
+                client == CLIENT && self.plan.call == Call::Needed && !stand.has_details;
             fits &= self.is_free(stand.area, &taken) && !lacks_call;
             taken.push(stand.area);
             self.stands.push(stand);

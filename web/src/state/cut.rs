@@ -4,7 +4,7 @@ use std::f64::consts::FRAC_PI_2;
 
 use coracle_lab::protocol::NodeNumber;
 
-use super::geometry::{Geometry, Point};
+use super::geometry::{Geometry, Point, Rect};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Cut {
@@ -39,13 +39,12 @@ pub(crate) fn between(ring: &Geometry, groups: &[Vec<NodeNumber>]) -> Option<Cut
     }
     let foot = centre.ahead(across, last + clearance);
     let half = centre.distance(ring.seats.first()?.at) + ring.radius / 2.0;
+    // The line ends before a label, and before the edge of the picture.
+    let labels: Vec<_> = ring.seats.iter().map(|it| ring.label(it.side).moved(it.at)).collect();
     let end = |heading: f64| {
-        let is_inside = |end: &Point| {
-            (4.0..ring.width - 4.0).contains(&end.x) && (4.0..ring.height - 4.0).contains(&end.y)
-        };
-        let mut ends =
-            (0..10).map(|tenth| foot.ahead(heading, half * f64::from(10 - tenth) / 10.0));
-        ends.find(is_inside).unwrap_or(foot)
+        let points = (0..=20).map(|step| foot.ahead(heading, half * f64::from(step) / 20.0));
+        let is_free = |point: &Point| ring.is_free(Rect::around(*point, 4.0, 4.0), &labels);
+        points.take_while(is_free).last().unwrap_or(foot)
     };
     Some(Cut { start: end(across - FRAC_PI_2), end: end(across + FRAC_PI_2), clearance })
 }

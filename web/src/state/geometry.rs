@@ -86,12 +86,22 @@ pub(crate) struct Plan {
     pub(crate) clients: Vec<NodeNumber>,
     /// Whether the nodes are only a small row below other pictures.
     pub(crate) is_row: bool,
-    /// Whether only the picture shows the reader's command, because the page has no terminal.
-    pub(crate) needs_call: bool,
+    pub(crate) call: Call,
     /// Whether the two directions of a link are apart, because all messages are drawn.
     pub(crate) has_lanes: bool,
     /// Whether the nodes are real members, which have names and no terminal beside them.
     pub(crate) is_live: bool,
+}
+
+/// Whether the picture shows the reader's latest command and its answer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Call {
+    /// The page has no terminal that would show them.
+    Needed,
+    #[default]
+    IfRoom,
+    /// The terminal is large, and beside the picture.
+    Omitted,
 }
 
 /// The room for the picture, in CSS pixels.
@@ -178,7 +188,7 @@ impl Geometry {
             Labels::Brief => (30.0, ROLE_LINE),
             Labels::None => (0.0, 0.0),
         };
-        let gap = self.timer_radius() + if self.radius > SMALL { 7.0 } else { 1.0 };
+        let gap = self.timer_radius() + if self.radius > SMALL { 8.0 } else { 1.0 };
         let centre = match side {
             Side::Above => Point { x: 0.0, y: -gap - height / 2.0 },
             Side::Below => Point { x: 0.0, y: gap + height / 2.0 },

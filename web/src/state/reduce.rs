@@ -6,7 +6,7 @@ use coracle_lab::protocol::{Flight, Lab, Nanos, NodeNumber, PacketId, Report, Sp
 use coracle_lessons::lesson::Picture;
 
 use super::display::Display;
-use super::geometry::{Geometry, Plan, Room};
+use super::geometry::{Call, Geometry, Plan, Room};
 use super::held::Hold;
 use super::live::Live;
 use super::presets::Playing;
@@ -94,7 +94,12 @@ impl State {
             nodes: self.ring(),
             clients: self.lab.clients.iter().map(|client| client.id).collect(),
             is_row: !self.pictures().contains(&Picture::Cluster),
-            needs_call: self.classroom.is_story() || self.classroom.view == View::Tour,
+            call: match self.classroom.view {
+                View::Closed if self.is_focused() => Call::Omitted,
+                View::Tour => Call::Needed,
+                _ if self.classroom.is_story() => Call::Needed,
+                _ => Call::IfRoom,
+            },
             has_lanes: !self.is_focused(),
             is_live: self.live.is_some(),
         };

@@ -61,13 +61,15 @@ impl Columns {
         let free = room.em - head_width - variable_width * variables.len() as f64 - 0.1;
 
         let term = if sheet.shows(Symbol::Terms) { term_width(sheet) } else { 0.0 };
-        let padding = if is_narrow { 1.05 } else { 2.1 };
-        let wanted = padding + term + LETTER * longest_label(sheet) as f64;
+        let padding = if is_narrow { 1.0 } else { 2.1 };
+        // A wide table also has room for the word in an empty entry.
+        let letters = longest_label(sheet).max(if is_narrow { 0 } else { 5 });
+        let wanted = padding + term + LETTER * letters as f64;
         let least = if sheet.shows(Symbol::Indexes) { 3 } else { 2 };
         let visible = ((free / wanted) as u64).clamp(least, TAIL);
         let entry_width = (free / visible as f64).max(2.5);
-        let is_tight = term > 0.0 && entry_width < wanted.min(padding + term + 7.0 * LETTER) - 0.1;
-        let label_width = if is_tight { entry_width - 0.8 } else { entry_width - padding - term };
+        let is_tight = term > 0.0 && entry_width < wanted - 0.1;
+        let label_width = entry_width - if is_tight { 1.0 } else { padding + term };
 
         let length = sheet.indexes.end - sheet.indexes.start;
         let shown = if sheet.is_selectable { length } else { length.min(visible) };
@@ -104,7 +106,7 @@ fn variables(sheet: &Sheet, is_narrow: bool) -> Vec<Variable> {
 fn term_width(sheet: &Sheet) -> f64 {
     let entries = sheet.rows.iter().flat_map(|row| &row.slots).filter_map(|slot| slot.entry);
     let highest = entries.map(|entry| entry.term).max().unwrap_or(0);
-    0.7 + LETTER * highest.to_string().len() as f64
+    0.65 + LETTER * highest.to_string().len() as f64
 }
 
 /// The number of characters of the longest write among the newest entries.
@@ -113,8 +115,8 @@ fn longest_label(sheet: &Sheet) -> usize {
     let writes = slots.filter(|slot| !raft::is_internal(&slot.label));
     let longest = writes.map(|slot| slot.label.chars().count()).max();
     // An empty table without indexes has the columns that it will have with a usual write.
-    let usual = if sheet.shows(Symbol::Indexes) || sheet.shows(Symbol::Terms) { 5 } else { 14 };
-    longest.unwrap_or(usual).clamp(5, LETTERS_MAX)
+    let usual = if sheet.shows(Symbol::Indexes) || sheet.shows(Symbol::Terms) { 4 } else { 14 };
+    longest.unwrap_or(usual).clamp(4, LETTERS_MAX)
 }
 
 #[cfg(test)]

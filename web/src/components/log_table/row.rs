@@ -63,19 +63,29 @@ impl Table<'_> {
     fn entries(&self, row: &Row) -> Html {
         let Columns { first, count, .. } = *self.columns;
         let has_dropped = first > self.sheet.beginning;
-        let remark = match row.end {
-            None => Some(text::NO_REPORT.to_owned()),
-            Some(0) => Some(text::EMPTY_LOG.to_owned()),
-            Some(_) if self.sheet.indexes.is_empty() && first <= self.sheet.beginning => {
-                Some(text::EMPTY_LOG.to_owned())
+        let remark = |text: String, columns: u64| {
+            html! {
+                <>
+                    <td class="log-remark" colspan={columns.to_string()}>{ text }</td>
+                    { for (columns..count).map(|_| html! { <td>{ missing() }</td> }) }
+                </>
+            }
+        };
+        match row.end {
+            None => return remark(text::NO_REPORT.to_owned(), count),
+            Some(end) if end == 0 || self.sheet.indexes.is_empty() && !has_dropped => {
+                return remark(
+                    text::EMPTY_LOG.to_owned(),
+                    if self.columns.is_narrow { 2 } else { 1 },
+                );
             }
             Some(end) if end <= first && has_dropped => {
-                Some(text::ends(self.sheet.shows(Symbol::Indexes).then(|| end - 1)))
+                return remark(
+                    text::ends(self.sheet.shows(Symbol::Indexes).then(|| end - 1)),
+                    count,
+                );
             }
-            Some(_) => None,
-        };
-        if let Some(remark) = remark {
-            return html! { <td class="log-remark" colspan={count.to_string()}>{ remark }</td> };
+            Some(_) => {}
         }
         let replaced = row.snapshot.saturating_sub(first).min(count);
         let slots = row.slots.iter().filter(|slot| slot.index >= first + replaced);
