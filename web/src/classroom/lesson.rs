@@ -19,6 +19,7 @@ use super::text::{explained, texts};
 use super::verbs::{COMPARED, HEADING, PANE};
 use crate::components::clients::Clients;
 use crate::components::icon::{Icon, icon};
+use crate::components::stage::SymbolKey;
 use crate::dom::{self, layout};
 use crate::hooks::{Visitor, use_slice, use_visitor};
 use crate::words::{classroom as words, teachers};
@@ -79,6 +80,7 @@ pub(super) fn Lesson(props: &Props) -> Html {
                 // Lessons that choose no pictures may refer to this list.
                 if open.cluster == Cluster::Ready && open.task().show.is_empty() { <Clients /> }
                 { end }
+                <SymbolKey />
                 { terms.key() }
             </div>
             <MoreBelow />

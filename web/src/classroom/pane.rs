@@ -11,6 +11,9 @@ use crate::words::classroom as words;
 /// The classes that make a step need less room: a folded introduction, and smaller gaps.
 pub(super) const SAVINGS: [&str; 2] = ["is-folded", "is-dense"];
 
+/// A saving can remove the scroll bar, which widens the pane by at most this many pixels.
+const SCROLL_BAR_MAX: f64 = 24.0;
+
 /// A button at the end of the pane, while more text follows. Phones hide their scroll bars.
 #[component]
 pub(super) fn MoreBelow() -> Html {
@@ -60,18 +63,28 @@ pub(super) fn use_pane_width() -> f64 {
 }
 
 /// How many of [`SAVINGS`] the step needs, so that its text and buttons fit without scrolling.
-/// They are not taken back, because the text would move while the learner works.
+/// They are taken back only for another width, because the text would move while the learner works.
 #[hook]
 pub(super) fn use_savings(is_untouched: bool, width: f64) -> usize {
-    let count = use_state_eq(|| 0);
-    use_effect_with((*count, is_untouched, width), {
-        let setter = count.setter();
-        move |(count, is_untouched, _)| {
+    let found = use_state_eq(|| Savings { width, count: 0 });
+    let is_outdated = is_untouched && (found.width - width).abs() > SCROLL_BAR_MAX;
+    let count = if is_outdated { 0 } else { found.count };
+    use_effect_with((count, is_untouched, width), {
+        let setter = found.setter();
+        move |&(count, is_untouched, width)| {
             let overflows = dom::element(PANE).is_some_and(|pane| layout::overflows(&pane));
-            if *is_untouched && overflows && *count < SAVINGS.len() {
-                setter.set(count + 1);
+            if is_untouched && (overflows || is_outdated) {
+                let count = (count + usize::from(overflows)).min(SAVINGS.len());
+                setter.set(Savings { width, count });
             }
         }
     });
-    *count
+    count
+}
+
+/// The number of savings that a pane of this width needs.
+#[derive(PartialEq)]
+struct Savings {
+    width: f64,
+    count: usize,
 }

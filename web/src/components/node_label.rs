@@ -115,7 +115,8 @@ fn note(note: &Note, ring: &Geometry, seat: Seat, at: Point) -> Html {
         NoteKind::Votes => "node-votes",
     };
     // A long note beside a node grows away from it.
-    let excess = (note.text.chars().count() as f64 * LETTER - 80.0).max(0.0) / 2.0;
+    let room = ring.label(seat.side).width + 10.0;
+    let excess = (note.text.chars().count() as f64 * LETTER - room).max(0.0) / 2.0;
     let x = match seat.side {
         Side::Left => at.x - excess,
         Side::Right => at.x + excess,

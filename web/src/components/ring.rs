@@ -222,10 +222,10 @@ fn Ring() -> Html {
     html! {
         <svg class={classes!("ring", about, (nodes.len() > 5).then_some("is-crowded"))}
             viewBox={format!("0 0 {} {}", width.max(1.0), height.max(1.0))}>
+            <TerminalShape />
             <Division />
             <g class="links">{ for links }</g>
             <line id={RUBBER} class="rubber" />
-            <TerminalShape />
             <g>{ for clients }</g>
             <g>{ for shapes }</g>
         </svg>

@@ -122,7 +122,7 @@ fn tone(state: &State) -> Option<&'static str> {
 
 /// Explains the symbols that are new in the step.
 #[component]
-fn SymbolKey() -> Html {
+pub(crate) fn SymbolKey() -> Html {
     let new = use_slice((), |state, ()| state.new_symbols());
     let sentences: Vec<&str> = new.into_iter().filter_map(symbols::sentence).collect();
     html! {

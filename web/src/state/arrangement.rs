@@ -96,10 +96,15 @@ impl Geometry {
     fn alone(mut self, node: NodeNumber) -> Geometry {
         self.radius = (self.width.min(self.height) / 6.0).clamp(14.0, 38.0);
         self.labels = if self.height >= 120.0 { Labels::Full } else { Labels::Brief };
-        let shift = if self.width >= PAIR_WIDTH && !self.plan.is_live { 85.0 } else { 0.0 };
+        let is_pair = self.width >= PAIR_WIDTH && !self.plan.is_live;
+        let shift = if is_pair { 85.0 } else { 0.0 };
         let at = Point { x: self.width / 2.0 + shift, y: self.height / 2.0 };
         self.seats = vec![Seat { node, at, side: Side::Below }];
-        self.place_clients(Point { x: at.x - 170.0, y: at.y });
+        self.place_clients(if is_pair {
+            Point { x: at.x - 170.0, ..at }
+        } else {
+            Point { y: 0.0, ..at }
+        });
         self
     }
 
@@ -146,8 +151,7 @@ impl Geometry {
     fn side(&self, direction: Point, sides: Sides) -> Side {
         let count = self.plan.nodes.len();
         let is_upright = match sides {
-            _ if self.labels != Labels::Full => true,
-            Sides::Around => count <= 3 || direction.y.abs() > 0.7,
+            Sides::Around => self.labels != Labels::Full || count <= 3 || direction.y.abs() > 0.7,
             // In a large ring, the links of these nodes are nearly level.
             Sides::Beside => count > 5 && direction.y.abs() > 0.95,
         };

@@ -189,11 +189,13 @@ impl Geometry {
             Labels::None => (0.0, 0.0),
         };
         let gap = self.timer_radius() + if self.radius > SMALL { 8.0 } else { 1.0 };
+        // The role and the term are level with the node, and the note is below them.
+        let y = if self.labels == Labels::Full { NOTE_LINE / 2.0 } else { 0.0 };
         let centre = match side {
             Side::Above => Point { x: 0.0, y: -gap - height / 2.0 },
             Side::Below => Point { x: 0.0, y: gap + height / 2.0 },
-            Side::Left => Point { x: -gap - width / 2.0, y: NOTE_LINE / 2.0 },
-            Side::Right => Point { x: gap + width / 2.0, y: NOTE_LINE / 2.0 },
+            Side::Left => Point { x: -gap - width / 2.0, y },
+            Side::Right => Point { x: gap + width / 2.0, y },
         };
         Rect::around(centre, width, height)
     }

@@ -57,7 +57,7 @@ impl Columns {
             false if has_status || sheet.shows(Symbol::Indexes) => 8.0 * small,
             false => 3.0,
         };
-        let variable_width = if is_narrow { 3.2 } else { 6.6 };
+        let variable_width = if is_narrow { 2.9 } else { 6.6 };
         let free = room.em - head_width - variable_width * variables.len() as f64 - 0.1;
 
         let term = if sheet.shows(Symbol::Terms) { term_width(sheet) } else { 0.0 };
