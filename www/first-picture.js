@@ -137,7 +137,8 @@ async function showStep(name, id) {
 function layout(asked) {
   if (asked.get("lesson") === STORY) return "has-classroom has-lesson has-story";
   if (asked.has("lesson")) return "has-classroom has-lesson";
-  if (["course", "server", "compare"].some((name) => asked.has(name))) return "has-classroom has-article";
+  if (asked.has("course") || asked.has("teach")) return "has-classroom has-course";
+  if (["server", "compare"].some((name) => asked.has(name))) return "has-classroom has-article";
   const isLaboratory = ["laboratory", "run", "scenario"].some((name) => asked.has(name));
   return isLaboratory || "projector" in document.documentElement.dataset ? "" : "has-classroom has-tour";
 }

@@ -174,7 +174,8 @@ test("the pages around lessons have no fault that axe-core finds", async (t) => 
   const look = async (what) => assert.deepEqual(await violations(page), [], what);
   await look("the front page");
   const marks = {
-    course: ".has-article [data-testid=lesson-link]",
+    course: ".course [data-testid=lesson-link]",
+    teach: "[data-testid=teach]",
     server: "#classroom-heading:focus",
     compare: "[data-testid=comparison]",
   };
@@ -190,4 +191,23 @@ test("the table of other stores opens the step that shows a difference", async (
   const link = id(page, "comparison").getByRole("link", { name: "a notice for the next change" });
   await link.click();
   await page.locator("[data-testid=lesson][data-step=one-notice]").waitFor();
+});
+
+test("the course has each lesson once and no cluster, and the teachers' links name real steps", async (t) => {
+  const read = async (name) => (await fetch(`${process.env.CORACLE_URL}lessons/en/${name}.json`)).json();
+  const addresses = (links) => links.evaluateAll((all) => all.map((it) => it.hash));
+  const page = await open(await browser(t), "#course");
+  await page.locator(".course [data-testid=lesson-link]").first().waitFor();
+  const lessons = (await read("index")).map((entry) => `#lesson=${entry.id}`);
+  assert.deepEqual((await addresses(id(page, "lesson-link"))).sort(), lessons.sort());
+  await sees(id(page, "node-1"), "hidden");
+
+  await page.getByRole("link", { name: "Teach", exact: true }).click();
+  await sees(id(page, "teach"));
+  const steps = await addresses(id(page, "teach").locator("[href*='step=']"));
+  assert.ok(steps.length > 0);
+  for (const address of steps) {
+    const { lesson, step } = Object.fromEntries(new URLSearchParams(address.slice(1)));
+    assert.ok((await read(lesson)).steps.some((it) => it.id === step), address);
+  }
 });

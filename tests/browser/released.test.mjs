@@ -104,7 +104,7 @@ for (const release of RELEASES) {
       // A new tab is blank at first, and has no storage then.
       if (location.host) Object.assign(localStorage, stored);
     }, stored);
-    const page = await open(context);
+    const page = await open(context, "#course");
     const begun = page.locator(".course li", { hasText: /\d+ of \d+ steps/ });
     for (const [name, { length }] of Object.entries(DONE)) {
       const entry = begun.filter({ has: page.locator(`[href^="#lesson=${name}&"]`) });

@@ -126,7 +126,7 @@ test("a step without a goal shows its image, and explains each term once", async
 
 test("the check of a lesson names its problems, and can be cancelled", async (t) => {
   const page = await open(await browser(t), "#course");
-  await page.getByRole("heading", { name: "How it works" }).waitFor();
+  await page.getByRole("heading", { name: "How Raft works" }).waitFor();
   await choose(page, "lesson-file", LESSON);
   const check = page.getByRole("link", { name: "Check this lesson" });
   await withoutEngine(page, async () => {

@@ -44,6 +44,7 @@ mod setup;
 mod share;
 mod sim;
 mod site;
+mod styles;
 mod texts;
 mod wasm;
 mod www;

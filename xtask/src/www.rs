@@ -15,7 +15,7 @@ use crate::browser::Visit;
 use crate::build::bindgen;
 use crate::run::run;
 use crate::wasm::Build;
-use crate::{exercises, fonts, lessons, offline, paths, setup, site, wasm};
+use crate::{exercises, fonts, lessons, offline, paths, setup, site, styles, wasm};
 
 /// A WebAssembly program of the site.
 struct Program {
@@ -167,6 +167,7 @@ fn laboratory_files(
     let work = work_folder(build)?;
     let mut files = static_files()?;
     files.retain(|(_, place)| !is_for_console(place) && !place.starts_with(exercises::FOLDER));
+    styles::join(&mut files, &work)?;
     files.extend(fonts);
     files.extend(LABORATORY.files(build, compiled)?);
     files.extend(lessons::files(compiled, &work)?);

@@ -31,8 +31,8 @@ pub(crate) fn cards(situation: &Situation) -> Html {
 
 /// `is_named` marks an entry that a message refers to, but does not carry.
 fn entry(term: Option<u64>, is_named: bool) -> Html {
-    let style = term.map(|term| format!("--term: var(--term-{})", term % COLOURS));
-    html! { <td {style} class={classes!(is_named.then_some("is-named"))}>{ term }</td> }
+    let colour = term.map(|term| classes!("has-entry", format!("term-{}", term % COLOURS)));
+    html! { <td class={classes!(colour, is_named.then_some("is-named"))}>{ term }</td> }
 }
 
 /// The receiver's log and the message's entries, by index. `answered` adds the log afterwards.

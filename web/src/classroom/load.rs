@@ -17,6 +17,7 @@ pub(super) enum Place {
     Laboratory,
     Tour,
     Course,
+    Teach,
     Comparison,
     Server,
     Lesson {
@@ -35,7 +36,9 @@ impl Place {
                 Place::Lesson { name: dom::address::decode(&name), step }
             }
             // A frame shows only the cluster, unless its address selects a lesson.
-            Place::Tour | Place::Course | Place::Server if dom::is_embedded() => Place::Laboratory,
+            Place::Tour | Place::Course | Place::Teach | Place::Server if dom::is_embedded() => {
+                Place::Laboratory
+            }
             Place::Tour if dom::is_projected() => Place::Laboratory,
             place => place,
         }
@@ -53,6 +56,7 @@ impl Place {
             (Some(name), _) => Place::Lesson { name, step: value("step").unwrap_or_default() },
             (None, "laboratory") => Place::Laboratory,
             (None, "course") => Place::Course,
+            (None, "teach") => Place::Teach,
             (None, "compare") => Place::Comparison,
             (None, "server") => Place::Server,
             // A link to a moment of a run, or to a scenario.

@@ -16,7 +16,7 @@
 //! | [`incident`] | steps whose cause is hidden |
 //! | [`exercise`] | steps in which the learner writes code |
 //! | [`tour`] | the tour on the front page |
-//! | [`course`] | the list of lessons |
+//! | [`course`] | the list of lessons, and the view for teachers |
 //! | [`comparison`] | compares etcd with ZooKeeper and Consul |
 //! | [`server`] | how to run the native server |
 //! | [`lesson`], [`pane`] | an open lesson, and the room for its text |
@@ -78,6 +78,7 @@ pub(crate) fn Classroom() -> Html {
         View::Closed => return html! {},
         View::Tour => html! { <TourPanel /> },
         View::Course => html! { <Course /> },
+        View::Teach => html! { <course::teach::Teach /> },
         View::Comparison(open) => html! { <Comparison open={(**open).clone()} /> },
         View::Server => html! { <Server /> },
         View::Loading => html! { <p class="faint" role="status">{ words::LOADING }</p> },

@@ -28,6 +28,8 @@ pub(crate) enum View {
     Tour,
     /// The list of lessons.
     Course,
+    /// The links for teachers.
+    Teach,
     /// The introduction of the lesson about other stores, which compares them.
     Comparison(Box<Open>),
     /// How to run the native server.
@@ -210,7 +212,8 @@ impl Classroom {
             _ if self.is_exercise() => &["has-classroom", "has-lesson", "has-exercise"],
             View::Closed => &["is-laboratory"],
             View::Tour => &["has-classroom", "has-tour"],
-            View::Course | View::Server | View::Trouble(_) => &["has-classroom", "has-article"],
+            View::Course | View::Teach => &["has-classroom", "has-course"],
+            View::Server | View::Trouble(_) => &["has-classroom", "has-article"],
             View::Comparison(_) | View::Check(_) => {
                 &["has-classroom", "has-article", "has-comparison"]
             }
@@ -223,6 +226,7 @@ impl Classroom {
         match self.view {
             View::Tour => None,
             View::Closed => Some(Way::Experiment),
+            View::Teach => Some(Way::Teach),
             View::Server => Some(Way::Serve),
             _ => Some(Way::Learn),
         }
@@ -251,6 +255,11 @@ impl Classroom {
     /// Whether the commands are those of a preparation or a check, and not the learner's.
     pub(crate) fn plays_script(&self) -> bool {
         self.is_preparing() || matches!(self.view, View::Check(_))
+    }
+
+    /// Whether the view fills the window, and the cluster runs unseen.
+    pub(crate) fn hides_cluster(&self) -> bool {
+        matches!(self.view, View::Course | View::Teach)
     }
 
     pub(crate) fn is_story(&self) -> bool {

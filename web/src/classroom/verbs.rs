@@ -35,6 +35,8 @@ impl Visitor {
         self.change(Change::View(match Place::now() {
             Place::Laboratory => View::Closed,
             Place::Tour => View::Tour,
+            Place::Course => View::Course,
+            Place::Teach => View::Teach,
             _ => View::Loading,
         }));
     }
@@ -69,6 +71,12 @@ impl Visitor {
             Place::Course => {
                 self.change(Change::View(View::Course));
                 self.fetch_course();
+            }
+            Place::Teach => {
+                self.change(Change::View(View::Teach));
+                // The link to this view is at the end of the course.
+                dom::window().scroll_to_with_x_and_y(0.0, 0.0);
+                dom::after_rendering(|| dom::focus(HEADING));
             }
             Place::Comparison => self.fetch_lesson(COMPARED.to_owned(), None),
             Place::Server => {

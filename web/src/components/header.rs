@@ -26,7 +26,8 @@ pub(crate) fn Header() -> Html {
     let is_laboratory = use_slice((), |state, ()| state.classroom.view == View::Closed);
     // A visitor whose data is not saved must learn that also without the tools.
     let note = note.filter(|it| !is_focused || !is_lesson && it.kind() == StorageKind::Memory);
-    let is_concealed = use_slice((), |state, ()| state.is_concealed());
+    let has_cluster =
+        use_slice((), |state, ()| !state.is_concealed() && !state.classroom.hides_cluster());
     use_effect_with(theme, |theme| dom::apply_theme(*theme));
     use_effect_with(is_projected, |is_projected| dom::project(*is_projected));
     let project = {
@@ -43,7 +44,7 @@ pub(crate) fn Header() -> Html {
             <h1>{ "Coracle" }</h1>
             if is_lesson { <Crumbs /> } else { <Ways /> }
             if is_laboratory && is_focused { <LaboratoryMenu /> }
-            { storage_chip(note) }
+            if has_cluster { { storage_chip(note) } }
             if !is_focused {
                 { theme_button(&visitor, theme) }
                 <button class="quiet" data-testid="projector" onclick={project}
@@ -52,7 +53,7 @@ pub(crate) fn Header() -> Html {
                 <button class="quiet" data-testid="help-button" onclick={help}
                     title={text::HELP_HINT} aria-label={text::HELP}>{ "?" }</button>
             }
-            if !is_concealed { { tools_button(&visitor, !is_focused) } }
+            if has_cluster { { tools_button(&visitor, !is_focused) } }
         </header>
     }
 }
@@ -86,7 +87,7 @@ fn storage_chip(note: Option<StorageReason>) -> Html {
         StorageKind::Memory => ("memory", text::DISKS_IN_MEMORY),
     };
     html! {
-        <details class="drop storage" data-testid="storage" data-kind={id}>
+        <details class="dropdown storage" data-testid="storage" data-kind={id}>
             <summary class="button quiet">{ text }</summary>
             <p>{ engine::storage(&note) }</p>
         </details>

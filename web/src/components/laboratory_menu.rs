@@ -50,7 +50,7 @@ pub(super) fn LaboratoryMenu() -> Html {
             <div class="sizes" role="group" aria-label={text::SIZE}>
                 { experiment::NODES }<div class="segments">{ for SIZES.map(size) }</div>
             </div>
-            <details class="drop scenarios" data-testid="scenarios">
+            <details class="dropdown scenarios" data-testid="scenarios">
                 <summary class="button quiet">{ text::SCENARIOS }{ icon(Icon::Down) }</summary>
                 <div class="menu" onclick={|_| dom::close_details()}>
                     { for scenarios::ALL.into_iter().map(link) }

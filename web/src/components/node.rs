@@ -149,6 +149,7 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
             {onkeydown} data-testid={format!("node-{node}")} data-node={node.to_string()}
             data-role={view.role.name()} data-condition={condition}
             data-term={view.term.to_string()}>
+            { texts.bridge(&face.geometry, props.seat) }
             <circle class="node-halo" r={timer.clone()} />
             if has_timer {
                 <circle class="node-track" r={timer.clone()} />

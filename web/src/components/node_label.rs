@@ -37,6 +37,17 @@ impl Texts {
         parts.fold(words::node_first(node), |label, part| format!("{label} {part}"))
     }
 
+    /// An invisible band from the node to its texts, so that a click between them selects the node.
+    pub(super) fn bridge(&self, ring: &Geometry, seat: Seat) -> Html {
+        let has_texts = self.name.is_some() || self.term.is_some() || self.note.is_some();
+        let Point { x, y } = ring.label(seat.side).centre();
+        html! {
+            if has_texts && ring.labels != Labels::None {
+                <path class="node-bridge" d={format!("M0 0L{x} {y}")} />
+            }
+        }
+    }
+
     pub(super) fn draw(&self, ring: &Geometry, seat: Seat) -> Html {
         let area = ring.label(seat.side);
         let Point { x, y } = area.centre();

@@ -6,7 +6,7 @@ use super::{document, element, root, set_attribute, window};
 use crate::state::geometry::Rect;
 
 /// The font sizes of pictures, in `rem`.
-const SIZES: [f64; 12] = [0.66, 0.72, 0.78, 0.84, 0.9, 0.98, 1.06, 1.15, 1.25, 1.4, 1.55, 1.7];
+const SIZES: [f64; 8] = [0.66, 0.72, 0.78, 0.84, 0.9, 0.98, 1.06, 1.15];
 /// A font that is easy to read is at least the one with this number, counted from 1.
 const READABLE: usize = 3;
 

@@ -549,6 +549,10 @@ impl Visitor {
         if self.store.read().classroom.is_exercise() {
             return false;
         }
+        // The course has no picture either, but it can be enlarged for a projector.
+        if self.store.read().classroom.hides_cluster() && key != "x" {
+            return false;
+        }
         if self.turn_page_by_key(key) {
             return true;
         }

@@ -80,6 +80,7 @@ impl State {
     pub(crate) fn is_focused(&self) -> bool {
         match self.classroom.view {
             View::Closed => !self.has_laboratory_tools,
+            _ if self.classroom.hides_cluster() => true,
             _ => !self.display.has_tools || self.is_concealed() || self.classroom.is_exercise(),
         }
     }

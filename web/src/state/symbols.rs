@@ -9,7 +9,7 @@ use crate::classroom::state::View;
 use crate::pictures::scene::prepared_at;
 use crate::words::raft;
 
-/// For the laboratory before its tools are opened, and for the cluster beside the list of lessons.
+/// For the laboratory before its tools are opened, and for the cluster beside an article.
 const BASIC: [Symbol; 9] = [
     Symbol::You,
     Symbol::Roles,

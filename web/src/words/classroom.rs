@@ -13,10 +13,6 @@ pub(crate) const ALL_LESSONS: &str = "All lessons";
 pub(crate) const OTHER_BUILD: &str =
     "The lesson belongs to another version of this page. Reload the page.";
 
-pub(crate) const FRONT_TITLE: &str = "Learn etcd on a real cluster";
-pub(crate) const FRONT: &str = "Each step asks a question, and you find the answer on the cluster.";
-/// The parts of the course, as the front matter of lessons names them.
-pub(crate) const PARTS: [&str; 3] = ["Use it", "How it works", "Run it"];
 pub(crate) const WAYS: &str = "What to do here";
 /// The choices: their names and descriptions.
 pub const LEARN: (&str, &str) = ("Learn", "Lessons that are done on the cluster");
@@ -25,7 +21,6 @@ pub(crate) const TEACH: (&str, &str) = ("Teach", "A lecture, homework and gradin
 pub(crate) const SERVE: (&str, &str) = ("Run a server", "The same store as a native server");
 pub(crate) const CONSOLE: (&str, &str) = ("Console", "The real members that the demo has started");
 pub(crate) const TABLE: &str = "The table of all differences";
-pub(crate) const COMPARE: &str = "Compare stores";
 pub(crate) const COMPARISON: &str = "etcd, ZooKeeper and Consul";
 pub(crate) const OPEN_FILE: &str = "Open a lesson file";
 pub(crate) const UNREADABLE: &str = "The file could not be read.";
@@ -89,15 +84,6 @@ pub(crate) mod server {
     pub(crate) const DOCUMENTATION: &str = "docs/operations.md beside the source code describes \
                                             clusters, backups and upgrades, and how to move the \
                                             data of an etcd cluster.";
-}
-
-/// The progress in a lesson, and its duration.
-pub(crate) fn progress(done: usize, steps: usize, minutes: u32) -> String {
-    match done {
-        0 => format!("{minutes} min"),
-        _ if done == steps => "✓ done".into(),
-        _ => format!("{done} of {steps} steps"),
-    }
 }
 
 pub(crate) fn step(number: usize, count: usize) -> String {

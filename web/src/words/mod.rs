@@ -7,11 +7,12 @@
 //! | [`raft`] | labels in the picture of the cluster |
 //! | [`pictures`] | captions and labels of the other pictures |
 //! | [`tour`] | the tour on the front page |
+//! | [`course`], [`teach`] | the course; the view for teachers |
 //! | [`teachers`] | credit, files of progress, the check of a lesson |
 //! | [`homework`], [`grading`] | setting and doing homework; the table of a class |
 //! | [`decide`] | "You are the node" |
 //! | [`glossary`] | the words with explanations |
-//! | [`logs`] | the comparison of the logs |
+//! | [`logs`] | the table of logs |
 //! | [`moments`] | links to a moment |
 //! | [`notes`] | the reasons of events |
 //! | [`steps`] | the steps of a command in the cluster |
@@ -33,6 +34,7 @@
 
 pub(crate) mod actions;
 pub mod classroom;
+pub(crate) mod course;
 pub mod decide;
 pub(crate) mod directed;
 pub(crate) mod engine;
@@ -55,6 +57,7 @@ pub mod situation;
 pub(crate) mod steps;
 pub(crate) mod stores;
 pub(crate) mod symbols;
+pub(crate) mod teach;
 pub(crate) mod teachers;
 pub(crate) mod timeline;
 pub(crate) mod tour;

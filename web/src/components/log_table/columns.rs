@@ -62,13 +62,13 @@ impl Columns {
 
         let term = if sheet.shows(Symbol::Terms) { term_width(sheet) } else { 0.0 };
         let padding = if is_narrow { 1.0 } else { 2.1 };
-        // A wide table also has room for the word in an empty entry.
-        let letters = longest_label(sheet).max(if is_narrow { 0 } else { 5 });
-        let wanted = padding + term + LETTER * letters as f64;
+        let needed = padding + term + LETTER * longest_label(sheet) as f64;
+        // The word in an empty entry has five letters.
+        let wanted = needed.max(padding + term + LETTER * 5.0);
         let least = if sheet.shows(Symbol::Indexes) { 3 } else { 2 };
         let visible = ((free / wanted) as u64).clamp(least, TAIL);
         let entry_width = (free / visible as f64).max(2.5);
-        let is_tight = term > 0.0 && entry_width < wanted - 0.1;
+        let is_tight = term > 0.0 && entry_width < needed - 0.1;
         let label_width = entry_width - if is_tight { 1.0 } else { padding + term };
 
         let length = sheet.indexes.end - sheet.indexes.start;

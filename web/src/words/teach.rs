@@ -1,0 +1,132 @@
+//! The texts of the view for teachers. `docs/teaching.md` has the same plan of a lecture.
+
+use super::course::Link;
+use super::{grading, homework};
+
+pub(crate) const FOR_TEACHERS: &str = "For teachers";
+pub(crate) const ONLY_A_LINK: &str = "Your class needs only a link.";
+pub(crate) const GUIDE: &str = "The teacher’s guide";
+
+pub(crate) const TITLE: &str = "Teach Raft on a real cluster.";
+pub(crate) const ABOUT: &str = "Students need no account and no installation. While a lesson is \
+                                open, the address bar has the link to its step.";
+
+pub(crate) const LECTURE: Link = Link {
+    title: "Give a lecture",
+    address: "#teach",
+    about: "A plan for 90 minutes, with pictures large enough for a projector.",
+    note: "",
+};
+pub(crate) const HOMEWORK: Link = Link {
+    title: homework::SET,
+    address: "class.html",
+    about: "Tick steps, challenges and exercises, and give the link to your class.",
+    note: "",
+};
+pub(crate) const GRADE: Link = Link {
+    title: grading::GRADE,
+    address: "class.html#grade",
+    about: "The page replays each answer, and saves the table as CSV.",
+    note: "",
+};
+
+pub(crate) const AFTER: &str = "After the lecture";
+pub(crate) const ABOUT_AFTER: &str = "Each student hands in one file. Nothing is sent to a server.";
+
+pub(crate) const SHOW: &str = "Show more";
+pub(crate) const ABOUT_SHOW: &str = "The key x makes any lesson large enough for a projector.";
+pub(crate) const PROJECTED: [Link; 3] = [
+    Link {
+        title: "A split vote",
+        address: "?projector#scenario=split-vote",
+        about: "One of the scenarios, which stop and explain each event.",
+        note: "",
+    },
+    Link {
+        title: "A cluster without instructions",
+        address: "?projector#laboratory",
+        about: "Write, read, split and heal, as the class asks.",
+        note: "",
+    },
+    Link {
+        title: "Compare stores",
+        address: "#compare",
+        about: "The differences between etcd, ZooKeeper and Consul in one table.",
+        note: "",
+    },
+];
+
+/// A part of the lecture.
+pub(crate) struct Activity {
+    pub(crate) minutes: u32,
+    pub(crate) title: &'static str,
+    /// It is empty for the break.
+    pub(crate) address: &'static str,
+    pub(crate) task: &'static str,
+}
+
+pub(crate) const ABOUT_PLAN: &str =
+    "It takes 90 minutes, and needs one laptop or phone for each pair of students.";
+pub(crate) const PLAN: [Activity; 11] = [
+    Activity {
+        minutes: 10,
+        title: "The story, up to the random timers",
+        address: "?projector#lesson=raft",
+        task: "Before each crash, ask what the other nodes can notice.",
+    },
+    Activity {
+        minutes: 10,
+        title: "Two halves",
+        address: "?projector#lesson=elections&step=halves",
+        task: "Collect predictions. Ask why two majorities always share a node.",
+    },
+    Activity {
+        minutes: 10,
+        title: "The story, from the log on",
+        address: "?projector#lesson=raft&step=log",
+        task: "Stop at the two leaders. Ask which of them can confirm a write.",
+    },
+    Activity {
+        minutes: 5,
+        title: "An old log",
+        address: "?projector#lesson=raft-logs&step=old-log",
+        task: "Let the class say what would be lost if this node won.",
+    },
+    Activity {
+        minutes: 10,
+        title: "You are the node: votes",
+        address: "class.html#node=vote&seed=1",
+        task: "Decide two situations together. Pairs continue until five in a row are right.",
+    },
+    Activity { minutes: 5, title: "Break", address: "", task: "" },
+    Activity {
+        minutes: 10,
+        title: "You are the node: entries",
+        address: "class.html#node=append&seed=1",
+        task: "Show the receiver’s rules in Figure 2. Pairs name the rule before they click.",
+    },
+    Activity {
+        minutes: 10,
+        title: "Figure 8",
+        address: "?projector#lesson=raft-logs&step=figure-8",
+        task: "Show that an entry on a majority can still be replaced.",
+    },
+    Activity {
+        minutes: 5,
+        title: "You are the node: commits",
+        address: "class.html#node=commit&seed=1",
+        task: "Pairs decide five situations.",
+    },
+    Activity {
+        minutes: 10,
+        title: "Elect node 3",
+        address: "#lesson=challenges&step=elect-three",
+        task: "Pairs search for the fewest moves. One pair explains its solution.",
+    },
+    Activity {
+        minutes: 5,
+        title: "A write that times out",
+        address: "?projector#lesson=writes&step=unknown",
+        task: "Ask whether the client may repeat it, and give out the homework.",
+    },
+];
