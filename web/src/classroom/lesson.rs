@@ -284,8 +284,7 @@ pub(super) fn End(props: &EndProps) -> Html {
                 </button>
             }
             if (open.step > 0 || has_acted) && open.task().exercise.is_none() {
-                <button class={classes!("quiet", "again", (!has_acted).then_some("is-idle"))}
-                    onclick={again} data-testid="again" title={words::AGAIN}>
+                <button class="quiet again" onclick={again} data-testid="again" title={words::AGAIN}>
                     { icon(Icon::Again) }<span>{ words::RESET }</span>
                 </button>
             }

@@ -26,12 +26,14 @@ pub(crate) fn is_internal(label: &str) -> bool {
         || label.strip_suffix(" voters").is_some_and(|count| count.parse::<u8>().is_ok())
 }
 
-/// The label of an entry. If `key=value` is too long, its key loses its beginning, since keys
+/// The label of an entry. If even `key=…` is too long, the key loses its beginning, since keys
 /// differ mostly at their ends.
 pub(crate) fn entry(label: &str, letters: usize) -> String {
     let excess = label.chars().count().saturating_sub(letters);
     match label.split_once('=').filter(|_| excess > 0) {
-        Some((key, value)) if key.chars().count() > letters / 2 => {
+        Some((key, value))
+            if key.chars().count() > (letters / 2).max(letters.saturating_sub(2)) =>
+        {
             let cut = (excess + 1).min(key.chars().count() + 1 - letters / 2);
             format!("…{}={value}", key.chars().skip(cut).collect::<String>())
         }
@@ -173,6 +175,7 @@ mod tests {
     fn a_long_entry_keeps_the_end_of_its_key_and_its_value() {
         assert_eq!(entry("a=1", 10), "a=1");
         assert_eq!(entry("/registry/pods/web-1=up", 12), "…ds/web-1=up");
+        assert_eq!(clipped(&entry("/paid=yes", 7), 7), "/paid=…");
         assert_eq!(clipped(&entry("a=0123456789", 8), 8), "a=01234…");
     }
 }

@@ -57,7 +57,12 @@ impl Columns {
             false if has_status || sheet.shows(Symbol::Indexes) => 8.0 * small,
             false => 3.0,
         };
-        let variable_width = if is_narrow { 2.9 } else { 6.6 };
+        let variable_width = match variables.len() {
+            _ if is_narrow => 2.9,
+            // Their names then have two lines.
+            2.. if room.em < 56.0 => 4.2,
+            _ => 6.6,
+        };
         let free = room.em - head_width - variable_width * variables.len() as f64 - 0.1;
 
         let term = if sheet.shows(Symbol::Terms) { term_width(sheet) } else { 0.0 };

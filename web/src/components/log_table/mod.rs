@@ -140,7 +140,7 @@ fn content(table: &Table) -> Html {
             Variable::Match => "match",
         };
         let suffix = if columns.is_narrow { "" } else { "Index" };
-        html! { <th scope="col" class="variable">{ name }{ suffix }</th> }
+        html! { <th scope="col" class="variable">{ name }<wbr />{ suffix }</th> }
     };
     html! {
         <>
