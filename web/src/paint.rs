@@ -143,7 +143,7 @@ impl Painter {
         self.is_dark = Some(is_dark);
         self.colors = Colors {
             heartbeat: dom::css_variable("--edge"),
-            message: dom::css_variable("--ink"),
+            message: dom::css_variable("--soft"),
             paper: dom::css_variable("--panel"),
             lost: dom::css_variable("--bad"),
         };

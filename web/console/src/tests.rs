@@ -128,8 +128,8 @@ fn the_demo_names_a_member_that_is_cut_off() {
     cluster.members.iter_mut().for_each(|member| member.process = Some(Process::Running(9)));
     cluster.links = [1, 2].map(|a| Link { a, b: 3, is_cut: true, delay_ms: 0 }).into();
     report(&mut cluster, 3).unreachable = vec![1, 2];
-    let end = "through nodes 1 and 2. Node 3 is cut off and reaches no majority: writes through it \
-               fail.";
+    let end = "Node 3 is cut off and reaches no majority: writes through it fail.";
+    assert!(caption(&cluster).starts_with("Writes work through nodes 1 and 2."));
     assert!(caption(&cluster).ends_with(end), "{}", caption(&cluster));
     assert_eq!(only_warning(&cluster).title, "m3 has no connection to m1 and m2");
 }
@@ -199,7 +199,7 @@ fn a_member_that_was_removed_from_the_demo_does_not_count() {
     let mut cluster = Cluster { viewpoint: 0, ..cluster(3) };
     cluster.members.iter_mut().for_each(|member| member.process = Some(Process::Running(9)));
     (cluster.members[1].process, cluster.members[1].report) = (Some(Process::Removed), None);
-    assert!(caption(&cluster).contains("It reaches all 2 voting"), "{}", caption(&cluster));
+    assert!(caption(&cluster).contains("reaches all 2 nodes"), "{}", caption(&cluster));
     assert_eq!(warnings(&observe(&cluster)), []);
 }
 

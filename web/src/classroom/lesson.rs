@@ -284,7 +284,8 @@ pub(super) fn End(props: &EndProps) -> Html {
                 </button>
             }
             if (open.step > 0 || has_acted) && open.task().exercise.is_none() {
-                <button class="quiet again" onclick={again} data-testid="again" title={words::AGAIN}>
+                <button class="quiet again" onclick={again} data-testid="again"
+                    title={words::AGAIN}>
                     { icon(Icon::Again) }<span>{ words::RESET }</span>
                 </button>
             }

@@ -74,7 +74,9 @@ pub(super) fn Story(props: &Props) -> Html {
                 <button class="primary" data-testid="next" disabled={number == count}
                     onclick={turn(true)}>{ classroom::NEXT }{ icon(Icon::Forward) }</button>
             </nav>
-            <div class="story-stops">{ progress::bar(open.step, count) }{ list_of_stops(open) }</div>
+            <div class="story-stops">
+                { progress::bar(open.step, count) }{ list_of_stops(open) }
+            </div>
         </article>
     }
 }

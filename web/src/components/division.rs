@@ -83,7 +83,9 @@ fn group_name(ring: &Geometry, group: &[NodeNumber], cut: Cut, taken: Option<Rec
     let place = has_room.then(|| ring.room_near(Rect::around(wanted, 96.0, 44.0), 40, &others));
     let Some(Point { x, y }) = place.flatten().map(Rect::centre) else { return html! {} };
     let line = |y: f64, text: String| {
-        html! { <text class="group-name" x={x.to_string()} y={y.to_string()}>{ text }{ " " }</text> }
+        html! {
+            <text class="group-name" x={x.to_string()} y={y.to_string()}>{ text }{ " " }</text>
+        }
     };
     html! {
         <>

@@ -60,7 +60,8 @@ impl Texts {
                 _ => html! { { for self.term.iter().map(|it| term(it, Point { x, y })) } },
             },
             (Labels::Full, Side::Above) => {
-                html! { <>{ self.line(area.bottom() - ROLE_LINE / 2.0) }{ for note(first - 3.0) }</> }
+                let last = area.bottom() - ROLE_LINE / 2.0;
+                html! { <>{ self.line(last) }{ for note(first - 3.0) }</> }
             }
             (Labels::Full, Side::Below) => {
                 html! { <>{ self.line(first) }{ for note(area.bottom() - NOTE_LINE / 2.0) }</> }

@@ -1,4 +1,4 @@
-//! The positions of nodes, labels and clients in the picture of the cluster, and queries about them.
+//! The positions of nodes, labels and clients in the picture of the cluster.
 //! [`super::arrangement`] chooses them.
 
 use std::f64::consts::TAU;

@@ -109,26 +109,27 @@ fn the_caption_says_whether_writes_work() {
     let mut lab = elected();
     assert_eq!(
         situation(&lab),
-        "Node 1 is the leader of term 2. It reaches all 3 voting nodes: writes work."
+        "Writes work. Node 1 is the leader of term 2, and reaches all 3 nodes."
     );
     cut(&mut lab, 1, 3);
     assert_eq!(
         situation(&lab),
-        "Node 1 is the leader of term 2. It reaches 2 of 3 voting nodes, a majority: writes work \
-         through nodes 1 and 2."
+        "Writes work through nodes 1 and 2. Node 1 is the leader of term 2, and reaches 2 of 3 \
+         nodes, a majority."
     );
     let mut crashed = lab.clone();
     crashed.nodes[2].condition = Condition::Down;
-    assert!(situation(&crashed).ends_with("2 of 3 voting nodes, a majority: writes work."));
+    assert!(situation(&crashed).starts_with("Writes work. "));
+    assert!(situation(&crashed).ends_with("2 of 3 nodes, a majority."));
     lab.nodes[1].condition = Condition::Down;
     assert_eq!(
         situation(&lab),
-        "Writes cannot succeed: 2 of 3 voting nodes have to reach each other, and each of them is \
+        "Writes cannot succeed. 2 of 3 nodes have to reach each other, and each of them is \
          alone. Node 1 still thinks it leads, but it cannot commit anything."
     );
     lab.nodes[1].disk_lost = true;
     lab.nodes[2].disk_lost = true;
-    assert!(situation(&lab).starts_with("The disks of 2 of 3 voting nodes are lost."));
+    assert!(situation(&lab).starts_with("Writes cannot succeed. The disks of 2 of 3 voting nodes"));
 }
 
 #[test]
@@ -136,32 +137,32 @@ fn the_caption_says_why_writes_may_fail() {
     let after = |change: fn(&mut Lab)| {
         let mut lab = elected();
         change(&mut lab);
-        situation(&lab).replace("Node 1 is the leader of term 2. ", "")
+        situation(&lab).replace(" Node 1 is the leader of term 2.", "")
     };
-    assert_eq!(after(|lab| lab.network.loss_ppm = 900_000), "Messages get lost: writes may fail.");
+    assert_eq!(after(|lab| lab.network.loss_ppm = 900_000), "Writes may fail. Messages get lost.");
     assert_eq!(
         after(|lab| lab.network.delay_us = 700_000),
-        "Messages are too slow for the timeouts: writes may fail."
+        "Writes may fail. Messages are too slow for the timeouts."
     );
     assert_eq!(
         after(|lab| lab.nodes[0].disk_latency_us = 5_000_000),
-        "A disk is too slow for the timeouts: writes may fail."
+        "Writes may fail. A disk is too slow for the timeouts."
     );
     assert_eq!(
         after(|lab| lab.nodes[0].clock_permille = 100),
-        "A wrong clock upsets the timeouts: writes may fail."
+        "Writes may fail. A wrong clock upsets the timeouts."
     );
     assert_eq!(
         after(|lab| lab.nodes[0].refusal = Some(Refusal::NoSpace)),
-        "The database is out of space (NOSPACE): puts are refused."
+        "Puts are refused. The database is out of space (NOSPACE)."
     );
     assert_eq!(
         after(|lab| lab.nodes[0].refusal = Some(Refusal::Corrupt)),
-        "The alarm CORRUPT is raised: writes are refused."
+        "Writes are refused. The alarm CORRUPT is raised."
     );
     assert_eq!(
         after(|lab| lab.nodes[2].disk_latency_us = 5_000_000),
-        "It reaches all 3 voting nodes: writes work."
+        "Writes work. Node 1 is the leader of term 2, and reaches all 3 nodes."
     );
 }
 
@@ -171,14 +172,14 @@ fn the_caption_says_which_nodes_have_a_wrong_view() {
     cut(&mut lab, 1, 2);
     cut(&mut lab, 1, 3);
     let waits = situation(&lab);
-    assert!(waits.starts_with("No leader reaches a majority: writes wait for an election. Each"));
+    assert!(waits.starts_with("Writes wait for an election. No leader reaches a majority."));
     assert!(waits.ends_with("Node 1 still thinks it leads, but it cannot commit anything."));
     lab.nodes[2] = NodeView { role: Role::Leader, term: 3, ..lab.nodes[2].clone() };
     lab.nodes[1].term = 3;
     assert_eq!(
         situation(&lab),
-        "Node 3 is the leader of term 3. It reaches 2 of 3 voting nodes, a majority: writes work \
-         through nodes 2 and 3. Node 1 still thinks it leads, but it cannot commit anything."
+        "Writes work through nodes 2 and 3. Node 3 is the leader of term 3, and reaches 2 of 3 \
+         nodes, a majority. Node 1 still thinks it leads, but it cannot commit anything."
     );
 }
 
@@ -211,7 +212,9 @@ fn the_caption_explains_a_split_vote() {
     for node in &mut lab.nodes[..2] {
         node.role = Role::Candidate;
     }
-    assert!(situation(&lab).contains("Nodes 1 and 2 ask for votes at the same time. Each votes"));
+    assert!(
+        situation(&lab).contains("Nodes 1 and 2 ask for votes at once, so the votes are split")
+    );
     lab.nodes[1].role = Role::Follower;
     assert!(situation(&lab).ends_with("Node 1 asks the others for their votes."));
 }
@@ -220,7 +223,7 @@ fn the_caption_explains_a_split_vote() {
 fn the_caption_waits_for_nodes_that_are_starting() {
     let mut lab = elected();
     lab.nodes[1].condition = Condition::Starting;
-    assert!(situation(&lab).starts_with("Node 1 is the leader"));
+    assert!(situation(&lab).contains("Node 1 is the leader"));
     lab.nodes[2].condition = Condition::Starting;
     assert_eq!(situation(&lab), "The nodes are starting.");
     lab.nodes[2].condition = Condition::Down;

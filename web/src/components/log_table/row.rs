@@ -111,7 +111,9 @@ impl Table<'_> {
 
     fn snapshot(&self, row: &Row, columns: u64) -> Html {
         let content = html! {
-            <span class="entry is-internal"><span class="entry-label">{ text::SNAPSHOT }</span></span>
+            <span class="entry is-internal">
+                <span class="entry-label">{ text::SNAPSHOT }</span>
+            </span>
         };
         let has_bar = self.bar(row) == Some(columns);
         html! {
