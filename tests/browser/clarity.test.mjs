@@ -75,7 +75,7 @@ test("the walk finds each kind of problem", async (t) => {
   const page = await open(await browser(t, { reducedMotion: "reduce" }), "#lesson=raft&step=commit");
   await settled(page);
   await page.addStyleTag({ content: `.node-role { translate: 30px 0; } .story-note { font-size: 11px; }
-    .story nav::after { content: ""; position: fixed; inset: 90% 0 0; }` });
+    .story nav::after { content: ""; position: fixed; inset: 75% 0 0; }` });
   const found = (await clarity(page, "broken")).join("\n");
-  for (const kind of [/“leader” overlaps/, /has 11.0 px/, /“Next” is covered/]) assert.match(found, kind);
+  for (const kind of [/overlaps “leader”/, /has 11.0 px/, /“Next” is covered/]) assert.match(found, kind);
 });

@@ -86,7 +86,7 @@ test("a step is done after advice, and remembered", async (t) => {
   // It is remembered, and the list of lessons says so.
   await page.reload();
   await ready(page);
-  await page.evaluate(() => (location.hash = ""));
+  await page.evaluate(() => (location.hash = "course"));
   await page.getByText("1 of 4 steps").waitFor();
 });
 

@@ -145,7 +145,8 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
     let is_unknown = face.live.as_ref().is_some_and(|label| label.is_unknown);
     html! {
         <g {class} transform={format!("translate({} {})", at.x, at.y)} role="button" tabindex="0"
-            aria-label={texts.spoken(node)} aria-pressed={face.is_selected.to_string()}
+            aria-label={texts.spoken(node, face.geometry.labels)}
+            aria-pressed={face.is_selected.to_string()}
             {onkeydown} data-testid={format!("node-{node}")} data-node={node.to_string()}
             data-role={view.role.name()} data-condition={condition}
             data-term={view.term.to_string()}>

@@ -31,10 +31,22 @@ pub(super) struct Texts {
 impl Texts {
     /// The node's name for screen readers. It has the order of the picture, so that people can
     /// select the node by voice.
-    pub(super) fn spoken(&self, node: NodeNumber) -> String {
+    pub(super) fn spoken(&self, node: NodeNumber, labels: Labels) -> String {
+        let name = self.name.as_ref();
+        let term = self.term.as_ref();
         let note = self.note.as_ref().map(|note| &note.text);
-        let parts = [self.name.as_ref(), self.term.as_ref(), note].into_iter().flatten();
+        let parts = match labels {
+            Labels::Brief if self.has_urgent_note() => [note, name, term],
+            Labels::Brief => [term, name, note],
+            Labels::Full | Labels::None => [name, term, note],
+        };
+        let parts = parts.into_iter().flatten();
         parts.fold(words::node_first(node), |label, part| format!("{label} {part}"))
+    }
+
+    /// Whether a brief label has the note in place of the term.
+    fn has_urgent_note(&self) -> bool {
+        self.note.as_ref().is_some_and(|note| note.kind != NoteKind::Fact)
     }
 
     /// An invisible band from the node to its texts, so that a click between them selects the node.
@@ -55,10 +67,10 @@ impl Texts {
         let first = area.y + ROLE_LINE / 2.0;
         match (ring.labels, seat.side) {
             (Labels::None, _) => html! {},
-            (Labels::Brief, _) => match &self.note {
-                Some(it) if it.kind != NoteKind::Fact => html! { { for note(y) } },
-                _ => html! { { for self.term.iter().map(|it| term(it, Point { x, y })) } },
-            },
+            (Labels::Brief, _) if self.has_urgent_note() => html! { { for note(y) } },
+            (Labels::Brief, _) => {
+                html! { { for self.term.iter().map(|it| term(it, Point { x, y })) } }
+            }
             (Labels::Full, Side::Above) => {
                 let last = area.bottom() - ROLE_LINE / 2.0;
                 html! { <>{ self.line(last) }{ for note(first - 3.0) }</> }
