@@ -102,7 +102,7 @@ test("after a step, Tab leads to the next one", async (t) => {
 });
 
 test("a lesson from a file is shown, or what is wrong with it", async (t) => {
-  const page = await open(await browser(t));
+  const page = await open(await browser(t), "#course");
   const source = await readFile("www/lessons/en/01-keys.md", "utf8");
   const choose = (text) =>
     id(page, "lesson-file").setInputFiles({

@@ -81,7 +81,7 @@ for (const release of RELEASES) {
   test(`every step in a lesson file of release ${release} can be done`, async (t) => {
     const buffer = Buffer.from(await read(release, "lesson.md"));
     const { title, steps } = JSON.parse(await read(release, "lesson.json"));
-    const page = await open(await browser(t));
+    const page = await open(await browser(t), "#course");
     const file = { name: "lesson.md", mimeType: "text/markdown", buffer };
     await id(page, "lesson-file").setInputFiles(file);
     await id(page, "lesson").getByText(title).waitFor();
