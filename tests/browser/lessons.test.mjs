@@ -86,7 +86,7 @@ test("a step is done after advice, and remembered", async (t) => {
   // It is remembered, and the list of lessons says so.
   await page.reload();
   await ready(page);
-  await page.evaluate(() => (location.hash = ""));
+  await page.evaluate(() => (location.hash = "course"));
   await page.getByText("1 of 4 steps").waitFor();
 });
 
@@ -102,7 +102,7 @@ test("after a step, Tab leads to the next one", async (t) => {
 });
 
 test("a lesson from a file is shown, or what is wrong with it", async (t) => {
-  const page = await open(await browser(t));
+  const page = await open(await browser(t), "#course");
   const source = await readFile("www/lessons/en/01-keys.md", "utf8");
   const choose = (text) =>
     id(page, "lesson-file").setInputFiles({
@@ -120,7 +120,7 @@ test("a lesson file without `show` gets pictures, and can be left in each way", 
   const source = await readFile("www/lessons/en/07-watches.md", "utf8");
   const buffer = Buffer.from(source.replaceAll(/^#\| (show|symbols): .*\n/gm, ""));
   const ways = [
-    () => page.getByRole("link", { name: "All lessons" }).click(),
+    () => page.getByRole("link", { name: "Course", exact: true }).click(),
     () => page.goBack(),
     async () => {
       for (const step of ["resume", "compacted", "failover", "progress", "filters"]) {
@@ -136,7 +136,7 @@ test("a lesson file without `show` gets pictures, and can be left in each way", 
     await id(page, "lesson-file").setInputFiles(file);
     await state(page, "ready").waitFor();
     await sees(id(page, "picture-watchers"));
-    await sees(id(page, "tail-1"));
+    await sees(id(page, "grid-1"));
     await leave();
     await id(page, "lesson-link").first().waitFor();
   }
@@ -163,7 +163,7 @@ test("a lesson leaves the saved data to the laboratory", async (t) => {
   const other = await open(context, "#laboratory");
   await other.locator("[data-testid=storage][data-kind=browser]").waitFor();
   await other.close();
-  await page.getByRole("link", { name: "All lessons" }).click();
+  await page.getByRole("link", { name: "Course", exact: true }).click();
   await page.getByRole("link", { name: "Experiment" }).click();
   await page.locator("[data-testid=storage][data-kind=browser]").waitFor();
   assert.equal(await id(page, "lesson").count(), 0);
@@ -174,7 +174,8 @@ test("the pages around lessons have no fault that axe-core finds", async (t) => 
   const look = async (what) => assert.deepEqual(await violations(page), [], what);
   await look("the front page");
   const marks = {
-    course: ".has-article [data-testid=lesson-link]",
+    course: ".course [data-testid=lesson-link]",
+    teach: "[data-testid=teach]",
     server: "#classroom-heading:focus",
     compare: "[data-testid=comparison]",
   };
@@ -190,4 +191,23 @@ test("the table of other stores opens the step that shows a difference", async (
   const link = id(page, "comparison").getByRole("link", { name: "a notice for the next change" });
   await link.click();
   await page.locator("[data-testid=lesson][data-step=one-notice]").waitFor();
+});
+
+test("the course has each lesson once and no cluster, and the teachers' links name real steps", async (t) => {
+  const read = async (name) => (await fetch(`${process.env.CORACLE_URL}lessons/en/${name}.json`)).json();
+  const addresses = (links) => links.evaluateAll((all) => all.map((it) => it.hash));
+  const page = await open(await browser(t), "#course");
+  await page.locator(".course [data-testid=lesson-link]").first().waitFor();
+  const lessons = (await read("index")).map((entry) => `#lesson=${entry.id}`);
+  assert.deepEqual((await addresses(id(page, "lesson-link"))).sort(), lessons.sort());
+  await sees(id(page, "node-1"), "hidden");
+
+  await page.getByRole("link", { name: "Teach", exact: true }).click();
+  await sees(id(page, "teach"));
+  const steps = await addresses(id(page, "teach").locator("[href*='step=']"));
+  assert.ok(steps.length > 0);
+  for (const address of steps) {
+    const { lesson, step } = Object.fromEntries(new URLSearchParams(address.slice(1)));
+    assert.ok((await read(lesson)).steps.some((it) => it.id === step), address);
+  }
 });

@@ -40,7 +40,7 @@ test("only a step that is solved alone counts, and a teacher can replay it", asy
   await solveAlone(page, step);
   await page.waitForFunction(() => localStorage.getItem("coracle-solutions"));
   assert.equal(await stored(page), `keys/${step.id}`);
-  await page.getByRole("link", { name: "All lessons" }).click();
+  await page.getByRole("link", { name: "Course", exact: true }).click();
   const [download] = await Promise.all([
     page.waitForEvent("download"), id(page, "export-progress").click(),
   ]);
@@ -126,7 +126,7 @@ test("a step without a goal shows its image, and explains each term once", async
 
 test("the check of a lesson names its problems, and can be cancelled", async (t) => {
   const page = await open(await browser(t), "#course");
-  await page.getByRole("heading", { name: "How it works" }).waitFor();
+  await page.getByRole("heading", { name: "How Raft works" }).waitFor();
   await choose(page, "lesson-file", LESSON);
   const check = page.getByRole("link", { name: "Check this lesson" });
   await withoutEngine(page, async () => {

@@ -6,7 +6,7 @@ use coracle_web::words::decide::{self as words, Field};
 use yew::prelude::*;
 
 /// The number of colours for terms in `base.css`.
-const COLOURS: u64 = 7;
+const COLOURS: u64 = 4;
 
 pub(crate) fn cards(situation: &Situation) -> Html {
     let list = |fields: Vec<Field>| {
@@ -31,8 +31,8 @@ pub(crate) fn cards(situation: &Situation) -> Html {
 
 /// `is_named` marks an entry that a message refers to, but does not carry.
 fn entry(term: Option<u64>, is_named: bool) -> Html {
-    let style = term.map(|term| format!("--term: var(--term-{})", term % COLOURS));
-    html! { <td {style} class={classes!(is_named.then_some("is-named"))}>{ term }</td> }
+    let colour = term.map(|term| classes!("has-entry", format!("term-{}", term % COLOURS)));
+    html! { <td class={classes!(colour, is_named.then_some("is-named"))}>{ term }</td> }
 }
 
 /// The receiver's log and the message's entries, by index. `answered` adds the log afterwards.

@@ -4,16 +4,17 @@ use coracle_core::trace::Role;
 use coracle_lab::looks::activity::Call;
 use coracle_lab::protocol::{Flight, Lab, MILLISECOND, MessageKind, NodeNumber};
 
+use super::logs::EMPTY_ENTRY;
 use super::pictures::clipped;
 use super::plural;
-use crate::state::logs::{Fate, Replication, Slot};
+use crate::state::logs::Replication;
 
 pub(crate) const YOU: &str = "you";
 pub(crate) const HEARTBEAT: &str = "heartbeat";
 pub(crate) const TIMER_RUNS: &str = "its timer runs";
-pub(crate) const EMPTY_LOG: &str = "empty log";
-/// Stands for the entries of clients before those that are drawn.
-pub(crate) const EARLIER: &str = "…";
+pub(crate) const CUT: &str = "cut";
+/// The label of the empty entry with which a leader begins its term.
+pub(crate) const NEW_LEADER: &str = "new leader";
 /// The label of a message whose entries only set the cluster up.
 pub(crate) const SET_UP: &str = "set-up";
 /// The maximum number of characters of a message's label.
@@ -21,16 +22,18 @@ const TAG_MAX: usize = 24;
 
 /// Whether the nodes have written an entry for themselves, and not for a client.
 pub(crate) fn is_internal(label: &str) -> bool {
-    matches!(label, "" | SET_UP | "start-up" | "new leader" | "member add")
+    matches!(label, "" | SET_UP | NEW_LEADER | "start-up" | "member add")
         || label.strip_suffix(" voters").is_some_and(|count| count.parse::<u8>().is_ok())
 }
 
-/// The label of an entry. If `key=value` is too long, its key loses its beginning, since keys
+/// The label of an entry. If even `key=…` is too long, the key loses its beginning, since keys
 /// differ mostly at their ends.
 pub(crate) fn entry(label: &str, letters: usize) -> String {
     let excess = label.chars().count().saturating_sub(letters);
     match label.split_once('=').filter(|_| excess > 0) {
-        Some((key, value)) if key.chars().count() > letters / 2 => {
+        Some((key, value))
+            if key.chars().count() > (letters / 2).max(letters.saturating_sub(2)) =>
+        {
             let cut = (excess + 1).min(key.chars().count() + 1 - letters / 2);
             format!("…{}={value}", key.chars().skip(cut).collect::<String>())
         }
@@ -38,19 +41,17 @@ pub(crate) fn entry(label: &str, letters: usize) -> String {
     }
 }
 
-/// The end of a log, for screen readers.
-pub(crate) fn tail(node: NodeNumber, slots: &[Slot]) -> String {
-    let slot = |Slot { index, entry, label }: &Slot| {
-        let state = match entry.map(|entry| entry.fate) {
-            Some(Fate::Applied | Fate::Committed) => "committed",
-            Some(Fate::Waiting) => "not committed",
-            Some(Fate::Overwritten) => "will be replaced",
-            None => "missing",
-        };
-        let term = entry.map(|entry| format!(" of term {}", entry.term)).unwrap_or_default();
-        format!(" Entry {index}{term} {label}: {state}.")
-    };
-    format!("The end of the log of node {node}.{}", slots.iter().map(slot).collect::<String>())
+/// The name of a group with this many of all nodes, in a divided network.
+pub(crate) fn group(size: usize, nodes: usize) -> &'static str {
+    match size {
+        1 => "Alone",
+        _ if size > nodes / 2 => "The majority",
+        _ => "No majority",
+    }
+}
+
+pub(crate) fn group_size(size: usize, nodes: usize) -> String {
+    format!("{size} of {nodes} nodes")
 }
 
 /// The caption while an entry is on its way.
@@ -93,7 +94,8 @@ pub(crate) fn tag(flight: &Flight, lab: &Lab, has_names: bool) -> Option<String>
         _ if !flight.label.is_empty() => {
             let is_named = has_names && message.kind == MessageKind::Append;
             let name = if is_named { "AppendEntries\n" } else { "" };
-            return Some(name.to_owned() + &clipped(&entry(&flight.label, TAG_MAX), TAG_MAX));
+            let label = if flight.label == NEW_LEADER { EMPTY_ENTRY } else { &flight.label };
+            return Some(name.to_owned() + &clipped(&entry(label, TAG_MAX), TAG_MAX));
         }
         (MessageKind::Append, true)
             if matches!(field("result"), Some("success" | "partial_success")) =>
@@ -173,6 +175,7 @@ mod tests {
     fn a_long_entry_keeps_the_end_of_its_key_and_its_value() {
         assert_eq!(entry("a=1", 10), "a=1");
         assert_eq!(entry("/registry/pods/web-1=up", 12), "…ds/web-1=up");
+        assert_eq!(clipped(&entry("/paid=yes", 7), 7), "/paid=…");
         assert_eq!(clipped(&entry("a=0123456789", 8), 8), "a=01234…");
     }
 }
