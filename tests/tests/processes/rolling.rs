@@ -160,11 +160,16 @@ fn a_cluster_upgrades_and_goes_back_with_the_leader_first_or_last() -> Result<()
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn upgraded_members_compare_the_data_that_the_released_version_has_stored() -> Result<()> {
     use crate::backup::ctl;
-    let mut cluster = Cluster::start_with(Kind::Released, 3, &["--election-timeout=1000"])?;
+    // After a release that compares the data itself, only the interval leads to the next hash.
+    let has_compared = released_has_flag("compare-interval")?;
+    let mut flags = vec!["--election-timeout=1000"];
+    flags.extend(has_compared.then_some("--compare-interval=2s"));
+    let mut cluster = Cluster::start_with(Kind::Released, 3, &flags)?;
     ctl(&cluster, "put a 1; put a 2; compact 3; lease grant 600; role add r; user add u:p")?;
     cluster.move_to(Kind::Coracle)?;
-    let has_hashed = |index| cluster.log(index).contains("hashed the stored data");
-    eventually("a comparison", || Ok((0..3).all(has_hashed)))?;
+    let hashes = |index| cluster.log(index).matches("hashed the stored data").count();
+    let earlier = [0, 1, 2].map(|index| if has_compared { hashes(index) } else { 0 });
+    eventually("a comparison", || Ok((0..3).all(|index| hashes(index) > earlier[index])))?;
     // This takes messages between all members, which have the hashes.
     cluster.wait_healthy()?;
     // This member applies the entries of the released version from the first one on.

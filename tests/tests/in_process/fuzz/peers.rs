@@ -95,7 +95,9 @@ fn mutated(mutator: &mut Mutator, mut steps: Vec<StepInput>) -> Vec<StepInput> {
 /// What a node has done with its inputs.
 #[derive(Default)]
 struct Reaction {
-    has_stopped: bool,
+    /// Why it has stopped.
+    stopped: Option<lab::Stopped>,
+    highest_term: u64,
     /// The texts of the errors with which it has answered.
     errors: Vec<String>,
 }
@@ -106,7 +108,8 @@ fn react(steps: Vec<StepInput>) -> Reaction {
     let mut reaction = Reaction::default();
     for step in steps {
         let output = process.step(step);
-        reaction.has_stopped |= output.status.stopped.is_some();
+        reaction.stopped = reaction.stopped.or(output.status.stopped);
+        reaction.highest_term = reaction.highest_term.max(output.status.term);
         for packet in output.packets {
             if let Body::PeerAnswer { data, .. } = packet.body
                 && let Some(Response::Error(error)) =
@@ -131,7 +134,7 @@ fn a_node_answers_mutated_messages_or_stops_with_an_error() {
         let search = Search { cases: 40, limit: Cost { bytes: 32 * MB, allocations: 1_000_000 } };
         search.run(make, |steps| {
             let reaction = react(steps);
-            !reaction.has_stopped && reaction.errors.is_empty()
+            reaction.stopped.is_none() && reaction.errors.is_empty()
         });
     });
 }
@@ -201,6 +204,11 @@ fn an_answer_with_the_highest_term_is_ignored() {
             }
             *data = message.encode_to_vec();
         }
-        assert!(!react(steps).has_stopped);
+        let Reaction { stopped, highest_term, .. } = react(steps);
+        assert!(highest_term < 10, "it has entered term {highest_term}");
+        // A node that is not elected lacks the entries that later messages take as acknowledged.
+        if let Some(stopped) = stopped {
+            assert!(format!("{stopped:?}").contains("has acknowledged entry"), "{stopped:?}");
+        }
     }
 }
