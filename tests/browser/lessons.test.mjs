@@ -153,7 +153,7 @@ test("a lesson from another site is opened by its address", async (t) => {
   const address = `http://127.0.0.1:${site.address().port}/keys.md`;
   const page = await open(await browser(t), `#lesson=${address}&step=no-folders`);
   await state(page, "ready").and(page.locator("[data-step=no-folders]")).waitFor();
-  await id(page, "lesson").getByText("A teacher's own lesson").waitFor();
+  await page.locator(".crumbs").getByText("A teacher's own lesson").waitFor();
 });
 
 test("a lesson leaves the saved data to the laboratory", async (t) => {
@@ -198,7 +198,7 @@ test("the course has each lesson once and no cluster, and the teachers' links na
   const addresses = (links) => links.evaluateAll((all) => all.map((it) => it.hash));
   const page = await open(await browser(t), "#course");
   await page.locator(".course [data-testid=lesson-link]").first().waitFor();
-  const lessons = (await read("index")).map((entry) => `#lesson=${entry.id}`);
+  const lessons = (await read("index")).map((entry) => `#lesson=${entry.id}&step=`);
   assert.deepEqual((await addresses(id(page, "lesson-link"))).sort(), lessons.sort());
   await sees(id(page, "node-1"), "hidden");
 

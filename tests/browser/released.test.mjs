@@ -84,7 +84,7 @@ for (const release of RELEASES) {
     const page = await open(await browser(t), "#course");
     const file = { name: "lesson.md", mimeType: "text/markdown", buffer };
     await id(page, "lesson-file").setInputFiles(file);
-    await id(page, "lesson").getByText(title).waitFor();
+    await page.locator(".crumbs").getByText(title).waitFor();
     assert.ok(steps.length > 0, "the lesson has no steps");
     for (const step of steps) {
       await prepared(page, step.id);
