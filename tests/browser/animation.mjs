@@ -10,7 +10,7 @@ const { GIFEncoder, applyPalette, quantize } = require("gifenc");
 const { PNG } = require("pngjs");
 
 const FILE = "docs/tour.gif";
-const SIZE = { width: 1100, height: 650 };
+const SIZE = { width: 1280, height: 720 };
 /** The shortest time between two frames, and the time of the last frame, in milliseconds. */
 const [FRAME_MS, END_MS] = [90, 3_000];
 /** The index of the colour for pixels that have not changed. */
@@ -88,7 +88,7 @@ async function preview() {
   const endings = [];
   const options = { viewport: { width: 1200, height: 630 }, realTime: true };
   const context = await browser({ after: (end) => endings.push(end) }, options);
-  const page = await open(context, "#lesson=raft&step=majority-commits");
+  const page = await open(context, "#lesson=raft&step=conflict");
   await page.locator("[data-state=ready]").waitFor();
   await page.waitForTimeout(1_000);
   await page.screenshot({ path: "www/preview.png" });
