@@ -120,6 +120,9 @@ test("a tab waits while the page before it still holds the data", async (t) => {
     };
   }));
   await before.evaluate(() => window.release());
+  await ready(page);
+  // Without the tools, the header names the storage only if the data is not saved.
+  await page.getByTestId("all-tools").click();
   await page.locator("[data-testid=storage][data-kind=browser]").waitFor();
 });
 
