@@ -68,7 +68,7 @@ test("time waits while the learner types a lease's number, unless told to run", 
   await waits(page);
   const [{ id: lease }] = (await lab(page).leases()).leases;
   await type(page, `put /services/web-1 up --lease=${lease}`);
-  await comes(page.locator(".goals .is-reached"));
+  await comes(page.locator(".goals li.is-reached + li.is-current"));
   await waits(page);
   assert.equal((await lab(page).keys({ prefix: "/services/" })).count, 1);
   await id(page, "let-time-run").click();
@@ -83,7 +83,7 @@ test("time waits between the buttons of a write whose leader hears nothing", asy
   await press(0);
   await waits(page);
   await press(1);
-  await comes(page.locator(".goals .is-reached"));
+  await comes(page.locator(".goals li.is-reached + li.is-current"));
   await waits(page);
   await press(2);
   await comes(id(page, "time-waits"), "detached");
