@@ -94,10 +94,14 @@ impl AuthStore {
 
     /// Replaces the state by `loaded`, which came with a raft snapshot.
     pub fn replace(&self, loaded: LoadedAuth) {
-        *self.lock() = loaded.state;
-        // The users of these tokens may have other passwords now, or may have been deleted and
-        // added again.
-        self.tokens.clear();
+        let mut state = self.lock();
+        // After any change, the users of these tokens may have other passwords, or may have been
+        // deleted and added again.
+        if loaded.revision != self.revision() || loaded.state.users != state.users {
+            self.tokens.clear();
+        }
+        *state = loaded.state;
+        drop(state);
         self.revision.store(loaded.revision, Ordering::Release);
         self.set_enabled(loaded.enabled);
     }

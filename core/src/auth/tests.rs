@@ -314,8 +314,15 @@ fn auth_03_which_changes_end_tokens() {
             true,
         ),
         (&|store| store.disable(), false),
-        // A raft snapshot brings another state, in which each of these changes may have happened.
-        (&|store| store.replace(LoadedAuth::of(&*store.backend).unwrap()), false),
+        // A raft snapshot with a later revision can include each of these changes.
+        (
+            &|store| {
+                let later = StoredAuth { revision: store.revision() + 2, ..store.stored() };
+                AuthStore::import(&store.backend, &later);
+                store.replace(LoadedAuth::of(&*store.backend).unwrap());
+            },
+            false,
+        ),
     ];
     for (number, (end, leaves_others)) in ends.into_iter().enumerate() {
         let store = enabled(&[&[permission(Type::Read, "a", "")]]);
@@ -329,6 +336,16 @@ fn auth_03_which_changes_end_tokens() {
         let kept = if leaves_others { Lookup::User("root".into()) } else { Lookup::Unknown };
         assert_eq!(look(&of_root), kept, "end {number}");
     }
+}
+
+#[test]
+fn auth_03_a_raft_snapshot_with_the_same_users_keeps_tokens() {
+    let store = enabled(&[&[permission(Type::Read, "a", "")]]);
+    let request = Authenticate { name: "alice".to_owned(), letters: "x".repeat(TOKEN_LETTERS) };
+    let token = store.authenticate(3, &request).unwrap();
+    store.replace(LoadedAuth::of(&*store.backend).unwrap());
+    let found = store.tokens.look_up(&token, 9, Duration::ZERO, Duration::from_secs(300));
+    assert_eq!(found, Lookup::User("alice".into()));
 }
 
 #[test]
