@@ -237,11 +237,10 @@ async fn refuse_a_second_start(
         };
         let known = answer.members.iter().find(|member| member.id == own.member_id);
         if known.is_some_and(|member| !member.client_ur_ls.is_empty()) {
-            return Err(StartError::Join(format!(
-                "member {:x} has already been bootstrapped: a member whose data is lost must be \
-                 removed and added again, or started with --initial-cluster-state=existing",
-                own.member_id
-            )));
+            let own = MemberIdentity { cluster_id: answer.cluster_id, ..own };
+            let listed = answer.members.into_iter().find(|it| it.peer_ur_ls.contains(url));
+            let peer = Member { peer_ur_ls: vec![url.clone()], ..listed.unwrap_or_default() };
+            return Err(StartError::AlreadyBootstrapped { own, peer: Box::new(peer) });
         }
         answers.push(answer);
     }

@@ -2,7 +2,8 @@
 //! logs.
 
 use super::MissingState;
-use crate::api::etcdserverpb::AlarmMember;
+use crate::api::etcdserverpb::{AlarmMember, Member};
+use crate::cluster::MemberIdentity;
 use crate::error::Damage;
 use crate::meters::Histogram;
 use crate::raft::ConsensusError;
@@ -93,6 +94,13 @@ pub enum StartError {
     /// A joining member could not reach the cluster it should join.
     #[error("{0}")]
     Join(String),
+    /// The member would form a cluster, but `peer` knows that it has run before.
+    #[error(
+        "member {:x} has already been bootstrapped: a member whose data is lost must be removed \
+         and added again, or started with --initial-cluster-state=existing",
+        own.member_id
+    )]
+    AlreadyBootstrapped { own: MemberIdentity, peer: Box<Member> },
     #[error("{0}")]
     MissingState(Box<MissingState>),
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::task::version::OWN_VERSION;
-use super::{NodeConfig, StartError};
+use super::{NodeConfig, REFUSAL, StartError};
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
@@ -113,6 +113,10 @@ impl Answers {
         let mut patience = JOIN_TIMEOUT + STRAGGLER_PATIENCE;
         while let Ok(Some((answer, url))) = R::timeout(patience, asked.next()).await {
             match answer {
+                Ok(table) if table.refuses_clients => {
+                    self.tables.remove(&url);
+                    self.failures.push(format!("{url}: {REFUSAL}"));
+                }
                 Ok(table) => {
                     self.tables.insert(url, table);
                     patience = STRAGGLER_PATIENCE;

@@ -49,7 +49,7 @@ use std::time::Duration;
 
 pub use blank::Stored;
 pub use bootstrap::{DEFAULT_NAME, DEFAULT_PEER_URL};
-pub use comparison::{DIFFERENCES_FILES, Difference, Ledger, REPLACE_FILE, Standing};
+pub use comparison::{DIFFERENCES_FILES, Difference, Ledger, REFUSAL, REPLACE_FILE, Standing};
 pub use config::{InitialClusterState, Limits, NodeConfig};
 pub use contacts::Contact;
 pub use healing::{MEMBER_FILE, MissingState, Repair};

@@ -63,6 +63,9 @@ impl<R: AsyncRuntime> Node<R> {
         let is_in_doubt = is_refused || self.comparison.is_refusing();
         match request {
             _ if only_asks(request) => None,
+            Request::Snapshot(_) if !self.comparison.takes_snapshots() => {
+                Some(PeerError::Differs.to_wire())
+            }
             Request::AppendEntries(_) | Request::Snapshot(_) => {
                 if verdict == Verdict::Accept {
                     self.comparison.note_leader(past);
@@ -193,6 +196,7 @@ impl<R: AsyncRuntime> Node<R> {
             up_millis: self.time_up_here().as_millis() as u64,
             newest_protocol: self.state.members.protocol.newest(),
             takes_large_messages: true,
+            refuses_clients: self.comparison.has_stopped_serving(),
             unix_millis: if self.config.revision_times { self.platform.unix_millis() } else { 0 },
         }
     }

@@ -127,6 +127,9 @@ pub trait Transport: Send + Sync + 'static {
     fn are_same_urls<'a>(&self, _these: &'a [String], _those: &'a [String]) -> BoxFuture<'a, bool> {
         Box::pin(std::future::ready(false))
     }
+
+    /// Closes the connections with `member`, so that the next call looks its address up again.
+    fn disconnect(&self, _member: u64) {}
 }
 
 /// Why there is no answer.

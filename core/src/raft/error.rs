@@ -64,7 +64,7 @@ impl PeerError {
         Status { code: code as u32, message: self.to_string() }
     }
 
-    pub(crate) fn from_wire(status: &Status) -> PeerError {
+    pub fn from_wire(status: &Status) -> PeerError {
         use PeerError::*;
         let mut known = [Removed, DiskHangs, Stopping, ChunkInProgress].into_iter();
         let known = known.find(|error| error.to_string() == status.message);

@@ -15,7 +15,7 @@ use coracle_native::disk::NativeDisk;
 
 pub(crate) use self::runtime::TurnRuntime;
 pub(crate) use self::transport::{
-    Handshakes, Identity, LastCaller, PeerListener, Reverse, TcpTransport, Traffic, read_hello,
+    Handshakes, Identity, PeerListener, RecentCallers, Reverse, TcpTransport, Traffic, read_hello,
 };
 use self::worker::ThreadWorker;
 use crate::backup::Observer;

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::standby::Standby;
 use super::{PeerSocket, ServeError, listen_for_peers};
 use crate::config::Config;
-use crate::platform::{Handshakes, Identity, LastCaller, PeerListener, TcpTransport};
+use crate::platform::{Handshakes, Identity, PeerListener, RecentCallers, TcpTransport};
 use crate::security::Security;
 
 /// Answers peers in place of the node.
@@ -27,7 +27,7 @@ pub(super) struct PeerPorts {
     listeners: Vec<PeerSocket>,
     handshakes: Handshakes,
     pub(super) transport: Arc<TcpTransport>,
-    pub(super) last_caller: LastCaller,
+    pub(super) callers: RecentCallers,
     _probes: Standby,
 }
 
@@ -43,11 +43,12 @@ impl PeerPorts {
             config.local_address(),
             config.node.election_timeout,
         );
+        transport.set_peer_urls(&config.node.advertise_peer_urls);
         Ok(PeerPorts {
             listeners,
             handshakes,
             transport: Arc::new(transport),
-            last_caller: LastCaller::default(),
+            callers: RecentCallers::default(),
             _probes,
         })
     }
@@ -88,7 +89,7 @@ impl PeerPorts {
                 handshakes: self.handshakes.clone(),
                 traffic: self.transport.traffic().clone(),
                 reverse: self.transport.reverse().clone(),
-                last_caller: self.last_caller.clone(),
+                callers: self.callers.clone(),
                 stopping: stopping.clone(),
             };
             serving.push(peers.serve(listener.into_async()?).boxed());

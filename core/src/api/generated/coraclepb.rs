@@ -301,6 +301,9 @@ pub struct Hello {
     /// Set by the side that connects if it also answers requests on this connection.
     #[prost(bool, tag = "7")]
     pub answers_requests: bool,
+    /// Where a member that has lost its data can ask the caller. Left out if the frame has no room.
+    #[prost(string, repeated, tag = "8")]
+    pub peer_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerRequest {
@@ -794,6 +797,12 @@ pub struct Newcomer {
     /// With `starts_from_backup`: what it has found in its destination. Absent until it can read that.
     #[prost(message, optional, tag = "6")]
     pub backup: ::core::option::Option<FoundBackup>,
+    /// Nothing serves clients at these URLs, whatever accepts connections there.
+    #[prost(string, repeated, tag = "7")]
+    pub client_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The members that may still have the data of this one's former cluster, described for the log.
+    #[prost(string, repeated, tag = "8")]
+    pub awaited: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The newest history in a destination and its last entry. Both are 0 if there is no backup.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -829,6 +838,9 @@ pub struct MembersResponse {
     /// The responding member's clock; 0 if it keeps no times.
     #[prost(uint64, tag = "9")]
     pub unix_millis: u64,
+    /// Set if no majority agrees with the responding member's data, so that its table may be wrong.
+    #[prost(bool, tag = "10")]
+    pub refuses_clients: bool,
 }
 /// Asks how fast the receiver reaches a majority without the sender.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -11,9 +11,10 @@
 //! 2. Each asks all other members (`survey.rs`), and refuses clients until a majority of the voters
 //!    agrees with it (`ledger.rs`). Meanwhile it still runs Raft with the members that do not
 //!    differ, because one that lags must catch up before it can take a side. It sends them no
-//!    snapshot, with which it would decide alone.
+//!    snapshot, with which it would decide alone, and takes none, which would replace its files.
 //! 3. Nothing is repaired, because the minority may have the only good data. An operator decides,
 //!    and creates the file [`REPLACE_FILE`] for the member that should take the cluster's state.
+//! 4. A member that the table lacks is forgotten once it is outvoted and has stopped calling.
 
 mod entries;
 mod ledger;
@@ -46,6 +47,11 @@ use crate::sync::Mutex;
 
 /// A member that finds this file sets its data aside, and fetches the cluster's state.
 pub const REPLACE_FILE: &str = "replace-data";
+/// The error text of a member that refuses clients. Its status has the same text.
+pub const REFUSAL: &str = "etcdserver: this member's data differs from another member's, and no \
+    majority agrees with it; use another member, and run `coracle ctl diagnose`";
+/// After so many election timeouts without a message, an unlisted member has stopped calling.
+const SILENT_TIMEOUTS: u32 = 5;
 /// How often a request checks whether a majority has agreed meanwhile.
 const VERDICT_POLL: Duration = Duration::from_millis(5);
 
@@ -56,6 +62,7 @@ pub(super) struct Comparison {
     lineage: Arc<Lineage>,
     platform: Arc<dyn Platform>,
     clock: Clock,
+    started: Duration,
     /// For how long requests wait for a majority after a difference was found.
     patience: Duration,
     /// The members that this one removes after `--force-new-cluster`.
@@ -76,6 +83,8 @@ struct State {
     waits_until: Duration,
     peers: BTreeMap<u64, Peer>,
     newness: Newness,
+    /// Whether a snapshot was refused since this member began to refuse clients.
+    has_refused_snapshot: bool,
 }
 
 /// What another member has last sent.
@@ -86,6 +95,7 @@ struct Peer {
     origin: u64,
     digest_start: Option<u64>,
     agreement: Agreement,
+    heard_at: Duration,
 }
 
 /// Whether this member's empty directory may be one that was wiped.
@@ -137,9 +147,7 @@ pub(super) fn only_asks(request: &Request) -> bool {
 
 /// The error for the clients of a member that refuses them. With this code, they try another one.
 pub(super) fn refusal() -> Error {
-    let text = "etcdserver: this member's data differs from another member's, and no majority \
-                agrees with it; use another member, and run `coracle ctl diagnose`";
-    Error::Other(Code::Unavailable, text.to_owned())
+    Error::Other(Code::Unavailable, REFUSAL.to_owned())
 }
 
 impl Comparison {
@@ -151,13 +159,21 @@ impl Comparison {
         let is_unsaved = lost.is_some() && !std::mem::take(&mut ledger.differences).is_empty();
         let lost = lost.unwrap_or_default();
         let is_refusing = AtomicBool::new(ledger.judge(&members.list(), &lost));
-        let peers = BTreeMap::new();
-        let state = State { ledger, is_unsaved, waits_until: Duration::ZERO, peers, newness };
+        let state = State {
+            ledger,
+            is_unsaved,
+            waits_until: Duration::ZERO,
+            peers: BTreeMap::new(),
+            newness,
+            has_refused_snapshot: false,
+        };
+        let clock = Clock::of(&platform);
         Comparison {
             own,
             members,
             lineage,
-            clock: Clock::of(&platform),
+            started: clock.now(),
+            clock,
             platform,
             patience: election_timeout,
             lost,
@@ -233,6 +249,7 @@ impl Comparison {
             origin: past.origin,
             digest_start: past.digest.map(|digest| digest.start),
             agreement: compared.clone().unwrap_or_default(),
+            heard_at: self.clock.now(),
         };
         if !self.note_peer(&mut state, member, peer) {
             return Verdict::Incomplete;
@@ -305,6 +322,44 @@ impl Comparison {
         }
     }
 
+    /// Whether this member may replace its state by a snapshot.
+    ///
+    /// Its sender need not differ: the evidence against a member ends when that one is repaired.
+    pub(super) fn takes_snapshots(&self) -> bool {
+        if !self.is_refusing() {
+            return true;
+        }
+        if self.has_stopped_serving()
+            && !std::mem::replace(&mut self.state.lock().has_refused_snapshot, true)
+        {
+            crate::log!(
+                warn,
+                remedy = "if the other members have the right data, run `coracle utl replace-data`",
+                "this member takes no snapshot from the leader, because its data may differ"
+            );
+        }
+        false
+    }
+
+    /// Decides again with the current member table, and forgets unlisted members that are gone.
+    fn review(&self) {
+        let mut state = self.state.lock();
+        self.change(&mut state, |_| ());
+        // With fewer voters, the same members could become a majority.
+        if self.is_refusing() {
+            return;
+        }
+        let is_gone = |id: &u64| {
+            let heard_at = state.peers.get(id).map_or(self.started, |peer| peer.heard_at);
+            self.members.get(*id).is_none()
+                && self.clock.since(heard_at) >= self.patience * SILENT_TIMEOUTS
+        };
+        let differing = state.ledger.differences.iter().map(|it| it.member.id);
+        let gone: Vec<u64> = differing.filter(is_gone).collect();
+        state.peers.retain(|id, _| !gone.contains(id));
+        self.change(&mut state, |it| it.differences.retain(|it| !gone.contains(&it.member.id)));
+    }
+
     /// Changes the ledger, and decides again whether this member refuses clients.
     fn change(&self, state: &mut State, change: impl FnOnce(&mut Ledger)) {
         let before = state.ledger.clone();
@@ -318,6 +373,7 @@ impl Comparison {
         assert_eq!(state.ledger.copy, before.copy, "only a repair gives a member other data");
         if must_refuse && !self.is_refusing() {
             state.waits_until = self.clock.now() + self.patience;
+            state.has_refused_snapshot = false;
         }
         self.is_refusing.store(must_refuse, Ordering::Release);
         if state.ledger != before {

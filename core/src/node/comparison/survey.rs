@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::{Comparison, Difference, Newness, REPLACE_FILE};
+use crate::api::coraclepb::finding::Kind;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{PeerRequest, PeerResponse};
@@ -16,6 +17,13 @@ use crate::platform::{Transport, Worker};
 use crate::raft::types::AsyncRuntime;
 use crate::raft::{LogStore, PeerError};
 use crate::watch::Hub;
+
+/// A member of another origin is dialled again after so many election timeouts.
+const REDIAL_TIMEOUTS: u32 = 3;
+
+const UNLISTED_REMEDY: &str = "run `coracle ctl diagnose`; this member's table lacks the \
+    differing peers. Start the members that are down. If this is the only member, and those peers \
+    are left from a former cluster, stop them, and start it once with --force-new-cluster";
 
 pub(in crate::node) struct Survey<R: AsyncRuntime> {
     pub comparison: Arc<Comparison>,
@@ -41,19 +49,23 @@ impl<R: AsyncRuntime> Survey<R> {
         let comparison = &self.comparison;
         let has_job = Arc::new(AtomicBool::new(false));
         let mut logged = Logged::default();
+        let mut disconnected_at = comparison.clock.now();
         loop {
             let newness = comparison.state.lock().newness;
             if let Newness::Wiped(entry) = newness {
                 crate::log!(warn, "this member has run before, but has started without its data");
                 return self.log.lacks(entry).await;
             }
-            // The member table may have changed.
-            comparison.change(&mut comparison.state.lock(), |_| ());
+            comparison.review();
             self.tell(&mut logged);
             let is_unsaved = comparison.state.lock().is_unsaved;
             if logged.members.is_empty() && !is_unsaved {
                 comparison.changed.notified().await;
                 continue;
+            }
+            if comparison.clock.since(disconnected_at) >= self.election_timeout * REDIAL_TIMEOUTS {
+                disconnected_at = comparison.clock.now();
+                self.disconnect_other_clusters();
             }
             self.ask_all();
             // A disk that hangs must not hold the questions up.
@@ -63,6 +75,14 @@ impl<R: AsyncRuntime> Survey<R> {
             // Each answer may change the ledger, which must not lead to questions without a pause.
             R::sleep(self.election_timeout / 20).await;
             let _ = R::timeout(self.election_timeout / 5, comparison.changed.notified()).await;
+        }
+    }
+
+    /// A name may have led to a second cluster with the same IDs, and may be right again by now.
+    fn disconnect_other_clusters(&self) {
+        let differences = self.comparison.standing().differences;
+        for difference in differences.iter().filter(|it| it.finding.kind() == Kind::Origin) {
+            self.transport.disconnect(difference.member.id);
         }
     }
 
@@ -132,11 +152,16 @@ impl<R: AsyncRuntime> Survey<R> {
         if standing.is_refusing && !logged.is_refusing {
             self.hub.wake_streams();
             let open = standing.differences.iter().filter(|it| !it.is_outvoted);
+            let is_listed = |it: &Difference| self.comparison.members.get(it.member.id).is_some();
+            let remedy = match open.clone().any(is_listed) {
+                true => "run `coracle ctl diagnose`",
+                false => UNLISTED_REMEDY,
+            };
             crate::log!(
                 error,
                 differing_peers = hex_list(open.clone().map(|it| it.member.id)),
                 agreeing_peers = hex_list(agreeing_with_all(open)),
-                remedy = "run `coracle ctl diagnose`",
+                remedy,
                 "this member refuses clients, because no majority agrees with its data"
             );
         } else if logged.is_refusing && !standing.is_refusing {

@@ -27,6 +27,12 @@ impl Transport for ComparingTransport {
     ) -> BoxFuture<'static, Result<PeerResponse, TransportError>> {
         let comparison = self.comparison.clone();
         let member = target.id;
+        // This may be a copy, and the members that it has given up may still run with the original.
+        // Those of older releases would take its connection for the original's.
+        if comparison.lost.contains(&member) {
+            let text = "--force-new-cluster has given this member up".to_owned();
+            return Box::pin(ready(Err(TransportError::Unreachable(text))));
+        }
         let passes = request.request.as_ref().is_some_and(only_asks);
         let is_write = matches!(request.request, Some(Request::Propose(_)));
         let is_snapshot = matches!(request.request, Some(Request::Snapshot(_)));
@@ -55,6 +61,10 @@ impl Transport for ComparingTransport {
                 Some(refusal) => Err(TransportError::Refused(Mismatch::Other(refusal.to_string()))),
             }
         })
+    }
+
+    fn disconnect(&self, member: u64) {
+        self.below.disconnect(member);
     }
 }
 

@@ -11,7 +11,8 @@ use super::ANSWER_TIME;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{Past, PeerRequest, PeerResponse};
-use crate::error::Code;
+use crate::error::{Code, Error};
+use crate::node::propose::status;
 use crate::platform::{PeerTarget, Platform, TransportError};
 use crate::raft::PeerError;
 use crate::raft::ask::ask_until_answered;
@@ -43,6 +44,11 @@ pub(super) enum Refusal {
     Peer(PeerError),
     #[error("it runs an older release")]
     OlderRelease,
+    #[error(
+        "it sends no state during the alarm CORRUPT. Once the member that the alarm names is \
+         stopped and its data is moved aside, run `coracle ctl alarm disarm`"
+    )]
+    Corrupt,
     #[error("it has no state")]
     NoState,
     /// Its state does not continue this member's past.
@@ -93,6 +99,9 @@ impl Peers {
         let answer = select(answer.boxed(), silence.boxed()).await.factor_first().0;
         let PeerResponse { response, past } = answer.map_err(Refusal::Transport)?;
         match response {
+            Some(Response::Error(error)) if error == status(&Error::Corrupt) => {
+                Err(Refusal::Corrupt)
+            }
             Some(Response::Error(status)) if status.code != Code::InvalidArgument as u32 => {
                 Err(Refusal::Peer(PeerError::from_wire(&status)))
             }

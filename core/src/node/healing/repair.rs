@@ -271,7 +271,14 @@ impl Repair {
                 match self.fetch_state::<R>(&peer, &own, oldest, &mut progress_at).await? {
                     Ok(it) if oldest.is_some() && !self.log().fit(it.applied)? => oldest = None,
                     Ok(fetched) => return self.install(fetched, oldest.is_some(), peer.id),
-                    Err(why) => _ = refusals.insert(peer.id, why),
+                    Err(why) => {
+                        // Only an operator ends this wait, so it is reported at once.
+                        if why == Refusal::Corrupt && !refusals.values().any(|it| *it == why) {
+                            let reason = format!("member {:x}: {why}", peer.id);
+                            crate::log!(warn, reason, "waiting for a copy of the data");
+                        }
+                        refusals.insert(peer.id, why);
+                    }
                 }
             }
             R::sleep(self.config.election_timeout / 2).await;

@@ -250,6 +250,8 @@ impl<R: AsyncRuntime> Node<R> {
         crate::log!(
             error,
             member_id = format!("{member_id:x}"),
+            remedy = "stop that member, compare its keys with `coracle utl diff`, move its data \
+                      aside, run `coracle ctl alarm disarm`, and start it",
             "found data inconsistency; raising alarm CORRUPT"
         );
         let raise = pb::AlarmRequest {

@@ -21,20 +21,20 @@ const SECOND: Duration = Duration::from_secs(1);
 /// Three heartbeats.
 const SOON: Duration = Duration::from_millis(30);
 
-fn healing(config: &mut NodeConfig) {
+pub(super) fn healing(config: &mut NodeConfig) {
     config.self_healing = true;
     config.bootstrap_patience = SECOND;
 }
 
 /// A member that misses 30 writes needs a snapshot.
-fn with_snapshots(config: &mut NodeConfig) {
+pub(super) fn with_snapshots(config: &mut NodeConfig) {
     healing(config);
     config.snapshot_count = 5;
     config.snapshot_catchup_entries = 1;
 }
 
 /// Three members with the leader first.
-fn three(adjust: fn(&mut NodeConfig)) -> (Cluster, [Tag; 3]) {
+pub(super) fn three(adjust: fn(&mut NodeConfig)) -> (Cluster, [Tag; 3]) {
     let cluster = Cluster::with(3, adjust);
     let leader = cluster.leader();
     fill(&cluster, leader, "first", 3);
@@ -42,12 +42,17 @@ fn three(adjust: fn(&mut NodeConfig)) -> (Cluster, [Tag; 3]) {
     (cluster, [leader, others[0], others[1]])
 }
 
-fn fill(cluster: &Cluster, tag: Tag, prefix: &str, count: usize) {
+pub(super) fn fill(cluster: &Cluster, tag: Tag, prefix: &str, count: usize) {
     (0..count).for_each(|number| cluster.put(tag, format!("{prefix}/{number}"), "v"));
     cluster.run(SECOND / 2);
 }
 
-fn count(cluster: &Cluster, tag: Tag, prefix: &str, serializable: bool) -> Result<i64, Error> {
+pub(super) fn count(
+    cluster: &Cluster,
+    tag: Tag,
+    prefix: &str,
+    serializable: bool,
+) -> Result<i64, Error> {
     let request = pb::RangeRequest {
         key: format!("{prefix}/").into(),
         range_end: format!("{prefix}0").into(),
@@ -58,12 +63,12 @@ fn count(cluster: &Cluster, tag: Tag, prefix: &str, serializable: bool) -> Resul
 }
 
 /// The keys in the member's store, whether it serves or not.
-fn stored_keys(cluster: &Cluster, tag: Tag) -> u64 {
+pub(super) fn stored_keys(cluster: &Cluster, tag: Tag) -> u64 {
     cluster.nodes[&tag].info().keys
 }
 
 #[track_caller]
-fn assert_refuses(cluster: &Cluster, tag: Tag, kind: Kind) {
+pub(super) fn assert_refuses(cluster: &Cluster, tag: Tag, kind: Kind) {
     let node = &cluster.nodes[&tag];
     for serializable in [false, true] {
         let refused = count(cluster, tag, "first", serializable).unwrap_err();
@@ -96,7 +101,7 @@ fn copy_all(cluster: &Cluster, tags: &[Tag]) -> Vec<(Tag, Files)> {
     tags.iter().map(|tag| (*tag, files(cluster.disk(*tag)))).collect()
 }
 
-fn roll_back(cluster: &mut Cluster, copies: &[(Tag, Files)]) {
+pub(super) fn roll_back(cluster: &mut Cluster, copies: &[(Tag, Files)]) {
     for (tag, copy) in copies {
         cluster.kill(*tag);
         put_back(cluster.disk(*tag), copy, "");
@@ -104,7 +109,7 @@ fn roll_back(cluster: &mut Cluster, copies: &[(Tag, Files)]) {
 }
 
 /// Returns whether the repair has succeeded.
-fn repair(cluster: &mut Cluster, tag: Tag) -> bool {
+pub(super) fn repair(cluster: &mut Cluster, tag: Tag) -> bool {
     let repaired = cluster.begin_repair(tag).is_some_and(|repair| cluster.wait(repair));
     if repaired {
         cluster.start(tag);
@@ -359,7 +364,7 @@ fn a_member_that_cannot_read_its_past_needs_a_second_opinion() {
 
 /// Members 2 and 3 have joined member 1. While they were down, it has lost its data, or returned to
 /// the time before they joined, and has served alone.
-fn grown_and_rolled_back(is_wiped: bool) -> Cluster {
+pub(super) fn grown_and_rolled_back(is_wiped: bool) -> Cluster {
     let mut cluster = Cluster::with(1, healing);
     fill(&cluster, 1, "first", 3);
     let copy = if is_wiped { vec![(1, Files::new())] } else { copy_all(&cluster, &[1]) };

@@ -19,6 +19,7 @@ mod restarts;
 mod scripts;
 mod slow_disks;
 mod space;
+mod strangers;
 mod upkeep;
 mod versions;
 mod writes;

@@ -9,7 +9,7 @@ use coracle_core::platform::TransportError;
 use tokio::sync::oneshot;
 
 use super::MAX_IN_FLIGHT;
-use super::frame::{self, Frame, Kind};
+use super::frame::{self, Kind};
 use super::traffic::PeerTraffic;
 use crate::front::io::Socket;
 
@@ -45,12 +45,11 @@ impl Calls {
     }
 
     /// Passes a response on to its caller.
-    pub(super) fn answer(&mut self, response: Frame) -> io::Result<()> {
-        if let Some(answer) = self.0.remove(&response.id) {
+    pub(super) fn answer(&mut self, id: u64, response: PeerResponse) {
+        if let Some(answer) = self.0.remove(&id) {
             // Fails if the caller has timed out.
-            _ = answer.send(Ok(frame::decode(response.payload)?));
+            _ = answer.send(Ok(response));
         }
-        Ok(())
     }
 
     /// Tells all callers why the connection has ended.

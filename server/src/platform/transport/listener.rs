@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_core::api::coraclepb::{Hello, Members, PeerRequest, PeerResponse};
 use coracle_core::api::coraclepb::{peer_request::Request, peer_response::Response};
+use coracle_core::raft::PeerError;
 use coracle_net::socket::{Accepted, AsyncListener, Stream};
 use coracle_net::tls::Acceptor;
 use futures_util::FutureExt;
@@ -24,7 +25,7 @@ use super::page;
 use super::status::Ends;
 use super::traffic::{PeerTraffic, Traffic};
 use super::{
-    HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, Handshakes, Identity, LastCaller, MAX_IN_FLIGHT, Reverse,
+    HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, Handshakes, Identity, MAX_IN_FLIGHT, RecentCallers, Reverse,
     STRANGER_IDLE, check_hello, hello, is_foreign, prepare, release_of,
 };
 use crate::front::io::{Socket, flushing};
@@ -50,7 +51,7 @@ pub(crate) struct PeerListener<H, K, V, P> {
     pub(crate) traffic: Traffic,
     pub(crate) reverse: Reverse,
     /// Used only while `identity` is zero.
-    pub(crate) last_caller: LastCaller,
+    pub(crate) callers: RecentCallers,
     pub(crate) stopping: CancellationToken,
 }
 
@@ -179,7 +180,11 @@ where
     ) -> io::Result<()> {
         let ends = Ends { local: self.identity.member_id, peer: theirs.from, accepted: true };
         let mut known = None;
-        let ended = self.converse(socket, &mut reader, theirs, ends, &mut known).await;
+        let traffic = self.traffic.peer(if (self.knows)(ends.peer) { ends.peer } else { 0 });
+        let ended = tokio::select! {
+            ended = self.converse(socket, &mut reader, theirs, ends, &mut known) => ended,
+            () = traffic.hangs_up.notified() => Ok(()),
+        };
         if let (Err(error), Some(peer)) = (&ended, known) {
             peer.ended(error);
             peer.status.lost(ends, error);
@@ -215,7 +220,7 @@ where
                     }
                     traffic.received(request.payload.len());
                     if request.kind == Kind::Response {
-                        calls.answer(request)?;
+                        calls.answer(request.id, believable(frame::decode(request.payload)?)?);
                         continue;
                     }
                     let message = frame::decode::<PeerRequest>(request.payload)?;
@@ -243,7 +248,7 @@ where
         let theirs = frame::decode::<Hello>(frame.payload)?;
         if self.identity.cluster_id == 0 && theirs.cluster_id != 0 {
             // Without a greeting, the caller takes its former peer for ended, which is true.
-            self.last_caller.note(theirs);
+            self.callers.note(theirs);
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let ours = hello(Some(self.identity), theirs.from, (self.protocol)());
@@ -270,6 +275,19 @@ where
             "{text}"
         );
         Err(io::ErrorKind::ConnectionRefused.into())
+    }
+}
+
+/// Fails if `response` says that this member was removed. The caller has only claimed its ID: it may
+/// be a copy of that member, started with `--force-new-cluster` at another address.
+fn believable(response: PeerResponse) -> io::Result<PeerResponse> {
+    match &response.response {
+        Some(Response::Error(status)) if PeerError::from_wire(status) == PeerError::Removed => {
+            let text = "a caller says that this member was removed, which only a member at a \
+                        listed peer URL may say";
+            Err(frame::invalid(text.to_owned()))
+        }
+        _ => Ok(response),
     }
 }
 

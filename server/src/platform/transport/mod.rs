@@ -25,12 +25,12 @@
 mod calls;
 mod frame;
 mod handshakes;
-mod last_caller;
 mod listener;
 mod nameless;
 mod page;
 mod peer;
 mod presence;
+mod recent_callers;
 mod reverse;
 mod status;
 #[cfg(test)]
@@ -40,11 +40,12 @@ mod traffic;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use coracle_core::api::coraclepb::{Hello, PeerRequest, PeerResponse, peer_request::Request};
+use coracle_core::node::DEFAULT_PEER_URL;
 use coracle_core::platform::{Mismatch, PeerTarget, Transport, TransportError};
 use coracle_core::protocol;
 use coracle_core::sync::Mutex;
@@ -63,10 +64,10 @@ use tokio_util::io::InspectReader;
 
 use self::frame::FrameReader;
 pub(crate) use self::handshakes::Handshakes;
-pub(crate) use self::last_caller::LastCaller;
 pub(crate) use self::listener::PeerListener;
 use self::peer::{Dialler, Peer};
 use self::presence::OnEnded;
+pub(crate) use self::recent_callers::RecentCallers;
 pub(crate) use self::reverse::Reverse;
 use self::traffic::PeerTraffic;
 pub(crate) use self::traffic::Traffic;
@@ -84,6 +85,8 @@ const DIAL_MARGIN: Duration = Duration::from_secs(1);
 /// Includes looking up the name of the caller's address.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
+/// The part of a Hello that its URLs may take. The other fields need less than 100 bytes.
+const HELLO_URL_BYTES: usize = frame::MAX_HELLO - 200;
 /// Sent bytes that stay unacknowledged this long break the connection.
 const UNACKNOWLEDGED: Duration = Duration::from_secs(3);
 
@@ -126,6 +129,8 @@ struct Peers {
     traffic: Traffic,
     reverse: Reverse,
     on_ended: OnEnded,
+    /// This member's own, for its Hellos.
+    peer_urls: OnceLock<Vec<String>>,
     by_key: Mutex<BTreeMap<PeerKey, Peer>>,
 }
 
@@ -166,6 +171,7 @@ impl TcpTransport {
             traffic,
             reverse,
             on_ended,
+            peer_urls: OnceLock::new(),
             by_key,
         };
         TcpTransport { identity, peers: Arc::new(peers) }
@@ -187,6 +193,15 @@ impl TcpTransport {
         self.peers.on_ended.get_or_init(|| Box::new(tell));
     }
 
+    /// Names `urls` in each Hello from now on, unless other machines cannot call them, or released
+    /// members would refuse so long a Hello. Only the first call has an effect.
+    pub(crate) fn set_peer_urls(&self, urls: &[String]) {
+        let bytes = Hello { peer_urls: urls.to_vec(), ..Hello::default() }.encoded_len();
+        if urls != [DEFAULT_PEER_URL] && bytes <= HELLO_URL_BYTES {
+            self.peers.peer_urls.get_or_init(|| urls.to_vec());
+        }
+    }
+
     /// Sets this member's identity. Requests other than `Members` wait for it, because Raft may
     /// send some before the host has asked the node for its identity.
     pub(crate) fn set_identity(&self, identity: Identity) {
@@ -197,6 +212,10 @@ impl TcpTransport {
 impl Transport for TcpTransport {
     fn are_same_urls<'a>(&self, these: &'a [String], those: &'a [String]) -> BoxFuture<'a, bool> {
         Box::pin(coracle_net::dial::are_same_urls(these, those))
+    }
+
+    fn disconnect(&self, member: u64) {
+        self.peers.traffic.hang_up(member);
     }
 
     fn call(
@@ -289,7 +308,8 @@ impl Peers {
             (other.id, &other.urls, other.is_bulk) != (key.id, &key.urls, is_bulk)
         });
         let answers_requests = own.is_some() && id != 0 && !is_bulk && self.reverse.answers();
-        let hello = Hello { answers_requests, ..hello(own, key.id, protocol) };
+        let peer_urls = self.peer_urls.get().cloned().unwrap_or_default();
+        let hello = Hello { answers_requests, peer_urls, ..hello(own, key.id, protocol) };
         let dialler = Dialler {
             urls: Arc::new(Mutex::new(urls)),
             hello,
@@ -318,6 +338,7 @@ fn hello(own: Option<Identity>, to: u64, protocol: u32) -> Hello {
         release: protocol::RELEASE.to_owned(),
         newest_protocol: protocol::NEWEST,
         answers_requests: false,
+        peer_urls: Vec::new(),
     }
 }
 

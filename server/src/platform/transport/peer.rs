@@ -140,7 +140,10 @@ async fn run(mut requests: mpsc::Receiver<Outgoing>, dialler: Dialler, traffic: 
                 if is_peer {
                     traffic.status.established(ends, release_of(&theirs));
                 }
-                let ended = dialler.converse(socket, reader, first, &mut requests, &traffic).await;
+                let ended = tokio::select! {
+                    ended = dialler.converse(socket, reader, first, &mut requests, &traffic) => ended,
+                    () = traffic.hangs_up.notified() => Ok(()),
+                };
                 if let Err(error) = ended {
                     traffic.ended(&error);
                     if is_peer {
@@ -289,7 +292,7 @@ impl Dialler {
                         let frame = frame?;
                         traffic.received(frame.payload.len());
                         if frame.kind != Kind::Request {
-                            calls.answer(frame)?;
+                            calls.answer(frame.id, frame::decode(frame.payload)?);
                         } else if !self.hello.answers_requests {
                             return Err(frame::invalid("an unexpected request".to_owned()));
                         } else if answers.len() < MAX_IN_FLIGHT {

@@ -68,7 +68,7 @@ fn serve_reversed(
     stopping: CancellationToken,
 ) {
     let peers = PeerListener {
-        last_caller: Default::default(),
+        callers: Default::default(),
         identity: Identity { cluster_id: CLUSTER, member_id: 2 },
         handle: answer,
         knows: |id| id == 1,
@@ -251,6 +251,41 @@ async fn a_peer_that_cannot_be_dialled_answers_on_its_own_connection_if_its_rele
             assert!(matches!(small, Err(TransportError::Unreachable(_))), "{small:?}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_caller_cannot_tell_a_member_that_it_was_removed() {
+    let closed = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let (copy, member) = (transport(CLUSTER), nameless());
+    member.set_identity(Identity { cluster_id: CLUSTER, member_id: 2 });
+    copy.reverse().answer_with(|_, _| {
+        let message = coracle_core::raft::PeerError::Removed.to_string();
+        let removed = PeerResponse::of(Response::Error(pb::Status { code: 9, message }));
+        Some(Box::pin(std::future::ready(removed)))
+    });
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let (listener, reverse) = (AsyncListener::Tcp(listener), member.reverse().clone());
+    serve_reversed(protocol::OLDEST, listener, <_>::default(), reverse, <_>::default());
+    copy.call(target(2, url), read_index(), LIMIT).await.unwrap();
+    let back = || member.call(target(1, format!("http://{closed}")), read_index(), LIMIT);
+    assert!(matches!(back().await, Err(TransportError::Broken(_))));
+    assert!(matches!(back().await, Err(TransportError::Unreachable(_))), "the copy is not asked");
+}
+
+#[tokio::test]
+async fn after_a_disconnection_the_address_is_looked_up_again() {
+    let (former, _stopping) = member_2().await;
+    let transport = transport(CLUSTER);
+    transport.call(former, read_index(), LIMIT).await.unwrap();
+    let nowhere = target(2, "http://127.0.0.1:1".to_owned());
+    transport.call(nowhere.clone(), read_index(), LIMIT).await.expect("over the connection it has");
+    transport.disconnect(2);
+    while transport.traffic().is_connected(2) {
+        tokio::task::yield_now().await;
+    }
+    let answer = transport.call(nowhere, read_index(), LIMIT).await;
+    assert!(matches!(answer, Err(TransportError::Unreachable(_))), "{answer:?}");
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use std::sync::{Arc, MutexGuard};
 
 use coracle_core::sync::Mutex;
 use coracle_gateway::metrics::PeerCounts;
+use tokio::sync::Notify;
 
 use super::presence::Presence;
 use super::status::PeerStatus;
@@ -25,6 +26,8 @@ pub(crate) struct PeerTraffic {
     receive_failures: AtomicU64,
     pub(super) status: PeerStatus,
     pub(super) presence: Arc<Presence>,
+    /// Each connection with the peer ends when this is notified.
+    pub(super) hangs_up: Notify,
     /// Bytes in the requests with entries that wait for an answer.
     pub(super) unanswered_entries: AtomicUsize,
 }
@@ -45,6 +48,11 @@ impl Traffic {
     /// Whether a connection with member `id` is open, in either direction.
     pub(crate) fn is_connected(&self, id: u64) -> bool {
         self.lock().get(&id).is_some_and(|peer| peer.presence.is_connected())
+    }
+
+    /// Closes the connections with member `id`, in both directions.
+    pub(super) fn hang_up(&self, id: u64) {
+        self.lock().get(&id).inspect(|peer| peer.hangs_up.notify_waiters());
     }
 
     #[cfg(test)]

@@ -1,0 +1,111 @@
+//! Forced copies and forgotten members have no lasting effect, and a refusal keeps the files.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use super::cluster::{Cluster, HEALTH_INTERVAL, On};
+use super::differences::{
+    assert_refuses, count, fill, grown_and_rolled_back, healing, repair, roll_back, stored_keys,
+    three, with_snapshots,
+};
+use super::lost_logs::Files;
+use crate::api::coraclepb::finding::Kind;
+use crate::api::etcdserverpb as pb;
+use crate::auth::Caller;
+use crate::backend::Bucket;
+use crate::node::REPLACE_FILE;
+use crate::platform::Disk;
+use crate::platform::step::Tag;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn add_voter(cluster: &mut Cluster, tag: Tag) {
+    cluster.add_learner(tag, 1);
+    cluster.run(HEALTH_INTERVAL * 2);
+    let promote = pb::MemberPromoteRequest { id: cluster.nodes[&tag].member_id() };
+    cluster.nodes[&1].member_promote(&Caller::Internal, promote).on(cluster).unwrap();
+}
+
+#[test]
+fn a_forced_member_calls_no_member_that_it_has_given_up() {
+    let (mut cluster, [.., forced]) = three(healing);
+    cluster.kill(forced);
+    cluster.run(SECOND);
+    let calls = Arc::new(AtomicUsize::new(0));
+    let counted = calls.clone();
+    cluster.lose(move |sent| {
+        counted.fetch_add(usize::from(sent.from == forced && !sent.is_answer), Ordering::Relaxed);
+        sent.to == forced
+    });
+    cluster.start_with(forced, |config| config.force_new_cluster = true).unwrap();
+    cluster.run(SECOND * 3);
+    assert_eq!(count(&cluster, forced, "first", false), Ok(3));
+    assert_eq!(calls.load(Ordering::Relaxed), 0);
+}
+
+#[test]
+fn an_outvoted_stranger_is_reported_while_it_calls_and_then_forgotten() {
+    let mut cluster = Cluster::with(1, healing);
+    add_voter(&mut cluster, 2);
+    fill(&cluster, 1, "former", 2);
+    cluster.kill(2);
+    roll_back(&mut cluster, &[(1, Files::new())]);
+    cluster.start(1);
+    add_voter(&mut cluster, 3);
+    add_voter(&mut cluster, 4);
+    cluster.start(2);
+    cluster.run(SECOND * 5);
+    let standing = cluster.nodes[&1].standing();
+    assert!(!standing.is_refusing && standing.differences[0].is_outvoted, "{standing:?}");
+
+    cluster.kill(2);
+    cluster.kill(1);
+    cluster.start(1);
+    cluster.run(SECOND * 2);
+    assert_eq!(cluster.nodes[&1].standing().differences, []);
+}
+
+#[test]
+fn silence_ends_no_refusal() {
+    let mut cluster = grown_and_rolled_back(false);
+    cluster.run(SECOND);
+    cluster.kill(2);
+    cluster.kill(3);
+    cluster.run(SECOND * 10);
+    assert_refuses(&cluster, 1, Kind::Entries);
+
+    cluster.kill(1);
+    cluster.start_with(1, |config| config.force_new_cluster = true).unwrap();
+    cluster.run(SECOND);
+    assert_eq!(count(&cluster, 1, "alone", false), Ok(20));
+}
+
+#[test]
+fn a_refusing_member_takes_no_snapshot_from_a_repaired_leader() {
+    let mut cluster = Cluster::with(5, |config| {
+        with_snapshots(config);
+        config.revision_times = true;
+        config.compare_interval = SECOND * 10;
+    });
+    let leader = cluster.leader();
+    let [repaired, refusing, ..] = cluster.others(leader)[..] else { unreachable!() };
+    fill(&cluster, leader, "first", 3);
+    let backend = &cluster.nodes[&refusing].state.backend;
+    backend.put(Bucket::AuthRoles, "role".into(), "".into());
+    backend.changes.take();
+    cluster.run(SECOND * 12);
+    cluster.until("the refusal", |nodes| nodes[&refusing].standing().is_refusing);
+    fill(&cluster, leader, "later", 40);
+
+    cluster.kill(repaired);
+    cluster.disk(repaired).open(REPLACE_FILE, true).unwrap();
+    assert!(repair(&mut cluster, repaired));
+    cluster.run(SECOND);
+    let target_id = cluster.nodes[&repaired].member_id();
+    let request = pb::MoveLeaderRequest { target_id };
+    cluster.nodes[&leader].move_leader(&Caller::Internal, request).on(&cluster).unwrap();
+    cluster.run(SECOND * 3);
+    assert_eq!(stored_keys(&cluster, refusing), 3);
+    assert_refuses(&cluster, refusing, Kind::Stored);
+}
