@@ -83,6 +83,9 @@ pub struct Report {
     /// Whether it refuses reads and writes, because no majority agrees with its data.
     pub refuses_clients: bool,
     pub differences: Vec<Difference>,
+    /// The URLs of its `--join` that lead to another cluster.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub foreign_join_urls: Vec<String>,
     pub keys: u64,
     pub leases: u64,
     pub watchers: u64,
@@ -150,6 +153,9 @@ pub struct Backup {
     /// The histories in the destination whose data this cluster has begun without.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub orphans: Vec<String>,
+    /// The histories in the destination to which another cluster has written since this one's began.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rivals: Vec<String>,
     /// Why this member's last attempt has failed. Only administrators get the cause.
     pub error: Option<String>,
 }

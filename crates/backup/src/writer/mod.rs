@@ -22,6 +22,7 @@ mod onlooker;
 mod orphans;
 mod place;
 mod retention;
+mod rivals;
 mod schedule;
 #[cfg(test)]
 mod tests;
@@ -127,6 +128,8 @@ struct State {
     errors: Errors,
     /// See [`Backup::orphans`].
     orphans: Vec<String>,
+    /// See [`Backup::rivals`].
+    rivals: Vec<String>,
     /// When an upload last began or advanced. `None` until then, and while the member gives way.
     progressed: Option<Duration>,
     warned: Option<Duration>,
@@ -222,6 +225,7 @@ impl Writer {
             is_writer,
             lacks_flag: false,
             orphans: state.orphans.clone(),
+            rivals: state.rivals.clone(),
             error: [upload, snapshot, audit].into_iter().find_map(Option::clone),
         };
         (backup, state.counts)

@@ -56,6 +56,7 @@ impl Onlooker {
             is_writer: false,
             lacks_flag: true,
             orphans: Vec::new(),
+            rivals: Vec::new(),
             error: None,
         })
     }

@@ -9,6 +9,7 @@ use coracle_core::api::coraclepb::BackupMark;
 
 use super::claim::Claimant;
 use super::orphans::Orphans;
+use super::rivals::Rivals;
 use super::schedule::{self, Accord, Attempts, Role, Step, accord, layers_of};
 use super::turn::Turn;
 use super::upkeep::{Upkeep, backoff};
@@ -23,6 +24,7 @@ pub(super) struct Uploader {
     pub(super) upkeep: Upkeep,
     attempts: Attempts,
     orphans: Orphans,
+    rivals: Rivals,
     /// The history of the last mark that had a saved position.
     saved_history: Option<History>,
 }
@@ -36,6 +38,7 @@ impl Uploader {
             turn: None,
             attempts: Attempts::default(),
             orphans: Orphans::default(),
+            rivals: Rivals::default(),
             saved_history: None,
         }
     }
@@ -80,6 +83,7 @@ impl Uploader {
         if let Some(turn) = self.turn.as_ref().filter(|turn| !turn.end.snapshots.is_empty()) {
             self.upkeep.start(turn);
             self.orphans.check(&writer, &turn.end);
+            self.rivals.check(&writer, turn.history, &turn.end);
         }
     }
 

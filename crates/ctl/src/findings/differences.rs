@@ -36,11 +36,15 @@ pub(super) fn concerns(seen: &Observation, member: &Member) -> bool {
 fn outvoted(seen: &Observation, reporter: &Member, found: &Difference) -> Warning {
     let other = name_of(seen, found);
     let title = format!("{other} has other data than {}", side(seen, reporter, found));
+    let unlisted = match seen.member(found.member) {
+        Some(_) => "",
+        None => " It is not a member of this cluster, so this warning ends once it is stopped.",
+    };
     let advice = format!(
         "{} {other} refuses reads and writes and keeps its files, which may have writes that the \
          others lack. Stop it, and compare its directory with a snapshot of the cluster. If the \
          cluster has the right data, the last command makes {other} set its files aside and fetch \
-         that data.",
+         that data.{unlisted}",
         evidence(seen, found)
     );
     let mut found = warning("differs", title, advice).critical();

@@ -107,6 +107,7 @@ pub fn warnings(seen: &Observation) -> Vec<Warning> {
         reach::silence(seen),
         backup(seen),
         earlier_backup(seen),
+        rival_backup(seen),
     ]
     .into_iter()
     .flatten()
@@ -118,6 +119,7 @@ pub fn warnings(seen: &Observation) -> Vec<Warning> {
             None => all.extend(absence(seen, member)),
             Some(report) => {
                 all.extend(reach::one_way(seen, member));
+                all.extend(foreign_join(member, report));
                 all.extend(lag(member, trend).filter(|_| !differences::concerns(seen, member)));
                 all.extend(
                     slow_disk(member, report, trend)
@@ -263,6 +265,31 @@ fn earlier_backup(seen: &Observation) -> Option<Warning> {
     Some(warning("earlier-backup", title, advice))
 }
 
+fn rival_backup(seen: &Observation) -> Option<Warning> {
+    let mut all = seen.reports().filter_map(|(_, report)| report.backup.as_ref());
+    let writer = all.find(|backup| backup.is_writer && !backup.rivals.is_empty())?;
+    let title = "The backup has writes that this cluster lacks".to_owned();
+    let advice = format!(
+        "Another cluster has written the history {} to the destination of --backup-to. If the \
+         members have started on outdated disks, restore it with coracle utl backup restore \
+         --history. Otherwise give that cluster its own destination, and move the folder there.",
+        writer.rivals.join(" and ")
+    );
+    Some(warning("rival-backup", title, advice))
+}
+
+fn foreign_join(member: &Member, report: &Report) -> Option<Warning> {
+    let name = name(member);
+    let title = format!("The --join of {name} leads to another cluster");
+    let advice = format!(
+        "That cluster answers at {}. A member with data keeps it, and joins no other cluster. If \
+         {name} should be a member there, stop it, move its data aside, and start it again. \
+         Otherwise correct --join and restart {name}, which needs that flag after a lost disk.",
+        list(&report.foreign_join_urls)
+    );
+    (!report.foreign_join_urls.is_empty()).then(|| warning("foreign-join", title, advice))
+}
+
 fn lag(member: &Member, trend: Trend) -> Option<Warning> {
     let entries = if trend.lag? == 1 { "entry" } else { "entries" };
     let title = format!("{} lags by {} {entries}", name(member), count(trend.lag?));
@@ -301,8 +328,9 @@ pub fn is_nearly_full(report: &Report) -> bool {
 
 fn corruption(seen: &Observation) -> Option<Warning> {
     seen.has_alarm("CORRUPT").then(|| {
-        let advice = "The members' data differs. Find the member with another hash, remove it, add \
-                      it again with an empty data folder, and then end the alarm.";
+        let advice = "The members' data differs. Stop the member with another hash, compare its \
+                      keys with etcdutl diff, and move its data aside. Then end the alarm, and \
+                      start that member: it can fetch the data only after the alarm has ended.";
         warning("corrupt", "The alarm CORRUPT is raised: writes are refused".into(), advice)
             .critical()
             .command(&contact(seen), "endpoint hashkv --cluster -w table")

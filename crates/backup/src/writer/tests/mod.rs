@@ -323,6 +323,25 @@ fn three_members_make_four_requests_for_each_log_and_few_while_idle() {
     assert_eq!(take(), [0, 10, 10]);
 }
 
+#[test]
+fn a_cluster_that_returns_after_another_one_has_written_warns_until_that_history_is_gone() {
+    let (mut former, links) = start(1, OPTIONS);
+    former.kill(0);
+    let mut other = Cluster::new(vec![Arc::new(links[0].clone())], OPTIONS);
+    other.write_for(20);
+    assert_eq!(other.status(0).0.rivals, [""; 0]);
+    let history = History(other.mark().history);
+    former.start(0);
+    former.write_for(20);
+    assert_eq!(former.status(0).0.rivals, [history.to_string()]);
+
+    for (name, _) in links[0].list(&format!("{history}/end")).unwrap() {
+        links[0].remove(&history.end(&name)).unwrap();
+    }
+    former.write_for(20);
+    assert_eq!(former.status(0).0.rivals, [""; 0]);
+}
+
 /// What `coracle ctl backup end` replicates.
 fn end_backup(cluster: &Cluster) {
     let sequence = cluster.mark().sequence + 1;
