@@ -30,6 +30,7 @@ mod rpc;
 mod secrets;
 mod security;
 mod traces;
+mod trust;
 mod turns;
 
 mod platform;

@@ -30,6 +30,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use coracle_api::console::{CALLERS_RPC, CLUSTER_RPC, DISCONNECT_RPC, LOCKS_RPC};
+use coracle_core::api::coraclepb::Hello;
 use coracle_core::journal::Journal;
 use coracle_core::limits::GRPC_OVERHEAD_BYTES;
 use coracle_core::node::{Node, StartError, StopReason};
@@ -101,12 +102,21 @@ pub enum ServeError {
     #[error("a file is damaged, and the disk hangs; check the disk and start the member again")]
     StillWriting,
     #[error(
-        "member {own:x} has already been bootstrapped: its data directory is empty, but member \
-         {peer:x} of its cluster calls it. Is a disk not mounted? If the data is lost, start it \
-         with --initial-cluster-state=existing and all members in --initial-cluster. To begin an \
-         empty cluster instead, stop the former members first"
+        "member {:x} has already been bootstrapped: its data directory is empty, but member {:x} \
+         of its cluster calls it. Is a disk not mounted? If the data is lost, start it with \
+         --initial-cluster-state=existing and all members in --initial-cluster. To begin an empty \
+         cluster instead, stop the former members, and delete member/former-cluster in the data \
+         directory",
+        .0.to,
+        .0.from
     )]
-    FormerPeer { own: u64, peer: u64 },
+    FormerPeer(Box<Hello>),
+    #[error(
+        "this member has already been bootstrapped, but its data directory is empty. Is a disk not \
+         mounted? If not, start it with --join, or with --initial-cluster-state=existing and all \
+         members in --initial-cluster. It begins no cluster, because {0}"
+    )]
+    FormerCluster(String),
     #[error("cannot start a thread: {0}")]
     Thread(#[from] io::Error),
     #[error(transparent)]
@@ -164,11 +174,16 @@ impl Server {
             Some(join) => Box::pin(join::find_place(&mut config, &join, &disk)).await?,
             None => find_cluster_if_new(&mut config, &disk).await?,
         };
-        let server = Server::start_or_repair(
-            Restart { config, disk, journal: Arc::default(), limits },
-            is_new,
-        )
-        .await?;
+        let evidence = join::EvidenceFile::of(&config);
+        let restart = Restart { config, disk, journal: Arc::default(), limits };
+        let server = match Server::start_or_repair(restart, is_new).await {
+            Ok(server) => server,
+            Err(error) => {
+                evidence.note_refusal(&error);
+                return Err(error);
+            }
+        };
+        evidence.remove();
         if was_etcd {
             let member = server.member.clone();
             server.node.handle.spawn(async move { member.check_after_takeover().await }.boxed());
@@ -264,6 +279,9 @@ impl Server {
         let checked = services.clone();
         node.handle.spawn(async move { checked.pages.check_health().await }.boxed());
         let clients = Front::start(clients, threads, &services)?;
+        if let Some(join) = &config.join {
+            join::keep_checking(join, member.clone(), services.reporter.clone())?;
+        }
         tracing::info!("ready to serve client requests");
         served.announce_clients();
         let fronts = [monitoring, clients];
@@ -455,6 +473,7 @@ async fn find_cluster_if_new(config: &mut Config, disk: &NativeDisk) -> Result<b
             return Err(ServeError::InitialCluster(fault));
         }
         discover(&config.discovery, &mut config.node).await?;
+        Box::pin(join::expect_no_former_cluster(config)).await?;
     }
     Ok(is_new)
 }
@@ -545,6 +564,7 @@ fn run_node(
                 config.local_address(),
                 election_timeout,
             );
+            transport.set_peer_urls(&config.node.advertise_peer_urls);
             let native = Native::new(disk, Arc::new(transport), secrets, journal);
             let listeners = peers.listeners.into_iter();
             let listeners = listeners
@@ -661,7 +681,7 @@ fn serve_peers(
             handshakes,
             traffic,
             reverse: reverse.clone(),
-            last_caller: Default::default(),
+            callers: Default::default(),
             stopping,
         };
         tokio::spawn(peers.serve(listener).boxed());

@@ -1,5 +1,6 @@
 //! The reports of members: this member's own, and those that it collects for its console.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use coracle_core::error::Error;
 use coracle_core::journal;
 use coracle_core::key_range::KeyRange;
 use coracle_core::node::Difference;
+use coracle_core::sync::Mutex;
 use coracle_core::trace::Change;
 use coracle_ctl::findings::warnings::is_nearly_full;
 use coracle_native::disk::NativeDisk;
@@ -40,6 +42,8 @@ pub(crate) struct Reporter {
     pub(crate) slow: Arc<SlowLog>,
     pub(crate) callers: Arc<Callers>,
     pub(crate) expiries: Expiries,
+    /// The URLs of `--join` that lead to another cluster.
+    pub(crate) foreign_join_urls: Mutex<BTreeSet<String>>,
     history_share: HistoryShare,
     /// Held during a search for locks, so that such searches take at most one core.
     pub(super) finding_locks: tokio::sync::Mutex<()>,
@@ -60,6 +64,7 @@ impl Reporter {
             slow: Arc::new(SlowLog::new(config.warning_unary_request_duration, recorder)),
             callers: Arc::new(Callers::new(limits, config.node.request_timeout())),
             expiries,
+            foreign_join_urls: Mutex::default(),
             history_share: HistoryShare::default(),
             finding_locks: Default::default(),
             auto_compaction: config.node.auto_compaction.is_some(),
@@ -99,6 +104,7 @@ impl Reporter {
         Report {
             refuses_clients: standing.is_refusing,
             differences: standing.differences.into_iter().map(difference).collect(),
+            foreign_join_urls: self.foreign_join_urls.lock().iter().cloned().collect(),
             release: env!("CARGO_PKG_VERSION").to_owned(),
             role: progress.role,
             term: progress.term,

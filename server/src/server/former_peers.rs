@@ -47,7 +47,7 @@ pub(super) async fn expect_none(
                 let is_former =
                     |it: &Hello| it.cluster_id == own.cluster_id || it.to == own.member_id;
                 if let Some(hello) = greeted.ok().flatten().filter(is_former) {
-                    return Err(ServeError::FormerPeer { own: own.member_id, peer: hello.from });
+                    return Err(ServeError::FormerPeer(Box::new(hello)));
                 }
             }
         }

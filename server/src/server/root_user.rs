@@ -21,9 +21,10 @@ pub(super) async fn ensure(member: Arc<Member>, password: String) {
     let began = Instant::now();
     while !member.auth_enabled() {
         if !member.info().is_leader && began.elapsed() < LEADERS_TURN {
-            waiting.pause_quietly().await;
+            waiting.pause().await;
         } else if let Err(error) = enable(&member, &password).await {
-            waiting.pause(error.to_string()).await;
+            waiting.report(error.to_string());
+            waiting.pause().await;
         }
     }
 }

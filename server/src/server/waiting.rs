@@ -1,4 +1,4 @@
-//! Pauses between the attempts of a start, and logs what the member waits for.
+//! Spaces the attempts of a start, and logs what the member waits for.
 
 use std::time::{Duration, Instant};
 
@@ -21,17 +21,21 @@ impl Waiting {
         Waiting { message, began, reported_at: began, reported: String::new() }
     }
 
-    pub(super) async fn pause(&mut self, reason: String) {
+    pub(super) fn report(&mut self, reason: String) {
         let interval = if reason == self.reported { REPEAT_INTERVAL } else { NEWS_INTERVAL };
         if self.reported_at.elapsed() >= interval {
             tracing::warn!(reason, "{}", self.message);
             self.reported_at = Instant::now();
             self.reported = reason;
         }
-        self.pause_quietly().await;
     }
 
-    pub(super) async fn pause_quietly(&self) {
-        tokio::time::sleep((self.began.elapsed() / 20).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
+    pub(super) async fn pause(&self) {
+        tokio::time::sleep(self.interval()).await;
+    }
+
+    /// The pause before the next attempt.
+    pub(super) fn interval(&self) -> Duration {
+        (self.began.elapsed() / 20).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)
     }
 }

@@ -1,122 +1,137 @@
 //! Calls the cluster through its client API, with the rights of the flags `--join-…`.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::io;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use coracle_core::api::etcdserverpb::{MemberListRequest, MemberListResponse};
+use coracle_core::api::coraclepb::MembersResponse;
+use coracle_core::api::etcdserverpb::{MemberListRequest, MemberListResponse, StatusRequest};
 use coracle_core::error::{Code, Error};
+use coracle_core::node::REFUSAL;
+use coracle_core::sync::Mutex;
 use coracle_ctl::client::{Client, RpcError};
 use coracle_ctl::environment::Connection;
 use coracle_net::dial::Resolved;
 use coracle_net::socket::Stream;
 use coracle_net::urls::Url;
 use coracle_tools::client::{GrpcClient, rpc_error};
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
+use futures_util::FutureExt;
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 
-use super::Obstacle;
+use super::neighbours::find_own;
+use crate::trust::{ClientAnswer, Table};
 
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 /// Shorter than the time after which a member closes a connection that has sent nothing.
 const PROBE: Duration = Duration::from_secs(5);
 
-pub(super) struct ClusterClient<'a> {
-    connection: &'a Connection,
-    /// The client of the member that has last answered. A new one costs the cluster a login.
-    current: Option<GrpcClient>,
+#[derive(Clone)]
+pub(super) struct ClusterClient(Arc<Shared>);
+
+struct Shared {
+    connection: Connection,
+    peer_urls: Vec<String>,
+    /// The client for each URL that has answered last time. A new one costs the cluster a login.
+    clients: Mutex<BTreeMap<String, GrpcClient>>,
 }
 
-/// A member that has a majority, and its linearizable list.
-pub(super) struct Reached {
-    pub(super) client: GrpcClient,
-    pub(super) list: MemberListResponse,
-}
-
-pub(super) struct Unreached {
-    pub(super) obstacle: Obstacle,
-    /// Whether no process listens at the URLs.
-    pub(super) is_silent: bool,
-}
-
-impl ClusterClient<'_> {
-    pub(super) fn new(connection: &Connection) -> ClusterClient<'_> {
-        ClusterClient { connection, current: None }
+impl ClusterClient {
+    /// For the member with `peer_urls`.
+    pub(super) fn new(connection: &Connection, peer_urls: &[String]) -> ClusterClient {
+        ClusterClient(Arc::new(Shared {
+            connection: connection.clone(),
+            peer_urls: peer_urls.to_vec(),
+            clients: Mutex::default(),
+        }))
     }
 
-    /// Asks the URLs of `--join` and the `learned` ones at once, because some members may be down,
-    /// cut off, or learners.
-    pub(super) async fn list(&mut self, learned: &[String]) -> Result<Reached, Unreached> {
-        if let Some(client) = self.current.take()
-            && let Ok(reached) = list_through(client).await
-        {
-            self.current = Some(reached.client.clone());
-            return Ok(reached);
+    pub(super) async fn client(&self, url: &str) -> Result<GrpcClient, RpcError> {
+        let known = self.0.clients.lock().get(url).cloned();
+        if let Some(client) = known {
+            return Ok(client);
         }
-        let connection = self.connection;
-        // The password must not leave in plain text if the operator has chosen TLS.
-        let has_given_scheme = |url: &&String| {
-            connection.endpoints.iter().any(|it| it.split(':').next() == url.split(':').next())
-        };
-        let urls = connection.endpoints.iter().chain(learned.iter().filter(has_given_scheme));
-        let attempts = BTreeSet::from_iter(urls).into_iter().map(|url| reach(connection, url));
-        let mut attempts = FuturesUnordered::from_iter(attempts);
-        let mut causes = Vec::new();
-        let mut is_silent = true;
-        while let Some(attempt) = attempts.next().await {
-            match attempt {
-                Ok(reached) => {
-                    self.current = Some(reached.client.clone());
-                    return Ok(reached);
-                }
-                Err(Unreached { obstacle: Obstacle::Passing(cause), is_silent: this_one }) => {
-                    causes.push(cause);
-                    is_silent &= this_one;
-                }
-                Err(refused) => return Err(refused),
+        let connection =
+            Connection { endpoints: vec![url.to_owned()], ..self.0.connection.clone() };
+        let client = in_time(GrpcClient::connect(connection)).await?;
+        self.0.clients.lock().insert(url.to_owned(), client.clone());
+        Ok(client)
+    }
+
+    /// Finds out what answers at `url`.
+    pub(super) async fn ask(&self, url: &str) -> ClientAnswer {
+        let mut probe = match connect(url, self.0.connection.dial_timeout).await {
+            Ok(probe) => probe,
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                return ClientAnswer::Unclear(format!("{url}: i/o timeout"));
             }
+            Err(error) => return ClientAnswer::Absent(format!("{url}: {error}")),
+        };
+        // A member keeps an idle connection, also if it hangs or has another certificate. A balancer
+        // or a container's port without a member behind it closes the connection.
+        let closed =
+            async { matches!(timeout(PROBE, probe.read(&mut [0])).await, Ok(Ok(0) | Err(_))) };
+        let closed = closed.shared();
+        let mut listed = pin!(self.list(url));
+        let listed = tokio::select! {
+            listed = &mut listed => listed,
+            _ = closed.clone() => listed.await,
+        };
+        let error = match listed {
+            Ok(answer) => return answer,
+            Err(error) => error,
+        };
+        self.0.clients.lock().remove(url);
+        let cause = format!("{url}: {error}");
+        if is_refusal(&error) {
+            ClientAnswer::Refused(cause)
+        } else if error.is_from_store() {
+            ClientAnswer::Minority { table: None, cause }
+        } else if closed.await {
+            ClientAnswer::Absent(cause)
+        } else {
+            ClientAnswer::Unclear(cause)
         }
-        causes.sort();
-        let text = format!("no member with a majority answers: {}", causes.join("; "));
-        Err(Unreached { obstacle: Obstacle::Passing(text), is_silent })
+    }
+
+    async fn list(&self, url: &str) -> Result<ClientAnswer, RpcError> {
+        let client = self.client(url).await?;
+        let list = |linearizable| in_time(client.member_list(MemberListRequest { linearizable }));
+        let local = list(false).await?;
+        let linearizable = list(true).await;
+        // A member that refuses clients answers both requests from its own table.
+        let refuses_clients = match in_time(client.status(StatusRequest {})).await {
+            Ok(status) => status.errors.iter().any(|error| error == REFUSAL),
+            Err(error) => !is_refusal(&error),
+        };
+        let cause = match linearizable {
+            Ok(list) if !refuses_clients => {
+                let member_id = list.header.unwrap_or_default().member_id;
+                return Ok(ClientAnswer::Majority { table: self.table(list).await, member_id });
+            }
+            Ok(_) => format!("{url}: it does not serve clients"),
+            Err(error) => format!("{url}: {error}"),
+        };
+        let mut table = self.table(local).await;
+        table.response.refuses_clients = refuses_clients;
+        Ok(ClientAnswer::Minority { table: Some(table), cause })
+    }
+
+    async fn table(&self, list: MemberListResponse) -> Table {
+        let own = find_own(&list.members, &self.0.peer_urls).await;
+        let cluster_id = list.header.unwrap_or_default().cluster_id;
+        Table {
+            response: MembersResponse { cluster_id, members: list.members, ..<_>::default() },
+            own,
+        }
     }
 }
 
-async fn reach(connection: &Connection, url: &str) -> Result<Reached, Unreached> {
-    let mut probe = connect(url, connection.dial_timeout).await.map_err(|cause| Unreached {
-        obstacle: Obstacle::Passing(format!("{url}: {cause}")),
-        is_silent: true,
-    })?;
-    let connection = Connection { endpoints: vec![url.to_owned()], ..connection.clone() };
-    let listed = async { list_through(in_time(GrpcClient::connect(connection)).await?).await };
-    // A member keeps an idle connection, also if it hangs or has another certificate. A balancer
-    // or a container's port without a member behind it closes the connection.
-    let closed = async { matches!(timeout(PROBE, probe.read(&mut [0])).await, Ok(Ok(0) | Err(_))) };
-    let closed = closed.shared();
-    let mut listed = pin!(listed);
-    let listed = tokio::select! {
-        listed = &mut listed => listed,
-        _ = closed.clone() => listed.await,
-    };
-    match listed {
-        Ok(reached) => Ok(reached),
-        Err(error) => {
-            let is_silent = !error.is_from_store() && closed.await;
-            Err(Unreached { obstacle: obstacle(url, &error), is_silent })
-        }
-    }
-}
-
-async fn connect(url: &str, limit: Duration) -> anyhow::Result<Stream> {
-    let resolved = Resolved::of(&Url::parse(url)?.address).await?;
+async fn connect(url: &str, limit: Duration) -> io::Result<Stream> {
+    let resolved = Resolved::of(&Url::parse(url).map_err(io::Error::other)?.address).await?;
     Ok(Stream::Plain(timeout(limit, resolved.connect(None)).await??))
-}
-
-async fn list_through(client: GrpcClient) -> Result<Reached, RpcError> {
-    let list = in_time(client.member_list(MemberListRequest { linearizable: true })).await?;
-    Ok(Reached { client, list })
 }
 
 pub(super) async fn in_time<T>(
@@ -126,14 +141,9 @@ pub(super) async fn in_time<T>(
     timeout(CALL_LIMIT, call).await.map_err(late)?
 }
 
-/// `subject` is the URL or the call that has failed.
-pub(super) fn obstacle(subject: &str, error: &RpcError) -> Obstacle {
-    let refusals = [Error::AuthFailed, Error::UserEmpty, Error::UserNotFound];
-    if refusals.into_iter().chain([Error::PermissionDenied]).any(|refusal| error.is(refusal)) {
-        return Obstacle::Final(format!(
-            "{subject}: {error}; joining needs a user with the role root: give --join-user and \
-             --join-password, --root-password-file, or that user's --join-cert and --join-key"
-        ));
-    }
-    Obstacle::Passing(format!("{subject}: {error}"))
+/// Whether the cluster has refused the user, or the user's rights.
+pub(super) fn is_refusal(error: &RpcError) -> bool {
+    let refusals =
+        [Error::AuthFailed, Error::UserEmpty, Error::UserNotFound, Error::PermissionDenied];
+    refusals.into_iter().any(|refusal| error.is(refusal))
 }

@@ -1,72 +1,49 @@
 //! `--join` and `--start-from-backup`: a member without data finds its place in a cluster.
 //!
-//! It tries two ways at once, and stores nothing until one succeeds. So a member that is killed
-//! simply begins again.
+//! [`crate::trust`] has the rules. The [`search`] asks other processes on their peer ports
+//! ([`neighbours`]) and client ports ([`cluster_client`]), and reads [the backup](from_backup). It
+//! stores only [its evidence](evidence_file) until it has a place, so a member that is killed
+//! simply begins again. Meanwhile it answers on its peer ports that it is empty.
 //!
-//! - [`admission`]: a working cluster lists this member, or adds it as a learner.
-//! - [`founding`]: all members of `--initial-cluster` answer, and none knows an earlier life of
-//!   this one. The first of them begins the cluster, empty or [from the backup](from_backup).
-//!
-//! Meanwhile it answers on its peer ports that it is empty ([`neighbours`]). Once the node runs, a
-//! learner has itself [promoted](promotion).
+//! Once the node runs, a learner has itself [promoted](promotion), and each member checks
+//! [where `--join` leads](foreign_urls).
 
-mod admission;
 mod cluster_client;
-mod founding;
+mod evidence_file;
+mod foreign_urls;
 mod from_backup;
 mod neighbours;
 mod promotion;
+mod search;
 
-use std::cell::{Cell, RefCell};
 use std::sync::Arc;
+use std::time::Duration;
 
-use coracle_core::api::coraclepb::MembersResponse;
-use coracle_core::cluster::MemberIdentity;
+use coracle_core::cluster::{MemberIdentity, bootstrap_members, cluster_id, own_member};
 use coracle_core::node::{InitialClusterState, StartError, Stored};
 use coracle_core::platform::Disk;
 use coracle_core::protocol;
 use coracle_native::disk::NativeDisk;
+use coracle_net::dial::are_same_urls;
 use coracle_tools::utl::{DataDir, finish_restore};
 
+pub(super) use self::evidence_file::EvidenceFile;
+pub(super) use self::foreign_urls::keep_checking;
 use self::neighbours::Neighbours;
 pub(super) use self::promotion::promote;
+use self::search::Search;
 use super::ServeError;
 use super::peer_ports::PeerPorts;
 use crate::config::{Config, JoinConfig};
-
-const LOST_MAJORITY: &str = "If the majority is lost for good, start the member with the newest \
-                             data once with --force-new-cluster; the empty ones then join it";
+use crate::trust::{self, Evidence, Flags, Learned, Listing};
 
 /// How the node gets its identity.
 enum Place {
     /// It forms an empty cluster with the others of `--initial-cluster`.
     Founder,
-    /// It is the member with these peer URLs in this table.
-    Listed { table: MembersResponse, peer_urls: Vec<String> },
+    Listed(Box<Listing>),
     /// Its data directory now has the state of the backup.
     Restored,
-}
-
-/// Why an attempt has found no place.
-#[derive(Debug, PartialEq)]
-enum Obstacle {
-    /// A wait that is part of an ordinary start, or whose reason the other way reports.
-    Usual,
-    /// Time or an operator can remove it while this member waits.
-    Passing(String),
-    /// The flags are wrong.
-    Final(String),
-}
-
-/// What the two ways share.
-struct Search<'a> {
-    config: &'a Config,
-    join: &'a JoinConfig,
-    neighbours: Neighbours,
-    /// Whether all URLs of `--join` were silent at the last attempt. False before the first one.
-    is_cluster_silent: Cell<bool>,
-    /// The client URLs that the members of `--initial-cluster` have named.
-    learned_urls: RefCell<Vec<String>>,
 }
 
 /// Returns whether the member is new. `config` then tells the node its place.
@@ -110,8 +87,9 @@ pub(super) async fn find_place(
     }
     // Whatever its files turn out to lack, the node must not begin an empty cluster.
     config.node.initial_cluster_state = InitialClusterState::Existing;
-    let Some(Place::Listed { table, peer_urls }) = place else { return Ok(false) };
-    config.node.advertise_peer_urls = peer_urls;
+    let Some(Place::Listed(listing)) = place else { return Ok(false) };
+    let Listing { table, record } = *listing;
+    config.node.advertise_peer_urls = record.peer_ur_ls;
     config.node.joined_cluster = Some(Box::new(table));
     Ok(true)
 }
@@ -128,27 +106,71 @@ async fn search(config: &Config, join: &JoinConfig, stored: Stored) -> Result<Pl
     // A taken port must be found before the cluster has a learner that cannot start.
     super::check_client_ports(config)?;
     let ports = PeerPorts::bind(config)?;
-    let search = Search {
-        config,
-        join,
-        neighbours: Neighbours::new(config, join, stored, &ports),
-        is_cluster_silent: Cell::new(join.connection.endpoints.is_empty()),
-        learned_urls: RefCell::default(),
-    };
+    let flags = join_flags(config, join).await.map_err(ServeError::Join)?;
+    let neighbours = Neighbours::new(config, &flags, stored, &ports);
+    let responder = neighbours.own.clone();
     tracing::info!("the data directory is empty; looking for the cluster");
-    let has_peers = !join.connection.endpoints.is_empty();
-    let found = async {
-        tokio::select! {
-            found = founding::run(&search), if join.is_founder => found,
-            found = admission::run(&search), if has_peers => found,
-            never = from_backup::report(&search), if has_peers && join.starts_from_backup => {
-                match never {}
-            }
-        }
-    };
+    let found = Search::new(config, join, flags, &neighbours)?.run();
     let no_ids = MemberIdentity { cluster_id: 0, member_id: 0 };
-    let responder = search.neighbours.own.clone();
     ports.serve_during(no_ids, protocol::OLDEST, responder, found).await?.map_err(ServeError::Join)
+}
+
+/// For an empty member without `--join`: fails if it would form a cluster, although an earlier start
+/// has met a member of its former one, which may still have the data.
+pub(super) async fn expect_no_former_cluster(config: &Config) -> Result<(), ServeError> {
+    if config.node.initial_cluster_state != InitialClusterState::New {
+        return Ok(());
+    }
+    let mut file = EvidenceFile::of(config);
+    let mut learned = Learned { evidence: file.load()?, ..Learned::default() };
+    if learned.evidence.is_empty() {
+        return Ok(());
+    }
+    let flags = member_flags(config);
+    let neighbours = Neighbours::new(config, &flags, Stored::Nothing, &PeerPorts::bind(config)?);
+    learned.evidence = Evidence::after(&flags, &learned);
+    for witness in learned.evidence.witnesses.iter().filter(|it| !it.peer_urls.is_empty()) {
+        learned.peers.insert(witness.peer_urls.clone(), neighbours.ask(&witness.peer_urls).await);
+    }
+    trust::objection_to_forming(&flags, &learned)
+        .map_or(Ok(()), |reason| Err(ServeError::FormerCluster(reason.to_string())))
+}
+
+/// The flags that do not depend on `--join`.
+fn member_flags(config: &Config) -> Flags {
+    let node = &config.node;
+    let founders = bootstrap_members(&node.initial_cluster, &node.initial_cluster_token);
+    Flags {
+        name: node.name.clone(),
+        peer_urls: node.advertise_peer_urls.clone(),
+        cluster_id: cluster_id(&founders),
+        founder_id: founders.iter().find(|it| it.name == node.name).map(|own| own.id),
+        founders,
+        may_begin_empty: node.initial_cluster_state == InitialClusterState::New,
+        max_learners: node.max_learners,
+        leader_calls_within: config.former_peers_wait,
+        evidence_file: EvidenceFile::of(config).to_string(),
+        ..Flags::default()
+    }
+}
+
+async fn join_flags(config: &Config, join: &JoinConfig) -> Result<Flags, String> {
+    let mut flags = member_flags(config);
+    flags.join_urls.clone_from(&join.connection.endpoints);
+    flags.may_found = join.is_founder;
+    flags.starts_from_backup = join.starts_from_backup;
+    // A member without a leader calls only with its probes.
+    let waits_for_probes = !flags.join_urls.is_empty() && !config.former_peers_wait.is_zero();
+    let probe = if waits_for_probes { config.node.probe_interval } else { Duration::ZERO };
+    flags.peer_calls_within = config.former_peers_wait + probe;
+    if flags.may_found {
+        let own = match flags.founders.iter().find(|member| member.name == flags.name) {
+            Some(own) if are_same_urls(&own.peer_ur_ls, &flags.peer_urls).await => own,
+            _ => own_member(&flags.founders, &flags.name, &flags.peer_urls)?,
+        };
+        flags.peer_urls = own.peer_ur_ls.clone();
+    }
+    Ok(flags)
 }
 
 fn data_dir(config: &Config) -> DataDir {

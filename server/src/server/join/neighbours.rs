@@ -5,32 +5,27 @@ use std::time::Duration;
 
 use coracle_core::api::coraclepb::peer_request::Request;
 use coracle_core::api::coraclepb::peer_response::Response;
-use coracle_core::api::coraclepb::{Members, MembersResponse, Newcomer, PeerRequest, PeerResponse};
+use coracle_core::api::coraclepb::{Members, Newcomer, PeerRequest, PeerResponse};
 use coracle_core::api::etcdserverpb::Member;
-use coracle_core::cluster::{bootstrap_members, cluster_id};
 use coracle_core::node::Stored;
 use coracle_core::platform::{PeerTarget, Transport};
 use coracle_core::protocol;
 use coracle_core::sync::Mutex;
-use futures_util::future::join_all;
+use coracle_net::dial::are_same_urls;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::time::timeout;
 
-use super::Obstacle;
-use crate::config::{Config, JoinConfig};
-use crate::platform::{LastCaller, TcpTransport};
+use crate::config::Config;
+use crate::platform::{RecentCallers, TcpTransport};
 use crate::server::peer_ports::{PeerPorts, Responder};
-
-#[derive(Clone)]
-pub(super) enum Answer {
-    Empty(Newcomer),
-    Running(MembersResponse),
-    /// The text is the cause.
-    Silent(String),
-}
+use crate::trust::{Flags, PeerAnswer, Table};
 
 pub(super) struct Neighbours {
     /// What this process answers.
     pub(super) own: Arc<Mutex<Newcomer>>,
-    pub(super) last_caller: LastCaller,
+    pub(super) callers: RecentCallers,
+    peer_urls: Vec<String>,
     transport: Arc<TcpTransport>,
     patience: Duration,
 }
@@ -38,79 +33,69 @@ pub(super) struct Neighbours {
 impl Neighbours {
     pub(super) fn new(
         config: &Config,
-        join: &JoinConfig,
+        flags: &Flags,
         stored: Stored,
         ports: &PeerPorts,
     ) -> Neighbours {
         let node = &config.node;
-        let founders = bootstrap_members(&node.initial_cluster, &node.initial_cluster_token);
         Neighbours {
             own: Arc::new(Mutex::new(Newcomer {
                 nonce: rand::random(),
                 name: node.name.clone(),
-                founders: if join.is_founder { cluster_id(&founders) } else { 0 },
-                starts_from_backup: join.starts_from_backup,
+                founders: if flags.may_found { flags.cluster_id } else { 0 },
+                starts_from_backup: flags.starts_from_backup,
                 has_log: stored == Stored::OnlyLog,
+                client_urls: node.advertise_client_urls.clone(),
                 backup: None,
+                awaited: Vec::new(),
             })),
-            last_caller: ports.last_caller.clone(),
+            callers: ports.callers.clone(),
+            peer_urls: flags.peer_urls.clone(),
             transport: ports.transport.clone(),
             patience: node.bootstrap_patience + 2 * node.election_timeout,
         }
     }
 
-    pub(super) async fn ask(&self, urls: &[String]) -> Answer {
+    pub(super) async fn ask(&self, urls: &[String]) -> PeerAnswer {
         let target = PeerTarget { id: 0, urls: urls.to_vec(), protocol: protocol::OLDEST };
         let request = PeerRequest::of(Request::Members(Members {}));
+        let nonce = self.own.lock().nonce;
         match self.transport.call(target, request, self.patience).await.map(|it| it.response) {
-            Ok(Some(Response::Newcomer(other))) if other.has_log && !self.is_own(&other) => {
-                Answer::Silent("it has no database, but still has its log".to_owned())
+            Ok(Some(Response::Newcomer(own))) if own.nonce == nonce => PeerAnswer::Itself(own),
+            Ok(Some(Response::Newcomer(other))) if other.has_log => {
+                PeerAnswer::Silent("it has no database, but still has its log".to_owned())
             }
-            Ok(Some(Response::Newcomer(newcomer))) => Answer::Empty(newcomer),
-            Ok(Some(Response::Members(table))) => Answer::Running(table),
-            Ok(Some(Response::Error(status))) => Answer::Silent(status.message),
-            Ok(_) => Answer::Silent("an unexpected answer".to_owned()),
-            Err(error) => Answer::Silent(error.to_string()),
-        }
-    }
-
-    pub(super) fn is_own(&self, answer: &Newcomer) -> bool {
-        answer.nonce == self.own.lock().nonce
-    }
-
-    /// The answers, in the order of `members`.
-    pub(super) async fn ask_all(&self, members: &[Member]) -> Vec<Answer> {
-        join_all(members.iter().map(|member| self.ask(&member.peer_ur_ls))).await
-    }
-
-    /// Fails unless `urls` lead to this very process.
-    pub(super) async fn check_own(&self, urls: &[String]) -> Result<(), Obstacle> {
-        match self.ask(urls).await {
-            Answer::Empty(newcomer) if self.is_own(&newcomer) => Ok(()),
-            Answer::Empty(_) | Answer::Running(_) => Err(twin(urls)),
-            Answer::Silent(cause) => Err(Obstacle::Passing(format!(
-                "this member cannot reach itself at {} ({cause}); check \
-                 --initial-advertise-peer-urls, --listen-peer-urls and the peer certificate",
-                urls.join(",")
-            ))),
+            Ok(Some(Response::Newcomer(other))) => PeerAnswer::Empty(other),
+            Ok(Some(Response::Members(response))) => {
+                // The name of a member that is down may never resolve.
+                let own = timeout(self.patience, find_own(&response.members, &self.peer_urls));
+                PeerAnswer::Running(Table { own: own.await.ok().flatten(), response })
+            }
+            Ok(Some(Response::Error(status))) => PeerAnswer::Silent(status.message),
+            Ok(_) => PeerAnswer::Silent("an unexpected answer".to_owned()),
+            Err(error) => PeerAnswer::Silent(error.to_string()),
         }
     }
 }
 
-pub(super) fn twin(urls: &[String]) -> Obstacle {
-    Obstacle::Final(format!(
-        "another process is the member at {}; give this one its own --name and \
-         --initial-advertise-peer-urls",
-        urls.join(",")
-    ))
-}
-
-/// The member's name or ID, and its peer URLs.
-pub(super) fn describe(member: &Member) -> String {
-    let urls = member.peer_ur_ls.join(",");
-    match member.name.as_str() {
-        "" => format!("{:x} ({urls})", member.id),
-        name => format!("{name} ({urls})"),
+/// The member with the peer URLs `urls`, or with other names for the same addresses.
+pub(super) async fn find_own(members: &[Member], urls: &[String]) -> Option<Member> {
+    let is_equal = |member: &&Member| {
+        member.peer_ur_ls.len() == urls.len()
+            && urls.iter().all(|it| member.peer_ur_ls.contains(it))
+    };
+    if let Some(own) = members.iter().find(is_equal) {
+        return Some(own.clone());
+    }
+    let mut compared = FuturesUnordered::new();
+    for member in members {
+        compared
+            .push(async move { are_same_urls(urls, &member.peer_ur_ls).await.then_some(member) });
+    }
+    loop {
+        if let Some(own) = compared.next().await? {
+            return Some(own.clone());
+        }
     }
 }
 

@@ -1,63 +1,104 @@
 //! Has the cluster promote this member, once it has caught up.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coracle_core::api::etcdserverpb::{self as pb, MemberListRequest, MemberPromoteRequest};
 use coracle_core::auth::Caller;
 use coracle_ctl::client::Client;
-use futures_util::FutureExt;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 
-use super::Obstacle;
-use super::cluster_client::{ClusterClient, in_time, obstacle};
+use super::cluster_client::{ClusterClient, in_time, is_refusal};
 use crate::config::JoinConfig;
 use crate::server::Server;
 use crate::server::waiting::Waiting;
+use crate::trust::{ClientAnswer, Reason, has_scheme_of};
 
 /// Returns when the member is a voter. One that is a voter already makes no call.
 pub(in crate::server) async fn promote(server: &Server, join: &JoinConfig) {
     let id = server.member.member_id();
-    let mut cluster = ClusterClient::new(&join.connection);
+    let cluster = ClusterClient::new(&join.connection, &[]);
     let mut waiting = Waiting::new("waiting to become a voter");
     loop {
         let known = members(server, false).await.unwrap_or_default();
         if known.iter().any(|member| member.id == id && !member.is_learner) {
             return;
         }
-        match attempt(server, &mut cluster, known).await {
-            Ok(()) | Err(Obstacle::Usual) => waiting.pause_quietly().await,
-            // The member stays useful as a learner, and an operator can promote it.
-            Err(Obstacle::Passing(reason) | Obstacle::Final(reason)) => waiting.pause(reason).await,
+        // The member stays useful as a learner, and an operator can promote it.
+        if let Err(reason) = attempt(server, join, &cluster, &known).await {
+            waiting.report(reason);
         }
+        waiting.pause().await;
     }
 }
 
 async fn attempt(
     server: &Server,
-    cluster: &mut ClusterClient<'_>,
-    known: Vec<pb::Member>,
-) -> Result<(), Obstacle> {
-    let voters = known.into_iter().filter(|member| !member.is_learner);
-    let urls = Vec::from_iter(voters.flat_map(|member| member.client_ur_ls));
-    let reached = cluster.list(&urls).await.map_err(|unreached| unreached.obstacle)?;
+    join: &JoinConfig,
+    cluster: &ClusterClient,
+    known: &[pb::Member],
+) -> Result<(), String> {
+    let url = find_majority(server, join, cluster, known).await?;
     expect_current(server, server.restart.config.node.election_timeout).await?;
     if !server.member.is_learner() {
         return Ok(());
     }
-    let request = MemberPromoteRequest { id: server.member.member_id() };
-    let promoted = in_time(reached.client.member_promote(request)).await;
-    promoted.map_err(|error| obstacle("member promote", &error))?;
+    let id = server.member.member_id();
+    let request = MemberPromoteRequest { id };
+    let promoted = async { in_time(cluster.client(&url).await?.member_promote(request)).await };
+    promoted.await.map_err(|error| match format!("member promote: {error}") {
+        text if is_refusal(&error) => Reason::Refused(text).to_string(),
+        text => format!("{text}; if that lasts, run `coracle ctl member promote {id:x}`"),
+    })?;
     tracing::info!("the cluster has promoted this member to a voter");
     Ok(())
 }
 
+/// The first client URL at which this member's cluster answers with a majority.
+async fn find_majority(
+    server: &Server,
+    join: &JoinConfig,
+    cluster: &ClusterClient,
+    known: &[pb::Member],
+) -> Result<String, String> {
+    let given = &join.connection.endpoints;
+    let voters = known.iter().filter(|member| !member.is_learner);
+    let named = voters.flat_map(|member| &member.client_ur_ls);
+    let mut answers = FuturesUnordered::new();
+    for url in BTreeSet::from_iter(given.iter().chain(named.filter(|it| has_scheme_of(given, it))))
+    {
+        answers.push(async move { (url, cluster.ask(url).await) });
+    }
+    let mut causes = Vec::new();
+    while let Some((url, answer)) = answers.next().await {
+        causes.push(match answer {
+            ClientAnswer::Majority { table, .. } => {
+                if table.response.members.iter().any(|it| it.id == server.member.member_id()) {
+                    return Ok(url.clone());
+                }
+                format!("{url}: that cluster does not list this member")
+            }
+            ClientAnswer::Refused(cause) => Reason::Refused(cause).to_string(),
+            ClientAnswer::Minority { cause, .. }
+            | ClientAnswer::Unclear(cause)
+            | ClientAnswer::Absent(cause) => cause,
+        });
+    }
+    causes.sort();
+    Err(Reason::NoMajority(causes.join("; ")).to_string())
+}
+
 /// Fails unless this member applies what is committed now within `limit`. The leader would accept
 /// a learner with 90 % of its log, and writes may then have to wait for the rest.
-async fn expect_current(server: &Server, limit: Duration) -> Result<(), Obstacle> {
+async fn expect_current(server: &Server, limit: Duration) -> Result<(), String> {
     let began = Instant::now();
     match members(server, true).await {
         Some(_) if began.elapsed() <= limit && server.member.refusal().is_none() => Ok(()),
-        _ => Err(Obstacle::Passing("this member has not caught up with the leader yet".to_owned())),
+        _ => Err("this member has not caught up with the leader yet; if that lasts, run `coracle \
+                  ctl diagnose`"
+            .to_owned()),
     }
 }
 

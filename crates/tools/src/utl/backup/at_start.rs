@@ -132,9 +132,9 @@ impl StagedRestore {
         self.members.clone()
     }
 
-    /// Whether the backup still ends with this state.
-    pub fn is_of(&self, end: &BackupEnd) -> bool {
-        end.found() == FoundBackup { history: self.history.0, index: self.position.index }
+    /// Where the backup ended when it was read.
+    pub fn found(&self) -> FoundBackup {
+        FoundBackup { history: self.history.0, index: self.position.index }
     }
 
     pub fn commit(self) -> io::Result<()> {

@@ -1,0 +1,111 @@
+//! Keeps the [`Evidence`] of a member without data in the file `member/former-cluster`.
+//!
+//! The file is outside the folders of the database and the log, so the member still counts as
+//! empty. The operator ends the evidence by deleting it, also while the member waits.
+
+use std::fmt;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::PathBuf;
+
+use coracle_core::node::StartError;
+use tempfile::NamedTempFile;
+
+use crate::config::Config;
+use crate::server::ServeError;
+use crate::trust::{Evidence, Witness};
+
+const NAME: &str = "former-cluster";
+
+pub(in crate::server) struct EvidenceFile {
+    folder: PathBuf,
+    /// What the file had when it was last read or written.
+    stored: Evidence,
+    has_failed: bool,
+}
+
+impl EvidenceFile {
+    pub(in crate::server) fn of(config: &Config) -> EvidenceFile {
+        let folder = config.data_dir.join("member");
+        EvidenceFile { folder, stored: Evidence::default(), has_failed: false }
+    }
+
+    fn path(&self) -> PathBuf {
+        self.folder.join(NAME)
+    }
+
+    pub(super) fn load(&mut self) -> Result<Evidence, ServeError> {
+        let read = || Ok::<_, io::Error>(serde_json::from_slice(&fs::read(self.path())?)?);
+        self.stored = match read() {
+            Err(error) if error.kind() == ErrorKind::NotFound => Evidence::default(),
+            read => read.map_err(|error| {
+                ServeError::Join(format!(
+                    "cannot read {self}: {error}. It names the members of this member's former \
+                     cluster; delete it if they run, or if their data is lost"
+                ))
+            })?,
+        };
+        Ok(self.stored.clone())
+    }
+
+    /// True once after the operator has deleted the file.
+    pub(super) fn was_deleted(&mut self) -> bool {
+        let is_missing = !self.stored.is_empty() && matches!(self.path().try_exists(), Ok(false));
+        if is_missing {
+            self.stored = Evidence::default();
+        }
+        is_missing
+    }
+
+    /// A failure is logged once, and the next call tries again.
+    pub(super) fn store(&mut self, evidence: &Evidence) {
+        if *evidence == self.stored {
+            return;
+        }
+        match self.write(evidence) {
+            Ok(()) => self.stored = evidence.clone(),
+            Err(_) if self.has_failed => {}
+            Err(error) => {
+                self.has_failed = true;
+                tracing::warn!(path = %self, %error, "cannot note the members of the former cluster");
+            }
+        }
+    }
+
+    fn write(&self, evidence: &Evidence) -> io::Result<()> {
+        if evidence.is_empty() {
+            fs::remove_file(self.path())?;
+        } else {
+            let mut file = NamedTempFile::new_in(&self.folder)?;
+            file.write_all(&serde_json::to_vec(evidence)?)?;
+            file.as_file().sync_all()?;
+            file.persist(self.path())?;
+        }
+        File::open(&self.folder)?.sync_all()
+    }
+
+    /// Notes the member of the former cluster, if that is why the start has failed with `error`.
+    pub(in crate::server) fn note_refusal(mut self, error: &ServeError) {
+        let witness = match error {
+            ServeError::FormerPeer(caller) => Witness::calling(caller),
+            ServeError::Node(StartError::AlreadyBootstrapped { own, peer }) => {
+                Witness::listed(*own, peer)
+            }
+            _ => return,
+        };
+        let mut evidence = self.load().unwrap_or_default();
+        evidence.add(witness);
+        self.store(&evidence);
+    }
+
+    /// The member has data now. If the file stays, it is still true after the next loss.
+    pub(in crate::server) fn remove(self) {
+        _ = fs::remove_file(self.path());
+    }
+}
+
+impl fmt::Display for EvidenceFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.path().display().fmt(f)
+    }
+}

@@ -1,0 +1,278 @@
+//! Asks the [questions](trust::questions) again and again, and takes the steps that follow.
+//!
+//! Each question has its own pace, so that a URL which hangs does not delay the others' answers.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use coracle_core::api::etcdserverpb::MemberAddRequest;
+use coracle_core::error::Error;
+use coracle_ctl::client::Client;
+use coracle_net::dial::are_same_urls;
+use coracle_tools::utl::StagedRestore;
+use futures_util::future::LocalBoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::time::{sleep, timeout};
+
+use super::cluster_client::{ClusterClient, in_time, is_refusal};
+use super::evidence_file::EvidenceFile;
+use super::neighbours::Neighbours;
+use super::{Place, from_backup};
+use crate::config::{Config, JoinConfig};
+use crate::server::ServeError;
+use crate::server::waiting::Waiting;
+use crate::trust::{
+    self, BackupEnd, ClientAnswer, Evidence, Flags, Learned, PeerAnswer, Question, Reason, Staged,
+    Step,
+};
+
+/// The least pause before the backup is read again. After a long read, it is as long as that was.
+const BACKUP_PAUSE: Duration = Duration::from_secs(3);
+/// How long the names of two URLs may take to resolve.
+const NAME_LIMIT: Duration = Duration::from_secs(5);
+
+pub(super) struct Search<'a> {
+    config: &'a Config,
+    join: &'a JoinConfig,
+    flags: Flags,
+    neighbours: &'a Neighbours,
+    cluster: ClusterClient,
+    learned: Learned,
+    evidence_file: EvidenceFile,
+    staged: Option<StagedRestore>,
+    began: Instant,
+    /// The questions that are under way, and their answers.
+    open: BTreeSet<Question>,
+    answers: FuturesUnordered<LocalBoxFuture<'a, (Question, Duration, Answer)>>,
+    /// Whether all answers have arrived after the last decision to begin a cluster.
+    is_confirming: bool,
+    waits: Waits,
+}
+
+enum Answer {
+    Peer(PeerAnswer),
+    Client(ClientAnswer),
+    Alias(bool),
+    Backup(Result<Option<BackupEnd>, String>),
+}
+
+struct Waits {
+    joining: Waiting,
+    founding: Waiting,
+    backup: Waiting,
+}
+
+impl<'a> Search<'a> {
+    pub(super) fn new(
+        config: &'a Config,
+        join: &'a JoinConfig,
+        flags: Flags,
+        neighbours: &'a Neighbours,
+    ) -> Result<Search<'a>, ServeError> {
+        let mut evidence_file = EvidenceFile::of(config);
+        let mut search = Search {
+            config,
+            join,
+            cluster: ClusterClient::new(&join.connection, &flags.peer_urls),
+            flags,
+            neighbours,
+            learned: Learned { evidence: evidence_file.load()?, ..Learned::default() },
+            evidence_file,
+            staged: None,
+            began: Instant::now(),
+            open: BTreeSet::new(),
+            answers: FuturesUnordered::new(),
+            is_confirming: false,
+            waits: Waits {
+                joining: Waiting::new("waiting to join the cluster"),
+                founding: Waiting::new("waiting before a new cluster may begin"),
+                backup: Waiting::new("waiting for the backup's destination"),
+            },
+        };
+        // The very first answer to another member must name the witnesses.
+        search.review();
+        Ok(search)
+    }
+
+    pub(super) async fn run(mut self) -> Result<Place, String> {
+        loop {
+            if let Some(place) = self.take(trust::decide(&self.flags, &self.learned)).await? {
+                return Ok(place);
+            }
+            for question in trust::questions(&self.flags, &self.learned) {
+                self.ask(question, Duration::ZERO);
+            }
+            let (question, took, answer) = self.answers.next().await.expect("it asks its own URL");
+            self.open.remove(&question);
+            let pause = match answer {
+                Answer::Backup(_) => took.max(BACKUP_PAUSE),
+                _ => self.waits.joining.interval(),
+            };
+            self.note(question.clone(), answer);
+            if self.review().contains(&question) {
+                self.ask(question, pause);
+            }
+        }
+    }
+
+    /// Asks `question` after `pause`, unless it is under way.
+    fn ask(&mut self, question: Question, pause: Duration) {
+        if !self.open.insert(question.clone()) {
+            return;
+        }
+        let (config, neighbours, cluster) = (self.config, self.neighbours, self.cluster.clone());
+        let asked = async move {
+            sleep(pause).await;
+            let began = Instant::now();
+            let answer = match &question {
+                Question::Peer(urls) => Answer::Peer(neighbours.ask(urls).await),
+                Question::Client(url) => Answer::Client(cluster.ask(url).await),
+                Question::Alias { join_url, client_url } => {
+                    let (this, that) = ([join_url.clone()], [client_url.clone()]);
+                    Answer::Alias(
+                        timeout(NAME_LIMIT, are_same_urls(&this, &that)).await == Ok(true),
+                    )
+                }
+                Question::Backup => Answer::Backup(from_backup::find_end(config).await),
+            };
+            (question, began.elapsed(), answer)
+        };
+        self.answers.push(asked.boxed_local());
+    }
+
+    fn note(&mut self, question: Question, answer: Answer) {
+        match (question, answer) {
+            (Question::Peer(urls), Answer::Peer(it)) => _ = self.learned.peers.insert(urls, it),
+            (Question::Client(url), Answer::Client(it)) => _ = self.learned.clients.insert(url, it),
+            (alias, Answer::Alias(is_same)) => _ = self.learned.aliases.insert(alias, is_same),
+            (_, Answer::Backup(end)) => {
+                let found = end.as_ref().map(|end| end.map(|it| it.found).unwrap_or_default());
+                self.neighbours.own.lock().backup = found.as_ref().ok().copied();
+                if let Err(cause) = found {
+                    self.waits.backup.report(cause.clone());
+                }
+                self.learned.backup = Some(end);
+            }
+            _ => unreachable!("an answer is of its question's kind"),
+        }
+    }
+
+    /// Adds the calls and the time to what was learned, and stores the evidence. Returns the
+    /// questions that follow.
+    fn review(&mut self) -> BTreeSet<Question> {
+        let learned = &mut self.learned;
+        learned.callers = self.neighbours.callers.list();
+        learned.listened = self.began.elapsed();
+        if self.evidence_file.was_deleted() {
+            learned.evidence = Evidence::default();
+        }
+        learned.evidence = Evidence::after(&self.flags, learned);
+        self.evidence_file.store(&learned.evidence);
+        let questions = trust::questions(&self.flags, learned);
+        learned.keep_only(&questions);
+        self.neighbours.own.lock().awaited = learned.awaited().map(ToString::to_string).collect();
+        questions
+    }
+
+    /// Returns the place if `step` has found one.
+    async fn take(&mut self, step: Step) -> Result<Option<Place>, String> {
+        match step {
+            Step::Wait(reasons) => self.wait(&reasons),
+            Step::Exit(reason) => return Err(reason.to_string()),
+            Step::Return(listing) => {
+                let local_member_id = format!("{:x}", listing.record.id);
+                let is_learner = listing.record.is_learner;
+                tracing::info!(
+                    local_member_id,
+                    is_learner,
+                    "found this member in the cluster's list"
+                );
+                return Ok(Some(Place::Listed(listing)));
+            }
+            Step::Join(url) => self.add_learner(&url).await?,
+            Step::Stage => self.stage().await,
+            // The answers are of different times, and the backup's may be from before the last wipe.
+            Step::Follow(_) | Step::Begin | Step::Restore if !self.is_confirming => self.confirm(),
+            Step::Follow(listing) => {
+                tracing::info!("following the member that has begun the cluster");
+                return Ok(Some(listing.map_or(Place::Founder, Place::Listed)));
+            }
+            Step::Begin => {
+                tracing::info!("all members are empty; beginning an empty cluster");
+                return Ok(Some(Place::Founder));
+            }
+            Step::Restore => {
+                let staged = self.staged.take().expect("a restore follows its staging");
+                staged
+                    .commit()
+                    .map_err(|error| format!("cannot keep the restored data: {error}"))?;
+                return Ok(Some(Place::Restored));
+            }
+        }
+        Ok(None)
+    }
+
+    fn wait(&mut self, reasons: &[Reason]) {
+        if reasons.is_empty() {
+            return;
+        }
+        self.is_confirming = false;
+        let has_majority = |it: &ClientAnswer| matches!(it, ClientAnswer::Majority { .. });
+        let waiting = match self.flags.may_found && !self.learned.clients.values().any(has_majority)
+        {
+            true => &mut self.waits.founding,
+            false => &mut self.waits.joining,
+        };
+        waiting.report(Vec::from_iter(reasons.iter().map(Reason::to_string)).join(". "));
+    }
+
+    /// Asks all questions anew.
+    fn confirm(&mut self) {
+        self.is_confirming = true;
+        self.open.clear();
+        self.answers.clear();
+        self.learned.forget_answers();
+    }
+
+    async fn add_learner(&mut self, url: &str) -> Result<(), String> {
+        let request =
+            MemberAddRequest { peer_ur_ls: self.flags.peer_urls.clone(), is_learner: true };
+        let added = async { in_time(self.cluster.client(url).await?.member_add(request)).await };
+        match added.await {
+            Ok(_) => tracing::info!("the cluster has added this member as a learner"),
+            // A list that was under way has lacked the new record.
+            Err(error) if error.is(Error::PeerURLExist) => {}
+            Err(error) if is_refusal(&error) => {
+                return Err(Reason::Refused(format!("member add: {error}")).to_string());
+            }
+            Err(error) if error.is(Error::Unhealthy) => self.waits.joining.report(format!(
+                "{error}: too few voters have been up for five seconds; if one is gone for good, \
+                 remove it with `coracle ctl member remove`"
+            )),
+            Err(error) => self.waits.joining.report(format!(
+                "member add: {error}; if that lasts, run `coracle ctl diagnose` at {url}"
+            )),
+        }
+        // The next lists have the record, as they do after a kill.
+        self.learned.clients.retain(|_, answer| !matches!(answer, ClientAnswer::Majority { .. }));
+        Ok(())
+    }
+
+    async fn stage(&mut self) {
+        let began = Instant::now();
+        // Two stagings would need twice the room.
+        self.staged = None;
+        match from_backup::stage(self.config, self.join, &self.flags).await {
+            Ok(staged) => self.staged = Some(staged),
+            Err(cause) => {
+                self.waits.founding.report(cause);
+                sleep(began.elapsed().max(BACKUP_PAUSE)).await;
+            }
+        }
+        let staged = self.staged.as_ref();
+        self.learned.staged =
+            staged.map(|it| Staged { found: it.found(), former_members: it.former_members() });
+        self.confirm();
+    }
+}

@@ -1,0 +1,154 @@
+//! The cases that the model lacks: wrong flags, tables that lag, and members that have data.
+
+use std::time::Duration;
+
+use coracle_core::api::coraclepb::{Hello, Newcomer};
+use coracle_core::cluster::{bootstrap_members, cluster_id};
+
+use super::*;
+
+fn urls(name: &str) -> Vec<String> {
+    vec![format!("http://{name}:1")]
+}
+
+/// Those of `c`, the last of three founders.
+fn flags() -> Flags {
+    let listed = ["a", "b", "c"].map(|name| (name.to_owned(), urls(name).remove(0)));
+    let founders = bootstrap_members(&listed, "");
+    Flags {
+        name: "c".to_owned(),
+        peer_urls: urls("c"),
+        cluster_id: cluster_id(&founders),
+        founder_id: Some(founders[2].id),
+        founders,
+        may_found: true,
+        may_begin_empty: true,
+        ..Flags::default()
+    }
+}
+
+fn newcomer(name: &str) -> Newcomer {
+    Newcomer { name: name.to_owned(), founders: flags().cluster_id, ..Newcomer::default() }
+}
+
+fn table(cluster_id: u64, members: &[Member]) -> Table {
+    let own = members.iter().find(|member| member.peer_ur_ls == urls("c")).cloned();
+    Table {
+        response: MembersResponse { cluster_id, members: members.into(), ..<_>::default() },
+        own,
+    }
+}
+
+/// The step of `c` after the answers of `a` and `b`.
+fn step(answers: [PeerAnswer; 2], callers: Vec<Hello>) -> Step {
+    let mut learned = Learned { callers, listened: Duration::from_secs(60), ..Learned::default() };
+    learned.peers.extend([urls("a"), urls("b")].into_iter().zip(answers));
+    learned.peers.insert(urls("c"), PeerAnswer::Itself(newcomer("c")));
+    learned.evidence = Evidence::after(&flags(), &learned);
+    decide(&flags(), &learned)
+}
+
+#[test]
+fn a_founder_follows_only_if_all_answer_and_none_knows_an_earlier_life() {
+    let (all, id) = (flags().founders, flags().cluster_id);
+    let empty = |name| PeerAnswer::Empty(newcomer(name));
+    let running = |cluster_id, members| PeerAnswer::Running(table(cluster_id, members));
+    let silent = || PeerAnswer::Silent("refused".to_owned());
+    let has_run = [Member { client_ur_ls: vec!["http://c:2".into()], ..all[2].clone() }];
+    let restoring = PeerAnswer::Empty(Newcomer { starts_from_backup: true, ..newcomer("b") });
+    let other_list = PeerAnswer::Empty(Newcomer { founders: 8, ..newcomer("b") });
+    for (case, answers, expected) in [
+        ("all are empty", [empty("a"), empty("b")], "begins the cluster"),
+        ("one is silent", [empty("a"), silent()], "has not answered"),
+        ("two URLs lead to one process", [empty("a"), empty("a")], "has --name=a"),
+        ("only one would restore", [empty("a"), restoring], "in --start-from-backup"),
+        ("the lists differ", [empty("a"), other_list], "another --initial-cluster"),
+        ("the first has begun", [running(id, &all), empty("b")], "forms"),
+        ("the first may be outdated", [running(id, &all), silent()], "has not answered"),
+        ("the first is outdated", [running(id, &all), running(id, &has_run)], "has data"),
+        ("this member was removed", [running(id, &all), running(id, &all[..2])], "has data"),
+        ("a follower has restarted", [running(9, &all), running(9, &[])], "is listed"),
+        ("only that follower is left", [empty("a"), running(9, &[])], "has data"),
+        ("there are two clusters", [running(9, &all), running(id, &all)], "has data"),
+    ] {
+        let outcome = match step(answers, Vec::new()) {
+            Step::Follow(None) => "forms".to_owned(),
+            Step::Follow(Some(_)) => "is listed".to_owned(),
+            Step::Wait(reasons) => reasons[0].to_string(),
+            other => format!("{other:?}"),
+        };
+        assert!(outcome.contains(expected), "{case}: {outcome}");
+    }
+}
+
+#[test]
+fn only_an_unnamed_record_is_taken_without_a_majority_and_only_after_a_call() {
+    let first = flags().founders.remove(0);
+    let added = Member { id: 7, peer_ur_ls: urls("c"), ..Member::default() };
+    let named = Member { name: "c".to_owned(), client_ur_ls: urls("client"), ..added.clone() };
+    let with = |own: &Member| table(9, &[first.clone(), own.clone()]);
+    let mut refusing = with(&added);
+    refusing.response.refuses_clients = true;
+    let mut removed = table(9, std::slice::from_ref(&first));
+    removed.response.removed.push(added.id);
+    let call = Hello { cluster_id: 9, from: first.id, to: added.id, ..Hello::default() };
+    for (case, tables, is_called, is_taken) in [
+        ("it was added", [with(&added), with(&added)], true, true),
+        ("another process may have the URL", [with(&added), with(&added)], false, false),
+        ("it has run", [with(&named), with(&named)], true, false),
+        ("one table lags", [with(&added), with(&named)], true, false),
+        ("it was removed again", [with(&added), removed], true, false),
+        ("the members refuse clients", [refusing.clone(), refusing], true, false),
+    ] {
+        let callers = Vec::from_iter(is_called.then(|| call.clone()));
+        let step = step(tables.map(PeerAnswer::Running), callers);
+        assert_eq!(matches!(step, Step::Return(_)), is_taken, "{case}: {step:?}");
+    }
+}
+
+#[test]
+fn without_join_a_member_forms_a_cluster_only_when_its_witness_has_lost_the_data() {
+    let (all, id) = (flags().founders, flags().cluster_id);
+    let has_run = [all[0].clone(), Member { client_ur_ls: urls("client"), ..all[2].clone() }];
+    for (case, answer, may_form) in [
+        ("it is stopped", PeerAnswer::Silent("refused".to_owned()), false),
+        ("it still has the data", PeerAnswer::Running(table(id, &has_run)), false),
+        ("another machine has its URL", PeerAnswer::Empty(newcomer("x")), false),
+        ("it is empty", PeerAnswer::Empty(newcomer("a")), true),
+        ("it has begun anew", PeerAnswer::Running(table(id, &all)), true),
+    ] {
+        let mut learned = Learned::default();
+        let own = MemberIdentity { cluster_id: id, member_id: all[2].id };
+        learned.evidence.add(Witness::listed(own, &all[0]));
+        learned.peers.insert(urls("a"), answer);
+        assert_eq!(objection_to_forming(&flags(), &learned).is_none(), may_form, "{case}");
+    }
+}
+
+#[test]
+fn equal_ids_do_not_show_that_join_leads_to_the_own_cluster() {
+    let member = |id, name: &str| Member { id, name: name.to_owned(), ..Member::default() };
+    let members = [member(1, "a"), member(2, "b")];
+    let answer = |cluster_id, record: Member, applied| Introduction {
+        ids: MemberIdentity { cluster_id, member_id: record.id },
+        members: Some(vec![record]),
+        applied: applied..=applied,
+    };
+    let own = Introduction {
+        members: Some(members.into()),
+        applied: 10..=12,
+        ..answer(7, member(1, "a"), 0)
+    };
+    for (case, other, is_elsewhere) in [
+        ("another member", answer(7, member(2, "b"), 3), false),
+        ("this very process", answer(7, member(1, "a"), 11), false),
+        ("another cluster", answer(8, member(2, "b"), 11), true),
+        ("the original of this clone", answer(7, member(1, "original"), 11), true),
+        ("a clone with the same name", answer(7, member(1, "a"), 20), true),
+        ("a member that the original has added", answer(7, member(3, "c"), 11), true),
+    ] {
+        assert_eq!(leads_elsewhere(&own, &other), Some(is_elsewhere), "{case}");
+    }
+    let without_majority = Introduction { members: None, ..own };
+    assert_eq!(leads_elsewhere(&without_majority, &answer(7, member(3, "c"), 11)), None);
+}
