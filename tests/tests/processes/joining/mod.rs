@@ -3,6 +3,7 @@
 mod from_backup;
 mod kills;
 mod machines;
+mod trust;
 
 use std::fs;
 

@@ -1,0 +1,208 @@
+//! Real members keep to their own cluster, and follow the ways out that their logs name.
+
+use std::fs;
+use std::io::copy;
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::thread;
+
+use anyhow::{Result, ensure};
+use coracle_tests::cluster::{Cluster, Kind, copy_folder, initial_cluster};
+use coracle_tests::commands::coracle_ctl;
+use coracle_tests::http::HttpClient;
+use coracle_tests::member::{DEFAULT_ELECTIONS, Member};
+use coracle_tests::wait::eventually;
+use tokio::runtime::Runtime;
+
+use super::machines::Machines;
+use crate::snapshots::run;
+
+const EVIDENCE: &str = "member/former-cluster";
+
+fn ctl(member: &Member, line: &str) -> Result<String> {
+    let endpoint = format!("--endpoints={}", member.client_url);
+    eventually(line, || Ok(run(coracle_ctl()?.arg(&endpoint).args(line.split(' ')))))
+        .map_err(|error| error.context(member.log_tail()))
+}
+
+fn expect_logged(member: &mut Member, text: &str) -> Result<()> {
+    let logged = eventually(text, || member.ensure_running().map(|()| member.log().contains(text)));
+    logged.map_err(|error| error.context(member.log_tail()))
+}
+
+/// A member that does not run yet, in the folder of `cluster`.
+fn machine(cluster: &Cluster, name: &str, flags: &[&str]) -> Result<Member> {
+    Member::new(Kind::Coracle, cluster.folder(), name, &[&[DEFAULT_ELECTIONS], flags].concat())
+}
+
+/// n0 has begun the cluster alone. It and n1 have lost their disks, and have heard of n2, which is
+/// stopped now and has the only data.
+fn with_stopped_survivor() -> Result<Machines> {
+    let mut machines = Machines::new(3, 1, "--former-peers-wait=0s")?;
+    machines.start(&[0, 1, 2])?;
+    machines.expect_voters(&[0, 1, 2])?;
+    machines.ctl("put a 1")?;
+    machines.members[2].wait_healthy()?;
+    machines.destroy(&[0, 1])?;
+    machines.start(&[0, 1])?;
+    eventually("the evidence", || Ok(machines.members[0].data_dir.join(EVIDENCE).exists()))?;
+    machines.members[2].stop()?;
+    machines.members[0].kill();
+    machines.start(&[0])?;
+    machines.expect_waiting(0, "may still have its data")?;
+    Ok(machines)
+}
+
+#[test]
+fn a_wiped_member_waits_for_the_stopped_survivor_also_after_a_restart() -> Result<()> {
+    let mut machines = with_stopped_survivor()?;
+    machines.members[2].flags.push("--force-new-cluster".to_owned());
+    machines.start(&[2])?;
+    machines.expect_voters(&[0, 1, 2])?;
+    ensure!(machines.ctl("get a")? == "a\n1\n");
+    ensure!(!machines.members[0].data_dir.join(EVIDENCE).exists());
+    Ok(())
+}
+
+#[test]
+fn the_wait_ends_when_the_survivor_is_wiped_too() -> Result<()> {
+    let mut machines = with_stopped_survivor()?;
+    machines.destroy(&[2])?;
+    machines.start(&[2])?;
+    machines.expect_voters(&[0, 1, 2]).map(drop)
+}
+
+#[test]
+fn the_wait_ends_when_the_operator_deletes_the_file() -> Result<()> {
+    let mut machines = with_stopped_survivor()?;
+    machines.members[1].kill();
+    fs::remove_file(machines.members[0].data_dir.join(EVIDENCE))?;
+    machines.expect_voters(&[0]).map(drop)
+}
+
+#[test]
+fn without_join_a_wiped_member_begins_no_cluster_after_its_peers_have_stopped() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
+    cluster.kill(0)?;
+    fs::remove_dir_all(cluster.data_dir(0))?;
+    cluster.restart(0)?;
+    ensure!(!cluster.wait_for_exit(0)?.success());
+    (0..3).try_for_each(|member| cluster.kill(member))?;
+    cluster.restart(0)?;
+    ensure!(!cluster.wait_for_exit(0)?.success());
+    ensure!(cluster.log(0).contains("It begins no cluster"), "{}", cluster.log(0));
+    Ok(())
+}
+
+#[test]
+fn a_wiped_member_returns_to_its_own_of_two_clusters_and_reports_the_other() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
+    let mut other = machine(&cluster, "other", &[])?;
+    other.start()?;
+    other.wait_healthy()?;
+    let join = format!("--join={},{}", other.client_url, cluster.endpoints());
+    let mut joiner = machine(&cluster, "joiner", &[&join])?;
+    joiner.start()?;
+    expect_logged(&mut joiner, "two clusters answer")?;
+
+    cluster.add_flags(&[&join]);
+    cluster.kill(2)?;
+    fs::remove_dir_all(cluster.data_dir(2))?;
+    cluster.restart(2)?;
+    cluster.wait_healthy()?;
+    eventually("the warning", || Ok(cluster.log(2).contains("--join leads to another cluster")))?;
+    ensure!(ctl(&other, "member list")?.lines().count() == 1);
+    Ok(())
+}
+
+#[test]
+fn diagnose_reports_a_clone_that_ignores_join() -> Result<()> {
+    let mut cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut clone = machine(&cluster, "clone", &[&format!("--join={}", cluster.endpoint(0))])?;
+    cluster.stop(0)?;
+    copy_folder(&cluster.data_dir(0), &clone.data_dir)?;
+    // The original need not run when the clone starts.
+    clone.start()?;
+    clone.wait_healthy()?;
+    cluster.restart(0)?;
+    expect_logged(&mut clone, "--join leads to another cluster")?;
+    let diagnosed = coracle_ctl()?.args(["diagnose", "--endpoints", &clone.client_url]).output()?;
+    let report = String::from_utf8(diagnosed.stdout)?;
+    ensure!(report.contains("The --join of clone leads to another cluster"), "{report}");
+    Ok(())
+}
+
+#[test]
+fn a_member_with_join_completes_the_majority_after_member_add() -> Result<()> {
+    let cluster = Cluster::start(Kind::Coracle, 1)?;
+    let mut second = machine(&cluster, "second", &[&format!("--join={}", cluster.endpoint(0))])?;
+    let add = ["member", "add", "second", "--peer-urls", &second.peer_url];
+    run(coracle_ctl()?.args(["--endpoints", &cluster.endpoint(0)]).args(add))?;
+    second.start()?;
+    ctl(&second, "put a 1").map(drop)
+}
+
+/// Like the sidecar of a mesh, it calls `url` only after a connection's first bytes. Returns its own
+/// URL.
+fn sidecar(url: &str) -> Result<String> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let own = format!("http://{}", listener.local_addr()?);
+    let address = url.trim_start_matches("http://").to_owned();
+    let pipe = |mut from: &TcpStream, mut to: &TcpStream| {
+        _ = copy(&mut from, &mut to);
+        _ = to.shutdown(Shutdown::Both);
+    };
+    let relay = move |caller: TcpStream, address: String| {
+        if let Ok(member) = caller.peek(&mut [0]).and_then(|_| TcpStream::connect(address)) {
+            thread::scope(|scope| {
+                scope.spawn(|| pipe(&member, &caller));
+                pipe(&caller, &member);
+            });
+        }
+    };
+    thread::spawn(move || {
+        for caller in listener.incoming().flatten() {
+            let address = address.clone();
+            thread::spawn(move || relay(caller, address));
+        }
+    });
+    Ok(own)
+}
+
+#[test]
+fn a_cluster_begins_behind_sidecars_unless_a_url_has_no_known_owner() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let flags = [DEFAULT_ELECTIONS, "--former-peers-wait=0s"];
+    let new = |name| Member::new(Kind::Coracle, folder.path(), name, &flags);
+    let mut members = [new("a")?, new("b")?];
+    let list = format!("--initial-cluster={}", initial_cluster(&members));
+    let urls = [sidecar(&members[0].client_url)?, sidecar(&members[1].client_url)?];
+    for (member, url) in members.iter_mut().zip(&urls) {
+        let join = format!("--join={}", urls.join(","));
+        member.flags.extend([list.clone(), join, format!("--advertise-client-urls={url}")]);
+        member.is_alone = false;
+    }
+    let unknown = sidecar(&new("c")?.client_url)?;
+    members[0].flags.push(format!("--join={},{unknown}", urls.join(",")));
+    members.iter_mut().try_for_each(Member::start)?;
+    expect_logged(&mut members[0], "if it has no member, remove it")?;
+    members[0].kill();
+    members[0].flags.pop();
+    members[0].start()?;
+    ctl(&members[1], "put a 1").map(drop)
+}
+
+#[test]
+fn a_corrupt_member_is_replaced_by_the_steps_of_the_manual() -> Result<()> {
+    let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
+    let alarm = r#"{"action":"ACTIVATE","alarm":"CORRUPT","memberID":"1"}"#;
+    let mut client = HttpClient::new(&cluster.client_address(0));
+    Runtime::new()?.block_on(client.post("/v3/maintenance/alarm", alarm))?;
+    cluster.stop(2)?;
+    fs::remove_dir_all(cluster.data_dir(2))?;
+    cluster.add_flags(&[&format!("--join={}", cluster.endpoints())]);
+    cluster.restart(2)?;
+    eventually("the way out", || Ok(cluster.log(2).contains("coracle ctl alarm disarm")))?;
+    let disarm = ["alarm", "disarm", "--endpoints", &cluster.endpoint(0)];
+    eventually("the alarm's end", || Ok(run(coracle_ctl()?.args(disarm))))?;
+    cluster.wait_healthy()
+}
