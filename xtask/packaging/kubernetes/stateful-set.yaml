@@ -74,6 +74,8 @@ spec:
           env:
             - name: POD
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: NAMESPACE
+              valueFrom: { fieldRef: { fieldPath: metadata.namespace } }
           command:
             - etcd
             - --name=$(POD)
@@ -83,7 +85,7 @@ spec:
             - --listen-peer-urls=http://0.0.0.0:2380
             - --initial-advertise-peer-urls=http://$(POD).coracle-peers:2380
             - --initial-cluster=coracle-0=http://coracle-0.coracle-peers:2380,coracle-1=http://coracle-1.coracle-peers:2380,coracle-2=http://coracle-2.coracle-peers:2380
-            - --initial-cluster-token=coracle
+            - --initial-cluster-token=coracle.$(NAMESPACE)
             - --join=http://coracle-0.coracle-peers:2379,http://coracle-1.coracle-peers:2379,http://coracle-2.coracle-peers:2379
             - --listen-metrics-urls=http://0.0.0.0:2381
             - --auto-compaction-mode=space

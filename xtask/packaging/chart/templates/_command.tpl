@@ -7,6 +7,10 @@ The members' command line, which is the same for every pod and every start.
 Keeping the first list would be less safe. Its members would begin an empty cluster if they lost
 their volumes while the later ones were down. It would also need a record of the first size, which
 `helm template` could not read.
+
+The peer URLs lack the namespace, so the token has it. Two releases with one name then get different
+IDs, and their members refuse each other while a name still leads to a pod's former address. A
+cluster that has begun with another token keeps its IDs.
 */}}
 
 {{- define "coracle.command" -}}
@@ -28,7 +32,7 @@ their volumes while the later ones were down. It would also need a record of the
 - --initial-advertise-peer-urls={{ $scheme }}://$(POD).{{ $name }}-peers:2380
 - --listen-metrics-urls=http://0.0.0.0:2381
 - --initial-cluster={{ join "," $members }}
-- --initial-cluster-token={{ $name }}
+- --initial-cluster-token={{ $name }}.{{ .Release.Namespace }}
 - --join={{ join "," $clientUrls }}
 - --quota-backend-bytes={{ int64 .Values.quotaBytes }}
 - --auto-compaction-mode={{ .Values.compaction.mode }}
