@@ -13,6 +13,7 @@ use super::incident::Variant;
 use super::load::{is_foreign, link};
 use super::moves;
 use super::pane::{MoreBelow, SAVINGS, use_pane_width, use_savings};
+use super::reading::use_note_of_end;
 use super::state::{Cluster, Open};
 use super::terms::Terms;
 use super::text::{explained, texts};
@@ -35,6 +36,7 @@ pub(super) struct Props {
 pub(super) fn Lesson(props: &Props) -> Html {
     let visitor = use_visitor();
     let open = &props.open;
+    use_note_of_end(open);
     let (lesson, step) = (&open.lesson, open.step());
     let is_done = open.is_done() && open.cluster == Cluster::Ready;
     // The learner must predict before the buttons show the answer.

@@ -6,6 +6,7 @@
 //! | [`verbs`] | the learner's actions |
 //! | [`load`] | loads lessons |
 //! | [`record`], [`report`] | the solved steps in the browser and in a file; an opened file |
+//! | [`reading`] | the lessons without tasks that the visitor has finished |
 //! | [`homework`] | stores a student's answers for the homework page |
 //! | [`check`] | plays an author's solutions and mistakes |
 //! | [`laboratory`], [`typed`] | the engine and the terminal, for steps and goals |
@@ -40,6 +41,7 @@ mod lesson;
 pub(crate) mod load;
 pub(crate) mod moves;
 mod pane;
+mod reading;
 pub(crate) mod record;
 mod report;
 mod server;

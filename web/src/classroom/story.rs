@@ -5,6 +5,7 @@ use yew::prelude::*;
 use super::director::Phase;
 use super::lesson::{Props, check_link, cluster};
 use super::load::is_foreign;
+use super::reading::use_note_of_end;
 use super::state::{Cluster, Open};
 use super::stops::go_to;
 use super::text::texts;
@@ -22,6 +23,7 @@ const POSITIONS: f64 = 100.0;
 #[component]
 pub(super) fn Story(props: &Props) -> Html {
     let (visitor, open) = (use_visitor(), &props.open);
+    use_note_of_end(open);
     use_effect_with((), {
         let visitor = visitor.clone();
         move |()| {
@@ -132,9 +134,12 @@ fn Scrubber(props: &ScrubberProps) -> Html {
     let onpointerup = Callback::from(|_| dom::blur());
     html! {
         <>
-            <input type="range" data-testid="scrubber" data-scrubs="" aria-label={words::MOMENT}
-                title={words::MOMENT} min="0" max={POSITIONS.to_string()}
-                value={position.to_string()} {oninput} {onpointerup} disabled={props.is_disabled} />
+            <div class="scrubber">
+                <span aria-hidden="true">{ words::SLIDER }</span>
+                <input type="range" data-testid="scrubber" data-scrubs="" aria-label={words::MOMENT}
+                    title={words::MOMENT} min="0" max={POSITIONS.to_string()} {oninput}
+                    value={position.to_string()} {onpointerup} disabled={props.is_disabled} />
+            </div>
             <button class="square" data-testid="again" title={label} aria-label={label} {onclick}
                 disabled={props.is_disabled}>{ icon(sign) }</button>
         </>

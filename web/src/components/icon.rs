@@ -34,6 +34,8 @@ pub enum Icon {
     Crown,
     Write,
     Read,
+    List,
+    Table,
 }
 
 impl Icon {
@@ -75,6 +77,8 @@ impl Icon {
             Icon::Cut => "M2.3 12h5.2M16.5 12h5.2M14.3 4.5l-4.6 15",
             Icon::More => "M4.5 12h.6M11.7 12h.6M18.9 12h.6",
             Icon::Crown => "M5 18L3 7l5.5 4L12 5l3.5 6L21 7l-2 11z",
+            Icon::List => "M4 6h.6M4 12h.6M4 18h.6M9.5 6H20M9.5 12H20M9.5 18H20",
+            Icon::Table => "M3.5 4.5h17v15h-17zM3.5 10h17M10 4.5v15",
             Icon::Write => "M3.7 20.3l1.1-4.5L16.5 4 20 7.5 8.2 19.2z",
             Icon::Read => {
                 "M2.3 12S6 5.3 12 5.3s9.7 6.7 9.7 6.7-3.7 6.7-9.7 6.7S2.3 12 2.3 12z\

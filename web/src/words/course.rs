@@ -1,6 +1,7 @@
 //! The texts of the course.
 
 use super::{decide, plural};
+use crate::components::icon::Icon;
 
 pub(crate) const TITLE: &str = "Learn Raft and etcd on a real cluster.";
 pub(crate) const ABOUT: &str =
@@ -46,6 +47,7 @@ impl Track {
 
 /// A card that leads to something other than a lesson.
 pub(crate) struct Link {
+    pub(crate) icon: Option<Icon>,
     pub(crate) title: &'static str,
     pub(crate) address: &'static str,
     pub(crate) about: &'static str,
@@ -55,12 +57,14 @@ pub(crate) struct Link {
 
 pub(crate) const PRACTICE: [Link; 2] = [
     Link {
+        icon: None,
         title: decide::TITLE,
         address: "class.html#node=vote",
         about: decide::ABOUT,
         note: "Practice",
     },
     Link {
+        icon: None,
         title: "The laboratory",
         address: "#laboratory",
         about: "A cluster of your own, with all faults, a terminal and a space-time diagram.",
@@ -82,9 +86,8 @@ pub(crate) fn totals(lessons: usize, minutes: u32, finished: usize) -> String {
     format!("{} · {minutes} min{done}", plural(lessons as u64, "lesson"))
 }
 
-/// Only lessons with tasks can be finished.
 pub(crate) fn finished(finished: usize, lessons: usize) -> String {
-    format!("{finished} of {lessons} lessons with tasks done")
+    format!("{finished} of {lessons} lessons done")
 }
 
 pub(crate) fn continue_with(title: &str) -> String {

@@ -9,6 +9,7 @@ pub(crate) const REPEAT: &str = "Play this stop again";
 pub(crate) const PAUSE: &str = "Pause the movement";
 pub(crate) const CONTINUE: &str = "Continue the movement";
 pub(crate) const MOMENT: &str = "The moment within this stop";
+pub(crate) const SLIDER: &str = "Moment";
 pub(crate) const STOPS: &str = "Go to a stop";
 pub(crate) const PREPARING: &str = "Preparing this stop. Your clicks wait until then.";
 pub(crate) const CATCHING_UP: &str = "Your action waits while the nodes catch up with this moment.";

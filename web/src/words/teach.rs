@@ -2,6 +2,7 @@
 
 use super::course::Link;
 use super::{grading, homework};
+use crate::components::icon::Icon;
 
 pub(crate) const FOR_TEACHERS: &str = "For teachers";
 pub(crate) const ONLY_A_LINK: &str = "Your class needs only a link.";
@@ -12,18 +13,21 @@ pub(crate) const ABOUT: &str = "Students need no account and no installation. Wh
                                 open, the address bar has the link to its step.";
 
 pub(crate) const LECTURE: Link = Link {
+    icon: Some(Icon::Projector),
     title: "Give a lecture",
     address: "#teach",
     about: "A plan for 90 minutes, with pictures large enough for a projector.",
     note: "",
 };
 pub(crate) const HOMEWORK: Link = Link {
+    icon: Some(Icon::List),
     title: homework::SET,
     address: "class.html",
     about: "Tick steps, challenges and exercises, and give the link to your class.",
     note: "",
 };
 pub(crate) const GRADE: Link = Link {
+    icon: Some(Icon::Table),
     title: grading::GRADE,
     address: "class.html#grade",
     about: "The page replays each answer, and saves the table as CSV.",
@@ -37,18 +41,21 @@ pub(crate) const SHOW: &str = "Show more";
 pub(crate) const ABOUT_SHOW: &str = "The key x makes any lesson large enough for a projector.";
 pub(crate) const PROJECTED: [Link; 3] = [
     Link {
+        icon: None,
         title: "A split vote",
         address: "?projector#scenario=split-vote",
         about: "One of the scenarios, which stop and explain each event.",
         note: "",
     },
     Link {
+        icon: None,
         title: "A cluster without instructions",
         address: "?projector#laboratory",
         about: "Write, read, split and heal, as the class asks.",
         note: "",
     },
     Link {
+        icon: None,
         title: "Compare stores",
         address: "#compare",
         about: "The differences between etcd, ZooKeeper and Consul in one table.",

@@ -5,6 +5,7 @@ use yew::prelude::*;
 
 use crate::classroom::load;
 use crate::classroom::record::Solved;
+use crate::components::icon::icon;
 use crate::components::progress::{self, Progress};
 use crate::words::course::{self as words, Link};
 
@@ -13,14 +14,17 @@ pub(super) struct Standing<'a> {
     pub(super) entry: &'a Entry,
     /// For each step that counts, whether it is solved.
     solved: Vec<bool>,
+    /// Whether it has no tasks, and the visitor has reached its end.
+    is_read: bool,
 }
 
 impl<'a> Standing<'a> {
-    pub(super) fn new(entry: &'a Entry, done: &[Solved]) -> Standing<'a> {
+    pub(super) fn new(entry: &'a Entry, done: &[Solved], read: &[String]) -> Standing<'a> {
         let is_solved = |(step, _): &(String, String)| {
             done.iter().any(|solved| solved.lesson_and_step() == (&entry.id, step))
         };
-        Standing { entry, solved: entry.steps.iter().map(is_solved).collect() }
+        let is_read = entry.steps.is_empty() && read.contains(&entry.id);
+        Standing { entry, solved: entry.steps.iter().map(is_solved).collect(), is_read }
     }
 
     /// Whether some of its steps are solved, but not all.
@@ -29,7 +33,7 @@ impl<'a> Standing<'a> {
     }
 
     pub(super) fn is_finished(&self) -> bool {
-        self.solved.contains(&true) && !self.solved.contains(&false)
+        self.is_read || self.solved.contains(&true) && !self.solved.contains(&false)
     }
 
     /// A lesson that is begun continues with its first step that is not solved.
@@ -63,7 +67,7 @@ impl<'a> Standing<'a> {
 pub(super) fn link(link: &Link) -> Html {
     html! {
         <li class="card">
-            <a href={link.address}>{ link.title }</a>
+            <a href={link.address}>{ for link.icon.map(icon) }{ link.title }</a>
             <p>{ link.about }</p>
             if !link.note.is_empty() { <p class="course-facts"><span>{ link.note }</span></p> }
         </li>

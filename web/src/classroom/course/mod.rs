@@ -15,9 +15,11 @@ use yew::prelude::*;
 
 use self::cards::Standing;
 use super::load::link;
+use super::reading;
 use super::report::{self, OpenedReport};
 use super::verbs::HEADING;
 use crate::components::icon::{Icon, icon};
+use crate::components::progress::{self, Progress};
 use crate::dom;
 use crate::hooks::{use_slice, use_visitor};
 use crate::words::classroom;
@@ -30,10 +32,11 @@ const START: &str = "raft";
 pub(super) fn Course() -> Html {
     let (course, done) =
         use_slice((), |state, ()| (state.classroom.course.clone(), state.classroom.done.clone()));
-    let all: Vec<Standing> = course.iter().map(|entry| Standing::new(entry, &done)).collect();
+    let read = reading::finished();
+    let all: Vec<Standing> =
+        course.iter().map(|entry| Standing::new(entry, &done, &read)).collect();
     let current = all.iter().find(|lesson| lesson.is_begun());
     let finished = all.iter().filter(|lesson| lesson.is_finished()).count();
-    let countable = all.iter().filter(|lesson| !lesson.entry.steps.is_empty()).count();
     let track = |name: &str| {
         let is_in = |it: &&Standing| it.entry.part == name && it.entry.id != START;
         track(name, &all.iter().filter(is_in).collect::<Vec<_>>(), current)
@@ -45,7 +48,9 @@ pub(super) fn Course() -> Html {
                     <h2 id={HEADING} tabindex="-1">{ words::TITLE }</h2>
                     <p class="lead">{ words::ABOUT }</p>
                     <p class="hero-progress">
-                        if !done.is_empty() { { words::finished(finished, countable) } }
+                        if finished > 0 || !done.is_empty() {
+                            { words::finished(finished, all.len()) }
+                        }
                         if let Some(lesson) = current {
                             <a href={lesson.link()} data-testid="continue">
                                 { words::continue_with(&lesson.entry.title) }{ icon(Icon::Forward) }
@@ -56,8 +61,8 @@ pub(super) fn Course() -> Html {
                 { for all.iter().find(|lesson| lesson.entry.id == START).map(start) }
             </div>
             { for parts(&all).into_iter().map(track) }
-            <Files />
             { teach::invitation() }
+            <Files />
         </div>
     }
 }
@@ -75,6 +80,11 @@ fn start(lesson: &Standing) -> Html {
                         { icon(Icon::Play) }{ words::PLAY }
                     </a>
                     <span class="faint">{ words::minutes(entry.minutes) }</span>
+                    if lesson.is_finished() {
+                        <span class="course-facts">
+                            <b>{ words::DONE }</b>{ progress::mark(Progress::Reached) }
+                        </span>
+                    }
                 </p>
             </div>
             { drawings::story() }
@@ -136,19 +146,17 @@ fn Files() -> Html {
         });
     });
     html! {
-        <section class="course-track">
-            <div><h3>{ words::FILES }</h3><p>{ words::ABOUT_FILES }</p></div>
-            <div class="course-files">
-                <p class="actions">
-                    <label class="button">
-                        { classroom::OPEN_FILE }
-                        <input class="hidden" type="file" accept=".md,text/markdown" onchange={open}
-                            data-testid="lesson-file" />
-                    </label>
-                    { progress }
-                </p>
-                <OpenedReport />
-            </div>
+        <section class="course-files" aria-label={words::FILES}>
+            <p>{ words::ABOUT_FILES }</p>
+            <p class="actions">
+                <label class="button">
+                    { classroom::OPEN_FILE }
+                    <input class="hidden" type="file" accept=".md,text/markdown" onchange={open}
+                        data-testid="lesson-file" />
+                </label>
+                { progress }
+            </p>
+            <OpenedReport />
         </section>
     }
 }
