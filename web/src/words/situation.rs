@@ -175,12 +175,17 @@ fn blocked(lab: &Lab, voters: &Voters, reached: usize) -> String {
     if let Some(sentence) = majority_lost(voters) {
         return format!("Writes cannot succeed. {sentence}");
     }
+    let nodes = voting_nodes(lab, voters);
+    let crashed = voters.nodes.iter().filter(|node| node.condition == Condition::Down).count();
+    if reached > 0 && reached + crashed == count {
+        let run = if reached == 1 { "runs" } else { "run" };
+        return format!("Writes cannot succeed. Only {reached} of {count} {nodes} {run}.");
+    }
     let most = match reached {
         0 => "none of them works".into(),
         1 => "each of them is alone".into(),
         _ => format!("at most {reached} do"),
     };
-    let nodes = voting_nodes(lab, voters);
     format!(
         "Writes cannot succeed. {majority} of {count} {nodes} have to reach each other, \
          and {most}."

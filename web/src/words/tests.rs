@@ -121,6 +121,8 @@ fn the_caption_says_whether_writes_work() {
     crashed.nodes[2].condition = Condition::Down;
     assert!(situation(&crashed).starts_with("Writes work. "));
     assert!(situation(&crashed).ends_with("2 of 3 nodes, a majority."));
+    crashed.nodes[1].condition = Condition::Down;
+    assert!(situation(&crashed).starts_with("Writes cannot succeed. Only 1 of 3 nodes runs."));
     lab.nodes[1].condition = Condition::Down;
     assert_eq!(
         situation(&lab),
