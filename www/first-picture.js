@@ -71,7 +71,7 @@ function firstStop(width, height) {
 function ring(width, height, count) {
   const lowest = count % 2 ? Math.cos(Math.PI / count) : 1;
   const reachFor = (/** @type {number} */ radius) =>
-    Math.min((height - 2 * (radius + 50)) / (1 + lowest), width / 2 - radius - 20, 4.62 * radius);
+    Math.min((height - 2 * (radius + 52)) / (1 + lowest), width / 2 - radius - 20, 4.62 * radius);
   const radius = [38, 32, 27, 24, 20].find((it) => reachFor(it) >= 3.47 * it) ?? 17;
   const reach = count === 1 ? 0 : Math.max(reachFor(radius), Math.min(width, height) / 3);
   const middle = (height + reach * (1 - lowest)) / 2;

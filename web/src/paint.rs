@@ -2,7 +2,7 @@
 //! the popover. This happens before each repaint and without Yew, which would compare the whole
 //! page sixty times a second.
 
-use coracle_lab::protocol::{MessageKind, NodeNumber};
+use coracle_lab::protocol::{Condition, MessageKind, NodeNumber};
 use yew::platform::spawn_local;
 
 use crate::components::popover::{POPOVER, Placer};
@@ -163,14 +163,21 @@ impl Painter {
             let Some((start, _)) = ring.lane(flight.from, flight.to) else { continue };
             let tag = Tag::new(state, flight, placed, now, &tagged);
             let is_heartbeat = flight.message.kind == MessageKind::Heartbeat;
+            // With all tools, each message also has a dot at its exact place.
+            let has_tag = tag.is_some() && !is_heartbeat && state.is_focused();
+            // A crashed node has its own cross, and needs none for each message that it misses.
+            let is_down = state.node(flight.to).is_some_and(|it| it.condition == Condition::Down);
+            if placed.is_lost && is_down && tag.is_none() && state.is_focused() {
+                continue;
+            }
+            let label = tag.as_ref().filter(|_| has_tag);
             marks.push(Mark {
-                placed,
+                placed: Placed { at: label.map_or(placed.at, |label| label.at), ..placed },
                 is_heartbeat,
                 is_answer: flight.message.answer,
                 is_picked: picked == Some(flight.id),
                 start,
-                // With all tools, each message also has a dot at its exact place.
-                has_tag: tag.is_some() && !is_heartbeat && state.is_focused(),
+                has_tag,
                 is_pulse: is_heartbeat && state.is_focused(),
             });
             tagged.extend(tag);

@@ -6,7 +6,7 @@ use coracle_lessons::symbol::Symbol;
 use crate::components::node::term_class;
 use crate::state::State;
 use crate::state::flights::{Moment, Placed};
-use crate::state::geometry::{Geometry, Rect};
+use crate::state::geometry::{Geometry, Point, Rect};
 use crate::words::raft;
 use crate::{dom, shapes};
 
@@ -17,12 +17,22 @@ pub(crate) const TAGS_MAX: usize = 16;
 const DISTANCE_MAX: u32 = 140;
 /// The room for the dot of a message.
 const DOT: f64 = 14.0;
+/// The room that a label leaves at the start of its way, and at the end, where its arrow is.
+const BEHIND: f64 = 5.0;
+const AHEAD: f64 = 12.0;
+/// How far a label moves along its way to avoid something.
+const SHIFT_MAX: u32 = 60;
+
+/// A width and a height.
+type Size = (f64, f64);
 
 pub(crate) struct Tag<'a> {
     flight: &'a Flight,
     label: String,
     class: String,
     area: Rect,
+    /// The point of its way that it stands on, or beside.
+    pub(crate) at: Point,
 }
 
 impl<'a> Tag<'a> {
@@ -49,9 +59,15 @@ impl<'a> Tag<'a> {
         let (width, height) = size(&label);
         let is_entry = flight.message.kind == MessageKind::Append && !flight.message.answer;
         let mut others: Vec<Rect> = newer.iter().map(|tag| tag.area).collect();
-        // The dot of a heartbeat and the cross stay visible beside their labels.
-        others.extend((is_heartbeat || placed.is_lost).then(|| Rect::around(placed.at, DOT, DOT)));
-        let wanted = Rect::around(placed.at, width, height);
+        let at = if is_heartbeat || placed.is_lost {
+            // The dot of a heartbeat and the cross stay visible beside their labels.
+            others.push(Rect::around(placed.at, DOT, DOT));
+            placed.at
+        } else {
+            let lane = state.geometry.lane(flight.from, flight.to)?;
+            on_lane(&state.geometry, lane, placed.at, (width, height), &others)
+        };
+        let wanted = Rect::around(at, width, height);
         let area = state.geometry.room_near(wanted, DISTANCE_MAX, &others)?;
         let look = match state.node(flight.from) {
             _ if placed.is_lost => "is-lost".to_owned(),
@@ -62,12 +78,38 @@ impl<'a> Tag<'a> {
             _ => String::new(),
         };
         let class = format!("tag is-{} {look}", shapes::kind_id(flight.message.kind));
-        Some(Tag { flight, label, class, area })
+        Some(Tag { flight, label, class, area, at })
     }
 }
 
+/// The distance from the centre of a label to its edge in a direction.
+fn edge((width, height): Size, heading: f64) -> f64 {
+    (width / 2.0 / heading.cos().abs()).min(height / 2.0 / heading.sin().abs())
+}
+
+/// The place on a lane nearest to `at` where a label and its arrow are clear of all nodes and of the
+/// `others`. If there is none, it is the middle of the lane.
+fn on_lane(ring: &Geometry, lane: (Point, Point), at: Point, size: Size, others: &[Rect]) -> Point {
+    let (start, end) = lane;
+    let heading = start.heading(end);
+    let edge = edge(size, heading);
+    let (first, last) = (edge + BEHIND, start.distance(end) - edge - AHEAD);
+    // On a long lane, it stays further from the nodes.
+    let spare = (last - first).max(0.0) / 6.0;
+    let (first, last) = (first + spare, last - spare);
+    let shifts = (0..=SHIFT_MAX).step_by(5).flat_map(|by| [f64::from(by), -f64::from(by)]);
+    let wanted = start.distance(at).min(last).max(first);
+    let places = shifts.map(|by| wanted + by).filter(|way| (first..=last).contains(way));
+    let is_clear = |at: &Point| {
+        let area = Rect::around(*at, size.0 + 2.0 * BEHIND, size.1 + 2.0 * BEHIND);
+        ring.room_near(area, 0, others).is_some()
+    };
+    let clear = places.map(|way| start.ahead(heading, way)).find(is_clear);
+    clear.unwrap_or_else(|| start.towards(end, 0.5))
+}
+
 /// The size of a label in `www/styles/ring.css`, whose font has characters of equal width.
-fn size(label: &str) -> (f64, f64) {
+fn size(label: &str) -> Size {
     let letters = label.lines().map(|line| line.chars().count()).max().unwrap_or(0);
     (letters as f64 * 7.25 + 16.0, label.lines().count() as f64 * 14.0 + 6.0)
 }
@@ -77,7 +119,7 @@ pub(crate) fn show(tags: &[Tag], before: usize, ring: &Geometry) {
     let first = dom::element(TAGS).and_then(|tags| tags.first_element_child());
     let elements = std::iter::successors(first, web_sys::Element::next_element_sibling);
     for (number, element) in elements.take(before.max(tags.len())).enumerate() {
-        let Some(Tag { flight, label, class, area }) = tags.get(number) else {
+        let Some(Tag { flight, label, class, area, .. }) = tags.get(number) else {
             dom::set_attribute(&element, "class", "");
             element.set_text_content(None);
             continue;
@@ -90,10 +132,7 @@ pub(crate) fn show(tags: &[Tag], before: usize, ring: &Geometry) {
         let x = area.centre().x * ring.zoom;
         let y = area.centre().y * ring.zoom;
         let heading = ring.lane(flight.from, flight.to).map_or(0.0, |(from, to)| from.heading(to));
-        // The distance from the centre to the edge in that direction.
-        let edge =
-            (area.width / 2.0 / heading.cos().abs()).min(area.height / 2.0 / heading.sin().abs());
-        let tip = (edge + 1.5) * ring.zoom;
+        let tip = (edge((area.width, area.height), heading) + 2.5) * ring.zoom;
         let style =
             format!("translate:{x:.1}px {y:.1}px;--heading:{heading:.2}rad;--tip:{tip:.1}px");
         dom::update_attribute(&element, "style", &style);

@@ -4,6 +4,7 @@ use coracle_core::trace::Role;
 use coracle_lab::protocol::{Condition, NodeNumber};
 use yew::prelude::*;
 
+use super::terminal_shape::call_line;
 use crate::hooks::use_slice;
 use crate::state::cut::{self, Cut};
 use crate::state::geometry::{Geometry, Labels, Point, Rect};
@@ -25,6 +26,9 @@ pub(crate) fn Division() -> Html {
     let cut = cut::between(&ring, &groups);
     let reach = cut.map_or(ring.reach, |cut| ring.reach.min(cut.clearance - 4.0));
     let name = cut.and_then(|cut| place_of_name(&ring, cut));
+    let cut_line = cut.map(|cut| (cut.start, cut.end));
+    let lines = cut_line.into_iter().chain(use_slice((), call_line));
+    let taken: Vec<Rect> = lines.flat_map(along).chain(name).collect();
     let outline = |group: &Vec<NodeNumber>| {
         let places = group.iter().filter_map(|node| ring.place(*node));
         let corners: Vec<_> = places.map(|place| format!("{} {}", place.x, place.y)).collect();
@@ -34,7 +38,7 @@ pub(crate) fn Division() -> Html {
             <g class="group" data-testid="group" data-nodes={group_id(group)}>
                 <path class="group-area" d={path} stroke-width={(2.0 * reach).to_string()} />
                 if let Some(cut) = cut.filter(|_| has_names) {
-                    { group_name(&ring, group, cut, name) }
+                    { group_name(&ring, group, cut, &taken) }
                 }
             </g>
         }
@@ -58,12 +62,21 @@ pub(crate) fn Division() -> Html {
 
 /// The free place at an end of the line, for the word that names it.
 fn place_of_name(ring: &Geometry, cut: Cut) -> Option<Rect> {
-    let near = |end| ring.room_near(Rect::around(end, 46.0, 26.0), 15, &[]);
-    near(cut.start).or_else(|| near(cut.end))
+    let near = |end, margin: f64| {
+        let place = ring.room_near(Rect::around(end, 46.0 + margin, 26.0 + margin), 15, &[])?;
+        Some(Rect::around(place.centre(), 46.0, 26.0))
+    };
+    let with_margin = |margin| near(cut.start, margin).or_else(|| near(cut.end, margin));
+    [24.0, 12.0, 0.0].into_iter().find_map(with_margin)
+}
+
+/// Boxes that cover a line.
+fn along((start, end): (Point, Point)) -> impl Iterator<Item = Rect> {
+    (0..=10).map(move |tenth| Rect::around(start.towards(end, f64::from(tenth) / 10.0), 20.0, 20.0))
 }
 
 /// The size of a group in words, on its side of the cut, if there is room.
-fn group_name(ring: &Geometry, group: &[NodeNumber], cut: Cut, taken: Option<Rect>) -> Html {
+fn group_name(ring: &Geometry, group: &[NodeNumber], cut: Cut, taken: &[Rect]) -> Html {
     let count = ring.seats.len();
     let middle = cut::middle(ring, group);
     let is_above = middle.y < cut.start.towards(cut.end, 0.5).y;
@@ -77,10 +90,8 @@ fn group_name(ring: &Geometry, group: &[NodeNumber], cut: Cut, taken: Option<Rec
         }
         _ => middle.ahead(outwards, ring.reach + 70.0),
     };
-    let on_line = (0..=10).map(|tenth| cut.start.towards(cut.end, f64::from(tenth) / 10.0));
-    let others: Vec<_> = on_line.map(|at| Rect::around(at, 20.0, 20.0)).chain(taken).collect();
     let has_room = count <= 3 && ring.labels == Labels::Full && ring.radius >= 30.0;
-    let place = has_room.then(|| ring.room_near(Rect::around(wanted, 96.0, 44.0), 40, &others));
+    let place = has_room.then(|| ring.room_near(Rect::around(wanted, 96.0, 44.0), 80, taken));
     let Some(Point { x, y }) = place.flatten().map(Rect::centre) else { return html! {} };
     let line = |y: f64, text: String| {
         html! {

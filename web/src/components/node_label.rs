@@ -3,7 +3,7 @@
 use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
-use crate::state::geometry::{Geometry, LETTER, Labels, NOTE_LINE, Point, ROLE_LINE, Seat, Side};
+use crate::state::geometry::{Geometry, LETTER, Labels, Point, ROLE_LINE, Seat, Side};
 use crate::words;
 
 /// The room between the role and the term.
@@ -76,7 +76,7 @@ impl Texts {
                 html! { <>{ self.line(last) }{ for note(first - 3.0) }</> }
             }
             (Labels::Full, Side::Below) => {
-                html! { <>{ self.line(first) }{ for note(area.bottom() - NOTE_LINE / 2.0) }</> }
+                html! { <>{ self.line(first) }{ for note(area.bottom() - 6.0) }</> }
             }
             (Labels::Full, Side::Left | Side::Right) => {
                 // Without a term, the role is level with the node.

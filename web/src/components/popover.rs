@@ -17,7 +17,9 @@ use crate::words::labels::{CLOSE, stage as text};
 
 pub(crate) const POPOVER: &str = "popover";
 /// The classes of what the popover should not cover, each with the cost of one covered pixel.
-const OBSTACLES: [(&str, f64); 7] = [
+/// The stage has a negative cost, so that the popover stays within it.
+const OBSTACLES: [(&str, f64); 8] = [
+    ("stage", -0.2),
     ("node-body", 20.0),
     ("log-table", 0.5),
     ("node-role", 3.0),

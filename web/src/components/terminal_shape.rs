@@ -34,6 +34,11 @@ fn latest(state: &State, (): &()) -> Option<LatestCall> {
     Some(LatestCall { call, is_running })
 }
 
+/// Both ends of the line from the terminal to the node that it has asked last.
+pub(super) fn call_line(state: &State, (): &()) -> Option<(Point, Point)> {
+    state.geometry.lane(CLIENT, latest(state, &())?.call.origin.node)
+}
+
 #[component]
 pub(crate) fn TerminalShape() -> Html {
     let (ring, call) = use_slice((), |state, ()| (state.geometry.clone(), latest(state, &())));
@@ -45,7 +50,13 @@ pub(crate) fn TerminalShape() -> Html {
     });
     // The line shows which node has answered, and only a lesson asks how long that took.
     let has_source = use_slice((), |state, ()| !state.is_focused() || state.controls().terminal);
-    let top = if has_source { -60 } else { -46 };
+    let (top, line_height) = if has_source { (-60, 16) } else { (-53, 20) };
+    // A story introduces the reader in its first stop, and later draws them only with a call.
+    let needs_call = use_slice((), |state, ()| {
+        let is_later = state.classroom.lesson().is_some_and(|open| open.step > 0);
+        state.is_focused() && state.classroom.is_story() && is_later
+    });
+    let is_shown = is_shown && (call.is_some() || !needs_call);
     let Some(stand) = ring.stand(CLIENT).filter(|_| is_shown) else { return html! {} };
     let letters = (stand.area.width / LETTER) as usize;
     let line = call.as_ref().and_then(|it| ring.lane(CLIENT, it.call.origin.node));
@@ -69,7 +80,7 @@ pub(crate) fn TerminalShape() -> Html {
                 if stand.has_details {
                     <text class="call" y={top.to_string()}>{ request }{ " " }</text>
                     <text class={classes!("call", "is-answer", is_error.then_some("is-error"))}
-                        y={(top + 16).to_string()}>
+                        y={(top + line_height).to_string()}>
                         { answer }{ " " }
                     </text>
                     if has_source { <text y="-29">{ source }</text> }

@@ -111,7 +111,11 @@ impl Geometry {
     fn best_ring(self) -> Geometry {
         let mut ring = Geometry::default();
         // Many large nodes would crowd the picture.
-        let largest = if self.plan.nodes.len() <= 4 { 0 } else { 2 };
+        let largest = match self.plan.nodes.len() {
+            ..=4 => 0,
+            5 | 6 => 2,
+            _ => 3,
+        };
         for (radius, labels) in SIZES.into_iter().skip(largest) {
             for sides in [Sides::Around, Sides::Beside] {
                 ring = Geometry { radius, labels, ..self.clone() };
@@ -131,19 +135,23 @@ impl Geometry {
             Seat { node: *node, at, side: self.side(at, sides) }
         };
         self.seats = self.plan.nodes.iter().enumerate().map(seat).collect();
-        let distance = self.spread();
-        self.reach = (self.radius + 12.0).min(distance / 2.0 - 3.0);
-
-        let taken = self.taken();
-        let is_clear = (0..taken.len()).all(|at| self.is_free(taken[at], &taken[..at]));
         // A message with a label needs room between two nodes.
         let radii = match (count <= 3, self.radius > SMALL) {
             (true, true) => 6.0,
             (true, false) | (false, true) => 4.6,
             (false, false) => 3.3,
         };
+        // Without labels above and below, a large ring would touch its neighbours on the page.
+        let is_bare = sides == Sides::Beside && self.radius > SMALL;
+        let distance = self.spread(if is_bare { radii + 0.8 } else { SPREAD_MAX });
+        self.reach = (self.radius + 9.0).min(distance / 2.0 - 3.0);
+
+        let taken = self.taken();
+        let is_clear = (0..taken.len()).all(|at| self.is_free(taken[at], &taken[..at]));
         let first = self.seats.first().map_or_else(Point::default, |seat| seat.at);
-        let has_clients = self.place_clients(Point { x: first.x - 230.0, y: first.y });
+        // The laboratory's "Split" cuts off the nodes at the left, and a call crosses no cut.
+        let aside = if self.plan.call == Call::Omitted { 190.0 } else { -190.0 };
+        let has_clients = self.place_clients(Point { x: first.x + aside, y: first.y });
         is_clear && has_clients && distance >= radii * self.radius
     }
 
@@ -164,8 +172,8 @@ impl Geometry {
     }
 
     /// Enlarges the circle of the seats from the radius 1 as far as the edges permit, and centres
-    /// it. Returns the distance between two neighbours.
-    fn spread(&mut self) -> f64 {
+    /// it. Returns the distance between two neighbours, which is at most `radii` of a node.
+    fn spread(&mut self, radii: f64) -> f64 {
         let rim = self.timer_radius() + 1.0;
         let extents = |seat: &Seat| {
             let label = self.label(seat.side);
@@ -179,7 +187,7 @@ impl Geometry {
         let (across, down): (Vec<_>, Vec<_>) = self.seats.iter().map(extents).unzip();
         let chord = 2.0 * (PI / self.seats.len().max(2) as f64).sin();
         let radius = widest(&across, self.width).min(widest(&down, self.height));
-        let radius = radius.min(SPREAD_MAX * self.radius / chord).max(10.0);
+        let radius = radius.min(radii * self.radius / chord).max(10.0);
         let x = centre(&across, radius, self.width);
         let y = centre(&down, radius, self.height);
         for seat in &mut self.seats {

@@ -188,7 +188,9 @@ impl Geometry {
             Labels::Brief => (30.0, ROLE_LINE),
             Labels::None => (0.0, 0.0),
         };
-        let gap = self.timer_radius() + if self.radius > SMALL { 8.0 } else { 1.0 };
+        // The box beside a node is wider than most of its texts.
+        let air = if is_beside { 6.0 } else { 10.0 };
+        let gap = self.timer_radius() + if self.radius > SMALL { air } else { 1.0 };
         // The role and the term are level with the node, and the note is below them.
         let y = if self.labels == Labels::Full { NOTE_LINE / 2.0 } else { 0.0 };
         let centre = match side {

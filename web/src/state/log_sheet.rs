@@ -19,6 +19,8 @@ pub(crate) struct Sheet {
     pub(crate) beginning: u64,
     pub(crate) rows: Vec<Row>,
     pub(crate) symbols: Vec<Symbol>,
+    /// Whether a row names the index of each column.
+    pub(crate) has_indexes: bool,
     /// Whether it has columns for the variables of the Raft paper.
     pub(crate) has_variables: bool,
     /// Whether it scrolls through all `indexes`, and explains the entry that is selected.
@@ -77,6 +79,8 @@ impl State {
             beginning,
             rows: members.map(|node| self.log_row(node, first..all.end)).collect(),
             symbols: self.symbols().to_vec(),
+            has_indexes: self.shows(Symbol::Indexes)
+                || self.classroom.is_story() && self.shows(Symbol::Commits),
             // The variables have the names of the Raft paper, which a story has not explained.
             has_variables: self.pictures().contains(&Picture::Logs)
                 && self.shows(Symbol::Names)

@@ -6,6 +6,8 @@ use super::geometry::{Point, Rect};
 /// The distance from the anchor, and from the edges of the window.
 const GAP: f64 = 10.0;
 const EDGE: f64 = 12.0;
+/// How far it moves up or down beside its anchor to avoid something.
+const SHIFT: f64 = 24.0;
 
 /// Returns the upper left corner. Each obstacle has a weight: the cost of covering one pixel of it.
 pub(crate) fn beside(
@@ -27,6 +29,10 @@ pub(crate) fn beside(
         (anchor.right() - width, above),
         (anchor.x, below),
         (anchor.right() - width, below),
+        (right, middle - SHIFT),
+        (left, middle - SHIFT),
+        (right, middle + SHIFT),
+        (left, middle + SHIFT),
     ];
     let inside = |(x, y): (f64, f64)| {
         let x = x.min(window.0 - width - EDGE).max(EDGE);

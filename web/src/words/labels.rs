@@ -192,7 +192,7 @@ pub(crate) mod node {
 
     /// The explanations in a node's menu.
     pub(crate) mod briefly {
-        pub(crate) const CRASH: &str = "Stops the machine at once";
+        pub(crate) const CRASH: &str = "Stops it at once";
         pub(crate) const RESTART: &str = "With the data on its disk";
         pub(crate) const PAUSE: &str = "Stands still for a while";
         pub(crate) const RESUME: &str = "From where it stood still";

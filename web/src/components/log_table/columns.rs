@@ -54,7 +54,7 @@ impl Columns {
         let head_width = match is_narrow {
             true if sheet.is_selectable => 2.4,
             true => 1.9,
-            false if has_status || sheet.shows(Symbol::Indexes) => 8.0 * small,
+            false if has_status || sheet.has_indexes => 8.0 * small,
             false => 3.0,
         };
         let variable_width = match variables.len() {
@@ -68,8 +68,8 @@ impl Columns {
         let term = if sheet.shows(Symbol::Terms) { term_width(sheet) } else { 0.0 };
         let padding = if is_narrow { 1.0 } else { 2.1 };
         let needed = padding + term + LETTER * longest_label(sheet) as f64;
-        // The word in an empty entry has five letters.
-        let wanted = needed.max(padding + term + LETTER * 5.0);
+        // The word in an empty entry has five letters, and some room after them.
+        let wanted = needed.max(padding + term + LETTER * if is_narrow { 5.0 } else { 5.5 });
         let least = if sheet.shows(Symbol::Indexes) { 3 } else { 2 };
         let visible = ((free / wanted) as u64).clamp(least, TAIL);
         let entry_width = (free / visible as f64).max(2.5);

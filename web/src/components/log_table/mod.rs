@@ -149,7 +149,7 @@ fn content(table: &Table) -> Html {
                 { for (0..columns.count).map(|_| column(columns.entry_width)) }
                 { for columns.variables.iter().map(|_| column(columns.variable_width)) }
             </colgroup>
-            if sheet.shows(Symbol::Indexes) {
+            if sheet.has_indexes {
                 <thead><tr>
                     if columns.is_narrow { <td /> } else { <th scope="col">{ text::INDEX }</th> }
                     { for (0..columns.count).map(index) }
