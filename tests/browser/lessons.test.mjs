@@ -90,6 +90,18 @@ test("a step is done after advice, and remembered", async (t) => {
   await page.getByText("1 of 4 steps").waitFor();
 });
 
+test("a lesson without tasks is done when its last step was opened", async (t) => {
+  const page = await open(await browser(t), "#course");
+  const { steps } = await (await fetch(`${process.env.CORACLE_URL}lessons/en/figure-two.json`)).json();
+  const card = page.locator(".course li", { hasText: "Figure 2" });
+  for (const [step, count] of [[steps[0], 0], [steps.at(-1), 1]]) {
+    await begin(page, "figure-two", step.id);
+    await page.evaluate(() => (location.hash = "course"));
+    await sees(card);
+    assert.equal(await card.getByText("Done").count(), count, step.id);
+  }
+});
+
 test("after a step, Tab leads to the next one", async (t) => {
   const page = await open(await browser(t));
   const { steps } = (await course()).find(({ name }) => name === "keys");
