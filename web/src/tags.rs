@@ -65,7 +65,10 @@ impl<'a> Tag<'a> {
             placed.at
         } else {
             let lane = state.geometry.lane(flight.from, flight.to)?;
-            on_lane(&state.geometry, lane, placed.at, (width, height), &others)
+            // Among many nodes, a message that has no room for its label remains a dot.
+            let is_crowded = state.geometry.is_crowded() && state.is_focused();
+            let middle = (!is_crowded).then(|| lane.0.towards(lane.1, 0.5));
+            on_lane(&state.geometry, lane, placed.at, (width, height), &others).or(middle)?
         };
         let wanted = Rect::around(at, width, height);
         let area = state.geometry.room_near(wanted, DISTANCE_MAX, &others)?;
@@ -87,9 +90,15 @@ fn edge((width, height): Size, heading: f64) -> f64 {
     (width / 2.0 / heading.cos().abs()).min(height / 2.0 / heading.sin().abs())
 }
 
-/// The place on a lane nearest to `at` where a label and its arrow are clear of all nodes and of the
-/// `others`. If there is none, it is the middle of the lane.
-fn on_lane(ring: &Geometry, lane: (Point, Point), at: Point, size: Size, others: &[Rect]) -> Point {
+/// The place on a lane nearest to `at` where a label and its arrow are clear of all nodes and of
+/// the `others`.
+fn on_lane(
+    ring: &Geometry,
+    lane: (Point, Point),
+    at: Point,
+    size: Size,
+    others: &[Rect],
+) -> Option<Point> {
     let (start, end) = lane;
     let heading = start.heading(end);
     let edge = edge(size, heading);
@@ -104,8 +113,7 @@ fn on_lane(ring: &Geometry, lane: (Point, Point), at: Point, size: Size, others:
         let area = Rect::around(*at, size.0 + 2.0 * BEHIND, size.1 + 2.0 * BEHIND);
         ring.room_near(area, 0, others).is_some()
     };
-    let clear = places.map(|way| start.ahead(heading, way)).find(is_clear);
-    clear.unwrap_or_else(|| start.towards(end, 0.5))
+    places.map(|way| start.ahead(heading, way)).find(is_clear)
 }
 
 /// The size of a label in `www/styles/ring.css`, whose font has characters of equal width.

@@ -28,7 +28,7 @@ pub(crate) fn Division() -> Html {
     let name = cut.and_then(|cut| place_of_name(&ring, cut));
     let cut_line = cut.map(|cut| (cut.start, cut.end));
     let lines = cut_line.into_iter().chain(use_slice((), call_line));
-    let taken: Vec<Rect> = lines.flat_map(along).chain(name).collect();
+    let taken: Vec<Rect> = lines.flat_map(|line| along(line, 20.0)).chain(name).collect();
     let outline = |group: &Vec<NodeNumber>| {
         let places = group.iter().filter_map(|node| ring.place(*node));
         let corners: Vec<_> = places.map(|place| format!("{} {}", place.x, place.y)).collect();
@@ -70,9 +70,9 @@ fn place_of_name(ring: &Geometry, cut: Cut) -> Option<Rect> {
     [24.0, 12.0, 0.0].into_iter().find_map(with_margin)
 }
 
-/// Boxes that cover a line.
-fn along((start, end): (Point, Point)) -> impl Iterator<Item = Rect> {
-    (0..=10).map(move |tenth| Rect::around(start.towards(end, f64::from(tenth) / 10.0), 20.0, 20.0))
+/// Squares of this size that cover a line.
+fn along((start, end): (Point, Point), size: f64) -> impl Iterator<Item = Rect> {
+    (0..=10).map(move |tenth| Rect::around(start.towards(end, f64::from(tenth) / 10.0), size, size))
 }
 
 /// The size of a group in words, on its side of the cut, if there is room.
@@ -90,8 +90,12 @@ fn group_name(ring: &Geometry, group: &[NodeNumber], cut: Cut, taken: &[Rect]) -
         }
         _ => middle.ahead(outwards, ring.reach + 70.0),
     };
+    let ends = group.first().zip(group.last());
+    let shade = ends.and_then(|(first, last)| ring.place(*first).zip(ring.place(*last)));
+    let shade = shade.into_iter().flat_map(|line| along(line, 1.5 * ring.reach));
+    let taken: Vec<Rect> = shade.chain(taken.iter().copied()).collect();
     let has_room = count <= 3 && ring.labels == Labels::Full && ring.radius >= 30.0;
-    let place = has_room.then(|| ring.room_near(Rect::around(wanted, 96.0, 44.0), 80, taken));
+    let place = has_room.then(|| ring.room_near(Rect::around(wanted, 96.0, 44.0), 80, &taken));
     let Some(Point { x, y }) = place.flatten().map(Rect::centre) else { return html! {} };
     let line = |y: f64, text: String| {
         html! {

@@ -192,8 +192,10 @@ pub(super) fn badge(condition: &Condition, radius: f64) -> Html {
 }
 
 fn sign(path: &'static str, radius: f64) -> Html {
-    let size = (radius / 3.0).clamp(7.5, 11.0) / 9.0;
-    let place = format!("translate({} {}) scale({size})", radius * 0.74, -radius * 0.74);
+    let size = (radius / 3.0).clamp(6.5, 11.0) / 9.0;
+    // On a small node, it stands further out, away from the number.
+    let offset = (radius * 0.74).max(radius * 0.5 + 5.0);
+    let place = format!("translate({offset} -{offset}) scale({size})");
     html! {
         <g class="node-badge" transform={place}>
             <circle r="9" /><path d={path} transform="scale(4)" />

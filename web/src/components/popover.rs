@@ -91,7 +91,7 @@ fn anchor(state: &State) -> Option<Rect> {
     let selection = state.selection.as_ref()?;
     let (area, ring) = (layout::rect(&dom::element(AREA)?), &state.geometry);
     let (at, radius) = match selection {
-        Selection::Node(node) => (ring.place(*node)?, ring.radius + 8.0),
+        Selection::Node(node) => (ring.place(*node)?, ring.radius + 12.0),
         Selection::Link(a, b) => (ring.place(*a)?.towards(ring.place(*b)?, 0.5), 8.0),
         Selection::Message(flight) => {
             let placed = state.flights.place(flight.id, state.now(dom::now()), ring);

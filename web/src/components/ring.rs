@@ -220,7 +220,7 @@ fn Ring() -> Html {
     let programs = ring.stands.iter().filter(|stand| stand.client != CLIENT);
     let clients = programs.map(|it| html! { <ClientShape key={it.client} stand={*it} /> });
     html! {
-        <svg class={classes!("ring", about, (nodes.len() > 5).then_some("is-crowded"))}
+        <svg class={classes!("ring", about, ring.is_crowded().then_some("is-crowded"))}
             viewBox={format!("0 0 {} {}", width.max(1.0), height.max(1.0))}>
             <TerminalShape />
             <Division />

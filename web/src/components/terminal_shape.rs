@@ -60,7 +60,7 @@ pub(crate) fn TerminalShape() -> Html {
     let Some(stand) = ring.stand(CLIENT).filter(|_| is_shown) else { return html! {} };
     let letters = (stand.area.width / LETTER) as usize;
     let line = call.as_ref().and_then(|it| ring.lane(CLIENT, it.call.origin.node));
-    let line = line.map(|(from, to)| arrow(from, to));
+    let line = line.map(|(from, to)| arrow(from, to.ahead(to.heading(from), 4.0)));
     let is_error = call.as_ref().is_some_and(|LatestCall { call, is_running }| {
         call.reply.as_ref().map_or(!is_running, |reply| reply.is_error)
     });

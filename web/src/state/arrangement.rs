@@ -144,7 +144,8 @@ impl Geometry {
         // Without labels above and below, a large ring would touch its neighbours on the page.
         let is_bare = sides == Sides::Beside && self.radius > SMALL;
         let distance = self.spread(if is_bare { radii + 0.8 } else { SPREAD_MAX });
-        self.reach = (self.radius + 9.0).min(distance / 2.0 - 3.0);
+        let shade = if self.is_crowded() && sides == Sides::Around { 12.0 } else { 9.0 };
+        self.reach = (self.radius + shade).min(distance / 2.0 - 3.0);
 
         let taken = self.taken();
         let is_clear = (0..taken.len()).all(|at| self.is_free(taken[at], &taken[..at]));

@@ -172,6 +172,11 @@ pub(crate) struct Geometry {
 }
 
 impl Geometry {
+    /// Whether the ring has so many nodes that it omits some details.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.plan.nodes.len() > 5
+    }
+
     /// The radius of a node's timer.
     pub(crate) fn timer_radius(&self) -> f64 {
         self.radius + if self.radius > SMALL { 6.0 } else { 4.0 }
