@@ -155,7 +155,8 @@ async function problems(page, step, layout, names) {
     const scrolls = (it) =>
       it && (it.scrollHeight > it.clientHeight + 1 || it.scrollWidth > it.clientWidth + 1);
     return [
-      share < (isUpright ? 1 / 3 : 1 / 2) && `the picture has only ${picture.width} × ${picture.height}`,
+      share < (isUpright ? 1 / 3 : 1 / 2) &&
+        `the picture has only ${picture.width} × ${picture.height}`,
       isUpright && !hasAnswer && text.height < textHeight - 1 && `the text has only ${text.height} px`,
       scrolls(document.documentElement) && "the page scrolls",
       scrolls(document.querySelector(".ideas")) && "the picture scrolls",

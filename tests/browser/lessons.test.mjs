@@ -92,7 +92,8 @@ test("a step is done after advice, and remembered", async (t) => {
 
 test("a lesson without tasks is done when its last step was opened", async (t) => {
   const page = await open(await browser(t), "#course");
-  const { steps } = await (await fetch(`${process.env.CORACLE_URL}lessons/en/figure-two.json`)).json();
+  const address = `${process.env.CORACLE_URL}lessons/en/figure-two.json`;
+  const { steps } = await (await fetch(address)).json();
   const card = page.locator(".course li", { hasText: "Figure 2" });
   for (const [step, count] of [[steps[0], 0], [steps.at(-1), 1]]) {
     await begin(page, "figure-two", step.id);

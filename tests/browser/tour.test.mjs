@@ -130,7 +130,8 @@ test("the front page of a phone says that its data is not saved", async (t) => {
   const page = await open(await browser(t, { viewport: { width: 390, height: 664 } }));
   await page.evaluate(() => window.coracle.start({ storage: "memory" }));
   await sees(id(page, "storage").getByText("Data: in memory"));
-  assert.deepEqual(await hidden(page, [["[data-testid=storage] summary"], [".ways a"], [".node-body"]]), []);
+  const wanted = [["[data-testid=storage] summary"], [".ways a"], [".node-body"]];
+  assert.deepEqual(await hidden(page, wanted), []);
 });
 
 test("the tour does not write under a script that only reads", async (t) => {
