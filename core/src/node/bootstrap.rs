@@ -238,9 +238,7 @@ async fn refuse_a_second_start(
         let known = answer.members.iter().find(|member| member.id == own.member_id);
         if known.is_some_and(|member| !member.client_ur_ls.is_empty()) {
             let own = MemberIdentity { cluster_id: answer.cluster_id, ..own };
-            let listed = answer.members.into_iter().find(|it| it.peer_ur_ls.contains(url));
-            let peer = Member { peer_ur_ls: vec![url.clone()], ..listed.unwrap_or_default() };
-            return Err(StartError::AlreadyBootstrapped { own, peer: Box::new(peer) });
+            return Err(StartError::AlreadyBootstrapped { own, members: answer.members });
         }
         answers.push(answer);
     }

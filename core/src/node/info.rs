@@ -94,13 +94,13 @@ pub enum StartError {
     /// A joining member could not reach the cluster it should join.
     #[error("{0}")]
     Join(String),
-    /// The member would form a cluster, but `peer` knows that it has run before.
+    /// The member would form a cluster, but the one with these `members` knows that it has run.
     #[error(
         "member {:x} has already been bootstrapped: a member whose data is lost must be removed \
          and added again, or started with --initial-cluster-state=existing",
         own.member_id
     )]
-    AlreadyBootstrapped { own: MemberIdentity, peer: Box<Member> },
+    AlreadyBootstrapped { own: MemberIdentity, members: Vec<Member> },
     #[error("{0}")]
     MissingState(Box<MissingState>),
 }

@@ -279,6 +279,11 @@ impl Comparison {
         self.state.lock().verdict_about(member)
     }
 
+    /// Whether `member` gets no entries from this one, and so counts for no quorum.
+    pub(super) fn differs_from(&self, member: u64) -> bool {
+        self.verdict_about(member) == Verdict::Differs
+    }
+
     /// Records that `member` has answered without its past.
     fn note_older_release(&self, member: u64) {
         self.note_peer(&mut self.state.lock(), member, Peer::default());

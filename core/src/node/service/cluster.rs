@@ -41,7 +41,7 @@ impl<R: AsyncRuntime> Node<R> {
         request.peer_ur_ls.sort_unstable();
         let who = self.require_admin(by).await?;
         self.check_started(&request)?;
-        self.check_quorum_with_one_more().await?;
+        self.check_quorum_with_one_more(request.is_learner).await?;
         let added_at = self.platform.unix_millis() / 1000;
         let member = pb::Member {
             id: member_id(&request.peer_ur_ls, "", Some(added_at)),
@@ -130,12 +130,15 @@ impl<R: AsyncRuntime> Node<R> {
     /// The voters that answer must still be a quorum while the new member is down. A single member
     /// may always get a second. etcd checks how long its connections have existed; here each voter
     /// is asked.
-    async fn check_quorum_with_one_more(&self) -> Result<(), Error> {
+    async fn check_quorum_with_one_more(&self, is_learner: bool) -> Result<(), Error> {
         let voters = self.voters();
         if !self.config.strict_reconfig_check || voters.len() == 1 {
             return Ok(());
         }
-        let steady = self.steady(&self.reachable(&voters).await);
+        let mut reachable = self.reachable(&voters).await;
+        // A learner changes no quorum, so it need not wait until a difference is settled.
+        reachable.retain(|id, _| is_learner || !self.comparison.differs_from(*id));
+        let steady = self.steady(&reachable);
         if steady < voters.len().div_ceil(2) + 1 { Err(Error::Unhealthy) } else { Ok(()) }
     }
 
@@ -146,7 +149,8 @@ impl<R: AsyncRuntime> Node<R> {
         if !self.config.strict_reconfig_check || !voters.contains(&id) {
             return Ok(());
         }
-        let reachable = self.reachable(&voters).await;
+        let mut reachable = self.reachable(&voters).await;
+        reachable.retain(|id, _| !self.comparison.differs_from(*id));
         let quorum_left = (voters.len() - 1) / 2 + 1;
         // Not `steady - 1 < quorum_left`: on a learner `steady` may find 0.
         if reachable.contains_key(&id) && self.steady(&reachable) <= quorum_left {

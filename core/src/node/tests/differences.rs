@@ -124,7 +124,10 @@ fn destroy(cluster: &Cluster, tag: Tag, prefix: &str) {
 }
 
 /// `c` is down, and has 20 committed writes that the rolled-back `a` and `b` lack.
-fn with_only_copy(adjust: fn(&mut NodeConfig), later_writes: usize) -> (Cluster, [Tag; 3]) {
+pub(super) fn with_only_copy(
+    adjust: fn(&mut NodeConfig),
+    later_writes: usize,
+) -> (Cluster, [Tag; 3]) {
     let (mut cluster, [a, b, c]) = three(adjust);
     let copies = copy_all(&cluster, &[a, b]);
     fill(&cluster, a, "precious", 20);

@@ -4,16 +4,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use super::cluster::{Cluster, HEALTH_INTERVAL, On};
+use super::cluster::{Cluster, HEALTH_INTERVAL, On, url};
 use super::differences::{
     assert_refuses, count, fill, grown_and_rolled_back, healing, repair, roll_back, stored_keys,
-    three, with_snapshots,
+    three, with_only_copy, with_snapshots,
 };
 use super::lost_logs::Files;
 use crate::api::coraclepb::finding::Kind;
 use crate::api::etcdserverpb as pb;
 use crate::auth::Caller;
 use crate::backend::Bucket;
+use crate::error::Error;
 use crate::node::REPLACE_FILE;
 use crate::platform::Disk;
 use crate::platform::step::Tag;
@@ -64,6 +65,24 @@ fn an_outvoted_stranger_is_reported_while_it_calls_and_then_forgotten() {
     cluster.start(1);
     cluster.run(SECOND * 2);
     assert_eq!(cluster.nodes[&1].standing().differences, []);
+}
+
+#[test]
+fn a_refusing_member_counts_for_no_quorum_in_a_change_of_the_voters() {
+    let (mut cluster, [a, b, refusing]) = with_only_copy(healing, 2);
+    cluster.start(refusing);
+    cluster.run(HEALTH_INTERVAL * 2 + SECOND);
+    let node = &cluster.nodes[&a];
+    let remove = |tag: Tag| {
+        let request = pb::MemberRemoveRequest { id: cluster.nodes[&tag].member_id() };
+        node.member_remove(&Caller::Internal, request).on(&cluster).err()
+    };
+    let add = |is_learner| {
+        let request = pb::MemberAddRequest { peer_ur_ls: vec![url(4)], is_learner };
+        node.member_add(&Caller::Internal, request).on(&cluster).err()
+    };
+    assert_eq!([remove(b), add(false)], [Some(Error::Unhealthy), Some(Error::Unhealthy)]);
+    assert_eq!([add(true), remove(refusing)], [None, None]);
 }
 
 #[test]
