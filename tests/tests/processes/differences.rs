@@ -181,6 +181,11 @@ fn a_copy_from_the_time_as_the_only_member_stops_serving_at_the_first_contact() 
     cluster.restart(2)?;
     expect_page(&cluster, 0, "/metrics", "\ncoracle_member_differs 1\n")?;
     ctl_until(&cluster, 1, "put third 1", "OK")?;
+    // The refusing member lists only itself, so the tools go on to the next endpoint.
+    let all = format!("--endpoints={}", cluster.endpoints());
+    let ctl_at_all = |line: &str| said(coracle_ctl()?.arg(&all).args(line.split(' ')));
+    assert_eq!(ctl_at_all("member list")?.lines().count(), 3);
+    assert_eq!(ctl_at_all("put third 1")?, "OK\n");
     utl_until(&cluster, "replace-data --data-dir=n1.data", "Now the member fetches")?;
     let keys = ctl_until(&cluster, 0, "get --from-key a", "third")?;
     assert_eq!(keys, "first\n1\nsecond\n1\nthird\n1\n");

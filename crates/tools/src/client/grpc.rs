@@ -17,6 +17,7 @@ use coracle_api::console::{CALLERS_RPC, CLUSTER_RPC, DISCONNECT_RPC, LOCKS_RPC};
 use coracle_api::error::{Code, Error};
 use coracle_api::etcdserverpb::*;
 use coracle_api::moment::{self, Moment, MomentRequest};
+use coracle_core::node::REFUSAL;
 use coracle_core::sync::Mutex;
 use coracle_ctl::client::{Client, Duplex, Effect, Replies, Reply, RpcError};
 use coracle_ctl::environment::{Connection, Credentials};
@@ -174,7 +175,15 @@ impl GrpcClient {
         loop {
             let (number, channel) = self.channels.current();
             let request = with_token(message.clone(), token.as_ref());
-            let status = match unary(channel, limits, rpc, request).await {
+            let is_last = tried + 1 >= self.channels.count();
+            let status = match unary(channel.clone(), limits, rpc, request).await {
+                // Such a member lists the members from its own table, which may be wrong.
+                Ok(response) if !is_last && ["MemberList", CLUSTER_RPC].contains(&rpc) => {
+                    if !refuses_clients(channel, token.as_ref()).await {
+                        return Ok(response);
+                    }
+                    Status::unavailable(REFUSAL)
+                }
                 Ok(response) => return Ok(response),
                 Err(status) => status,
             };
@@ -185,7 +194,8 @@ impl GrpcClient {
             let is_unavailable = is_unsent || code_of(&status) == tonic::Code::Unavailable;
             match effect {
                 None if is_unavailable && !is_round_over => {}
-                Some(_) if is_unsent && !is_round_over => {}
+                // A member that refuses clients has not carried the call out.
+                Some(_) if (is_unsent || status.message() == REFUSAL) && !is_round_over => {}
                 Some(_) if is_unsent => sleep(UNSENT_PAUSE).await,
                 Some(Effect::Reads | Effect::Repeatable)
                     if is_unavailable && refusals + 1 < MAX_REFUSALS =>
@@ -197,6 +207,13 @@ impl GrpcClient {
             }
         }
     }
+}
+
+/// Whether the member on `channel` says that no majority agrees with its data.
+async fn refuses_clients(channel: Channel, token: Option<&Token>) -> bool {
+    let answer = unary(channel, Limits::DEFAULT, "Status", with_token(Bytes::new(), token)).await;
+    let status = decode::<StatusResponse>(answer.map_err(status_error)).ok();
+    status.is_some_and(|status| status.errors.iter().any(|error| error == REFUSAL))
 }
 
 fn with_token<Q>(message: Q, token: Option<&Token>) -> Request<Q> {
