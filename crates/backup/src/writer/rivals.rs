@@ -16,6 +16,8 @@ use crate::succession::Relation;
 
 /// The pause between two checks, while there is a rival or the destination does not answer.
 const INTERVAL: Duration = Duration::from_secs(10);
+/// A restored cluster goes on checking, because its original can start again at any time.
+const RESTORED_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct Rivals {
@@ -30,15 +32,20 @@ impl Rivals {
     /// Updates the list in the writer's status. `end` is the marker of this cluster's `history`.
     pub(super) fn check(&mut self, writer: &Writer, history: History, end: &End) {
         let now = writer.source.monotonic();
-        if self.cleared == Some(history) || self.checked_at.is_some_and(|at| now - at < INTERVAL) {
+        let is_restored = end.earlier.iter().any(|note| note.relation == Relation::Restored);
+        let pause = match self.cleared {
+            Some(cleared) if cleared == history && is_restored => RESTORED_INTERVAL,
+            Some(cleared) if cleared == history => return,
+            _ => INTERVAL,
+        };
+        if self.checked_at.is_some_and(|at| now - at < pause) {
             return;
         }
         self.checked_at = Some(now);
         // The uploads report a destination that fails.
         let Ok(rivals) = self.find(writer, history, end) else { return };
-        if rivals.is_empty() {
-            self.cleared = Some(history);
-        } else if rivals != writer.state().rivals {
+        self.cleared = rivals.is_empty().then_some(history);
+        if !rivals.is_empty() && rivals != writer.state().rivals {
             tracing::warn!(
                 histories = rivals.join(","),
                 destination = writer.destination.to_string(),
@@ -65,13 +72,12 @@ impl Rivals {
             let own_note = own_end.earlier.iter().find(|note| note.history == other.0);
             let other_note = end.earlier.iter().find(|note| note.history == own.0);
             let is_rival = match (own_note, other_note) {
-                (Some(note), _) => {
-                    note.relation == Relation::Restored && end.position.index > note.index
-                }
+                (Some(note), _) if end.position.index <= note.index => false,
                 // A second cluster that is still writing only shares the destination.
-                (None, Some(note)) if note.relation == Relation::Unrelated => {
+                (Some(note), _) | (None, Some(note)) if note.relation == Relation::Unrelated => {
                     end.position.index == first_index
                 }
+                (Some(note), _) => note.relation == Relation::Restored,
                 (None, note) => note.is_some(),
             };
             rivals.extend(is_rival.then(|| other.to_string()));

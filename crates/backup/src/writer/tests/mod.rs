@@ -335,6 +335,12 @@ fn a_cluster_that_returns_after_another_one_has_written_warns_until_that_history
     former.write_for(20);
     assert_eq!(former.status(0).0.rivals, [history.to_string()]);
 
+    former.kill(0);
+    other.start(0);
+    other.write_for(20);
+    assert_eq!(other.status(0).0.rivals, [History(former.mark().history).to_string()]);
+
+    former.start(0);
     for (name, _) in links[0].list(&format!("{history}/end")).unwrap() {
         links[0].remove(&history.end(&name)).unwrap();
     }
