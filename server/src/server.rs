@@ -473,7 +473,7 @@ async fn find_cluster_if_new(config: &mut Config, disk: &NativeDisk) -> Result<b
             return Err(ServeError::InitialCluster(fault));
         }
         discover(&config.discovery, &mut config.node).await?;
-        Box::pin(join::expect_no_former_cluster(config)).await?;
+        Box::pin(join::outlast_former_cluster(config)).await?;
     }
     Ok(is_new)
 }

@@ -69,20 +69,28 @@ fn without_majority(flags: &Flags, learned: &Learned) -> Step {
     if !learned.has_heard_all(flags) || (answers.is_empty() && flags.may_found) {
         return Step::Wait(Vec::new());
     }
-    let mut causes = Vec::new();
-    for answer in learned.clients.values() {
-        match answer {
-            ClientAnswer::Refused(text) => return Step::Exit(Reason::Refused(text.clone())),
-            ClientAnswer::Minority { cause, .. }
-            | ClientAnswer::Unclear(cause)
-            | ClientAnswer::Absent(cause) => causes.push(cause.as_str()),
-            ClientAnswer::Majority { .. } => unreachable!("no cluster has answered"),
-        }
+    if let Err(exit) = expect_no_refused_login(learned) {
+        return exit;
     }
-    let causes = causes.join("; ");
-    wait(match answers.iter().any(|it| matches!(it, ClientAnswer::Minority { .. })) {
-        true => Reason::NoMajority(causes),
-        false => Reason::NoMember(causes),
+    let causes =
+        Vec::from_iter(learned.clients.values().filter_map(ClientAnswer::cause)).join("; ");
+    let mut members = answers.iter().filter_map(|answer| match answer {
+        ClientAnswer::Minority { table, .. } => Some(table),
+        _ => None,
+    });
+    wait(if members.clone().next().is_none() {
+        Reason::NoMember(causes)
+    } else if members.all(|table| table.as_ref().is_some_and(|it| it.response.refuses_clients)) {
+        Reason::OnlyRefusing(causes)
+    } else {
+        Reason::NoMajority(causes)
+    })
+}
+
+fn expect_no_refused_login(learned: &Learned) -> Result<(), Step> {
+    learned.clients.values().try_for_each(|answer| match answer {
+        ClientAnswer::Refused(text) => Err(Step::Exit(Reason::Refused(text.clone()))),
+        _ => Ok(()),
     })
 }
 
@@ -159,12 +167,17 @@ fn peer_table<'a>(flags: &Flags, learned: &'a Learned, of: &Table) -> Result<&'a
 }
 
 fn join(flags: &Flags, learned: &Learned, cluster: Reached) -> Result<Step, Step> {
+    // The cluster that refuses the password may be the right one.
+    expect_no_refused_login(learned)?;
     let of_peer = peer_table(flags, learned, cluster.table)?;
+    let refusing = learned.peer_tables().map(|(_, table)| table);
+    let refusing = Vec::from_iter(refusing.filter(|table| table.response.refuses_clients));
     expect_no_other_cluster(flags, learned, cluster)?;
     let is_answered_for = |witness: &Witness| {
         witness.cluster_id == cluster.table.response.cluster_id
             && (cluster.table.has(witness.id, &witness.peer_urls)
-                || of_peer.response.removed.contains(&witness.own_id))
+                || of_peer.response.removed.contains(&witness.own_id)
+                || refusing.iter().any(|table| table.has(witness.id, &witness.peer_urls)))
     };
     expect_none(flags, learned.awaited().filter(|witness| !is_answered_for(witness)))?;
     if learned.listened < flags.leader_calls_within {

@@ -69,7 +69,11 @@ impl Evidence {
         let is_same = |it: &Witness| it.cluster_id == witness.cluster_id && it.id == witness.id;
         match self.witnesses.iter().position(is_same) {
             // A table has the name, and the URLs that members dial.
-            Some(place) if !witness.name.is_empty() => self.witnesses[place] = witness,
+            Some(place)
+                if !witness.name.is_empty() || self.witnesses[place].peer_urls.is_empty() =>
+            {
+                self.witnesses[place] = witness
+            }
             None if self.witnesses.len() < MAX_WITNESSES => self.witnesses.push(witness),
             _ => {}
         }

@@ -104,11 +104,14 @@ pub(crate) fn questions(flags: &Flags, learned: &Learned) -> BTreeSet<Question> 
     all
 }
 
-/// The URLs of `--join`, and those that the running founders name.
+/// The URLs of `--join`, and those that a running founder or a refusing member there names.
 fn client_urls<'a>(flags: &'a Flags, learned: &'a Learned) -> impl Iterator<Item = &'a String> {
     let tables = flags.other_founders().filter_map(|it| learned.table_at(&it.peer_ur_ls));
     let tables = tables.filter(|table| flags.may_found || table.lists(flags));
-    let named = tables.flat_map(Table::others).flat_map(|member| &member.client_ur_ls);
+    let given = learned.client_tables().filter(|(url, _)| flags.join_urls.contains(url));
+    let refusing = given.map(|(_, table)| table).filter(|table| table.response.refuses_clients);
+    let named =
+        tables.chain(refusing).flat_map(Table::others).flat_map(|member| &member.client_ur_ls);
     flags.join_urls.iter().chain(named.filter(|url| has_scheme_of(&flags.join_urls, url)))
 }
 
@@ -222,6 +225,19 @@ impl Learned {
             client_url: url.clone(),
         };
         empty.flat_map(|newcomer| &newcomer.client_urls).map(question)
+    }
+}
+
+impl ClientAnswer {
+    /// Why this is no list of a majority.
+    pub(crate) fn cause(&self) -> Option<&str> {
+        match self {
+            ClientAnswer::Majority { .. } => None,
+            ClientAnswer::Minority { cause, .. }
+            | ClientAnswer::Refused(cause)
+            | ClientAnswer::Unclear(cause)
+            | ClientAnswer::Absent(cause) => Some(cause),
+        }
     }
 }
 

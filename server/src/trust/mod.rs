@@ -135,14 +135,16 @@ pub(crate) fn decide(flags: &Flags, learned: &Learned) -> Step {
     }
 }
 
-/// What a member without `--join` must wait for before it forms the cluster of its flags.
-pub(crate) fn objection_to_forming(flags: &Flags, learned: &Learned) -> Option<Reason> {
-    // Without `--join`, a wiped witness forms the cluster anew instead of answering "empty".
-    let has_begun_anew = |witness: &Witness| match learned.peers.get(&witness.peer_urls) {
-        Some(PeerAnswer::Running(table)) => table.awaits(flags),
-        _ => false,
-    };
-    Reason::former_cluster(flags, learned.awaited().filter(|it| !has_begun_anew(it)))
+/// Whether a member without `--join` begins the cluster of its flags, waits or exits.
+pub(crate) fn decide_without_join(flags: &Flags, learned: &Learned) -> Step {
+    let table = |witness: &Witness| learned.table_at(&witness.peer_urls);
+    // Without `--join`, a wiped witness may form the cluster anew instead of answering "empty".
+    let awaited = || learned.awaited().filter(|it| !table(it).is_some_and(|it| it.awaits(flags)));
+    match Reason::former_cluster(flags, awaited()) {
+        Some(reason) if awaited().any(|witness| table(witness).is_some()) => Step::Exit(reason),
+        Some(reason) => Step::Wait(vec![reason]),
+        None => Step::Begin,
+    }
 }
 
 /// What a running member says about itself.

@@ -19,6 +19,11 @@ pub(crate) enum Reason {
     #[error("no member with a majority answers: {0}. Start the other members. {LOST_MAJORITY}")]
     NoMajority(String),
     #[error(
+        "only members that refuse clients answer: {0}. Name a member that serves in --join. If \
+         none does, run `coracle ctl diagnose`"
+    )]
+    OnlyRefusing(String),
+    #[error(
         "{0}; joining needs a user with the role root: give --join-user and --join-password, \
          --root-password-file, or that user's --join-cert and --join-key"
     )]

@@ -121,7 +121,29 @@ fn without_join_a_member_forms_a_cluster_only_when_its_witness_has_lost_the_data
         let own = MemberIdentity { cluster_id: id, member_id: all[2].id };
         learned.evidence.add(Witness::listed(own, &all[0]));
         learned.peers.insert(urls("a"), answer);
-        assert_eq!(objection_to_forming(&flags(), &learned).is_none(), may_form, "{case}");
+        assert_eq!(decide_without_join(&flags(), &learned) == Step::Begin, may_form, "{case}");
+    }
+}
+
+#[test]
+fn a_cluster_adds_a_member_beside_a_refusing_one_but_not_beside_a_refused_login() {
+    let flags = Flags { join_urls: vec!["a".into(), "b".into()], max_learners: 1, ..flags() };
+    let serving = table(flags.cluster_id, &flags.founders[..1]);
+    let mut refusing = table(flags.cluster_id, &flags.founders);
+    refusing.response.refuses_clients = true;
+    let minority = ClientAnswer::Minority { table: Some(refusing.clone()), cause: String::new() };
+    for (answer, joins) in [(minority, true), (ClientAnswer::Refused(String::new()), false)] {
+        let mut learned = Learned::default();
+        learned
+            .clients
+            .insert("a".into(), ClientAnswer::Majority { table: serving.clone(), member_id: 1 });
+        learned.clients.insert("b".into(), answer);
+        learned.peers.insert(urls("a"), PeerAnswer::Running(serving.clone()));
+        learned.peers.insert(urls("b"), PeerAnswer::Running(refusing.clone()));
+        learned.peers.insert(urls("c"), PeerAnswer::Itself(newcomer("c")));
+        learned.evidence = Evidence::after(&flags, &learned);
+        let step = decide(&flags, &learned);
+        assert_eq!(step == Step::Join("a".into()), joins, "{step:?}");
     }
 }
 

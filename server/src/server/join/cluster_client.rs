@@ -88,7 +88,10 @@ impl ClusterClient {
         if is_refusal(&error) {
             ClientAnswer::Refused(cause)
         } else if error.is_from_store() {
-            ClientAnswer::Minority { table: None, cause }
+            // A member that refuses clients cannot check a password, so its members are unknown.
+            let response = MembersResponse { refuses_clients: true, ..<_>::default() };
+            let table = (error.message == REFUSAL).then_some(Table { response, own: None });
+            ClientAnswer::Minority { table, cause }
         } else if closed.await {
             ClientAnswer::Absent(cause)
         } else {
@@ -111,7 +114,7 @@ impl ClusterClient {
                 let member_id = list.header.unwrap_or_default().member_id;
                 return Ok(ClientAnswer::Majority { table: self.table(list).await, member_id });
             }
-            Ok(_) => format!("{url}: it does not serve clients"),
+            Ok(_) => format!("{url}: it refuses clients"),
             Err(error) => format!("{url}: {error}"),
         };
         let mut table = self.table(local).await;

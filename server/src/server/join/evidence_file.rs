@@ -84,17 +84,19 @@ impl EvidenceFile {
         File::open(&self.folder)?.sync_all()
     }
 
-    /// Notes the member of the former cluster, if that is why the start has failed with `error`.
+    /// Notes the members of the former cluster, if that is why the start has failed with `error`.
     pub(in crate::server) fn note_refusal(mut self, error: &ServeError) {
-        let witness = match error {
-            ServeError::FormerPeer(caller) => Witness::calling(caller),
-            ServeError::Node(StartError::AlreadyBootstrapped { own, peer }) => {
-                Witness::listed(*own, peer)
+        let witnesses = match error {
+            ServeError::FormerPeer(caller) => vec![Witness::calling(caller)],
+            ServeError::Node(StartError::AlreadyBootstrapped { own, members }) => {
+                let others =
+                    members.iter().filter(|it| it.id != own.member_id && !it.name.is_empty());
+                others.map(|member| Witness::listed(*own, member)).collect()
             }
             _ => return,
         };
         let mut evidence = self.load().unwrap_or_default();
-        evidence.add(witness);
+        witnesses.into_iter().for_each(|witness| evidence.add(witness));
         self.store(&evidence);
     }
 

@@ -7,6 +7,7 @@ use std::{io, thread};
 use coracle_core::api::etcdserverpb::{MemberListRequest, StatusRequest};
 use coracle_core::auth::Caller;
 use coracle_core::cluster::MemberIdentity;
+use coracle_core::node::REFUSAL;
 use coracle_ctl::client::{Client, RpcError};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -59,8 +60,7 @@ impl Check {
         loop {
             match self.ask(url).await {
                 Ok(Some(false)) => return self.report(url, false),
-                Ok(Some(true)) => self.report(url, true),
-                Ok(None) => {}
+                Ok(is_foreign) => self.report(url, is_foreign == Some(true)),
                 Err(error) if is_refusal(&error) => {
                     let reason = Reason::Refused(format!("{url}: {error}")).to_string();
                     return tracing::warn!(reason, "{UNCHECKED}");
@@ -74,13 +74,14 @@ impl Check {
     async fn ask(&self, url: &str) -> Result<Option<bool>, RpcError> {
         let client = self.cluster.client(url).await?;
         let applied_before = self.member.progress().applied;
-        let applied = in_time(client.status(StatusRequest {})).await?.raft_applied_index;
+        let status = in_time(client.status(StatusRequest {})).await?;
+        let applied = status.raft_applied_index;
         let own_applied = applied_before..=self.member.progress().applied;
         let list = in_time(client.member_list(MemberListRequest::default())).await?;
         let header = list.header.unwrap_or_default();
         let other = Introduction {
             ids: MemberIdentity { cluster_id: header.cluster_id, member_id: header.member_id },
-            members: Some(list.members),
+            members: status.errors.iter().all(|error| error != REFUSAL).then_some(list.members),
             applied: applied..=applied,
         };
         let request = MemberListRequest { linearizable: true };

@@ -26,6 +26,7 @@ use coracle_core::protocol;
 use coracle_native::disk::NativeDisk;
 use coracle_net::dial::are_same_urls;
 use coracle_tools::utl::{DataDir, finish_restore};
+use futures_util::future::join_all;
 
 pub(super) use self::evidence_file::EvidenceFile;
 pub(super) use self::foreign_urls::keep_checking;
@@ -34,8 +35,12 @@ pub(super) use self::promotion::promote;
 use self::search::Search;
 use super::ServeError;
 use super::peer_ports::PeerPorts;
+use super::waiting::Waiting;
 use crate::config::{Config, JoinConfig};
-use crate::trust::{self, Evidence, Flags, Learned, Listing};
+use crate::trust::{self, Evidence, Flags, Learned, Listing, Step};
+
+const NO_IDS: MemberIdentity = MemberIdentity { cluster_id: 0, member_id: 0 };
+const FOUNDING_WAIT: &str = "waiting before a new cluster may begin";
 
 /// How the node gets its identity.
 enum Place {
@@ -111,13 +116,12 @@ async fn search(config: &Config, join: &JoinConfig, stored: Stored) -> Result<Pl
     let responder = neighbours.own.clone();
     tracing::info!("the data directory is empty; looking for the cluster");
     let found = Search::new(config, join, flags, &neighbours)?.run();
-    let no_ids = MemberIdentity { cluster_id: 0, member_id: 0 };
-    ports.serve_during(no_ids, protocol::OLDEST, responder, found).await?.map_err(ServeError::Join)
+    ports.serve_during(NO_IDS, protocol::OLDEST, responder, found).await?.map_err(ServeError::Join)
 }
 
-/// For an empty member without `--join`: fails if it would form a cluster, although an earlier start
-/// has met a member of its former one, which may still have the data.
-pub(super) async fn expect_no_former_cluster(config: &Config) -> Result<(), ServeError> {
+/// For an empty member without `--join` that would form a cluster: waits while a member of its
+/// former one may still have the data, and fails if one answers that it has.
+pub(super) async fn outlast_former_cluster(config: &Config) -> Result<(), ServeError> {
     if config.node.initial_cluster_state != InitialClusterState::New {
         return Ok(());
     }
@@ -126,14 +130,27 @@ pub(super) async fn expect_no_former_cluster(config: &Config) -> Result<(), Serv
     if learned.evidence.is_empty() {
         return Ok(());
     }
-    let flags = member_flags(config);
-    let neighbours = Neighbours::new(config, &flags, Stored::Nothing, &PeerPorts::bind(config)?);
+    let (flags, ports) = (member_flags(config), PeerPorts::bind(config)?);
+    let neighbours = Neighbours::new(config, &flags, Stored::Nothing, &ports);
     learned.evidence = Evidence::after(&flags, &learned);
-    for witness in learned.evidence.witnesses.iter().filter(|it| !it.peer_urls.is_empty()) {
-        learned.peers.insert(witness.peer_urls.clone(), neighbours.ask(&witness.peer_urls).await);
-    }
-    trust::objection_to_forming(&flags, &learned)
-        .map_or(Ok(()), |reason| Err(ServeError::FormerCluster(reason.to_string())))
+    let witnesses = learned.evidence.witnesses.iter().map(|witness| witness.peer_urls.clone());
+    let urls = Vec::from_iter(witnesses.filter(|urls| !urls.is_empty()));
+    let mut waiting = Waiting::new(FOUNDING_WAIT);
+    let outlasted = async {
+        while !file.was_deleted() {
+            let answers = join_all(urls.iter().map(|urls| neighbours.ask(urls))).await;
+            learned.peers = urls.iter().cloned().zip(answers).collect();
+            match trust::decide_without_join(&flags, &learned) {
+                Step::Wait(reasons) => reasons.iter().for_each(|it| waiting.report(it.to_string())),
+                Step::Exit(reason) => return Err(ServeError::FormerCluster(reason.to_string())),
+                _ => break,
+            }
+            waiting.pause().await;
+        }
+        Ok(())
+    };
+    // The witnesses may be waiting for this member's answer too.
+    ports.serve_during(NO_IDS, protocol::OLDEST, neighbours.own.clone(), outlasted).await?
 }
 
 /// The flags that do not depend on `--join`.

@@ -18,7 +18,7 @@ use tokio::time::{sleep, timeout};
 use super::cluster_client::{ClusterClient, in_time, is_refusal};
 use super::evidence_file::EvidenceFile;
 use super::neighbours::Neighbours;
-use super::{Place, from_backup};
+use super::{FOUNDING_WAIT, Place, from_backup};
 use crate::config::{Config, JoinConfig};
 use crate::server::ServeError;
 use crate::server::waiting::Waiting;
@@ -86,7 +86,7 @@ impl<'a> Search<'a> {
             is_confirming: false,
             waits: Waits {
                 joining: Waiting::new("waiting to join the cluster"),
-                founding: Waiting::new("waiting before a new cluster may begin"),
+                founding: Waiting::new(FOUNDING_WAIT),
                 backup: Waiting::new("waiting for the backup's destination"),
             },
         };

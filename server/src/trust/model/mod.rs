@@ -231,6 +231,7 @@ impl Run {
         match (reason, lost) {
             (
                 Reason::NoMajority(_)
+                | Reason::OnlyRefusing(_)
                 | Reason::HasData(_)
                 | Reason::HasWorked
                 | Reason::Called(_)
@@ -247,7 +248,7 @@ impl Run {
                 world.machines[machine].flags.join_urls = urls.collect();
                 world.stop_all_but(right.map(|(_, data)| data.cluster));
             }
-            (Reason::NoMajority(_) | Reason::NoMember(_), _) => {
+            (Reason::NoMajority(_) | Reason::OnlyRefusing(_) | Reason::NoMember(_), _) => {
                 let urls = &mut world.machines[machine].flags.join_urls;
                 let before = std::mem::replace(urls, (0..OWN).map(client_url).collect());
                 return *urls != before;

@@ -80,7 +80,7 @@ fn the_wait_ends_when_the_operator_deletes_the_file() -> Result<()> {
 }
 
 #[test]
-fn without_join_a_wiped_member_begins_no_cluster_after_its_peers_have_stopped() -> Result<()> {
+fn without_join_a_wiped_member_waits_until_all_its_former_peers_are_wiped() -> Result<()> {
     let mut cluster = Cluster::start_with(Kind::Coracle, 3, &[DEFAULT_ELECTIONS])?;
     cluster.kill(0)?;
     fs::remove_dir_all(cluster.data_dir(0))?;
@@ -88,9 +88,13 @@ fn without_join_a_wiped_member_begins_no_cluster_after_its_peers_have_stopped() 
     ensure!(!cluster.wait_for_exit(0)?.success());
     (0..3).try_for_each(|member| cluster.kill(member))?;
     cluster.restart(0)?;
-    ensure!(!cluster.wait_for_exit(0)?.success());
-    ensure!(cluster.log(0).contains("It begins no cluster"), "{}", cluster.log(0));
-    Ok(())
+    fs::remove_dir_all(cluster.data_dir(1))?;
+    cluster.restart(1)?;
+    let awaited = format!("may still have its data: {} (", cluster.name(2));
+    eventually("the reason", || Ok(cluster.log(0).contains(&awaited)))?;
+    fs::remove_dir_all(cluster.data_dir(2))?;
+    cluster.restart(2)?;
+    cluster.wait_healthy()
 }
 
 #[test]
