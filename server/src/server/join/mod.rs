@@ -132,14 +132,18 @@ pub(super) async fn outlast_former_cluster(config: &Config) -> Result<(), ServeE
     }
     let (flags, ports) = (member_flags(config), PeerPorts::bind(config)?);
     let neighbours = Neighbours::new(config, &flags, Stored::Nothing, &ports);
-    learned.evidence = Evidence::after(&flags, &learned);
-    let witnesses = learned.evidence.witnesses.iter().map(|witness| witness.peer_urls.clone());
-    let urls = Vec::from_iter(witnesses.filter(|urls| !urls.is_empty()));
     let mut waiting = Waiting::new(FOUNDING_WAIT);
     let outlasted = async {
         while !file.was_deleted() {
+            // Further members of the former cluster may call meanwhile.
+            learned.callers = neighbours.callers.list();
+            learned.peers.clear();
+            learned.evidence = Evidence::after(&flags, &learned);
+            file.store(&learned.evidence);
+            let known = learned.evidence.witnesses.iter().map(|witness| &witness.peer_urls);
+            let urls = Vec::from_iter(known.filter(|urls| !urls.is_empty()));
             let answers = join_all(urls.iter().map(|urls| neighbours.ask(urls))).await;
-            learned.peers = urls.iter().cloned().zip(answers).collect();
+            learned.peers = urls.into_iter().cloned().zip(answers).collect();
             match trust::decide_without_join(&flags, &learned) {
                 Step::Wait(reasons) => reasons.iter().for_each(|it| waiting.report(it.to_string())),
                 Step::Exit(reason) => return Err(ServeError::FormerCluster(reason.to_string())),
