@@ -13,6 +13,7 @@
 //!    silent, but silence ends no refusal. The transport and the core's comparison apply this.
 //! 3. **A member that refuses clients decides nothing.** It takes no snapshot. Its table shows that
 //!    it has data, but no member takes its identity from it, or waits for it beside a majority.
+//!    It counts for no quorum when the voters change, and `coracle ctl` prefers other endpoints.
 //! 4. **Data counts more than flags, and a contradiction is reported.** After each start, a member
 //!    with data asks where `--join` leads ([`leads_elsewhere`]), and the backup's writer looks for
 //!    writes that the cluster lacks. Neither delays or stops the member.
