@@ -122,7 +122,7 @@ pub(crate) fn has_scheme_of(join_urls: &[String], url: &str) -> bool {
 }
 
 impl Learned {
-    /// Drops the answers that will not be renewed, because nothing leads to their question any more.
+    /// Drops the answers that will not be renewed, because their question is no longer asked.
     pub(crate) fn keep_only(&mut self, asked: &BTreeSet<Question>) {
         self.peers.retain(|urls, _| asked.contains(&Question::Peer(urls.clone())));
         self.clients.retain(|url, _| asked.contains(&Question::Client(url.clone())));

@@ -153,7 +153,7 @@ pub struct Backup {
     /// The histories in the destination whose data this cluster has begun without.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub orphans: Vec<String>,
-    /// The histories in the destination to which another cluster has written since this one's began.
+    /// The histories in the destination that another cluster has written after this one's began.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub rivals: Vec<String>,
     /// Why this member's last attempt has failed. Only administrators get the cause.

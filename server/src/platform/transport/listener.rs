@@ -278,8 +278,8 @@ where
     }
 }
 
-/// Fails if `response` says that this member was removed. The caller has only claimed its ID: it may
-/// be a copy of that member, started with `--force-new-cluster` at another address.
+/// Fails if `response` says that this member was removed. The caller has only claimed its ID: it
+/// may be a copy of that member, started with `--force-new-cluster` at another address.
 fn believable(response: PeerResponse) -> io::Result<PeerResponse> {
     match &response.response {
         Some(Response::Error(status)) if PeerError::from_wire(status) == PeerError::Removed => {

@@ -140,8 +140,9 @@ async fn run(mut requests: mpsc::Receiver<Outgoing>, dialler: Dialler, traffic: 
                 if is_peer {
                     traffic.status.established(ends, release_of(&theirs));
                 }
+                let conversation = dialler.converse(socket, reader, first, &mut requests, &traffic);
                 let ended = tokio::select! {
-                    ended = dialler.converse(socket, reader, first, &mut requests, &traffic) => ended,
+                    ended = conversation => ended,
                     () = traffic.hangs_up.notified() => Ok(()),
                 };
                 if let Err(error) = ended {

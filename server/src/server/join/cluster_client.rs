@@ -69,8 +69,8 @@ impl ClusterClient {
             }
             Err(error) => return ClientAnswer::Absent(format!("{url}: {error}")),
         };
-        // A member keeps an idle connection, also if it hangs or has another certificate. A balancer
-        // or a container's port without a member behind it closes the connection.
+        // A member keeps an idle connection, also if it hangs or has another certificate. A
+        // balancer or a container's port without a member behind it closes the connection.
         let closed =
             async { matches!(timeout(PROBE, probe.read(&mut [0])).await, Ok(Ok(0) | Err(_))) };
         let closed = closed.shared();

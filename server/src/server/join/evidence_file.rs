@@ -67,7 +67,7 @@ impl EvidenceFile {
             Err(_) if self.has_failed => {}
             Err(error) => {
                 self.has_failed = true;
-                tracing::warn!(path = %self, %error, "cannot note the members of the former cluster");
+                tracing::warn!(path = %self, %error, "cannot note the former cluster's members");
             }
         }
     }

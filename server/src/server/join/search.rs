@@ -192,7 +192,7 @@ impl<'a> Search<'a> {
             }
             Step::Join(url) => self.add_learner(&url).await?,
             Step::Stage => self.stage().await,
-            // The answers are of different times, and the backup's may be from before the last wipe.
+            // The answers are of different times: the backup's may be from before the last wipe.
             Step::Follow(_) | Step::Begin | Step::Restore if !self.is_confirming => self.confirm(),
             Step::Follow(listing) => {
                 tracing::info!("following the member that has begun the cluster");

@@ -48,7 +48,7 @@ pub(super) struct Machine {
     pub(super) is_cut_off: bool,
     pub(super) data: Option<Data>,
     pub(super) learned: Learned,
-    /// The disks of which it has heard that they have its cluster's data. Only the checks read this.
+    /// The disks with its cluster's data of which it has heard. Only the checks read this.
     pub(super) known_disks: BTreeSet<u64>,
     /// Whether no other machine has changed since its start, so that no answer is outdated.
     pub(super) is_undisturbed: bool,

@@ -145,8 +145,8 @@ fn a_member_with_join_completes_the_majority_after_member_add() -> Result<()> {
     ctl(&second, "put a 1").map(drop)
 }
 
-/// Like the sidecar of a mesh, it calls `url` only after a connection's first bytes. Returns its own
-/// URL.
+/// Like the sidecar of a mesh, it calls `url` only after a connection's first bytes. Returns its
+/// own URL.
 fn sidecar(url: &str) -> Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let own = format!("http://{}", listener.local_addr()?);
