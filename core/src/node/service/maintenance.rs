@@ -61,23 +61,25 @@ impl<R: AsyncRuntime> Node<R> {
     /// The error with which this member would reject even the smallest put, because of an alarm or
     /// its quota. Raises no alarm.
     pub fn put_refusal(&self) -> Option<Error> {
-        if self.state.alarms.is_raised(AlarmType::Corrupt) {
-            return Some(Error::Corrupt);
+        let cost = put_cost(&pb::PutRequest::default());
+        let fits = self.state.quota.admits(self.state.backend.size(), cost);
+        self.alarm_refusal().or((!fits).then_some(Error::NoSpace))
+    }
+
+    fn alarm_refusal(&self) -> Option<Error> {
+        match self.state.alarms.is_raised(AlarmType::Corrupt) {
+            true => Some(Error::Corrupt),
+            false => self.state.alarms.is_raised(AlarmType::Nospace).then_some(Error::NoSpace),
         }
-        let fits = self
-            .state
-            .quota
-            .admits(self.state.backend.size(), put_cost(&pb::PutRequest::default()));
-        (!fits || self.state.alarms.is_raised(AlarmType::Nospace)).then_some(Error::NoSpace)
     }
 
     /// Rejects a write that would exceed the backend's quota, and raises the alarm. MNT-02.
     pub(in crate::node) async fn check_quota(&self, cost: u64) -> Result<(), Error> {
-        if self.state.alarms.is_raised(AlarmType::Corrupt) {
-            return Err(Error::Corrupt);
-        }
-        if self.state.alarms.is_raised(AlarmType::Nospace) {
-            return Err(Error::NoSpace);
+        if let Some(refusal) = self.alarm_refusal() {
+            // The alarm may have ended in an entry that this member has not applied. The write is
+            // not simply proposed, because refused writes would fill the log of a full disk.
+            Box::pin(self.linearize()).await.map_err(|_| refusal)?;
+            self.alarm_refusal().map_or(Ok(()), Err)?;
         }
         if self.state.quota.admits(self.state.backend.size(), cost)
             || Box::pin(self.space.wait_for_room::<R>(cost)).await
